@@ -108,7 +108,7 @@ const ReplacedRemedy = "keep applications away from this cluster, and delete its
 // bucketReport is what the catalog says is wrong with the bucket.
 type bucketReport struct {
 	url, halt, replaced, unmatched     string
-	halted, damaged, strays, differing tally
+	halted, damaged, strays, differing streamTally
 }
 
 func bucketReportOf(view *catalog.State) (r bucketReport) {
@@ -158,7 +158,7 @@ func UnmatchedStreams(view *catalog.State) string {
 	return fmt.Sprintf("bucket.streams = %q matches no stream; it is a regular expression, such as ^(orders|payments)$", b.Streams)
 }
 
-func (t *tally) note(format string, args ...any) {
+func (t *streamTally) note(format string, args ...any) {
 	t.count++
 	if t.count <= tallyNamesMax {
 		t.names = append(t.names, fmt.Sprintf(format, args...))

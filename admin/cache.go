@@ -43,10 +43,10 @@ func (l *latest[T]) get(timeout time.Duration, compute func() T) T {
 	return l.value
 }
 
-// shared holds a large value that is the same for all callers. Callers that arrive while it
+// sharedValue holds a large value that is the same for all callers. Callers that arrive while it
 // is being computed, or soon after, get the same one. That bounds memory and processor time
 // for any number of requests.
-type shared[T any] struct {
+type sharedValue[T any] struct {
 	mu    sync.Mutex // lets one caller compute for all, and guards made
 	made  time.Time
 	value atomic.Pointer[T]
@@ -56,7 +56,7 @@ type shared[T any] struct {
 const sharedFor = time.Second
 
 // refresh computes the value, unless a recent caller has done so.
-func (s *shared[T]) refresh(compute func() T) {
+func (s *sharedValue[T]) refresh(compute func() T) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if time.Since(s.made) >= sharedFor {
@@ -66,4 +66,4 @@ func (s *shared[T]) refresh(compute func() T) {
 }
 
 // newest returns the value without waiting. Call refresh first.
-func (s *shared[T]) newest() T { return *s.value.Load() }
+func (s *sharedValue[T]) newest() T { return *s.value.Load() }

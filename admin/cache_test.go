@@ -9,7 +9,7 @@ import (
 
 func TestShared_isMadeOnceForAll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var s shared[[]byte]
+		var s sharedValue[[]byte]
 		made := 0
 		compute := func() []byte {
 			made++

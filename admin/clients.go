@@ -121,7 +121,7 @@ func (c *Clients) Connections(r *Request) (Across[Connection], error) {
 	return all, err
 }
 
-// Publishers lists the publishers that the user may see, by stream and reference (the publisher's name).
+// Publishers lists the publishers that the user may see, by stream and publisher name.
 func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
 	if err := c.reserve(r); err != nil {
 		return Across[Publisher]{}, err
@@ -129,7 +129,7 @@ func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
 	var own []Publisher
 	for _, conn := range c.broker.Connections() {
 		for _, p := range conn.Publishers {
-			own = append(own, Publisher{c.identify(&conn, p.ID, p.Stream, p.Reference), p.Published, p.Confirmed, p.Errored})
+			own = append(own, Publisher{c.identify(&conn, p.ID, p.Stream, p.PublisherName), p.Published, p.Confirmed, p.Errored})
 		}
 	}
 	return listAtStreams(c.peers, r, publishersPath, own)

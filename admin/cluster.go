@@ -46,18 +46,18 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	uneven          bool     // the replicas stay unbalanced unless an operator rebalances them
-	guestPassword   bool     // guest has its default password
-	sharedOffsets   string   // see sharedOffsetsText
-	hidden          tally    // super streams with a stream of the same name
-	behind          []string // the nodes that are up, and have a voter that is behind
-	leaderless      []string // the first namedMax streams without a leader
-	restoring, held struct { // held counts the blocked streams that no other problem names
+	uneven          bool        // the replicas stay unbalanced unless an operator rebalances them
+	guestPassword   bool        // guest has its default password
+	sharedOffsets   string      // see sharedOffsetsText
+	hidden          streamTally // super streams with a stream of the same name
+	behind          []string    // the nodes that are up, and have a voter that is behind
+	leaderless      []string    // the first namedMax streams without a leader
+	restoring, held struct {    // held counts the blocked streams that no other problem names
 		count int
 		names []string // the first namedMax
 	}
-	stranded tally // streams that can get no majority from the nodes that are up
-	census   census
+	stranded streamTally // streams that can get no majority from the nodes that are up
+	census   replicaCounts
 	idle     idleSettings
 	bucket   bucketReport
 

@@ -95,23 +95,23 @@ func (c *Recount) streams(r *Request) (list []*catalog.Stream, err error) {
 	return list, nil
 }
 
-// census is what the advice on copies and racks needs to know of the catalog.
-type census struct {
+// replicaCounts is what the advice on copies and racks needs to know of the catalog.
+type replicaCounts struct {
 	nodes     int // members that are not being removed
-	inherited tally
+	inherited streamTally
 	cramped   int // streams that want more replicas than there are nodes
 	racks     map[string]*rackLoss
 }
 
-// tally counts streams, and keeps the first names.
-type tally struct {
+// streamTally counts streams, and keeps the first names.
+type streamTally struct {
 	count int
 	names []string
 }
 
 const tallyNamesMax = 5
 
-func (t *tally) add(s *catalog.Stream) {
+func (t *streamTally) add(s *catalog.Stream) {
 	t.count++
 	if t.count <= tallyNamesMax {
 		t.names = append(t.names, s.Name)
@@ -121,12 +121,12 @@ func (t *tally) add(s *catalog.Stream) {
 // rackLoss is what would stop without one rack.
 type rackLoss struct {
 	metadata bool
-	streams  tally
+	streams  streamTally
 }
 
 // takeCensus looks at all streams. It leaves racks out while all nodes are in one.
-func takeCensus(members []Member, view *catalog.State) census {
-	c := census{nodes: view.StayingNodes(), racks: map[string]*rackLoss{}}
+func takeCensus(members []Member, view *catalog.State) replicaCounts {
+	c := replicaCounts{nodes: view.StayingNodes(), racks: map[string]*rackLoss{}}
 	rackOf := map[string]string{}
 	var votes []string
 	for i := range members {
@@ -147,12 +147,12 @@ func takeCensus(members []Member, view *catalog.State) census {
 		c.count(s, rackOf)
 	}
 	if view.Agreed() < catalog.Release03 {
-		c.inherited = tally{} // the replication factor can't be changed yet
+		c.inherited = streamTally{} // the replication factor can't be changed yet
 	}
 	return c
 }
 
-func (c *census) count(s *catalog.Stream, rackOf map[string]string) {
+func (c *replicaCounts) count(s *catalog.Stream, rackOf map[string]string) {
 	if s.WantedCopies() < min(s.ChosenCopies(), c.nodes) {
 		c.inherited.add(s)
 	}
@@ -189,19 +189,19 @@ func missingReplicas(s *catalog.Stream, nodes int) int {
 	return max(min(s.WantedCopies(), nodes)-len(s.Replicas), 0)
 }
 
-func (c *census) lacksReplicas(s *catalog.Stream) bool { return missingReplicas(s, c.nodes) > 0 }
+func (c *replicaCounts) lacksReplicas(s *catalog.Stream) bool { return missingReplicas(s, c.nodes) > 0 }
 
-func (c *census) inheritedText() string {
+func (c *replicaCounts) inheritedText() string {
 	return when(c.inherited.count > 0, "streams from before 0.3 could have more replicas: "+some(c.inherited.names, c.inherited.count))
 }
 
 // crampedText describes the streams whose replication factor exceeds the number of nodes. It is empty for
 // a single node, where nobody expects redundancy.
-func (c *census) crampedText() string {
+func (c *replicaCounts) crampedText() string {
 	return when(c.cramped > 0 && c.nodes > 1, fmt.Sprintf("%d nodes are too few for the replicas of %s", c.nodes, counted(uint64(c.cramped), "stream")))
 }
 
-func (c *census) racksText() string {
+func (c *replicaCounts) racksText() string {
 	var texts []string
 	for _, rack := range slices.Sorted(maps.Keys(c.racks)) {
 		switch loss := c.racks[rack]; {

@@ -32,7 +32,7 @@ var diagnosisParts = map[string]string{
 // DiagnosisParts lists the parts that each node has. They are named like files.
 func DiagnosisParts() []string { return slices.Sorted(maps.Keys(diagnosisParts)) }
 
-// settingsRoute is for peers only.
+// settingsRoute serves this node's settings. It is for peers only.
 func settingsRoute(c *config.Config) Route {
 	return NewRoute("GET", settingsPath, Administrator, func(*Request) (any, error) { return c.Shown(), nil })
 }

@@ -8,8 +8,8 @@
 //   - Health decides what /readyz and `millrace status` say (health.go, problems.go).
 //   - Inspection reads a stream's files, also those of a stopped node (inspect.go).
 //
-// The packages below it mount the console, backups and RabbitMQ's management API on the same
-// logins and rights.
+// Other packages add their routes to the same logins and rights: console and management below it,
+// and backup, bucket and mirror beside it.
 //
 // A topic of the API has a file of its name, such as streams.go or users.go, with its JSON structs,
 // routes and handlers. A large topic has more files, such as deleted.go and deleted_change.go. The

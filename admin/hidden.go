@@ -59,7 +59,7 @@ func checkUndeleted(before, after *catalog.State, vhost string) error {
 	return nil
 }
 
-func findHidden(view *catalog.State) (hidden tally) {
+func findHidden(view *catalog.State) (hidden streamTally) {
 	for v := range view.VHosts() {
 		for super := range view.SuperStreamsOf(v.Name) {
 			if !isHidden(view, v.Name, super.Name) {

@@ -8,7 +8,7 @@ import (
 )
 
 // idleSettings names the policies and streams with a setting that is kept without its effect.
-type idleSettings struct{ policies, streams tally }
+type idleSettings struct{ policies, streams streamTally }
 
 func findIdleSettings(view *catalog.State) (idle idleSettings) {
 	for v := range view.VHosts() {
@@ -23,7 +23,7 @@ func findIdleSettings(view *catalog.State) (idle idleSettings) {
 }
 
 // addKeys counts a policy or a stream, unless it has no keys.
-func (t *tally) addKeys(vhost, name string, keys []string) {
+func (t *streamTally) addKeys(vhost, name string, keys []string) {
 	if len(keys) == 0 {
 		return
 	}
@@ -33,4 +33,6 @@ func (t *tally) addKeys(vhost, name string, keys []string) {
 	}
 }
 
-func (t *tally) text(what string) string { return when(t.count > 0, what+": "+some(t.names, t.count)) }
+func (t *streamTally) text(what string) string {
+	return when(t.count > 0, what+": "+some(t.names, t.count))
+}

@@ -121,8 +121,7 @@ func describeSegments(segments []segstore.DetailedSegmentStats) []Segment {
 	return list
 }
 
-// beginUnit marks the first segment, which begins a unit (a run of segments that retention deletes
-// together) even without the flag.
+// beginUnit marks the first segment, which begins a unit even without the flag.
 func beginUnit(list []Segment) {
 	if len(list) > 0 {
 		list[0].UnitStart = true

@@ -69,7 +69,7 @@ func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
 	}
 }
 
-// lastSample never waits.
+// lastSample returns the newest report, or an empty one. It never waits.
 func (l *Lags) lastSample() lag.Report { return *cmp.Or(l.sample.Load(), new(lag.Report)) }
 
 func hasSubscribed(report lag.Report) bool {

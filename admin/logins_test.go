@@ -34,7 +34,7 @@ func TestOrigin(t *testing.T) {
 		if row.header != "" {
 			req.Header.Set(row.header, row.value)
 		}
-		if got := origin(req); got != netip.MustParseAddr(row.want) {
+		if got := originAddress(req); got != netip.MustParseAddr(row.want) {
 			t.Errorf("%s: %s, want %s", row.name, got, row.want)
 		}
 	}

@@ -58,7 +58,7 @@ type LogStats struct {
 	Followers         []Follower `json:"followers,omitempty"`
 }
 
-// History describes the messages that have left a replica's disk for the bucket (tiered storage).
+// History describes the messages that have left a replica's disk for the bucket.
 type History struct {
 	NextOffset uint64 `json:"next_offset"` // the first one on disk
 	Messages   uint64 `json:"messages"`

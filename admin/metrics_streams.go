@@ -174,7 +174,7 @@ const (
 // streamScraper serves /metrics/streams.
 type streamScraper struct {
 	local *LocalReplicas
-	stats shared[[]streamStats] // sorted by labels
+	stats sharedValue[[]streamStats] // sorted by labels
 	lags  *Lags
 }
 
@@ -275,9 +275,9 @@ func (p *metricsText) label(name, value string) *metricsText {
 	return p
 }
 
-// reference adds the labels of a reference (a consumer's name), which may be any bytes. Prometheus
-// rejects a whole scrape for one label that is not UTF-8. So invalid bytes and control characters
-// become U+FFFD, and a second label has the exact bytes, which keeps the series distinct.
+// reference adds the labels of a consumer name, which may be any bytes. Prometheus rejects a whole scrape
+// for one label that is not UTF-8. So invalid bytes and control characters become U+FFFD, and a second
+// label has the exact bytes, which keeps the series distinct.
 func (p *metricsText) reference(name string) *metricsText {
 	shown := strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {

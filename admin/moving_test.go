@@ -22,7 +22,7 @@ func TestCluster_aMoveIsNotUnderReplicated(t *testing.T) {
 		"a missing one is filled":       {[]catalog.Replica{learner}, "", 1, 0},
 	} {
 		s := &catalog.Stream{Replicas: append([]catalog.Replica{{Node: "n1", Voter: true}, {Node: "n2", Voter: true}}, row.more...), Copies: catalog.Copies{Wanted: 3}}
-		c := Cluster{census: census{nodes: 4}}
+		c := Cluster{census: replicaCounts{nodes: 4}}
 		c.countReplicas(s, func(n protocol.NodeID) bool { return n != row.down })
 		if c.UnderReplicated != row.short || c.Moving != row.moving {
 			t.Errorf("%s: %d under-replicated and %d moving", name, c.UnderReplicated, c.Moving)

@@ -133,8 +133,8 @@ func (c *Recover) streams(r *Request) (list []*catalog.Stream, err error) {
 	return list, nil
 }
 
-// remains is a node's answer about one replica.
-type remains struct {
+// remainsAnswer is a node's answer about one replica.
+type remainsAnswer struct {
 	protocol.Remains
 	// Unusable says why the replica can't lead, and Unknown why it can't be judged now.
 	Unusable, Unknown string
@@ -142,7 +142,7 @@ type remains struct {
 
 func remainsRoute(replicas *LocalReplicas) Route {
 	return NewRoute("POST", remainsPath, Administrator, withBody(func(r *Request, streams []chunk.Incarnation) (any, error) {
-		list := make([]remains, len(streams))
+		list := make([]remainsAnswer, len(streams))
 		for i, stream := range streams {
 			list[i] = replicas.remains(r.Context(), stream)
 		}
@@ -150,7 +150,7 @@ func remainsRoute(replicas *LocalReplicas) Route {
 	}))
 }
 
-func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (out remains) {
+func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (out remainsAnswer) {
 	replica, err := l.find(stream)
 	if err == nil {
 		out.Remains, err = replica.Remains(ctx)
@@ -168,7 +168,7 @@ func (l *LocalReplicas) remains(ctx context.Context, stream chunk.Incarnation) (
 }
 
 // survey asks the nodes that are up about their replicas of some streams.
-func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Incarnation][]remains {
+func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Incarnation][]remainsAnswer {
 	var nodes []string
 	held := map[string][]chunk.Incarnation{}
 	for _, s := range streams {
@@ -181,13 +181,13 @@ func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Inc
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
 	defer cancel()
-	answers := map[chunk.Incarnation][]remains{}
-	for _, part := range inParallel(nodes, func(node string) ([]remains, error) {
+	answers := map[chunk.Incarnation][]remainsAnswer{}
+	for _, part := range inParallel(nodes, func(node string) ([]remainsAnswer, error) {
 		body, _ := json.Marshal(held[node]) // incarnations always have a JSON form
-		return Ask[[]remains](ctx, a.peers, node, &PeerRequest{Method: http.MethodPost, Target: remainsPath, User: r.User, Body: body})
+		return Ask[[]remainsAnswer](ctx, a.peers, node, &PeerRequest{Method: http.MethodPost, Target: remainsPath, User: r.User, Body: body})
 	}) {
 		for i, stream := range held[part.node] {
-			answer := remains{Unknown: cmp.Or(ErrorText(part.err), "it gave no answer")}
+			answer := remainsAnswer{Unknown: cmp.Or(ErrorText(part.err), "it gave no answer")}
 			if part.err == nil && i < len(part.value) {
 				answer = part.value[i]
 			}
@@ -200,7 +200,7 @@ func (a recoveryAPI) survey(r *Request, streams []*catalog.Stream) map[chunk.Inc
 
 // planRecovery decides how a stream continues. It never gives up a replica whose node is up and that
 // it can't judge, because that may be the best one.
-func planRecovery(s *catalog.Stream, answers []remains, noGap bool, now chunk.Timestamp) (out RecoveredStream, step catalog.Recovery, needed bool) {
+func planRecovery(s *catalog.Stream, answers []remainsAnswer, noGap bool, now chunk.Timestamp) (out RecoveredStream, step catalog.Recovery, needed bool) {
 	var usable []protocol.Remains
 	var unknown []string
 	for i := range answers {

@@ -20,7 +20,7 @@ func TestPlanRecovery_continuesAnEmptyCopyAfterTheParts(t *testing.T) {
 		next, first, want chunk.Offset
 	}{{chunk.Tail{}, 0, 500, 500}, {chunk.Tail{Epoch: 1, LSN: 9}, 70, 0, 70}} {
 		left := protocol.Remains{Report: protocol.Report{Node: "a", NonVoting: true, Tail: row.tail}, Next: row.next}
-		out, step, _ := planRecovery(s, []remains{{Remains: left}}, true, 0)
+		out, step, _ := planRecovery(s, []remainsAnswer{{Remains: left}}, true, 0)
 		if step.FirstOffset != row.first || out.ContinuesAt != uint64(row.want) {
 			t.Errorf("a copy up to offset %d: %+v, %+v", row.next, out, step)
 		}

@@ -29,7 +29,7 @@ type Subscribers struct {
 	peers  *Peers
 	local  *LocalReplicas
 
-	recent   shared[map[chunk.Incarnation]Positions]
+	recent   sharedValue[map[chunk.Incarnation]Positions]
 	rounds   latest[map[chunk.Incarnation]Positions] // runs one collect at a time
 	last     map[string][]subscriber                 // each node's answer, which stands in while it is late
 	filtered atomic.Bool
@@ -40,10 +40,10 @@ type Positions map[string]chunk.Offset
 
 // subscriber is a broker.Position between nodes.
 type subscriber struct {
-	Stream    chunk.Incarnation `json:"stream"`
-	Reference []byte            `json:"reference"` // may not be UTF-8
-	Done      chunk.Offset      `json:"done"`
-	Scan      tracking.Scan     `json:"scan,omitzero"`
+	Stream       chunk.Incarnation `json:"stream"`
+	ConsumerName []byte            `json:"reference"` // may not be UTF-8
+	Done         chunk.Offset      `json:"done"`
+	Scan         tracking.Scan     `json:"scan,omitzero"`
 }
 
 // route is for peers only. It lists this node's subscriptions to the streams of ?leader=.
@@ -55,7 +55,7 @@ func (s *Subscribers) route() Route {
 			for _, c := range conn.Consumers {
 				stream, ok := r.View.Stream(conn.VHost, c.Stream)
 				if ok && string(stream.Leader.Node) == leader && c.Reference != "" && c.Position != nil {
-					list = append(list, subscriber{Stream: stream.Incarnation, Reference: []byte(c.Reference), Done: c.Position.Done, Scan: c.Position.Scan})
+					list = append(list, subscriber{Stream: stream.Incarnation, ConsumerName: []byte(c.Reference), Done: c.Position.Done, Scan: c.Position.Scan})
 				}
 			}
 		}
@@ -125,13 +125,13 @@ func slowestByName(list []subscriber) map[chunk.Incarnation]map[string]subscribe
 			streams[sub.Stream] = map[string]subscriber{}
 		}
 		named := streams[sub.Stream]
-		if other, ok := named[string(sub.Reference)]; ok {
+		if other, ok := named[string(sub.ConsumerName)]; ok {
 			sub.Done = min(sub.Done, other.Done)
 			sub.Scan = tracking.Scan{From: max(sub.Scan.From, other.Scan.From), To: min(sub.Scan.To, other.Scan.To)}
 		} else if len(named) == subscribersMax {
 			continue
 		}
-		named[string(sub.Reference)] = sub
+		named[string(sub.ConsumerName)] = sub
 	}
 	return streams
 }

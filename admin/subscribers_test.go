@@ -9,13 +9,13 @@ import (
 
 func TestSlowestByName(t *testing.T) {
 	list := []subscriber{
-		{Reference: []byte("two filters"), Done: 90, Scan: tracking.Scan{From: 5, To: 90}},
-		{Reference: []byte("two filters"), Done: 70, Scan: tracking.Scan{From: 3, To: 70}},
-		{Reference: []byte("one filter"), Done: 20},
-		{Reference: []byte("one filter"), Done: 90, Scan: tracking.Scan{From: 5, To: 90}},
+		{ConsumerName: []byte("two filters"), Done: 90, Scan: tracking.Scan{From: 5, To: 90}},
+		{ConsumerName: []byte("two filters"), Done: 70, Scan: tracking.Scan{From: 3, To: 70}},
+		{ConsumerName: []byte("one filter"), Done: 20},
+		{ConsumerName: []byte("one filter"), Done: 90, Scan: tracking.Scan{From: 5, To: 90}},
 	}
 	for i := range subscribersMax {
-		list = append(list, subscriber{Reference: fmt.Append(nil, i)})
+		list = append(list, subscriber{ConsumerName: fmt.Append(nil, i)})
 	}
 	named := slowestByName(list)[0]
 	if got := named["two filters"]; got.Done != 70 || got.Scan != (tracking.Scan{From: 5, To: 70}) {

@@ -32,12 +32,12 @@ func boundedConsumers(names []string, partitions int) lag.SuperConsumers {
 
 // superReaders are references with a stored offset in a super stream.
 type superReaders struct {
-	VHost      string   `json:"vhost"`
-	Name       string   `json:"name"`
-	References [][]byte `json:"references"` // may not be UTF-8
+	VHost         string   `json:"vhost"`
+	Name          string   `json:"name"`
+	ConsumerNames [][]byte `json:"references"` // may not be UTF-8
 }
 
-// superReadersRoute is for peers only.
+// superReadersRoute lists the consumer names of the partitions that this node leads. It is for peers only.
 func superReadersRoute(local *LocalReplicas) Route {
 	return NewRoute("GET", superReadersPath, Monitor, func(r *Request) (any, error) {
 		return ledSuperReaders(r.Context(), local, r.View)
@@ -67,7 +67,7 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 		}
 		readers := superReaders{VHost: super.VHost, Name: super.Name}
 		for _, name := range boundedConsumers(names, len(streams)) {
-			readers.References = append(readers.References, []byte(name))
+			readers.ConsumerNames = append(readers.ConsumerNames, []byte(name))
 		}
 		if len(names) > 0 {
 			list = append(list, readers)
@@ -140,7 +140,7 @@ func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]lag.Sup
 		answers[part.node] = part.value
 		for _, readers := range part.value {
 			if super, ok := view.SuperStream(readers.VHost, readers.Name); ok {
-				for _, name := range readers.References {
+				for _, name := range readers.ConsumerNames {
 					names[super] = append(names[super], string(name))
 				}
 			}

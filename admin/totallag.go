@@ -14,8 +14,8 @@ type TotalLag struct {
 // totalLag counts by the rule of lag.SuperConsumers, also for a name that has stored nothing anywhere.
 // So a service that is scaled to zero starts when its first message arrives.
 func (s *Streams) totalLag(r *Request) (any, error) {
-	reference := r.PathValue("reference")
-	if err := checkReference(reference); err != nil {
+	consumerName := r.PathValue("reference")
+	if err := checkReference(consumerName); err != nil {
 		return nil, err
 	}
 	streams, err := r.streams()
@@ -24,7 +24,7 @@ func (s *Streams) totalLag(r *Request) (any, error) {
 	}
 	total := TotalLag{Partitions: len(streams)}
 	err = AskLeaders(s.peers, r, streams, func(stream *catalog.Stream) string {
-		return streamPath(stream) + "/tracking/" + router.Escape(reference) + "?unstored=true&subscribed=true"
+		return streamPath(stream) + "/tracking/" + router.Escape(consumerName) + "?unstored=true&subscribed=true"
 	}, func(answer TrackingEntry) { total.Messages += *answer.Lag })
 	return total, err
 }

@@ -123,7 +123,7 @@ func (s *service) fetchFrom(ctx context.Context, r *admin.Request, node string, 
 
 // takenPoint is a replica's answer to one request of a fetch.
 type takenPoint struct {
-	local
+	localReplica
 	index int
 	point *replication.RestorePoint
 	err   error
@@ -144,12 +144,12 @@ func (s *service) fetchAtLeader(r *admin.Request) (any, error) {
 			continue
 		}
 		replica.BeginRestorePoint(func(point *replication.RestorePoint, err error) {
-			taken <- takenPoint{local{&s.Parts, stream, replica, s.mirrorRestorePoints}, i, point, err}
+			taken <- takenPoint{localReplica{&s.Parts, stream, replica, s.mirrorRestorePoints}, i, point, err}
 		})
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
-	a := fetchAnswer{request: r, starts: r.Query("starts") == "true"}
+	a := fetchAnswer{request: r, includesStarts: r.Query("starts") == "true"}
 	a.pointBytes, _ = strconv.Atoi(r.Query("bytes")) // the receiving node has set it
 	if r.Query("chunks") == "true" {
 		a.chunkBytes = a.pointBytes
@@ -168,7 +168,7 @@ func (s *service) fetchAtLeader(r *admin.Request) (any, error) {
 // fetchAnswer builds one leader's results.
 type fetchAnswer struct {
 	request                *admin.Request
-	starts                 bool // see ReferencesOf
+	includesStarts         bool // see TrackingOf
 	pointBytes, chunkBytes int  // that are left
 }
 
@@ -178,7 +178,7 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 	} else if t.err != nil {
 		return FetchResult{Status: FetchAlone}
 	}
-	batch := t.batchOf(t.point, a.starts)
+	batch := t.batchOf(t.point, a.includesStarts)
 	batch.Description.Time = time.Time{} // it would make every restore point differ
 	result := FetchResult{Status: FetchUnchanged, Incarnation: q.Incarnation, Epoch: t.point.Epoch}
 	point := batch.Encode()

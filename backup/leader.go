@@ -23,15 +23,15 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// local answers a call from this node's replica. Except in survivor.go, that is the stream's leader.
-type local struct {
+// localReplica answers a call from this node's replica. Except in survivor.go, that is the stream's leader.
+type localReplica struct {
 	*admin.Parts
 	stream              *catalog.Stream
 	replica             *replication.Replica
 	mirrorRestorePoints *mirrorRestorePoints
 }
 
-func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) admin.Handler {
+func (s *service) atReplica(handle func(localReplica, *admin.Request) (any, error)) admin.Handler {
 	return func(r *admin.Request) (any, error) {
 		stream, err := s.find(r)
 		if err != nil {
@@ -41,7 +41,7 @@ func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) adm
 		if !ok {
 			return nil, admin.ErrNotLed
 		}
-		result, err := handle(local{&s.Parts, stream, replica, s.mirrorRestorePoints}, r)
+		result, err := handle(localReplica{&s.Parts, stream, replica, s.mirrorRestorePoints}, r)
 		_, refused := errors.AsType[*replication.RefusedError](err)
 		switch {
 		case errors.Is(err, replication.ErrRestoreBatch):
@@ -59,7 +59,7 @@ func (s *service) atReplica(handle func(local, *admin.Request) (any, error)) adm
 }
 
 // restorePoint answers with the stream's description, stored offsets and sequences at one moment.
-func (l local) restorePoint(r *admin.Request) (any, error) {
+func (l localReplica) restorePoint(r *admin.Request) (any, error) {
 	point, err := replication.Await(r.Context(), l.replica.BeginRestorePoint)
 	if err != nil {
 		return nil, err
@@ -67,16 +67,16 @@ func (l local) restorePoint(r *admin.Request) (any, error) {
 	return l.answerRestorePoint(r, point), nil
 }
 
-func (l local) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
+func (l localReplica) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
 	batch := &archive.Batch{Description: DescriptionOf(l.stream)}
 	batch.Description.Time = time.UnixMilli(int64(point.Time)).UTC()
 	batch.Description.Extent = archive.Extent{First: point.First, Next: point.Next, GapOffsets: point.GapOffsets}
 	batch.Description.Gaps = point.Gaps
-	batch.Offsets, batch.Sequences = ReferencesOf(point, withStarts)
+	batch.Offsets, batch.Sequences = TrackingOf(point, withStarts)
 	return batch
 }
 
-func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
+func (l localReplica) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
 	s := l.stream
 	batch := l.batchOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
 	if r.Query("checkpoint") == "true" {
@@ -93,9 +93,9 @@ func (l local) answerRestorePoint(r *admin.Request, point *replication.RestorePo
 	return binary(body)
 }
 
-// ReferencesOf returns a restore point's stored offsets and sequences. withStarts includes the consumers that
+// TrackingOf returns a restore point's stored offsets and sequences. withStarts includes the consumers that
 // begin at offset 0.
-func ReferencesOf(point *replication.RestorePoint, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
+func TrackingOf(point *replication.RestorePoint, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
 	stored := point.Offsets
 	if withStarts {
 		stored = slices.Concat(stored, point.Starts)
@@ -138,7 +138,7 @@ func (m *mirrorRestorePoints) first(user string, stream chunk.Incarnation) bool 
 // retention has deleted. The commands of release 0.2 don't send ?shared=true, and get each
 // sub-batch in a chunk of its own. An accepted loss becomes an offset gap, unless the caller
 // sends ?lost=show because it reports what it lacks.
-func (l local) chunks(r *admin.Request) (any, error) {
+func (l localReplica) chunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {
 		return nil, err
@@ -199,7 +199,7 @@ func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
 const bucketWait = 10 * time.Second
 
 // read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
-func (l local) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool, bytesMax int) (batch archive.Batch, _ error) {
+func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool, bytesMax int) (batch archive.Batch, _ error) {
 	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
 	if err != nil {
 		return batch, err
@@ -268,7 +268,7 @@ func ChunkOf(view *segstore.View) (archive.Chunk, error) {
 }
 
 // append answers when a majority has synced the batch in the body.
-func (l local) append(r *admin.Request) (any, error) {
+func (l localReplica) append(r *admin.Request) (any, error) {
 	if !l.stream.Restoring() {
 		return nil, fmt.Errorf("%w: %q is not being restored", catalog.ErrUnsafe, l.stream.Name)
 	}
@@ -306,7 +306,7 @@ func Append(ctx context.Context, leader *replication.Replica, batch *archive.Bat
 }
 
 // finish opens the stream to clients, and answers when its leader takes publishers.
-func (l local) finish(r *admin.Request) (any, error) {
+func (l localReplica) finish(r *admin.Request) (any, error) {
 	var body Finish
 	if text, err := io.ReadAll(r.Body); err != nil || len(text) > 0 && json.Unmarshal(text, &body) != nil {
 		return nil, fmt.Errorf("%w: it does not list the stream's offset gaps", admin.ErrBadBody)

@@ -34,8 +34,8 @@ const (
 	ownFreeSpacePath = "/peer" + Path + "room"
 	// bodyBytesMax fits the largest message, and is less than a link's largest request.
 	bodyBytesMax = 16<<20 + 512<<10
-	// forwardedRestorePointBytesMax bounds a restore point (a stream's stored offsets and sequences at
-	// one moment) that one node fetches from another. It must fit one answer to be consistent.
+	// forwardedRestorePointBytesMax bounds a restore point that one node fetches from another. It must fit one
+	// answer to be consistent.
 	forwardedRestorePointBytesMax = 16 << 20
 	// callTimeout bounds the wait for a majority. The command then tries again.
 	callTimeout = 15 * time.Second
@@ -144,14 +144,14 @@ func Extend(server *admin.Server, parts admin.Parts) {
 	)
 	server.ExtendPeers(
 		route("GET", ownFreeSpacePath, s.ownFreeSpace),
-		route("GET", leaderPrefix+Path+"cut", s.atReplica(local.restorePoint)),
-		route("GET", leaderPrefix+Path+"chunks", s.atReplica(local.chunks)),
+		route("GET", leaderPrefix+Path+"cut", s.atReplica(localReplica.restorePoint)),
+		route("GET", leaderPrefix+Path+"chunks", s.atReplica(localReplica.chunks)),
 		route("POST", leaderPrefix+Path+"fetch", s.fetchAtLeader),
-		route("POST", leaderPrefix+Path+"append", s.atReplica(local.append)),
-		route("POST", leaderPrefix+Path+"finish", s.atReplica(local.finish)),
-		route("GET", copyPrefix+Path+"state", s.atReplica(local.copyState)),
-		route("GET", copyPrefix+Path+"cut", s.atReplica(local.copyRestorePoint)),
-		route("GET", copyPrefix+Path+"chunks", s.atReplica(local.copyChunks)),
+		route("POST", leaderPrefix+Path+"append", s.atReplica(localReplica.append)),
+		route("POST", leaderPrefix+Path+"finish", s.atReplica(localReplica.finish)),
+		route("GET", copyPrefix+Path+"state", s.atReplica(localReplica.copyState)),
+		route("GET", copyPrefix+Path+"cut", s.atReplica(localReplica.copyRestorePoint)),
+		route("GET", copyPrefix+Path+"chunks", s.atReplica(localReplica.copyChunks)),
 	)
 }
 

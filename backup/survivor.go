@@ -111,7 +111,7 @@ func sourceOf(stream *catalog.Stream, copies []Copy) (s Source) {
 	return s
 }
 
-func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
+func (l localReplica) ownCopy(ctx context.Context, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	var own replication.Copy
 	var point *replication.RestorePoint
 	err := replication.AwaitDone(ctx, func(done func(error)) {
@@ -128,7 +128,7 @@ func (l local) ownCopy(ctx context.Context, withRestorePoint bool) (replication.
 }
 
 // copyState answers with this node's Copy.
-func (l local) copyState(r *admin.Request) (any, error) {
+func (l localReplica) copyState(r *admin.Request) (any, error) {
 	own, _, err := l.ownCopy(r.Context(), false)
 	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.NonVoting, own.Damaged, !own.TrackingKnown}, err
 }
@@ -138,7 +138,7 @@ var errChanged = errors.New("the copy has changed while it was read")
 // unchanged describes this node's copy like ownCopy. It fails with errChanged unless the log still ends in the epoch
 // ?epoch=, at or after ?lsn=. Within one epoch a log only grows, so this check ensures that all calls of an export
 // read the same messages.
-func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
+func (l localReplica) unchanged(r *admin.Request, withRestorePoint bool) (replication.Copy, *replication.RestorePoint, error) {
 	epoch, errEpoch := strconv.ParseUint(r.Query("epoch"), 10, 64)
 	lsn, errLSN := strconv.ParseUint(r.Query("lsn"), 10, 64)
 	if errEpoch != nil || errLSN != nil {
@@ -152,7 +152,7 @@ func (l local) unchanged(r *admin.Request, withRestorePoint bool) (replication.C
 }
 
 // copyRestorePoint answers with a restore point of this node's replica, which need not be the leader.
-func (l local) copyRestorePoint(r *admin.Request) (any, error) {
+func (l localReplica) copyRestorePoint(r *admin.Request) (any, error) {
 	_, point, err := l.unchanged(r, true)
 	if err != nil {
 		return nil, err
@@ -163,7 +163,7 @@ func (l local) copyRestorePoint(r *admin.Request) (any, error) {
 // copyChunks answers with a batch of chunks from this node's replica, which need not be the leader. It reads up to
 // the log's end, whether that is committed or not. It passes over damage, and over what the bucket lacks, so the
 // batch may begin after ?from=. An empty batch means that nothing more can be read.
-func (l local) copyChunks(r *admin.Request) (any, error) {
+func (l localReplica) copyChunks(r *admin.Request) (any, error) {
 	from, to, err := rangeOf(r)
 	if err != nil {
 		return nil, err

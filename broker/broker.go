@@ -49,7 +49,7 @@ type Broker struct {
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	obstacles      atomic.Pointer[Obstacles]
-	sentAway       sentAway
+	sentAway       redirectedStreams
 
 	context context.Context // ends when the broker closes
 	cancel  context.CancelFunc

@@ -129,24 +129,23 @@ func (c *Client) FirstOffset(stream *catalog.Stream) (chunk.Offset, error) {
 	})
 }
 
-// StoredOffset asks a stream's leader for the offset stored under a consumer name (reference). The result may be the
+// StoredOffset asks a stream's leader for the offset stored under a consumer name. The result may be the
 // marker tracking.AtStart, which means that the consumer begins at offset 0 and has stored nothing yet.
-func (c *Client) StoredOffset(stream, reference string) (offset chunk.Offset, known bool, err error) {
+func (c *Client) StoredOffset(stream, consumerName string) (offset chunk.Offset, known bool, err error) {
 	known, err = awaitLeader(&c.streams, func() (known bool, err error) {
 		leader, err := c.streams.leader(stream)
 		if err == nil {
-			offset, known, err = leader.QueryOffset(reference)
+			offset, known, err = leader.QueryOffset(consumerName)
 		}
 		return known, err
 	})
 	return offset, known, err
 }
 
-// StoreOffset stores an offset under a consumer name (reference), unless the stream is gone. Any goroutine
-// may call it.
-func (c *Client) StoreOffset(stream *catalog.Stream, reference string, offset chunk.Offset) {
+// StoreOffset stores an offset under a consumer name, unless the stream is gone. Any goroutine may call it.
+func (c *Client) StoreOffset(stream *catalog.Stream, consumerName string, offset chunk.Offset) {
 	if leader, err := c.streams.storer(stream.Name); err == nil && leader.Stream.Incarnation == stream.Incarnation {
-		_ = leader.StoreOffset(reference, offset) // no protocol answers a store
+		_ = leader.StoreOffset(consumerName, offset) // no protocol answers a store
 	}
 }
 
@@ -240,7 +239,7 @@ func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reas
 	b.Received = uptime()
 	err := c.flow.await(func() bool {
 		switch node := c.flow.node; {
-		case node.alarm.Load():
+		case node.hasAlarm.Load():
 			blocked(node.reason())
 		case node.diskAlarm.Load() && c.streams.ledHere(stream):
 			blocked("low on disk")

@@ -80,7 +80,7 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 
 // confirmed confirms at least one id. It overwrites ids.
 func (c *confirmer) confirmed(p *publisher, ids []uint64) {
-	if p.reference == "" { // its ids are opaque, and a repeated one is not a duplicate
+	if p.publisherName == "" { // its ids are opaque, and a repeated one is not a duplicate
 		c.appendConfirms(p, ids)
 		return
 	}

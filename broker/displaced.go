@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// displacedCheckEvery is how often a connection asks whether its displaced publishers may come
-	// back. A publisher is displaced when a newer one declares the same reference (deduplication name).
+	// displacedCheckEvery is how often a connection asks whether its displaced publishers may come back. A
+	// publisher is displaced when a newer one declares the same publisher name.
 	displacedCheckEvery = time.Second
 	// displacedFreeChecks is how many checks in a row must find a reference free. The delay lets the
 	// newer publisher reconnect, so that the two don't keep displacing each other.
@@ -98,7 +98,7 @@ func isFree(streams *locator, p *publisher) bool {
 	if err != nil {
 		return errors.Is(err, route.ErrStreamMissing)
 	}
-	inUse, err := leader.InUse(p.reference)
+	inUse, err := leader.InUse(p.publisherName)
 	return err == nil && !inUse
 }
 

@@ -16,7 +16,7 @@ import (
 // nodeFlow is the backpressure on all publishers of a node.
 type nodeFlow struct {
 	unconfirmed atomic.Int64   // bytes of all connections
-	alarm       atomic.Bool    // reasons is not empty
+	hasAlarm    atomic.Bool    // reasons is not empty
 	diskAlarm   atomic.Bool    // only the streams that this node leads are blocked
 	capacity    wait.Broadcast // unconfirmed fell below its limit, an alarm changed, or a leader moved during the disk alarm
 
@@ -31,7 +31,7 @@ func (n *nodeFlow) setAlarm(reason string, on bool) {
 	if on {
 		n.reasons = append(n.reasons, reason)
 	}
-	n.alarm.Store(len(n.reasons) > 0)
+	n.hasAlarm.Store(len(n.reasons) > 0)
 }
 
 // reason returns the reasons of the alarm.
@@ -42,7 +42,7 @@ func (n *nodeFlow) reason() string {
 }
 
 // stopsLeaders reports whether an alarm blocks the publishers of streams that this node leads.
-func (n *nodeFlow) stopsLeaders() bool { return n.alarm.Load() || n.diskAlarm.Load() }
+func (n *nodeFlow) stopsLeaders() bool { return n.hasAlarm.Load() || n.diskAlarm.Load() }
 
 // flow is the backpressure on one connection. The broker
 // stops reading, and TCP slows the client down.
@@ -149,7 +149,7 @@ func (f *flow) belowLimits(bytes int) bool {
 // passes, because its batch fails at once. Blocking it would stop the reading of the connection, on which the client
 // may be asking for the new leader.
 func (f *flow) hasCapacity(p *publisher, bytes int) bool {
-	return f.belowLimits(bytes) && !f.node.alarm.Load() && (!f.node.diskAlarm.Load() || !p.local) || p.closed.Load()
+	return f.belowLimits(bytes) && !f.node.hasAlarm.Load() && (!f.node.diskAlarm.Load() || !p.leaderIsLocal) || p.closed.Load()
 }
 
 // awaitCapacity blocks while the connection or the node has too many unconfirmed bytes, or an alarm is on.

@@ -28,7 +28,7 @@ type handshake struct {
 	frameMax         uint32 // bounds the node's answers from Open on
 	heartbeatSeconds uint32
 	deliverV2        atomic.Bool // the client understands version 2 of Deliver
-	unshared         atomic.Bool // the client needs each sub-batch (packed entry) in a chunk of its own
+	unshared         atomic.Bool // the client needs each sub-batch in a chunk of its own
 }
 
 func (s *session) peerProperties(q *wire.PeerProperties) error {
@@ -91,9 +91,9 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 	}
 	id, err := s.Authenticate(logins.StreamPort, q.Mechanism, q.Data)
 	switch {
-	case noGuess(err):
+	case isUnrelatedToPassword(err):
 		s.refuse(q, err)
-		return answered{err}
+		return closeAfterAnswers{err}
 	case errors.Is(err, logins.ErrLate):
 		return err // an answer would say that the password is wrong
 	case err != nil:
@@ -166,7 +166,7 @@ func (s *session) open(q *wire.Open) error {
 		return s.refuseLater(q, wire.CodeVirtualHostAccessFailure, err, arrived)
 	case err != nil:
 		s.refuse(q, err)
-		return answered{err}
+		return closeAfterAnswers{err}
 	}
 	h.state = open
 	limit, _ := s.config.frameLimit()

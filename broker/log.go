@@ -35,7 +35,7 @@ func (c *Client) logEnd(err error) {
 	switch {
 	case c.account.Dropped():
 		b.warn(c.conn.Peer, errMemory, "connection", c.name)
-	case errors.Is(err, socket.ErrHandshake) && (disconnected(err) || b.context.Err() != nil):
+	case errors.Is(err, socket.ErrHandshake) && (isDisconnect(err) || b.context.Err() != nil):
 		// a probe that only checks whether the port is open
 	case errors.Is(err, socket.ErrHandshake):
 		b.warn(c.conn.Peer, err, "guess", guessTLSFailure(err))
@@ -55,8 +55,8 @@ func (c *Client) logEnd(err error) {
 // errMemory says that the connection was closed to free memory for others.
 var errMemory = errors.New("the memory for connections is spent, and this one kept much of it waiting: see memory.limit")
 
-// disconnected reports whether err only says that one side closed the socket.
-func disconnected(err error) bool {
+// isDisconnect reports whether err only says that one side closed the socket.
+func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET)
 }
 

@@ -35,14 +35,14 @@ func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, 
 	if !c.frames.Until.IsZero() {
 		c.frames.Until = c.frames.Until.Add(time.Since(began))
 	}
-	if err != nil && !errors.Is(err, logins.ErrLate) && !noGuess(err) {
+	if err != nil && !errors.Is(err, logins.ErrLate) && !isUnrelatedToPassword(err) {
 		c.broker.stats.failedLogins.Add(1)
 	}
 	return id, err
 }
 
-// noGuess reports whether a login failed for a reason other than its password.
-func noGuess(err error) bool {
+// isUnrelatedToPassword reports whether a login failed for a reason other than its password.
+func isUnrelatedToPassword(err error) bool {
 	return errors.Is(err, logins.ErrMechanism) || errors.Is(err, logins.ErrMalformed) || errors.Is(err, logins.ErrLoopbackOnly)
 }
 

@@ -52,7 +52,7 @@ func (s *session) publish(payload []byte) error {
 		s.refuseEntries(&frame, frame.Accepted, wire.CodePreconditionFailed)
 		// A publisher with a deduplication name must end here. If it stored a later batch, the refused entries would
 		// count as duplicates when the client resends them.
-		if p.reference != "" {
+		if p.publisherName != "" {
 			p.hasGap.Store(true)
 			s.uses.drop(p.use.stream.Incarnation, allPublishers)
 		}
@@ -85,7 +85,7 @@ func (p *publisher) Confirmed(b *replication.Batch) { p.out.addOutcome(p, b, nil
 
 // Failed takes back a batch of which nothing will be confirmed. It must not block the replica.
 func (p *publisher) Failed(b *replication.Batch, err error) {
-	if p.reference != "" && route.LeavesGap(err) {
+	if p.publisherName != "" && route.LeavesGap(err) {
 		p.hasGap.Store(true) // before a later batch comes
 	}
 	p.out.addOutcome(p, b, err)

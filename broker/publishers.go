@@ -18,15 +18,15 @@ const referenceMax = 255
 // publisher is one declared publisher. An id that is declared again gets a new publisher, so late
 // confirms still find the old one and are dropped.
 type publisher struct {
-	id        uint8
-	reference string
-	use       *streamUse
-	leader    route.Publisher
-	epoch     chunk.Epoch // of that leader
-	local     bool        // that leader is on this node
-	slot      slot
-	flow      *flow   // counts its batches
-	out       *outbox // takes them back
+	id            uint8
+	publisherName string
+	use           *streamUse
+	leader        route.Publisher
+	epoch         chunk.Epoch // of that leader
+	leaderIsLocal bool        // that leader is on this node
+	slot          slot
+	flow          *flow   // counts its batches
+	out           *outbox // takes them back
 
 	closed    atomic.Bool // the id no longer means this publisher
 	displaced atomic.Bool // a newer publisher has taken the reference over
@@ -54,9 +54,9 @@ func (s *session) declarePublisher(q *wire.DeclarePublisher) error {
 
 // addPublisher makes its checks in RabbitMQ's order, so that clients get the same codes.
 func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error {
-	count, idInUse, referenceInUse := s.uses.publishersLike(q.PublisherID, q.Reference, q.Stream)
+	count, idInUse, nameInUse := s.uses.publishersLike(q.PublisherID, q.Reference, q.Stream)
 	switch {
-	case s.broker.flow.alarm.Load():
+	case s.broker.flow.hasAlarm.Load():
 		return route.ErrAlarm
 	case s.broker.flow.diskAlarm.Load() && s.streams.ledHere(q.Stream):
 		return errDiskAlarm
@@ -68,7 +68,7 @@ func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error
 		return errReferenceTooLong
 	case idInUse:
 		return errPublisherInUse
-	case q.Reference != "" && referenceInUse:
+	case q.Reference != "" && nameInUse:
 		return errReferenceInUse
 	}
 	defer s.access.quota.EndReservation()
@@ -96,10 +96,10 @@ func (s *session) openPublisher(q *wire.DeclarePublisher, claim *nameClaim) (*pu
 	}
 	stream := leader.Stream.Incarnation
 	p := &publisher{
-		id: q.PublisherID, reference: q.Reference, use: use, epoch: leader.Stream.Epoch,
+		id: q.PublisherID, publisherName: q.Reference, use: use, epoch: leader.Stream.Epoch,
 		slot: slot{s.access.quota, &s.broker.stats.publishers}, flow: &s.flow, out: &s.out,
 	}
-	p.local = string(leader.Stream.Leader.Node) == s.config.NodeName
+	p.leaderIsLocal = string(leader.Stream.Leader.Node) == s.config.NodeName
 	if p.leader, err = claim.declare(&leader, s.broker.directory.View(), q.Reference, func() { s.uses.drop(stream, lostPublishers) }); err != nil {
 		s.uses.cancel(use)
 		return nil, err
@@ -109,7 +109,7 @@ func (s *session) openPublisher(q *wire.DeclarePublisher, claim *nameClaim) (*pu
 		return nil, route.ErrStreamMissing
 	}
 	s.displaced.forget(func(old *publisher) bool {
-		return old.id == p.id || old.reference == p.reference && old.use.stream.Name == q.Stream
+		return old.id == p.id || old.publisherName == p.publisherName && old.use.stream.Name == q.Stream
 	})
 	p.slot.take()
 	// An election may have begun before the publisher was registered.

@@ -12,8 +12,8 @@ import (
 // The commands in this file ask a replica, which route.Target reaches on this node or another.
 // They run under query (dispatch.go), which retries them and turns errors into response codes.
 
-// queryPublisherSequence answers the last publishing id of a reference (a publisher's deduplication
-// name), or 0. The leader checks with a quorum first, and the connection's other commands wait meanwhile.
+// queryPublisherSequence answers the last publishing id of a publisher name, or 0. The leader checks with
+// a quorum first, and the connection's other commands wait meanwhile.
 func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.Command, error) {
 	leader, err := s.streams.leaderToRead(q.Stream)
 	if err != nil {
@@ -35,13 +35,13 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 	if len(q.Reference) > referenceMax {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
-	reference := cmp.Or(q.Reference, emptyReference)
-	s.uses.accessed(leader.Stream.Incarnation, reference)
-	offset, known, err := leader.QueryOffset(reference)
+	consumerName := cmp.Or(q.Reference, emptyReference)
+	s.uses.accessed(leader.Stream.Incarnation, consumerName)
+	offset, known, err := leader.QueryOffset(consumerName)
 	var hidden string
 	if offset == tracking.AtStart && !s.handshake.extended {
 		known = false
-		hidden = reference
+		hidden = consumerName
 	}
 	s.uses.noteHiddenStart(leader.Stream.Incarnation, hidden)
 	if err == nil && !known {

@@ -43,7 +43,7 @@ type Connection struct {
 type Publisher struct {
 	ID                            int
 	Stream                        string
-	Reference                     string
+	PublisherName                 string
 	Published, Confirmed, Errored uint64
 }
 
@@ -133,7 +133,7 @@ func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consume
 	us.mu.Lock()
 	for _, p := range us.publishers {
 		publishers = append(publishers, Publisher{
-			ID: int(p.id), Stream: p.use.stream.Name, Reference: p.reference,
+			ID: int(p.id), Stream: p.use.stream.Name, PublisherName: p.publisherName,
 			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
 		})
 	}

@@ -134,17 +134,17 @@ func (us *streamUses) dropSoon(p *publisher) {
 	})
 }
 
-// sentAway knows the streams whose consumers this node has sent away within sentAwayFor.
+// redirectedStreams knows the streams whose consumers this node has sent away within sentAwayFor.
 //
 // On the last living node, consumers come back and leave in turns without end. If each of them
 // prolonged that time, Metadata answers would never name this node. So they begin a new one only
 // after a pause of the same length.
-type sentAway struct {
+type redirectedStreams struct {
 	mu sync.Mutex // guards at
 	at map[chunk.Incarnation]time.Time
 }
 
-func (s *sentAway) add(stream chunk.Incarnation, returned bool) {
+func (s *redirectedStreams) add(stream chunk.Incarnation, returned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if _, recent := s.at[stream]; recent && returned {
@@ -156,14 +156,14 @@ func (s *sentAway) add(stream chunk.Incarnation, returned bool) {
 	s.at[stream] = time.Now()
 }
 
-func (s *sentAway) has(stream chunk.Incarnation) bool {
+func (s *redirectedStreams) has(stream chunk.Incarnation) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at, ok := s.at[stream]
 	return ok && time.Since(at) <= sentAwayFor
 }
 
-func (s *sentAway) expire() {
+func (s *redirectedStreams) expire() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	maps.DeleteFunc(s.at, func(_ chunk.Incarnation, at time.Time) bool { return time.Since(at) > 2*sentAwayFor })

@@ -58,7 +58,7 @@ func (o *Obstacles) Service(node string, s *catalog.Stream) Service {
 	return service
 }
 
-// ReachesMajority reports whether the node has links to a quorum (a majority) of a stream's voters.
+// ReachesMajority reports whether the node has links to a quorum of a stream's voters.
 func (o *Obstacles) ReachesMajority(s *catalog.Stream) bool {
 	return isMajority(s, func(node string) bool { return !slices.Contains(o.Unreached, node) })
 }

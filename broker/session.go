@@ -67,7 +67,7 @@ func (s *session) Run() error {
 	s.streams.awaitStores(s.uses.allSubscriptions()...)
 	s.uses.dropAll()
 	s.Leave()
-	if kind, ok := errors.AsType[ending](err); ok {
+	if kind, ok := errors.AsType[closeError](err); ok {
 		kind.end(s)
 	} else if errors.Is(err, io.EOF) || errors.Is(err, wait.ErrStopping) {
 		s.shutDown() // the client may still be reading
@@ -108,8 +108,9 @@ func (s *session) RecheckAccess() {
 	s.uses.dropForbidden(&s.access)
 }
 
-// recheckUnless must be called after registering a connection, publisher or subscription. The user
-// may have lost the permission just before, when RecheckAccess could not yet find the new object.
+// recheckUnless checks the session's access again, unless it is still allowed. It must be called after
+// registering a connection, publisher or subscription. The user may have lost the permission just before, when
+// RecheckAccess could not yet find the new object.
 func (s *session) recheckUnless(stillAllowed bool) {
 	if !stillAllowed {
 		s.RecheckAccess()
@@ -141,9 +142,9 @@ func (c clientClose) end(s *session) {
 	s.shutDown()
 }
 
-// ending is an error of a handler that also says how to close the connection. The publishers and
+// closeError is an error of a handler that also says how to close the connection. The publishers and
 // subscriptions are dropped before end is called.
-type ending interface {
+type closeError interface {
 	error
 	end(*session)
 }
@@ -176,12 +177,12 @@ func (v violation) end(s *session) {
 	s.shutDown()
 }
 
-// answered ends a connection once the answers in its outbox are written.
-type answered struct{ cause error }
+// closeAfterAnswers ends a connection once the answers in its outbox are written.
+type closeAfterAnswers struct{ cause error }
 
-func (a answered) Error() string  { return "answered and closed: " + a.cause.Error() }
-func (a answered) Unwrap() error  { return a.cause }
-func (a answered) end(s *session) { s.shutDown() }
+func (a closeAfterAnswers) Error() string  { return "answered and closed: " + a.cause.Error() }
+func (a closeAfterAnswers) Unwrap() error  { return a.cause }
+func (a closeAfterAnswers) end(s *session) { s.shutDown() }
 
 // delayedRefusal ends a connection with an answer that is held back, to slow down guessing.
 type delayedRefusal struct {

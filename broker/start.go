@@ -19,9 +19,9 @@ import (
 func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpec) (*segstore.Reader, route.Start, error) {
 	stream := sub.use.stream.Name
 	spec := specOf(from)
-	reference := s.uses.takeReference(sub.use, name)
-	if spec.Kind == segstore.Next && reference != "" {
-		atStart, err := awaitLeader(&s.streams, func() (bool, error) { return s.streams.isAtStart(stream, reference) })
+	consumerName := s.uses.takeReference(sub.use, name)
+	if spec.Kind == segstore.Next && consumerName != "" {
+		atStart, err := awaitLeader(&s.streams, func() (bool, error) { return s.streams.isAtStart(stream, consumerName) })
 		if err != nil {
 			return nil, route.Start{}, err
 		}
@@ -35,22 +35,22 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 }
 
 // isAtStart asks the leader whether a reference has the value tracking.AtStart.
-func (l *locator) isAtStart(stream, reference string) (bool, error) {
+func (l *locator) isAtStart(stream, consumerName string) (bool, error) {
 	leader, err := l.leader(stream)
 	if err != nil {
 		return false, err
 	}
-	offset, known, err := leader.QueryOffset(reference)
+	offset, known, err := leader.QueryOffset(consumerName)
 	return known && offset == tracking.AtStart, err
 }
 
 // noteHiddenStart records the reference whose start the stream's latest QueryOffset has answered with
 // "no offset". It is empty after any other answer.
-func (us *streamUses) noteHiddenStart(stream chunk.Incarnation, reference string) {
+func (us *streamUses) noteHiddenStart(stream chunk.Incarnation, consumerName string) {
 	us.mu.Lock()
 	defer us.mu.Unlock()
 	if use := us.byStream[stream]; use != nil {
-		use.hiddenStart = strings.Clone(reference)
+		use.hiddenStart = strings.Clone(consumerName)
 	}
 }
 

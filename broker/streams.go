@@ -53,7 +53,8 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	return nil
 }
 
-// parseArguments never refuses arguments that have no effect. It drops them if they are too large.
+// parseArguments converts a client's properties to a stream's arguments. It never refuses arguments that have
+// no effect. It drops them if they are too large.
 func (s *session) parseArguments(stream string, properties wire.Properties) (catalog.Arguments, error) {
 	given := properties.Map()
 	arguments, err := catalog.ParseArguments(given)

@@ -378,7 +378,7 @@ func TestConnections_areListedAndClosed(t *testing.T) {
 			c.FrameMax != 1<<20 || c.Name != p.LocalAddr().String()+" -> "+h.addr {
 			t.Errorf("connection %+v", c)
 		}
-		if got := c.Publishers[0]; got.ID != 4 || got.Reference != "ref" || got.Stream != "s" {
+		if got := c.Publishers[0]; got.ID != 4 || got.PublisherName != "ref" || got.Stream != "s" {
 			t.Errorf("publisher %+v", got)
 		}
 		if got := c.Consumers[0]; got.SubscriptionID != 2 || got.Stream != "s" || got.Properties["identifier"] != "tag" || got.Offset != -1 {

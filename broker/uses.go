@@ -83,13 +83,13 @@ func (us *streamUses) publisher(id uint8) *publisher {
 
 // publishersLike counts all publishers, and reports whether one has the id, or the deduplication
 // name on the stream.
-func (us *streamUses) publishersLike(id uint8, reference, stream string) (count int, idInUse, referenceInUse bool) {
+func (us *streamUses) publishersLike(id uint8, publisherName, stream string) (count int, idInUse, nameInUse bool) {
 	us.mu.Lock()
 	defer us.mu.Unlock()
 	for _, p := range us.publishers {
-		referenceInUse = referenceInUse || p.reference == reference && p.use.stream.Name == stream
+		nameInUse = nameInUse || p.publisherName == publisherName && p.use.stream.Name == stream
 	}
-	return len(us.publishers), us.publishers[id] != nil, referenceInUse
+	return len(us.publishers), us.publishers[id] != nil, nameInUse
 }
 
 // subscription returns the subscription with an id, or nil.

@@ -22,10 +22,9 @@ const (
 	roundStreamsMax = 1000
 )
 
-// expirer applies retention and trims to the messages that only the bucket holds, for the streams
-// that this node leads. It raises Stored.First, the stream's first offset in the catalog, up to
-// the local log's start, and package saving raises it from there. A stream whose oldest part
-// (uploaded file of chunks) stays causes no request.
+// expirer applies retention and trims to the messages that only the bucket holds, for the streams that
+// this node leads. It raises Stored.First, the stream's first offset in the catalog, up to the local log's
+// start, and package saving raises it from there. A stream whose oldest part stays causes no request.
 type expirer struct {
 	parts  *admin.Parts
 	past   *history.Service
@@ -43,8 +42,8 @@ type expiry struct {
 	void retention.Trim
 }
 
-// raise is a step that raises Stored.First, with the retention limits that caused it.
-type raise struct {
+// expiryStep is a step that raises Stored.First, with the retention limits that caused it.
+type expiryStep struct {
 	step    catalog.StoreStep
 	replica *replication.Replica
 	policy  *retention.Policy
@@ -61,7 +60,7 @@ func (e *expirer) run(ctx context.Context) {
 	}
 }
 
-func (e *expirer) survey(ctx context.Context) (raises []raise) {
+func (e *expirer) survey(ctx context.Context) (raises []expiryStep) {
 	view := e.parts.Cluster.View()
 	if view.Bucket() == nil {
 		return nil
@@ -78,7 +77,7 @@ func (e *expirer) survey(ctx context.Context) (raises []raise) {
 		if !runs || replica.ElectionState().Leads != s.Epoch {
 			continue
 		}
-		r := raise{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
+		r := expiryStep{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
 		past := replica.Past()
 		logFirst := replica.LogFirst()
 		older := history.Empty(s, view.Bucket()) && logFirst > s.Stored.First
@@ -151,7 +150,7 @@ func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replic
 }
 
 // propose leaves out the streams whose limits have changed during the searches.
-func (e *expirer) propose(ctx context.Context, raises []raise) {
+func (e *expirer) propose(ctx context.Context, raises []expiryStep) {
 	var command catalog.StoreStreams
 	for _, r := range raises {
 		if now := r.replica.Past(); r.policy == nil || now != nil && now.Policy.BytesMax == r.policy.BytesMax && now.Policy.AgeMax == r.policy.AgeMax {

@@ -34,7 +34,7 @@ func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, err
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	offsets, sequences := backup.ReferencesOf(point, true)
+	offsets, sequences := backup.TrackingOf(point, true)
 	return &saving.RestorePoint{
 		Epoch: point.Epoch, Time: point.Time, First: point.LogFirst, Next: point.Next, Digest: point.Digest, Gaps: point.Gaps, Offsets: offsets, Sequences: sequences,
 		Checkpoint: point.Checkpoint,
@@ -81,9 +81,9 @@ func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chu
 	return yield(&c, err) && err == nil
 }
 
-// Totals returns the running totals of bytes and messages at an offset. If the log can't supply them, it returns the
-// totals at the stream's start. The messages before the offset then still count towards the stream's size, until a
-// part (an uploaded file of chunks) expires.
+// Totals returns the running totals of bytes and messages at an offset. If the log can't supply them, it
+// returns the totals at the stream's start. The messages before the offset then still count towards the
+// stream's size, until a part expires.
 func (l replicaLog) Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals {
 	if totals, ok := l.totalsAt(stored, at); ok {
 		return totals

@@ -52,11 +52,11 @@ func (s *Service) extend(server *admin.Server) {
 		post(Path+"/off", withBody(s.off)),
 	)
 	server.ExtendPeers(
-		admin.NewRoute(http.MethodGet, unsavedPath, admin.Administrator, func(*admin.Request) (any, error) { return admin.Across[unsaved]{Items: s.unsaved()}, nil }),
+		admin.NewRoute(http.MethodGet, unsavedPath, admin.Administrator, func(*admin.Request) (any, error) { return admin.Across[uploadState]{Items: s.unsaved()}, nil }),
 		post(checkPath, func(r *admin.Request) (any, error) { return s.check(r.Context()), nil }),
 		post(flushPath, withBody(func(r *admin.Request, streams []chunk.Incarnation) (any, error) {
 			err := s.saving.Flush(r.Context(), streams)
-			return flushed{admin.ErrorText(err), errors.Is(err, saving.ErrStarting)}, nil
+			return flushAnswer{admin.ErrorText(err), errors.Is(err, saving.ErrStarting)}, nil
 		})),
 		post(evictPath, withBody(s.evictLed)),
 		post(lagsPath, func(*admin.Request) (any, error) { return s.saving.Lags(), nil }),

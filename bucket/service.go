@@ -163,7 +163,7 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cl
 	var early atomic.Bool
 	for node, led := range byLeader {
 		group.Go(func() {
-			answer, err := admin.Post[flushed](ctx, s.peers, node, flushPath, "", led)
+			answer, err := admin.Post[flushAnswer](ctx, s.peers, node, flushPath, "", led)
 			if why := cmp.Or(admin.ErrorText(err), answer.Error); answer.Starting && f == cluster.ForGood {
 				early.Store(true)
 			} else if why != "" {
@@ -179,8 +179,8 @@ func (s *Service) SaveFirst(ctx context.Context, streams []*catalog.Stream, f cl
 	return nil
 }
 
-// flushed is a leader's answer to SaveFirst.
-type flushed struct {
+// flushAnswer is a leader's answer to SaveFirst.
+type flushAnswer struct {
 	Error    string `json:"error,omitempty"`
 	Starting bool   `json:"starting,omitempty"`
 }
@@ -204,7 +204,8 @@ func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 	return all
 }
 
-// Health never waits. It returns nil unless the node or its cluster has a bucket.
+// Health returns the bucket's part of the node's health. It never waits. It returns nil unless the node or its
+// cluster has a bucket.
 func (s *Service) Health() *admin.BucketHealth {
 	view := s.parts.Cluster.View()
 	b := view.Bucket()

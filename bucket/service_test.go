@@ -37,7 +37,7 @@ func TestManifest_marksHaltedStream(t *testing.T) {
 func TestStatus_isNotSavedDirectlyAfterAnExpiry(t *testing.T) {
 	point := catalog.SavedRestorePoint{Epoch: 1, Next: 30, Remainder: catalog.Totals{Messages: 30}, Sum: 1}
 	s := &catalog.Stream{Stored: catalog.Stored{Since: 1, First: 20, Next: 20, RestorePoint: point}}
-	if got := statusOf(&catalog.Bucket{Held: catalog.Claim{Serial: 1}}, s, unsaved{}, true); got.State != Saving {
+	if got := statusOf(&catalog.Bucket{Held: catalog.Claim{Serial: 1}}, s, uploadState{}, true); got.State != Saving {
 		t.Errorf("the status is %+v", got)
 	}
 }

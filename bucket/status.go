@@ -69,8 +69,8 @@ type StreamStatus struct {
 	UnsavedMS int64     `json:"unsaved_ms"`
 }
 
-// unsaved is what a leader knows of a stream. An entry without a stream only says that the node has answered.
-type unsaved struct {
+// uploadState is what a leader knows of a stream. An entry without a stream only says that the node has answered.
+type uploadState struct {
 	Node   string            `json:"node"`
 	Stream chunk.Incarnation `json:"stream,omitzero"`
 	MS     int64             `json:"ms,omitempty"`
@@ -80,16 +80,16 @@ type unsaved struct {
 	History *uint64 `json:"history,omitempty"`
 }
 
-func (s *Service) unsaved() []unsaved {
+func (s *Service) unsaved() []uploadState {
 	node := s.parts.Config.NodeName
 	report := s.saving.Report()
-	list := []unsaved{{Node: node}}
+	list := []uploadState{{Node: node}}
 	for _, u := range report.Unsaved {
-		list = append(list, unsaved{node, u.Stream, u.For.Milliseconds(), u.For > report.UnsavedMax, admin.ErrorText(u.Err), nil})
+		list = append(list, uploadState{node, u.Stream, u.For.Milliseconds(), u.For > report.UnsavedMax, admin.ErrorText(u.Err), nil})
 	}
 	s.parts.Replicas.Running.EachReplica(func(r *replication.Replica) {
 		if r.ElectionState().Leads != 0 {
-			list = append(list, unsaved{Node: node, Stream: r.Incarnation(), History: new(r.Stats().HistoryMessages)})
+			list = append(list, uploadState{Node: node, Stream: r.Incarnation(), History: new(r.Stats().HistoryMessages)})
 		}
 	})
 	return list
@@ -124,7 +124,7 @@ func (s *Service) status(r *admin.Request) (any, error) {
 		}
 	}
 	answered := map[string]bool{}
-	waiting := map[chunk.Incarnation]unsaved{}
+	waiting := map[chunk.Incarnation]uploadState{}
 	history := map[chunk.Incarnation]uint64{}
 	for _, u := range all.Items {
 		answered[u.Node] = true
@@ -151,7 +151,7 @@ func (s *Service) status(r *admin.Request) (any, error) {
 	return status, nil
 }
 
-func statusOf(b *catalog.Bucket, s *catalog.Stream, u unsaved, answered bool) StreamStatus {
+func statusOf(b *catalog.Bucket, s *catalog.Stream, u uploadState, answered bool) StreamStatus {
 	stored := &s.Stored
 	held := s.Stored.Held()
 	out := StreamStatus{

@@ -48,7 +48,7 @@ type Cluster struct {
 	resignations *election.Resignations
 	awaitLeaders func(context.Context, metaraft.None) error
 	uneven       metaraft.Call[metaraft.None, bool]
-	reachOf      func(context.Context, protocol.NodeID) (reach, error)
+	reachOf      func(context.Context, protocol.NodeID) (reachAnswer, error)
 	creator      *creator
 	proposer     *proposer
 	surveyor     *surveyor
@@ -116,7 +116,7 @@ type RaftStatus struct {
 	Leads, HasLeader bool
 }
 
-// RaftStatus never blocks.
+// RaftStatus returns this node's state in the metadata raft. It never blocks.
 func (c *Cluster) RaftStatus() RaftStatus {
 	leader, known := c.raft.Leader()
 	return RaftStatus{Term: c.raft.Instance().CurrentTerm(), Applied: c.raft.Applied(), Leads: leader == c.node, HasLeader: known}

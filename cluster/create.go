@@ -31,8 +31,8 @@ type CreateStream struct {
 	// Copies, if set, is the wanted number of replicas in place of the declared one. The caller
 	// must check that the releases of all members support it.
 	Copies int `json:",omitempty"`
-	// Mirror creates a mirror that is not attached to a source (a feed) yet. The caller must
-	// check that the releases of all members support it.
+	// Mirror creates a mirror that is not attached to a feed yet. The caller must check that the releases of
+	// all members support it.
 	Mirror bool `json:",omitempty"`
 	// Stored is set in a take-over; see catalog.NewStream.
 	Stored catalog.Stored `json:",omitzero"`

@@ -69,7 +69,7 @@ func (c *creator) createHere(ctx context.Context, request CreateStream) error {
 		abandoned = err != nil && !metaraft.IsRetriable(err)
 	}
 	if abandoned && c.undoable(request) {
-		return errors.Join(err, c.undo(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{request.old()}, Unled: c.spareLed()}))
+		return errors.Join(err, c.undo(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{request.old()}, OnlyIfNeverLed: c.spareLed()}))
 	}
 	return err
 }
@@ -87,7 +87,7 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		}
 		body.Partitions = append(body.Partitions, catalog.NewPartition{NewStream: stream, Key: request.Partitions[i].Key})
 	}
-	results, err := c.raft.ProposeCommands(ctx, once(body, request.Streams...))
+	results, err := c.raft.ProposeCommands(ctx, idempotentCommand(body, request.Streams...))
 	if err == nil {
 		err = results[0].Err()
 	}
@@ -102,14 +102,14 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 		if metaraft.IsRetriable(err) || !c.undoable(request.Streams...) {
 			return err
 		}
-		return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, Unled: c.spareLed()}))
+		return errors.Join(err, c.undo(ctx, &catalog.DeleteSuperStream{VHost: request.VHost, Name: request.Name, OnlyIfNeverLed: c.spareLed()}))
 	}
 	return nil
 }
 
-// once returns a command whose request id is the same in every attempt of a create. Otherwise a late
+// idempotentCommand returns a command whose request id is the same in every attempt of a create. Otherwise a late
 // attempt of a deposed leader could bring back a name that was deleted meanwhile.
-func once(body catalog.Body, streams ...CreateStream) catalog.Command {
+func idempotentCommand(body catalog.Body, streams ...CreateStream) catalog.Command {
 	if len(streams) == 0 {
 		return catalog.Command{Body: body} // the catalog refuses it
 	}
@@ -189,7 +189,7 @@ func (c *creator) propose(ctx context.Context, batch []*creation) {
 		} else if stream, err := c.place(placer, x.request); err != nil {
 			x.err = err
 		} else {
-			command := once(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}}, x.request)
+			command := idempotentCommand(&catalog.CreateStreams{Streams: []catalog.NewStream{stream}}, x.request)
 			command.By = actor.Of(x.ctx)
 			commands = append(commands, command)
 			proposed = append(proposed, x)
@@ -215,7 +215,7 @@ func (c *creator) answer(ctx context.Context, batch []*creation) {
 	var unwanted []catalog.Command // one for each stream, because different users may have asked for them
 	for _, x := range batch {
 		if waits := x.decided.CompareAndSwap(false, true); !waits && x.err == nil && c.undoable(x.request) {
-			deletion := &catalog.DeleteStreams{Streams: []catalog.OldStream{x.request.old()}, Unled: c.spareLed()}
+			deletion := &catalog.DeleteStreams{Streams: []catalog.OldStream{x.request.old()}, OnlyIfNeverLed: c.spareLed()}
 			unwanted = append(unwanted, catalog.Command{By: actor.Of(x.ctx), Body: deletion})
 		}
 		close(x.answered)
@@ -278,9 +278,9 @@ func (c *creator) undoable(requests ...CreateStream) bool {
 	return exists
 }
 
-// spareLed tells whether all members support a deletion that applies only to streams that never had
-// a leader (the flag Unled). An undo uses it to spare a stream that gets its leader between the
-// check in undoable and the deletion.
+// spareLed tells whether all members support a deletion that applies only to streams that never had a
+// leader. An undo uses it to spare a stream that gets its leader between the check in undoable and the
+// deletion.
 func (c *creator) spareLed() bool { return c.raft.View().Agreed() >= catalog.Release02 }
 
 // undo runs a deletion even if ctx has ended. A stream that is already gone or must stay is no error.

@@ -91,10 +91,10 @@ func (c *Cluster) yieldForDisk(ctx context.Context) {
 			continue
 		}
 		ids, voters := c.voters()
-		if heir := disks.Heir(own, voters); heir >= 0 {
-			c.log.Warn("the leadership of the metadata moves to a better disk", "disk", own.String(), "to", ids[heir])
+		if successor := disks.Heir(own, voters); successor >= 0 {
+			c.log.Warn("the leadership of the metadata moves to a better disk", "disk", own.String(), "to", ids[successor])
 			call, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
-			_ = c.members.Transfer(call, ids[heir]) // the next tick tries again
+			_ = c.members.Transfer(call, ids[successor]) // the next tick tries again
 			cancel()
 		}
 	}

@@ -19,9 +19,8 @@ const (
 	recordTimeout = time.Minute
 )
 
-// Record adds to the audit log a change that the user in ctx (its actor) has made outside the
-// catalog. Such a change works without the metadata, so Record does not fail. It logs a change that
-// it can't record.
+// Record adds to the audit log a change that the user in ctx has made outside the catalog. Such a change
+// works without the metadata, so Record does not fail. It logs a change that it can't record.
 func (c *Cluster) Record(ctx context.Context, entry catalog.AuditEntry) {
 	body := &catalog.RecordAuditEntry{AuditEntry: entry.Bounded()}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), recordTimeout)

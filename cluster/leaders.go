@@ -23,10 +23,10 @@ func (c *Cluster) LeaderOver(stream chunk.Incarnation, epoch chunk.Epoch) {
 	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch})
 }
 
-// LeaderYields reports that the local replica, which is being removed, has handed the stream over
-// to heir (rules D3, D4 in replication/PROTOCOL.md).
-func (c *Cluster) LeaderYields(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID) {
-	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch, Heir: heir})
+// LeaderYields reports that the local replica, which is being removed, has handed the stream over to
+// successor (rules D3, D4 in replication/PROTOCOL.md).
+func (c *Cluster) LeaderYields(stream chunk.Incarnation, epoch chunk.Epoch, successor protocol.NodeID) {
+	c.resignations.Add(election.Resignation{Stream: stream, Epoch: epoch, Successor: successor})
 }
 
 // MoveLeader moves a stream's leadership without losing a message: the old leader stops accepting,

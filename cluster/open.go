@@ -174,7 +174,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 	c.coordinator.ReplaceAfter = config.ReplaceAfter
 	c.coordinator.Balancing = config.Balancing
 	c.coordinator.Usage = metaraft.RegisterReport(c.raft, metaraft.MethodUsage, config.Usage)
-	c.reachOf = metaraft.RegisterReport(c.raft, metaraft.MethodReach, func() (reach, error) { return c.ownReach(), nil })
+	c.reachOf = metaraft.RegisterReport(c.raft, metaraft.MethodReach, func() (reachAnswer, error) { return c.ownReach(), nil })
 	c.uneven = metaraft.Register(c.raft, metaraft.MethodUneven, func(context.Context, metaraft.None) (bool, error) { return c.coordinator.Uneven(), nil })
 	c.resignations = election.NewResignations(c.coordinator)
 	c.awaitLeaders = metaraft.RegisterAction(c.raft, metaraft.MethodAwait, c.coordinator.AwaitAll)

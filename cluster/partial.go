@@ -32,8 +32,8 @@ const (
 	staleChecks = 12
 )
 
-// reach is a node's answer to MethodReach.
-type reach struct {
+// reachAnswer is a node's answer to MethodReach.
+type reachAnswer struct {
 	Node        protocol.NodeID   `json:"node"`
 	Linked      []protocol.NodeID `json:"linked"`
 	HearsLeader bool              `json:"hears_leader"`
@@ -41,13 +41,13 @@ type reach struct {
 
 // exceeds reports whether a node reaches all that another one does, and more. So the leadership
 // can't move in a circle.
-func (r reach) exceeds(other reach) bool {
+func (r reachAnswer) exceeds(other reachAnswer) bool {
 	missed := func(n protocol.NodeID) bool { return n != r.Node && !slices.Contains(r.Linked, n) }
 	return len(r.Linked) > len(other.Linked) && !missed(other.Node) && !slices.ContainsFunc(other.Linked, missed)
 }
 
-func (c *Cluster) ownReach() reach {
-	return reach{Node: c.node, Linked: c.presence.Nodes(true), HearsLeader: c.raft.IsOpen() && c.hearsLeader()}
+func (c *Cluster) ownReach() reachAnswer {
+	return reachAnswer{Node: c.node, Linked: c.presence.Nodes(true), HearsLeader: c.raft.IsOpen() && c.hearsLeader()}
 }
 
 func (c *Cluster) hearsLeader() bool {
@@ -56,7 +56,7 @@ func (c *Cluster) hearsLeader() bool {
 }
 
 // findPeer asks nodes in parallel, and returns the first whose reach is as wanted, or "".
-func (c *Cluster) findPeer(ctx context.Context, among []protocol.NodeID, wanted func(reach) bool) protocol.NodeID {
+func (c *Cluster) findPeer(ctx context.Context, among []protocol.NodeID, wanted func(reachAnswer) bool) protocol.NodeID {
 	if c.View().Agreed() < catalog.Release05 {
 		return ""
 	}
@@ -112,7 +112,7 @@ func (c *Cluster) betterLinkedVoter(ctx context.Context) protocol.NodeID {
 		}
 	}
 	own := c.ownReach()
-	return c.findPeer(ctx, candidates, func(r reach) bool { return r.exceeds(own) })
+	return c.findPeer(ctx, candidates, func(r reachAnswer) bool { return r.exceeds(own) })
 }
 
 // WatchStale reports when this node becomes stale and when that ends, until ctx ends. A node is stale
@@ -126,7 +126,7 @@ func (c *Cluster) WatchStale(ctx context.Context, changed func(stale bool)) {
 		overdue := c.raft.Lacking() >= metaraft.StaleAfter
 		switch {
 		case !c.hearsLeader():
-			peer := c.findPeer(ctx, c.presence.Nodes(true), func(r reach) bool { return r.HearsLeader })
+			peer := c.findPeer(ctx, c.presence.Nodes(true), func(r reachAnswer) bool { return r.HearsLeader })
 			if looksStale := peer != ""; looksStale == stale {
 				contrary = 0
 			} else if looksStale && overdue {

@@ -16,15 +16,15 @@ import (
 type audit struct {
 	here  *catalog.State
 	feed  *catalog.Feed
-	there *offer
+	there *sourceListing
 	// clients is nil if the source was not asked.
 	clients *clients
 	// unmirrored says why streams have no mirror.
 	unmirrored map[qualifiedName]string
 
 	promoted []*catalog.Stream
-	// named means that the operator has chosen the streams, and so expects others to stay.
-	named bool
+	// streamsChosen means that the operator has chosen the streams, and so expects others to stay.
+	streamsChosen bool
 	// vhost is set if the operator has chosen one virtual host of a whole cluster.
 	vhost string
 	// switching means that the promotion is part of a planned switchover, so the source must take no messages.
@@ -36,7 +36,7 @@ type audit struct {
 }
 
 func (a *audit) run() findingList {
-	offers := map[qualifiedName]*offered{}
+	offers := map[qualifiedName]*listedStream{}
 	byVHost := map[string][]*catalog.Stream{}
 	for i := range a.there.streams {
 		offers[qualifiedNameOf(&a.there.streams[i].Stream)] = &a.there.streams[i]
@@ -56,7 +56,7 @@ func (a *audit) run() findingList {
 	ends := a.ends()
 	for _, name := range slices.Sorted(maps.Keys(sections)) {
 		switch vhost, covered := a.localVHost(name); {
-		case covered && (ends || !a.named && vhost == a.vhost):
+		case covered && (ends || !a.streamsChosen && vhost == a.vhost):
 			vhosts[name] = vhost
 			a.leftOut(vhost, sections[name], offers)
 		case !covered && ends:
@@ -80,7 +80,7 @@ func (a *audit) run() findingList {
 
 // ends reports whether the promotion ends the feed, the link that creates the mirrors of one source.
 func (a *audit) ends() bool {
-	return !a.named && a.vhost == "" || len(a.promoted) == len(a.here.MirrorsOf(a.feed))
+	return !a.streamsChosen && a.vhost == "" || len(a.promoted) == len(a.here.MirrorsOf(a.feed))
 }
 
 // localVHost returns where the feed puts the streams of one of the source's virtual hosts.
@@ -136,7 +136,7 @@ func queuesOf(section *definitions.File) (streams, others []string) {
 }
 
 // leftOut finds the queues of a followed virtual host that stay on the source.
-func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qualifiedName]*offered) {
+func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qualifiedName]*listedStream) {
 	streams, others := queuesOf(section)
 	promoted := map[qualifiedName]bool{}
 	for _, s := range a.promoted {
@@ -150,9 +150,9 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 		case exists && a.here.FeedOf(twin) == a.feed:
 			a.add(Refuses, KindChanging, at, "it got its mirror during the promotion check; try again")
 		case offers[at] != nil && a.unmirrored[at] == "":
-			a.add(refusesIf(!a.named), KindChanging, at, "it is new on the source, and has no mirror yet")
+			a.add(refusesIf(!a.streamsChosen), KindChanging, at, "it is new on the source, and has no mirror yet")
 		case offers[at] != nil:
-			a.add(refusesIf(!a.named), KindLeftOut, at, "it has no mirror: %s", a.unmirrored[at])
+			a.add(refusesIf(!a.streamsChosen), KindLeftOut, at, "it has no mirror: %s", a.unmirrored[at])
 		case exists && a.here.FeedOf(twin) != nil:
 		case exists:
 			a.add(Noted, KindLeftOut, at, "the feed does not select it, and has not copied it into the stream of this name here")
@@ -187,7 +187,7 @@ func (a *audit) unfollowed(name string, section *definitions.File) {
 	}
 }
 
-func (a *audit) limits(s *catalog.Stream, source *offered) {
+func (a *audit) limits(s *catalog.Stream, source *listedStream) {
 	if source == nil {
 		a.add(Noted, KindMessages, qualifiedNameOf(s), "the source no longer has it")
 		return
@@ -203,7 +203,7 @@ func (a *audit) limits(s *catalog.Stream, source *offered) {
 	}
 }
 
-func (a *audit) replicas(s *catalog.Stream, source *offered) {
+func (a *audit) replicas(s *catalog.Stream, source *listedStream) {
 	if source != nil && s.Staying() < source.replicas {
 		a.add(Noted, KindReplicas, qualifiedNameOf(s), "it has %s, and its source %d; its replication factor is %d, and this cluster has %s",
 			counted(s.Staying(), "replica"), source.replicas, s.WantedCopies(), counted(a.here.StayingNodes(), "node"))
@@ -223,7 +223,7 @@ func (a *audit) trims() map[chunk.Incarnation]chunk.Offset {
 }
 
 // demotions finds the streams for which both sides would take messages.
-func (a *audit) demotions(offers map[qualifiedName]*offered) {
+func (a *audit) demotions(offers map[qualifiedName]*listedStream) {
 	var open []qualifiedName
 	demoted := 0
 	for _, s := range a.promoted {
@@ -254,7 +254,7 @@ func (a *audit) demotions(offers map[qualifiedName]*offered) {
 }
 
 // publishers finds the clients that may still write to a promoted stream on the source.
-func (a *audit) publishers(offers map[qualifiedName]*offered) {
+func (a *audit) publishers(offers map[qualifiedName]*listedStream) {
 	if a.clients == nil {
 		return
 	}

@@ -116,7 +116,7 @@ func (a *audit) permission(vhost string, there admin.Permission, resources []str
 	if !exists {
 		uses := len(resources) > 0 && untranslatable != nil ||
 			untranslatable == nil && slices.ContainsFunc([]string{set.Configure, set.Write, set.Read}, func(pattern string) bool {
-				return len(lost(pattern, resources, func(string) bool { return false })) > 0
+				return len(noLongerAllowed(pattern, resources, func(string) bool { return false })) > 0
 			})
 		a.add(refusesIf(uses), KindRights, at, "user %q has a permission on the source, and none here", there.User)
 		return
@@ -132,22 +132,22 @@ func (a *audit) permission(vhost string, there admin.Permission, resources []str
 		if ours[i] == theirs {
 			continue
 		}
-		if names := lost(theirs, resources, allows); len(names) > 0 {
+		if names := noLongerAllowed(theirs, resources, allows); len(names) > 0 {
 			a.add(Refuses, KindRights, at, "user %q may %s %s on the source, but not here", there.User, action, quoted(names))
 		} else {
 			a.add(Noted, KindRights, at, "user %q has the %s pattern %q here, and %q on the source", there.User, action, ours[i], theirs)
 		}
 	}
 	if former := here.FormerWrite; here.Write == set.Write && former.Counts(chunk.Timestamp(a.now.UnixMilli())) {
-		if names := lost(former.Pattern, resources, func(name string) bool { return here.Allows(catalog.Write, name) }); len(names) > 0 {
+		if names := noLongerAllowed(former.Pattern, resources, func(name string) bool { return here.Allows(catalog.Write, name) }); len(names) > 0 {
 			a.add(Refuses, KindRights, at, "user %q could write to %s until %s, and can't here; give the permission back on the source if it only stopped publishers",
 				there.User, quoted(names), time.UnixMilli(int64(former.Until)).UTC().Format(time.RFC3339))
 		}
 	}
 }
 
-// lost returns the names that a pattern of a permission matches, and that are no longer allowed.
-func lost(pattern string, names []string, allowed func(string) bool) []string {
+// noLongerAllowed returns the names that a pattern of a permission matches, and that are no longer allowed.
+func noLongerAllowed(pattern string, names []string, allowed func(string) bool) []string {
 	matcher, err := regexp.Compile(pattern)
 	if pattern == "" || err != nil {
 		return nil

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// storedOffsets holds a stream's stored offsets by consumer name (the protocol's reference).
+// storedOffsets holds a stream's stored offsets by consumer name.
 type storedOffsets map[string]chunk.Offset
 
 // streamAudit compares a mirror's log with its source. It does no I/O.
@@ -24,7 +24,7 @@ type streamAudit struct {
 	asked bool
 	// going is what retention deletes after the promotion makes the mirror an ordinary stream, and
 	// goingLifted what it does without max-age.
-	going, goingLifted going
+	going, goingLifted expiringRange
 	liftMaxAge         bool         // the operator allows that
 	trimmed            chunk.Offset // see inspection
 	skipped            uint64       // see worker.countSkipped
@@ -38,14 +38,14 @@ type logState struct {
 	offsets     storedOffsets
 }
 
-// going is the start of a log that retention deletes.
-type going struct {
+// expiringRange is the start of a log that retention deletes.
+type expiringRange struct {
 	messages uint64
 	before   chunk.Offset
 	limit    string
 }
 
-func goingOf(units []retention.Unit) (g going) {
+func goingOf(units []retention.Unit) (g expiringRange) {
 	for _, u := range units {
 		if u.Goes() && u.Verdict != retention.Trimmed && u.Records > 0 {
 			g.messages += u.Records
@@ -104,17 +104,17 @@ func (a *streamAudit) revived() {
 
 func (a *streamAudit) offsets() {
 	var differing, own []string
-	for _, reference := range slices.Sorted(maps.Keys(a.there.offsets)) {
-		if here, there := a.here.offsets.text(reference), a.there.offsets.text(reference); here != there {
-			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", reference, here, there))
+	for _, consumerName := range slices.Sorted(maps.Keys(a.there.offsets)) {
+		if here, there := a.here.offsets.text(consumerName), a.there.offsets.text(consumerName); here != there {
+			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", consumerName, here, there))
 		}
 	}
 	if len(differing) > 0 {
 		a.add(Refuses, KindOffsets, qualifiedNameOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
 	}
-	for _, reference := range slices.Sorted(maps.Keys(a.here.offsets)) {
-		if _, known := a.there.offsets[reference]; a.asked && !known && a.here.offsets[reference] != tracking.AtStart { // the source's answer lacks these
-			own = append(own, reference)
+	for _, consumerName := range slices.Sorted(maps.Keys(a.here.offsets)) {
+		if _, known := a.there.offsets[consumerName]; a.asked && !known && a.here.offsets[consumerName] != tracking.AtStart { // the source's answer lacks these
+			own = append(own, consumerName)
 		}
 	}
 	if len(own) > 0 {
@@ -122,8 +122,8 @@ func (a *streamAudit) offsets() {
 	}
 }
 
-func (o storedOffsets) text(reference string) string {
-	switch offset, ok := o[reference]; {
+func (o storedOffsets) text(consumerName string) string {
+	switch offset, ok := o[consumerName]; {
 	case !ok:
 		return "none"
 	case offset == tracking.AtStart:
@@ -149,9 +149,9 @@ func (a *streamAudit) retention() (lifts bool) {
 		return lifts
 	}
 	var readers []string
-	for _, reference := range slices.Sorted(maps.Keys(a.here.offsets)) {
-		if o := a.here.offsets[reference]; o == tracking.AtStart || o+1 < g.before {
-			readers = append(readers, reference)
+	for _, consumerName := range slices.Sorted(maps.Keys(a.here.offsets)) {
+		if o := a.here.offsets[consumerName]; o == tracking.AtStart || o+1 < g.before {
+			readers = append(readers, consumerName)
 		}
 	}
 	text := fmt.Sprintf("%s deletes %s before offset %d", g.limit, counted(g.messages, "message"), g.before)

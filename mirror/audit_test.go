@@ -31,7 +31,7 @@ func wantFindings(t *testing.T, name string, got findingList, want ...string) {
 }
 
 func TestStreamAudit(t *testing.T) {
-	old := going{5, 15, "max-age"}
+	old := expiringRange{5, 15, "max-age"}
 	for name, c := range map[string]struct {
 		change func(*streamAudit)
 		want   []string
@@ -43,14 +43,14 @@ func TestStreamAudit(t *testing.T) {
 		"another offset":  {func(a *streamAudit) { a.there.offsets["c"] = 3 }, []string{`refuses offsets: "c" has 14 here and 3 there`}},
 		"an own offset":   {func(a *streamAudit) { a.here.offsets["trial"] = 3 }, []string{`note offsets: "trial"`}},
 		"read":            {func(a *streamAudit) { a.going = old }, []string{"note retention: max-age deletes 5 messages"}},
-		"one unread":      {func(a *streamAudit) { a.going = going{6, 16, "max-age"} }, []string{`refuses retention: unread by "c"; --lift-max-age`}},
+		"one unread":      {func(a *streamAudit) { a.going = expiringRange{6, 16, "max-age"} }, []string{`refuses retention: unread by "c"; --lift-max-age`}},
 		"a consumer at the start": {func(a *streamAudit) {
 			a.going = old
 			a.here.offsets["new"] = tracking.AtStart
 		}, []string{`refuses retention: unread by "new"`}},
 		"lifted, and still too large": {func(a *streamAudit) {
-			a.going = going{10, 20, "max-age"}
-			a.goingLifted = going{7, 17, "max-length-bytes"}
+			a.going = expiringRange{10, 20, "max-age"}
+			a.goingLifted = expiringRange{7, 17, "max-length-bytes"}
 			a.liftMaxAge = true
 		}, []string{"note retention: keeps 3 messages", "refuses retention: max-length-bytes deletes 7 messages"}},
 	} {
@@ -175,11 +175,11 @@ func overlay(file, with *definitions.File) {
 // A demoted stream's old leader can confirm messages until the next one is recorded.
 func TestAudit_waitsForTheLeaderOfADemotedSource(t *testing.T) {
 	orders := &catalog.Stream{VHost: "/", Name: "orders"}
-	a := &audit{promoted: []*catalog.Stream{orders}, clients: &clients{}, there: &offer{all: &backup.Catalog{}}}
-	a.demotions(map[qualifiedName]*offered{qualifiedNameOf(orders): {mirrored: true}})
+	a := &audit{promoted: []*catalog.Stream{orders}, clients: &clients{}, there: &sourceListing{all: &backup.Catalog{}}}
+	a.demotions(map[qualifiedName]*listedStream{qualifiedNameOf(orders): {mirrored: true}})
 	wantFindings(t, "without a leader", a.findingList, "refuses changing: has not yet replaced the leader")
 	a.findingList = nil
-	a.demotions(map[qualifiedName]*offered{qualifiedNameOf(orders): {mirrored: true, home: "a third site"}})
+	a.demotions(map[qualifiedName]*listedStream{qualifiedNameOf(orders): {mirrored: true, home: "a third site"}})
 	wantFindings(t, "a mirror", a.findingList, "note writable: a mirror too")
 }
 
@@ -214,9 +214,9 @@ func TestAudit_asksRabbitMQForPublishers(t *testing.T) {
 		}
 		orders := &catalog.Stream{VHost: "/", Name: "orders"}
 		file, _ := definitions.Parse([]byte(`{"permissions": [{"user": "reader", "vhost": "/", "read": ".*"}]}`))
-		a := &audit{feed: f, promoted: []*catalog.Stream{orders}, there: &offer{all: &backup.Catalog{Definitions: file}}}
+		a := &audit{feed: f, promoted: []*catalog.Stream{orders}, there: &sourceListing{all: &backup.Catalog{Definitions: file}}}
 		a.clients = a.clientsOf(t.Context(), from)
-		a.publishers(map[qualifiedName]*offered{qualifiedNameOf(orders): {}})
+		a.publishers(map[qualifiedName]*listedStream{qualifiedNameOf(orders): {}})
 		wantFindings(t, name, a.findingList, c.want...)
 	}
 }

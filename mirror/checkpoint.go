@@ -168,7 +168,8 @@ func (w *worker) storeOffsets(ctx context.Context, batch *replication.MirrorBatc
 	return err
 }
 
-// forgetCheckpoint is for a log that may lack the last changes. The mirror must be frozen.
+// forgetCheckpoint discards what the worker knows of the stored checkpoint. It is for a log that may lack the
+// last changes. The mirror must be frozen.
 func (w *worker) forgetCheckpoint() {
 	w.checkpoint = nil
 	w.settled.Store(false)

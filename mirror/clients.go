@@ -17,7 +17,7 @@ type clients struct {
 	connections []connection
 	// unknown says why the lists may lack somebody.
 	unknown []string
-	// closed has the demoted (read-only) streams that have a leader. Their old leaders can confirm nothing any more.
+	// closed has the demoted streams that have a leader. Their old leaders can confirm nothing any more.
 	closed map[qualifiedName]bool
 }
 

@@ -15,18 +15,18 @@ import (
 // recordTimeout bounds the pause in copying while the metadata has no majority.
 const recordTimeout = 2 * time.Second
 
-// copiedReferences are the consumer names that a mirror has from its source. They are deleted when
+// copiedConsumers are the consumer names that a mirror has from its source. They are deleted when
 // the source forgets them, and those of the mirror's own consumers stay. The log does not tell the
 // two apart, so the catalog keeps hashes of the names for the next leader.
-type copiedReferences struct {
-	names    map[string]bool
-	recorded string // as in the catalog
-	grown    bool   // since the last record
-	retryAt  time.Time
+type copiedConsumers struct {
+	names         map[string]bool
+	recorded      string // as in the catalog
+	hasUnrecorded bool   // since the last record
+	retryAt       time.Time
 }
 
 // recognize adds those of the mirror's references that an earlier worker has recorded.
-func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
+func (c *copiedConsumers) recognize(end *replication.MirrorEnd) {
 	digests := map[string]bool{}
 	for digest := range slices.Chunk([]byte(c.recorded), archive.NameDigestLength) {
 		digests[string(digest)] = true
@@ -39,7 +39,7 @@ func (c *copiedReferences) recognize(end *replication.MirrorEnd) {
 }
 
 // forgetOthers adds a deletion to the source's complete offsets for each reference that they lack.
-func (c *copiedReferences) forgetOthers(offsets map[string]replication.TrackingChange) {
+func (c *copiedConsumers) forgetOthers(offsets map[string]replication.TrackingChange) {
 	for name := range c.names {
 		if _, kept := offsets[name]; !kept {
 			offsets[name] = replication.TrackingChange{Reference: name, Forget: true}
@@ -47,38 +47,38 @@ func (c *copiedReferences) forgetOthers(offsets map[string]replication.TrackingC
 	}
 }
 
-func (c *copiedReferences) digests() string {
+func (c *copiedConsumers) digests() string {
 	var list strings.Builder
 	names := slices.Sorted(maps.Keys(c.names))
-	for _, name := range names[:min(len(names), catalog.ReferencesBytesMax/archive.NameDigestLength)] {
+	for _, name := range names[:min(len(names), catalog.ConsumerDigestsBytesMax/archive.NameDigestLength)] {
 		list.WriteString(archive.NameDigest(name))
 	}
 	return list.String()
 }
 
-// recordReferences records in the catalog the consumer names whose offsets are about to be copied. If that fails,
+// recordConsumers records in the catalog the consumer names whose offsets are about to be copied. If that fails,
 // copying continues and a later call tries again.
-func (w *worker) recordReferences(ctx context.Context, changes []replication.TrackingChange) {
+func (w *worker) recordConsumers(ctx context.Context, changes []replication.TrackingChange) {
 	c := &w.copied
 	for _, change := range changes {
 		if !change.Forget && !c.names[change.Reference] && len(c.names) < rememberedMax {
 			c.names[change.Reference] = true
-			c.grown = true
+			c.hasUnrecorded = true
 		}
 	}
-	if !c.grown || time.Now().Before(c.retryAt) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
+	if !c.hasUnrecorded || time.Now().Before(c.retryAt) || w.parts.Cluster.View().Agreed() < catalog.Release04 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, recordTimeout)
 	defer cancel()
 	digests := c.digests()
-	if digests != c.recorded && propose(ctx, w.parts, &catalog.FollowSource{Stream: w.stream.Incarnation, References: &digests}) != nil {
+	if digests != c.recorded && propose(ctx, w.parts, &catalog.FollowSource{Stream: w.stream.Incarnation, ConsumerDigests: &digests}) != nil {
 		c.retryAt = time.Now().Add(readEvery)
 		return
 	}
 	c.recorded = digests
-	c.grown = false
-	if len(c.names)*archive.NameDigestLength > catalog.ReferencesBytesMax/8 { // large records must not fill the metadata's log
+	c.hasUnrecorded = false
+	if len(c.names)*archive.NameDigestLength > catalog.ConsumerDigestsBytesMax/8 { // large records must not fill the metadata's log
 		c.retryAt = time.Now().Add(readEvery)
 	}
 }

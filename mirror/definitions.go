@@ -144,13 +144,13 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 	return list
 }
 
-// live names the virtual hosts with promoted streams (former mirrors that now take publishers), and their users.
-// Applications already depend on these here. An operator may now revoke their rights on the source, and the feed must
-// not copy that change.
-type live struct{ vhosts, users map[string]bool }
+// promotedScope names the virtual hosts with promoted streams, and their users. Applications already
+// depend on these here. An operator may now revoke their rights on the source, and the feed must not copy
+// that change.
+type promotedScope struct{ vhosts, users map[string]bool }
 
-func liveOf(view *catalog.State, f *catalog.Feed) live {
-	l := live{map[string]bool{}, map[string]bool{}}
+func liveOf(view *catalog.State, f *catalog.Feed) promotedScope {
+	l := promotedScope{map[string]bool{}, map[string]bool{}}
 	if now, ok := view.Feed(f.Name); ok { // a promotion may have come since the reading began
 		for _, vhost := range now.PromotedVHosts() {
 			l.vhosts[vhost] = true
@@ -164,7 +164,7 @@ func liveOf(view *catalog.State, f *catalog.Feed) live {
 
 // needs reports whether an item belongs to a live virtual host or user, so that the feed must not change it.
 // Exchanges and bindings are excepted, because what happens to them depends on the streams that they lead to.
-func (l live) needs(i catalog.Item) bool {
+func (l promotedScope) needs(i catalog.Item) bool {
 	if i.VHost == "" {
 		return l.users[i.User()]
 	}

@@ -102,7 +102,7 @@ func TestWholeReading_holdsDeletionsBackUntilTheyAreAccepted(t *testing.T) {
 		suspicion      string
 		due            int
 	}{{5, 0, "", 5}, {6, 0, "", 0}, {6, 6, "", 6}, {12, 6, "", 6}, {1, 0, "why", 0}, {1, 1, "why", 1}} {
-		w := wholeReading{accepted: users[:c.accepted]}
+		w := definitionsSync{accepted: users[:c.accepted]}
 		if due := w.due(users[:c.gone], c.suspicion); len(due) != c.due || len(w.waiting) != c.gone-c.due {
 			t.Errorf("%+v: %d go, and %d wait", c, len(due), len(w.waiting))
 		}

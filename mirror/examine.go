@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// stillFor is how long a source must not change before its mirror is promoted (made writable).
+	// stillFor is how long a source must not change before its mirror is promoted.
 	stillFor = 2 * time.Second
 	// forcedTimeout bounds each of the two waits of a forced promotion for its source: for the
 	// definitions, and for the streams.
@@ -28,7 +28,7 @@ type purpose int
 const (
 	toPromote  purpose = iota
 	toRehearse         // before a planned switchover, while the source is in use
-	toSwitch           // after the source was demoted (made read-only)
+	toSwitch           // after the source was demoted
 )
 
 // promotion collects both sides' states for the audit, on the node that has got the request.
@@ -62,7 +62,7 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 	}
 	p := &promotion{Service: s, r: r, q: q, purpose: why}
 	p.feed, _ = r.View.Feed(q.Feed)
-	if p.streams, err = selected(r.View, q); err != nil {
+	if p.streams, err = selectedMirrors(r.View, q); err != nil {
 		return nil, err
 	}
 	if len(p.streams) == 0 && (p.feed == nil || q.Force && !p.feed.All) {
@@ -165,7 +165,7 @@ func (p *promotion) inspect(sourceAnswers bool) {
 			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not check retention")
 		case !m.failed():
 			p.findingList = append(p.findingList, m.Inspection.Findings...)
-			p.compared(m.Inspection.LevelAt)
+			p.compared(m.Inspection.CaughtUpAt)
 		}
 		if m.failed() { // nobody knows what max-age would delete
 			m.Lift = p.q.LiftMaxAge && stream.Retention().MaxAge != ""
@@ -247,7 +247,7 @@ func (s *Service) serveAudit(r *admin.Request) (any, error) {
 }
 
 func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer auditAnswer, err error) {
-	a := &audit{named: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[qualifiedName]string{}}
+	a := &audit{streamsChosen: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[qualifiedName]string{}}
 	if a.feed, err = s.currentFeed(r.Context(), q.Feed); err != nil {
 		return answer, err
 	}

@@ -41,9 +41,9 @@ func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) 
 	return change
 }
 
-// takeOver makes the catalog follow an offer: the streams and definitions that a feed (the link to
-// one source) has just read there. Every step is idempotent, and none deletes a stream.
-func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *offer, accepted []catalog.Item) (findings, error) {
+// takeOver makes the catalog follow an offer: the streams and definitions that a feed has just read there.
+// Every step is idempotent, and none deletes a stream.
+func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *sourceListing, accepted []catalog.Item) (findings, error) {
 	adopt := func(ctx context.Context) []Mirror {
 		rows := make([]Mirror, len(o.streams))
 		each(len(rows), func(i int) {
@@ -52,7 +52,7 @@ func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o
 		return slices.DeleteFunc(rows, func(row Mirror) bool { return row.Reason == "" })
 	}
 	if f.All {
-		w := &wholeReading{parts: &s.parts, feed: f, offer: o, adopt: adopt, accepted: accepted}
+		w := &definitionsSync{parts: &s.parts, feed: f, offer: o, adopt: adopt, accepted: accepted}
 		err := w.run(ctx)
 		return w.findings, err
 	}
@@ -64,7 +64,7 @@ func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o
 
 // routingOf returns what a feed of one virtual host imports: the complete super streams, and the
 // source's bindings from exchanges that exist here to mirrors.
-func routingOf(view *catalog.State, f *catalog.Feed, o *offer, notes []Mirror) *definitions.File {
+func routingOf(view *catalog.State, f *catalog.Feed, o *sourceListing, notes []Mirror) *definitions.File {
 	lacking := map[string]bool{}
 	incomplete := map[string]bool{}
 	for _, row := range notes {
@@ -110,8 +110,8 @@ type adoption struct {
 	peers  *admin.Peers
 	feed   *catalog.Feed
 	source *source
-	offer  *offer
-	stream *offered
+	offer  *sourceListing
+	stream *listedStream
 }
 
 var (
@@ -148,7 +148,7 @@ func (a adoption) run(ctx context.Context) Mirror {
 }
 
 // noteFor returns what users should know about a mirror of the stream.
-func (o *offered) noteFor(mirror *catalog.Stream) string {
+func (o *listedStream) noteFor(mirror *catalog.Stream) string {
 	if lowered := mirror.Retention().LoweredLimits(o.Retention()); lowered != "" {
 		return "it keeps less than its source: " + lowered
 	}
@@ -166,8 +166,8 @@ func stateWithout(err error) State {
 	return Refused
 }
 
-// obstacle returns why a feed can't use the name of an existing stream, or nil.
-func obstacle(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o *offered) error {
+// nameConflict returns why a feed can't use the name of an existing stream, or nil.
+func nameConflict(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o *listedStream) error {
 	switch other := view.FeedOf(there); {
 	case other != nil && other.Name != f.Name:
 		return fmt.Errorf("%w, and follows feed %q", errNameTaken, other.Name)
@@ -202,7 +202,7 @@ func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.S
 	}
 	there, exists := view.Stream(a.stream.VHost, a.stream.Name)
 	if exists {
-		if err := obstacle(view, a.feed, there, a.stream); err != nil || a.stream.canReuse(there) {
+		if err := nameConflict(view, a.feed, there, a.stream); err != nil || a.stream.canReuse(there) {
 			return there, false, err
 		}
 	}
@@ -245,7 +245,7 @@ func (a adoption) current() (*catalog.Stream, error) {
 
 // keptName returns a free name for a stream that gives up its name to a mirror. The source may have kept
 // streams too, whose mirrors need their names.
-func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
+func keptName(view *catalog.State, o *sourceListing, s *catalog.Stream) string {
 	name := s.Name + keptSuffix
 	for n := 2; ; n++ {
 		_, taken := view.Stream(s.VHost, name)
@@ -256,7 +256,7 @@ func keptName(view *catalog.State, o *offer, s *catalog.Stream) string {
 	}
 }
 
-func (o *offer) has(at qualifiedName) bool {
+func (o *sourceListing) has(at qualifiedName) bool {
 	for i := range o.streams {
 		if qualifiedNameOf(&o.streams[i].Stream) == at {
 			return true
@@ -266,7 +266,7 @@ func (o *offer) has(at qualifiedName) bool {
 }
 
 // noteKept adds to each mirror's row the new name of the stream that the mirror has replaced.
-func noteKept(rows []Mirror, o *offer, before, now *catalog.State) {
+func noteKept(rows []Mirror, o *sourceListing, before, now *catalog.State) {
 	for i, m := range rows {
 		old, existed := before.Stream(m.VHost, m.Stream)
 		if !existed {
@@ -279,7 +279,7 @@ func noteKept(rows []Mirror, o *offer, before, now *catalog.State) {
 }
 
 // forkText says which messages of a stream the source has missed in a take-over, or returns "".
-func (o *offer) forkText(s *catalog.Stream) string {
+func (o *sourceListing) forkText(s *catalog.Stream) string {
 	for i := range o.streams {
 		if source := &o.streams[i]; source.succeeds(s) {
 			return fmt.Sprintf(", and the source lacks its messages from offset %d on", source.forkFrom(s))
@@ -317,7 +317,7 @@ func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bo
 	}
 	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach, a.noteHome, a.adoptTimeline}
 	if !created && after.Retention().LoweredLimits(mirror.Retention()) != "" {
-		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.noteHome, a.adoptTimeline, a.awaitLevel, limit}
+		steps = []func(context.Context, *catalog.Stream) error{a.attach, a.noteHome, a.adoptTimeline, a.awaitCaughtUp, limit}
 	}
 	for _, step := range steps {
 		if err := step(ctx, mirror); err != nil {
@@ -352,10 +352,10 @@ func (a adoption) adoptTimeline(ctx context.Context, mirror *catalog.Stream) err
 	return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Timeline: &timeline})
 }
 
-// awaitLevel asks the mirror's leader for a new comparison with the source.
-func (a adoption) awaitLevel(ctx context.Context, mirror *catalog.Stream) error {
+// awaitCaughtUp asks the mirror's leader for a new comparison with the source.
+func (a adoption) awaitCaughtUp(ctx context.Context, mirror *catalog.Stream) error {
 	mirrorStates := []mirrorState{{Stream: mirror.Incarnation}}
-	askLeaders(ctx, "feed "+a.feed.Name, a.peers, levelPath, []*catalog.Stream{mirror}, mirrorStates)
+	askLeaders(ctx, "feed "+a.feed.Name, a.peers, caughtUpPath, []*catalog.Stream{mirror}, mirrorStates)
 	if why := mirrorStates[0].Error; why != "" {
 		return fmt.Errorf("%w: %s", errLimitsKept, why)
 	}
@@ -363,7 +363,7 @@ func (a adoption) awaitLevel(ctx context.Context, mirror *catalog.Stream) error 
 }
 
 // preview returns the rows that a new feed would get.
-func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
+func preview(view *catalog.State, f *catalog.Feed, o *sourceListing) (rows []Mirror) {
 	for i := range o.streams {
 		s := &o.streams[i]
 		mirror := &catalog.Stream{Name: s.Name, Arguments: s.AsDeclared()}
@@ -371,7 +371,7 @@ func preview(view *catalog.State, f *catalog.Feed, o *offer) (rows []Mirror) {
 		row := Mirror{Feed: f.Name, VHost: s.VHost, Stream: s.Name, State: Copying, Reason: s.noteFor(mirror.With(limitsFor(mirror, &s.Stream)))}
 		err := s.err
 		if there, exists := view.Stream(s.VHost, s.Name); exists && err == nil {
-			if err = obstacle(view, f, there, s); !s.canReuse(there) {
+			if err = nameConflict(view, f, there, s); !s.canReuse(there) {
 				row.Reason = fmt.Sprintf("the present stream would be kept as %q%s", keptName(view, o, there), o.forkText(there))
 			}
 		}

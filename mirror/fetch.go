@@ -136,9 +136,9 @@ func (f *fetcher) run(call *fetch) {
 
 // remoteStream is what a node knows about one stream of a Millrace source.
 type remoteStream struct {
-	name        string
-	incarnation chunk.Incarnation // 0 until the name is resolved
-	late        bool              // its leader has missed the last fetch
+	name            string
+	incarnation     chunk.Incarnation // 0 until the name is resolved
+	missedLastFetch bool              // its leader has missed the last fetch
 
 	point  *archive.Batch // the last restore point
 	digest uint64
@@ -187,17 +187,17 @@ func (s *source) fetchResult(ctx context.Context, r *remoteStream, q backup.Fetc
 		q.VHost = s.VHost
 		q.Name = r.name
 	}
-	if !r.late {
+	if !r.missedLastFetch {
 		if result, err = s.fetcher.ask(ctx, q); result.Status != backup.FetchLate {
 			return result, err
 		}
 	}
 	result, err = s.slowFetcher.ask(ctx, q)
-	r.late = result.Status == backup.FetchLate
+	r.missedLastFetch = result.Status == backup.FetchLate
 	return result, err
 }
 
-// refreshAlone uses the calls that every release has.
+// refreshAlone requests one stream's restore point by itself. It is the fallback for sources before 0.5.
 func (s *source) refreshAlone(ctx context.Context, r *remoteStream) (err error) {
 	*r = remoteStream{name: r.name, incarnation: r.incarnation}
 	if r.incarnation == 0 {

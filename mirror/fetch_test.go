@@ -29,7 +29,7 @@ func TestFetch_aStreamWithoutAQuorumDelaysOthersOnce(t *testing.T) {
 				return results, nil
 			}}
 		}
-		s := &source{shared: &shared{fetcher: waiting(backup.FetchWait), slowFetcher: waiting(backup.SlowFetchWait)}}
+		s := &source{sourceCommon: &sourceCommon{fetcher: waiting(backup.FetchWait), slowFetcher: waiting(backup.SlowFetchWait)}}
 		stuck, healthy := &remoteStream{name: "stuck"}, &remoteStream{name: "healthy"}
 		for _, want := range []time.Duration{fetchLinger + backup.FetchWait, fetchLinger} {
 			var other sync.WaitGroup

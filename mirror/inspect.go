@@ -17,15 +17,14 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// inspection is the step of a promotion (making a mirror writable) in which a mirror's leader
-// collects the states for a streamAudit.
+// inspection is the step of a promotion in which a mirror's leader collects the states for a streamAudit.
 type inspection struct {
 	Ask        bool // the source is worth asking
 	LiftMaxAge bool
 	Trimmed    chunk.Offset // the source has trimmed the messages before it
 
-	Findings findingList
-	LevelAt  time.Time
+	Findings   findingList
+	CaughtUpAt time.Time `json:"LevelAt"`
 }
 
 // serveInspection lets all streams of a forced promotion share one wait for the source.
@@ -78,7 +77,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 			return err
 		}
 	}
-	in.LevelAt = w.seen().levelAt
+	in.CaughtUpAt = w.seen().caughtUpAt
 	in.Findings, m.Lift = a.run()
 	return nil
 }
@@ -96,7 +95,7 @@ func (w *worker) lacks(a *streamAudit) {
 		a.add(Refuses, KindMessages, at, "it is %s: %s", m.State, m.Reason)
 	case m.Behind > 0:
 		a.add(Refuses, KindMessages, at, "it lacks at least %s of its source, and its stored offsets may be older", counted(m.Behind, "offset"))
-	case m.LevelAt.IsZero():
+	case m.CaughtUpAt.IsZero():
 		a.add(Refuses, KindMessages, at, "its leader has never seen it caught up, so it may lack any later message or stored offset")
 	}
 }
@@ -200,10 +199,10 @@ func (p *pool) storedOffsets(ctx context.Context, stream string, known storedOff
 	}
 	defer p.release(conn)
 	there := storedOffsets{}
-	for reference := range known {
-		offset, err := whileReceiving(ctx, conn, func(ctx context.Context) (uint64, error) { return conn.QueryOffset(ctx, reference, stream) })
+	for consumerName := range known {
+		offset, err := whileReceiving(ctx, conn, func(ctx context.Context) (uint64, error) { return conn.QueryOffset(ctx, consumerName, stream) })
 		if err == nil {
-			there[reference] = chunk.Offset(offset)
+			there[consumerName] = chunk.Offset(offset)
 		} else if client.Code(err) != wire.CodeNoOffset {
 			return nil, p.failed(conn, err)
 		}

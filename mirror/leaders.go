@@ -38,7 +38,7 @@ func (p *pool) leader(ctx context.Context, stream string) (*client.Conn, error) 
 
 // leaderIn returns a connection to the leader of a stream, or to a node that can't be told from it.
 func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.Conn, error) {
-	entry, err := p.connect(ctx, wish{})
+	entry, err := p.connect(ctx, connRequest{})
 	if err != nil {
 		return nil, rabbitFailed(err)
 	}
@@ -52,18 +52,18 @@ func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.
 	p.mu.Unlock()
 	var conn *client.Conn
 	if p.misnamed.Load() {
-		conn = p.byNode(ctx, stream, wish{lane: lane})
-	} else if leader.shared || leader.sole && misled {
-		conn = p.byNode(ctx, stream, wish{addr: leader.addr, lane: lane})
+		conn = p.byNode(ctx, stream, connRequest{lane: lane})
+	} else if leader.shared || leader.hasNoReplica && misled {
+		conn = p.byNode(ctx, stream, connRequest{addr: leader.addr, lane: lane})
 	}
 	if conn != nil {
 		return conn, nil
 	}
-	if conn, err = p.connect(ctx, wish{addr: leader.addr, lane: lane}); err == nil {
+	if conn, err = p.connect(ctx, connRequest{addr: leader.addr, lane: lane}); err == nil {
 		return conn, nil
 	}
 	if leader.unlisted {
-		conn = p.byNode(ctx, stream, wish{lane: lane})
+		conn = p.byNode(ctx, stream, connRequest{lane: lane})
 		if conn != nil {
 			p.misnamed.Store(conn.Server.AdvertisedAddr != leader.addr)
 			return conn, nil
@@ -73,7 +73,7 @@ func (p *pool) leaderIn(ctx context.Context, stream string, lane lane) (*client.
 }
 
 // byNode returns a connection to the node that the management API calls a stream's leader, or nil.
-func (p *pool) byNode(ctx context.Context, stream string, w wish) (conn *client.Conn) {
+func (p *pool) byNode(ctx context.Context, stream string, w connRequest) (conn *client.Conn) {
 	var err error
 	if w.node, err = p.leaderNode(ctx, stream); err == nil {
 		conn, _ = p.connect(ctx, w) // the caller falls back on addresses
@@ -81,16 +81,16 @@ func (p *pool) byNode(ctx context.Context, stream string, w wish) (conn *client.
 	return conn
 }
 
-// advertised is what the stream protocol tells about a stream's leader.
-type advertised struct {
-	addr   string
-	shared bool // a replica has the same address
-	sole   bool // there is no replica, so nothing shows whether other nodes have that address
+// advertisedLeader is what the stream protocol tells about a stream's leader.
+type advertisedLeader struct {
+	addr         string
+	shared       bool // a replica has the same address
+	hasNoReplica bool // there is no replica, so nothing shows whether other nodes have that address
 	// unlisted means that the node which has answered advertises none of the stream's addresses.
 	unlisted bool
 }
 
-func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (leader advertised, _ error) {
+func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (leader advertisedLeader, _ error) {
 	m, err := whileReceiving(ctx, conn, func(ctx context.Context) (*wire.MetadataResponse, error) { return conn.Metadata(ctx, stream) })
 	if err != nil {
 		return leader, p.failed(conn, err)
@@ -104,7 +104,7 @@ func (p *pool) leaderOf(ctx context.Context, conn *client.Conn, stream string) (
 			return leader, errMissing
 		}
 		if s.Code == wire.CodeOK {
-			leader = advertised{addr: addrs[s.Leader], sole: len(s.Replicas) == 0}
+			leader = advertisedLeader{addr: addrs[s.Leader], hasNoReplica: len(s.Replicas) == 0}
 		}
 		for _, replica := range s.Replicas {
 			leader.shared = leader.shared || addrs[replica] == leader.addr
@@ -127,7 +127,7 @@ func (p *pool) leaderNode(ctx context.Context, stream string) (string, error) {
 }
 
 // explore opens several connections, and learns their nodes. The caller must hold dialing.
-func (p *pool) explore(ctx context.Context, w wish) (*client.Conn, error) {
+func (p *pool) explore(ctx context.Context, w connRequest) (*client.Conn, error) {
 	errMissed := fmt.Errorf("no address leads to %s", w.node)
 	if time.Since(p.missed[w.node]) < missedFor {
 		return nil, errMissed

@@ -17,8 +17,8 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A worker asks the source for a restore point (a snapshot of its end, stored offsets and
-// sequences) every pollMin while the source changes. That grows to pollMax while it doesn't.
+// A worker asks the source for a restore point every pollMin while the source changes. That grows to
+// pollMax while it doesn't.
 const (
 	pollMin = 250 * time.Millisecond
 	pollMax = 5 * time.Second
@@ -48,7 +48,7 @@ func newFromMillrace(w *worker, t *tail, has []replication.TrackedSequence) *fro
 }
 
 func (f *fromMillrace) follow(ctx context.Context) error {
-	f.remote = remoteStream{name: f.stream.Name, late: errors.Is(f.seen().failure, errLate)}
+	f.remote = remoteStream{name: f.stream.Name, missedLastFetch: errors.Is(f.seen().failure, errLate)}
 	for pause := pollMin; ; pause = min(2*pause, pollMax) {
 		before := f.seen().changes
 		if err := f.round(ctx); err != nil {
@@ -107,7 +107,7 @@ func (f *fromMillrace) round(ctx context.Context) error {
 	if err := f.source.upstreamFailure(f.stream.Name); err != nil {
 		return err
 	}
-	f.level(began)
+	f.markCaughtUp(began)
 	return nil
 }
 
@@ -190,9 +190,9 @@ func (f *fromMillrace) sourceGaps() chunk.Holes {
 	return source.Gaps
 }
 
-// sequencesOf returns the sequences that a chunk carries. Its marks (each publisher's last
-// publishing id) may be lost to compaction, or use an alias that was defined before the worker
-// began. So the restore point adds those whose last message is in this chunk.
+// sequencesOf returns the sequences that a chunk carries. Its marks may be lost to compaction, or use an
+// alias that was defined before the worker began. So the restore point adds those whose last message is in
+// this chunk.
 func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (list []tracking.SequenceUpdate) {
 	if c.MarksLost || c.Start() > f.tail.next {
 		clear(f.aliases) // marks that were not seen may have redefined them
@@ -210,10 +210,10 @@ func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (
 		values[s.Reference] = s.Sequence
 	}
 	delete(values, "")
-	for reference, sequence := range values {
-		list = append(list, tracking.SequenceUpdate{Ref: reference, Sequence: sequence})
+	for publisherName, sequence := range values {
+		list = append(list, tracking.SequenceUpdate{Ref: publisherName, Sequence: sequence})
 		if c.BaseOffset >= f.tail.next {
-			f.sequences[reference] = sequence
+			f.sequences[publisherName] = sequence
 		}
 	}
 	return list
@@ -228,9 +228,9 @@ func (f *fromMillrace) correctSequences(point *archive.Batch) (changes []trackin
 		}
 		wanted[s.Reference] = s.Sequence
 	}
-	for reference := range f.sequences {
-		if _, ok := wanted[reference]; !ok {
-			changes = append(changes, tracking.SequenceUpdate{Ref: reference, Forget: true})
+	for publisherName := range f.sequences {
+		if _, ok := wanted[publisherName]; !ok {
+			changes = append(changes, tracking.SequenceUpdate{Ref: publisherName, Forget: true})
 		}
 	}
 	f.sequences = wanted

@@ -30,7 +30,7 @@ const exported = `{"definitions": {
  "bindings": [{"source": "invoices", "destination": "eu"}, {"source": "invoices", "destination": "us"}],
  "policies": [{"name": "week", "pattern": %q, "definition": {"max-age": "7D"}}]}}`
 
-func chosen(t *testing.T, match, policyPattern string) *offer {
+func chosen(t *testing.T, match, policyPattern string) *sourceListing {
 	t.Helper()
 	var all backup.Catalog
 	if err := json.Unmarshal(fmt.Appendf(nil, exported, policyPattern), &all); err != nil {
@@ -90,11 +90,11 @@ func TestHealth_noticesAMirrorWithoutProgress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		parts := &admin.Parts{Replicas: &admin.LocalReplicas{Running: &replication.Node{}}}
 		w := newWorker(parts, &catalog.Stream{Mirror: catalog.Mirror{Since: 1, Feed: "f"}}, &source{})
-		w.level(time.Now())
+		w.markCaughtUp(time.Now())
 		for _, c := range []struct {
 			wait time.Duration
 			want string
-		}{{levelFor - time.Second, "level false 19"}, {time.Second, "copying false 20"}, {stuckAfter, "copying true 80"}} {
+		}{{caughtUpFor - time.Second, "level false 19"}, {time.Second, "copying false 20"}, {stuckAfter, "copying true 80"}} {
 			time.Sleep(c.wait)
 			if m := w.status(); fmt.Sprintf("%s %v %v", m.State, m.Stuck, m.LagSeconds) != c.want {
 				t.Errorf("got %+v, want %s", m, c.want)
@@ -176,7 +176,7 @@ func TestTail_needsAMessageWhereItsLastOneWas(t *testing.T) {
 
 func TestFromRabbit_writesLessOftenWhileItCatchesUp(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for every, goals := range map[time.Duration][]goal{writeEvery: nil, writeBehindEvery: {{end: 9}}} {
+		for every, goals := range map[time.Duration][]sourceEnd{writeEvery: nil, writeBehindEvery: {{end: 9}}} {
 			for _, since := range []time.Duration{every - 1, every} {
 				f := fromRabbit{tail: &tail{writtenAt: time.Now().Add(-since)}, goals: goals}
 				if due := f.writeDue(); due != (since == every) {
@@ -189,7 +189,7 @@ func TestFromRabbit_writesLessOftenWhileItCatchesUp(t *testing.T) {
 
 // The promotion of the last mirror has ended the feed.
 func TestAdoption_takesTheFeedFromItsView(t *testing.T) {
-	a := adoption{feed: &catalog.Feed{Name: "f", Replace: true}, stream: &offered{}}
+	a := adoption{feed: &catalog.Feed{Name: "f", Replace: true}, stream: &listedStream{}}
 	if _, _, err := a.mirror(t.Context(), catalog.New()); !errors.Is(err, errReleased) {
 		t.Errorf("got %v", err)
 	}

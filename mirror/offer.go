@@ -18,18 +18,18 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// offer is the result of reading a source's definitions: what a feed, the link to that source, can mirror.
-type offer struct {
+// sourceListing is the result of reading a source's definitions: what a feed, the link to that source, can mirror.
+type sourceListing struct {
 	// all holds the source's definitions, with its own names of the virtual hosts.
 	all     *backup.Catalog
 	at      time.Time // when the reading began
-	streams []offered
+	streams []listedStream
 	// routing holds the super streams of those streams. It is empty for a feed of a whole cluster.
 	routing definitions.File
 }
 
-// offered is a stream of the source.
-type offered struct {
+// listedStream is a stream of the source.
+type listedStream struct {
 	// Stream has the name, arguments and policies, and this cluster's name of the virtual host. The
 	// incarnation is 0 for RabbitMQ.
 	catalog.Stream
@@ -43,16 +43,16 @@ type offered struct {
 }
 
 // succeeds reports whether the stream has replaced one of this cluster in a take-over of its bucket.
-func (o *offered) succeeds(s *catalog.Stream) bool {
+func (o *listedStream) succeeds(s *catalog.Stream) bool {
 	return o.Incarnation == s.Incarnation && o.adopted != nil && o.adopted.At > s.Created
 }
 
 // canReuse reports whether a stream of this cluster can be the mirror. A mirror that the source has replaced
 // may hold messages that the source lacks.
-func (o *offered) canReuse(s *catalog.Stream) bool { return s.Mirrored() && !o.succeeds(s) }
+func (o *listedStream) canReuse(s *catalog.Stream) bool { return s.Mirrored() && !o.succeeds(s) }
 
 // forkFrom returns the offset from which the stream lacks the messages of one that it succeeds.
-func (o *offered) forkFrom(s *catalog.Stream) chunk.Offset {
+func (o *listedStream) forkFrom(s *catalog.Stream) chunk.Offset {
 	for _, h := range o.adopted.Gaps {
 		if !slices.Contains(s.Gaps, h) {
 			return min(h.From, o.adopted.Next)
@@ -67,16 +67,16 @@ type qualifiedName struct{ vhost, name string }
 var errFollowsBack = fmt.Errorf("%w: the source is this cluster, or follows it with --all", catalog.ErrUnsafe)
 
 // offer reads all definitions of the source, and changes nothing.
-func (s *source) offer(ctx context.Context, f *catalog.Feed) (*offer, error) {
+func (s *source) offer(ctx context.Context, f *catalog.Feed) (*sourceListing, error) {
 	return s.read(ctx, f, "/api/definitions", backup.Path+"catalog?for=mirror")
 }
 
 // narrowOffer reads only the feed's virtual host.
-func (s *source) narrowOffer(ctx context.Context, f *catalog.Feed) (*offer, error) {
+func (s *source) narrowOffer(ctx context.Context, f *catalog.Feed) (*sourceListing, error) {
 	return s.read(ctx, f, "/api/definitions/"+url.PathEscape(s.VHost), backup.Path+"catalog?vhost="+url.QueryEscape(s.VHost))
 }
 
-func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millracePath string) (_ *offer, err error) {
+func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millracePath string) (_ *sourceListing, err error) {
 	began := time.Now()
 	all := &backup.Catalog{}
 	var inForce map[qualifiedName]definitions.Values
@@ -103,7 +103,7 @@ func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millrace
 	o.at = began
 	// The source's mirrors of our own streams are not its own. Two mirrors of each other would look
 	// caught up for ever.
-	o.streams = slices.DeleteFunc(o.streams, func(stream offered) bool { return stream.mirrored && stream.home != "" && stream.home == s.site() })
+	o.streams = slices.DeleteFunc(o.streams, func(stream listedStream) bool { return stream.mirrored && stream.home != "" && stream.home == s.site() })
 	return o, nil
 }
 
@@ -145,13 +145,13 @@ func (s *source) policiesInForce(ctx context.Context, options string) (map[quali
 }
 
 // choose picks the streams that match, and all partitions of the super streams that match.
-func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]definitions.Values) (*offer, error) {
+func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]definitions.Values) (*sourceListing, error) {
 	matcher, err := f.Matcher()
 	if err != nil {
 		return nil, err
 	}
 	file := all.Definitions
-	o := &offer{all: all}
+	o := &sourceListing{all: all}
 	at := func(vhost, name string) qualifiedName { return qualifiedName{cmp.Or(vhost, f.Source.VHost), name} } // the export of one virtual host names none
 	outside := func(vhost string) bool { return !f.All && at(vhost, "").vhost != f.Source.VHost }
 	bindings := slices.DeleteFunc(slices.Clone(file.Bindings), func(b definitions.Binding) bool {
@@ -207,7 +207,7 @@ func kindOf(q *definitions.Queue) string { return q.Declaration().Kind("classic"
 
 // addRouting adds the super streams whose partitions are all taken. With fewer partitions, clients
 // would route keys to other ones.
-func (o *offer) addRouting(supers []definitions.Exchange, bindings []definitions.Binding, taken map[string]bool) {
+func (o *sourceListing) addRouting(supers []definitions.Exchange, bindings []definitions.Binding, taken map[string]bool) {
 	partitions := map[string][]definitions.Binding{}
 	partial := map[string]bool{}
 	for _, b := range bindings {
@@ -250,7 +250,7 @@ func policiesOf(file *definitions.File, home string) map[string]sourcePolicies {
 	return byVHost
 }
 
-func streamOf(q *definitions.Queue, policies sourcePolicies) (o offered) {
+func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 	var arguments catalog.Arguments
 	arguments, o.note = usable(q.Arguments)
 	limits := map[string]string{}
@@ -301,7 +301,7 @@ func usable(given definitions.Values) (_ catalog.Arguments, note string) {
 }
 
 // correct gives the stream the limits that follow from RabbitMQ's own choice of policies.
-func (o *offered) correct(told definitions.Values) {
+func (o *listedStream) correct(told definitions.Values) {
 	prefixed := definitions.Values{}
 	for key, value := range told {
 		prefixed["x-"+key] = value
@@ -316,7 +316,7 @@ func (o *offered) correct(told definitions.Values) {
 
 // setLimits replaces our choice of policies. It sets a limit that this choice would get wrong, so that the same
 // policies here can't bring the wrong one back.
-func (o *offered) setLimits(want catalog.Retention, policy catalog.Rule) {
+func (o *listedStream) setLimits(want catalog.Retention, policy catalog.Rule) {
 	guess := o.Retention()
 	var change catalog.RetentionChange
 	if want.MaxLengthBytes != guess.MaxLengthBytes {

@@ -47,8 +47,8 @@ const (
 
 var errNoRead = errors.New("the feed's user may not read there; give it the read permission")
 
-// pool shares connections to one virtual host of RabbitMQ among the streams of a feed (the link to one
-// source). It looks for a stream's leader, because a replica may lag without knowing it (leaders.go).
+// pool shares connections to one virtual host of RabbitMQ among the streams of a feed. It looks for a
+// stream's leader, because a replica may lag without knowing it (leaders.go).
 type pool struct {
 	config client.Config
 	addrs  []string
@@ -67,13 +67,13 @@ type pool struct {
 	missed     map[string]time.Time
 
 	mu    sync.Mutex // guards the fields below
-	conns map[*client.Conn]*pooled
+	conns map[*client.Conn]*pooledConn
 	// misledAt is when a node last lacked a stream although it advertised the address of its leader.
 	misledAt time.Time
 }
 
-// pooled is what the pool knows about a connection.
-type pooled struct {
+// pooledConn is what the pool knows about a connection.
+type pooledConn struct {
 	name      string // unique, so that the management API can tell its node
 	node      string // RabbitMQ's name for the connection's node, or ""
 	lane      lane
@@ -91,14 +91,14 @@ const (
 	alone        // for a stream that has lost a connection without any progress
 )
 
-// wish describes the connection that a caller needs. An empty address or node matches any.
-type wish struct {
+// connRequest describes the connection that a caller needs. An empty address or node matches any.
+type connRequest struct {
 	addr, node string
 	lane       lane
 }
 
 func newPool(f *catalog.Feed, vhost string, settings *tls.Config, memory *memory) (*pool, error) {
-	p := &pool{memory: memory, dialing: make(chan struct{}, 1), missed: map[string]time.Time{}, conns: map[*client.Conn]*pooled{}, config: client.Config{
+	p := &pool{memory: memory, dialing: make(chan struct{}, 1), missed: map[string]time.Time{}, conns: map[*client.Conn]*pooledConn{}, config: client.Config{
 		User: f.Source.User, Password: f.Source.Password, VirtualHost: vhost, Name: "millrace mirror " + f.Name,
 		Heartbeat: 10 * time.Second, Timeout: sourceTimeout,
 	}}
@@ -167,7 +167,7 @@ func rabbitFailed(err error) error {
 }
 
 // connect returns a connection as wished. The caller must release it.
-func (p *pool) connect(ctx context.Context, w wish) (conn *client.Conn, err error) {
+func (p *pool) connect(ctx context.Context, w connRequest) (conn *client.Conn, err error) {
 	if conn := p.share(w); conn != nil {
 		return conn, nil
 	}
@@ -243,13 +243,13 @@ func (p *pool) dial(ctx context.Context, addr string) (*client.Conn, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.conns[conn] = &pooled{name: config.Name, idleSince: time.Now()}
+	p.conns[conn] = &pooledConn{name: config.Name, idleSince: time.Now()}
 	go p.watch(conn)
 	return conn, nil
 }
 
 // share returns an open connection with spare capacity, or nil. It prefers one that has users.
-func (p *pool) share(w wish) (found *client.Conn) {
+func (p *pool) share(w connRequest) (found *client.Conn) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for conn, c := range p.conns {

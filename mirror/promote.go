@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// mirrorState is the state of a mirror at one moment. Its leader gets it with each step of a
-// promotion (which makes it writable), and returns the new one.
+// mirrorState is the state of a mirror at one moment. Its leader gets it with each step of a promotion,
+// and returns the new one.
 type mirrorState struct {
 	Stream      chunk.Incarnation
 	Force       bool
@@ -109,8 +109,8 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 	return append(outcomes, late...), err
 }
 
-// endFeed ends a feed (the link to a source) that had no mirror to promote. It returns a failure
-// for each mirror that the feed has created since the audit.
+// endFeed ends a feed that had no mirror to promote. It returns a failure for each mirror that the feed
+// has created since the audit.
 func (p *promotion) endFeed() (late []Outcome, _ error) {
 	view, err := p.currentView(p.r.Context())
 	if err != nil {
@@ -232,7 +232,7 @@ func (w *worker) settle(ctx context.Context, m mirrorState) (mirrorState, error)
 	return m, nil
 }
 
-func (w *worker) awaitLevel(ctx context.Context, m mirrorState) (mirrorState, error) {
+func (w *worker) awaitCaughtUp(ctx context.Context, m mirrorState) (mirrorState, error) {
 	return m, w.compare(ctx)
 }
 

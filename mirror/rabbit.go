@@ -47,14 +47,14 @@ type fromRabbit struct {
 	// stored collects the source's offsets until they may be written.
 	stored map[string]replication.TrackingChange
 	// goals are the oldest and the newest observed end of the source that the mirror has not reached.
-	goals []goal
+	goals []sourceEnd
 	// compared tells whether the connection has had a comparison, and doubted whether the last one may
 	// have asked a replica in place of the leader.
 	compared, doubted bool
 }
 
-// goal is the end that the source had at a time.
-type goal struct {
+// sourceEnd is the end that the source had at a time.
+type sourceEnd struct {
 	end   chunk.Offset
 	at    time.Time
 	doubt error // set if the end may come from a lagging replica instead of the leader
@@ -90,8 +90,8 @@ func (f *fromRabbit) followOnce(ctx context.Context) (err error) {
 	if errors.Is(err, errReconnect) || f.conn.Err() == nil {
 		return err
 	}
-	err = blame(f.conn, f.lane, err)
-	if p := f.seen(); latest(p.levelAt, p.movedAt).Before(began) {
+	err = explainClose(f.conn, f.lane, err)
+	if p := f.seen(); latest(p.caughtUpAt, p.movedAt).Before(began) {
 		f.lane = alone
 	}
 	return err
@@ -170,7 +170,7 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 			return err
 		}
 	}
-	var met goal
+	var met sourceEnd
 	for ; len(f.goals) > 0 && f.reached(f.goals[0].end); f.goals = f.goals[1:] {
 		if f.goals[0].at.After(met.at) {
 			met = f.goals[0]
@@ -184,7 +184,7 @@ func (f *fromRabbit) drain(ctx context.Context, s *subscription) error {
 		return err
 	}
 	if !met.at.IsZero() {
-		f.levelWith(met.at, met.doubt)
+		f.markCaughtUpWith(met.at, met.doubt)
 	}
 	if arrived {
 		f.heardAt = time.Now()
@@ -229,7 +229,7 @@ func (f *fromRabbit) writeDue() bool {
 func (f *fromRabbit) reached(end chunk.Offset) bool { return end == 0 || f.started && f.readTo >= end }
 
 // add passes one chunk to the tail, which checks that it continues the mirror.
-func (f *fromRabbit) add(ctx context.Context, c received) error {
+func (f *fromRabbit) add(ctx context.Context, c receivedChunk) error {
 	t := f.tail
 	if !f.started {
 		if err := t.begins(c.BaseOffset); err != nil {
@@ -329,7 +329,7 @@ func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 		if doubt != nil {
 			return sourceFailed(doubt)
 		}
-		halt.doubtful = end == 0 // the statistics of a new leader may be empty too
+		halt.mayBeRecovering = end == 0 // the statistics of a new leader may be empty too
 		return halt
 	}
 	if end > f.readTo && len(f.goals) == 0 {
@@ -338,7 +338,7 @@ func (f *fromRabbit) compare(ctx context.Context, hurried bool) error {
 	if !exact {
 		began = time.Time{} // reaching this goal proves nothing
 	}
-	f.goals = append(f.goals[:min(len(f.goals), 1)], goal{end, began, doubt})
+	f.goals = append(f.goals[:min(len(f.goals), 1)], sourceEnd{end, began, doubt})
 	return f.followFirst(ctx)
 }
 

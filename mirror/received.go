@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/wire/osiris"
 )
 
-// received is a chunk from RabbitMQ that no longer aliases the connection's buffer.
-type received struct {
+// receivedChunk is a chunk from RabbitMQ that no longer aliases the connection's buffer.
+type receivedChunk struct {
 	*osiris.Chunk
 	staged []replication.MirrorChunk // one for each of Parts
 	bytes  int                       // of memory, including the unused ends of the buffers
@@ -14,17 +14,17 @@ type received struct {
 
 // decodeReceived runs in the connection's goroutine, while the bytes are still in the processor's
 // cache. It copies the messages straight into the buffers that the replica appends.
-func decodeReceived(raw []byte) (received, error) {
+func decodeReceived(raw []byte) (receivedChunk, error) {
 	c, err := osiris.DecodeDelivered(raw)
 	if err != nil {
-		return received{}, err
+		return receivedChunk{}, err
 	}
-	r := received{Chunk: c, staged: make([]replication.MirrorChunk, len(c.Parts)), bytes: len(raw)}
+	r := receivedChunk{Chunk: c, staged: make([]replication.MirrorChunk, len(c.Parts)), bytes: len(raw)}
 	for i, part := range c.Parts {
 		staged := &r.staged[i]
 		staged.Content = part
 		if err := staged.Stage(); err != nil {
-			return received{}, err
+			return receivedChunk{}, err
 		}
 		c.Parts[i].Data = staged.Data
 		r.bytes += staged.Memory() - len(part.Data)

@@ -26,7 +26,7 @@ const (
 	readPath       = ownPath + "/read"
 	acceptPath     = ownPath + "/accept"
 	comparePath    = ownPath + "/compare"
-	levelPath      = ownPath + "/level"
+	caughtUpPath   = ownPath + "/level"
 	referencesPath = ownPath + "/references"
 	lagsPath       = ownPath + "/lags"
 	auditPath      = ownPath + "/audit"
@@ -109,7 +109,7 @@ func (s *Service) extend(server *admin.Server) {
 			return struct{}{}, s.readFeed(asCluster(r), q.Feed, true)
 		})),
 		change(comparePath, s.serveComparison),
-		change(levelPath, s.atLeader((*worker).awaitLevel)),
+		change(caughtUpPath, s.atLeader((*worker).awaitCaughtUp)),
 		change(referencesPath, s.serveInspection),
 		change(auditPath, s.serveAudit),
 		change(promotePath, s.atLeader((*worker).promote)),
@@ -230,7 +230,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 
 // refuseReplacedSource keeps a cluster from following the one whose bucket it has taken over. The feed would bring
 // back the old users and permissions.
-func refuseReplacedSource(view *catalog.State, o *offer) error {
+func refuseReplacedSource(view *catalog.State, o *sourceListing) error {
 	for i := range o.streams {
 		source := &o.streams[i]
 		own, exists := view.Stream(source.VHost, source.Name)
@@ -242,7 +242,7 @@ func refuseReplacedSource(view *catalog.State, o *offer) error {
 }
 
 // try checks that a source can be read.
-func (s *Service) try(ctx context.Context, f *catalog.Feed) (*offer, error) {
+func (s *Service) try(ctx context.Context, f *catalog.Feed) (*sourceListing, error) {
 	if f.Source.User == "" {
 		return nil, fmt.Errorf("%w: a feed needs the name of a user of its source", catalog.ErrBadArgument)
 	}
@@ -273,7 +273,7 @@ func (s *source) tryStreamPort(ctx context.Context) error {
 	if s.rabbit == nil {
 		return nil
 	}
-	conn, err := s.rabbit.connect(ctx, wish{})
+	conn, err := s.rabbit.connect(ctx, connRequest{})
 	if err != nil {
 		return rabbitFailed(err)
 	}
@@ -312,7 +312,7 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 	if err := refuseDuringSwitch(r.View, q.Feed); err != nil {
 		return nil, err
 	}
-	streams, err := selected(r.View, Request{Feed: q.Feed})
+	streams, err := selectedMirrors(r.View, Request{Feed: q.Feed})
 	if err == nil {
 		err = propose(r.Context(), &s.parts, &catalog.DeleteFeed{Name: q.Feed})
 	}
@@ -363,11 +363,11 @@ const haltWithin = retryMax + time.Second
 // halt is still not recorded after haltWithin.
 func (s *Service) awaitHalts(r *admin.Request, q Request) (streams []*catalog.Stream, unsettled []Outcome, err error) {
 	for until := time.Now().Add(haltWithin); ; {
-		if streams, err = selected(r.View, q); err != nil {
+		if streams, err = selectedMirrors(r.View, q); err != nil {
 			return nil, nil, err
 		}
 		report, err := s.report(r, q.Feed)
-		unsettled = unrecorded(streams, report)
+		unsettled = unrecordedHalts(streams, report)
 		if err != nil || len(unsettled) == 0 || time.Now().After(until) {
 			return streams, unsettled, err
 		}
@@ -378,8 +378,8 @@ func (s *Service) awaitHalts(r *admin.Request, q Request) (streams []*catalog.St
 	}
 }
 
-// unrecorded returns a failure for each stream that a report shows as halted, and the catalog does not.
-func unrecorded(streams []*catalog.Stream, report *Report) (failures []Outcome) {
+// unrecordedHalts returns a failure for each stream that a report shows as halted, and the catalog does not.
+func unrecordedHalts(streams []*catalog.Stream, report *Report) (failures []Outcome) {
 	states := map[[2]string]State{}
 	for _, m := range report.Mirrors {
 		states[[2]string{m.VHost, m.Stream}] = m.State
@@ -425,8 +425,8 @@ func outcomesOf(streams []*catalog.Stream) []Outcome {
 	return list
 }
 
-// selected returns the mirrors of a request.
-func selected(view *catalog.State, q Request) ([]*catalog.Stream, error) {
+// selectedMirrors returns the mirrors of a request.
+func selectedMirrors(view *catalog.State, q Request) ([]*catalog.Stream, error) {
 	f, ok := view.Feed(q.Feed)
 	vhost := cmp.Or(q.VHost, "/")
 	if ok {

@@ -27,7 +27,7 @@ type Service struct {
 	memory memory
 	tasks  sync.WaitGroup
 
-	departures departures
+	departures departureWatch
 
 	mu      sync.Mutex // guards the maps, and the readings in feeds
 	workers map[chunk.Incarnation]*worker
@@ -55,7 +55,7 @@ type feedState struct {
 
 	// The last reading by this node, as the metadata's leader.
 	readAt time.Time
-	last   *offer // of the whole source
+	last   *sourceListing // of the whole source
 	findings
 	failure      string
 	failingSince time.Time
@@ -128,7 +128,7 @@ func (s *Service) newSource(f *catalog.Feed) (*source, error) {
 // only describe the source.
 func taskOf(m catalog.Mirror) catalog.Mirror {
 	m.Home = ""
-	m.References = ""
+	m.ConsumerDigests = ""
 	return m
 }
 
@@ -260,7 +260,7 @@ func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState, acc
 
 // offerFor reads as much of the source as is due. A feed of one virtual host goes on if it can't
 // read the definitions of the whole source.
-func (s *Service) offerFor(ctx context.Context, f *catalog.Feed, state *feedState) (*offer, error) {
+func (s *Service) offerFor(ctx context.Context, f *catalog.Feed, state *feedState) (*sourceListing, error) {
 	due := f.All || time.Since(state.readAllAt) >= readAllEvery
 	if due {
 		o, err := state.source.offer(ctx, f)

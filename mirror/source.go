@@ -40,11 +40,11 @@ type source struct {
 	catalog.FeedSource
 	memory *memory
 	rabbit *pool // nil if the source is Millrace
-	*shared
+	*sourceCommon
 }
 
-// shared is what the virtual hosts of a source have in common.
-type shared struct {
+// sourceCommon is what the virtual hosts of a source have in common.
+type sourceCommon struct {
 	feed *catalog.Feed
 	tls  *tls.Config
 	// site returns catalog.State.Site of this cluster.
@@ -77,7 +77,7 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			return nil, err
 		}
 	}
-	common := &shared{feed: f, tls: settings, site: func() string { return "" }, vhosts: map[string]*source{}}
+	common := &sourceCommon{feed: f, tls: settings, site: func() string { return "" }, vhosts: map[string]*source{}}
 	common.calls = semaphore.NewWeighted(requestsAtOnce)
 	common.transfers = semaphore.NewWeighted(requestsAtOnce)
 	common.takesStarts = func() bool { return false }
@@ -100,8 +100,8 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 }
 
 // add creates the source for a virtual host. The caller holds the lock if other goroutines can reach c.
-func (c *shared) add(vhost string, memory *memory) (_ *source, err error) {
-	s := &source{FeedSource: c.feed.Source, memory: memory, shared: c}
+func (c *sourceCommon) add(vhost string, memory *memory) (_ *source, err error) {
+	s := &source{FeedSource: c.feed.Source, memory: memory, sourceCommon: c}
 	s.VHost = c.feed.SourceVHost(vhost)
 	if len(s.Rabbit) > 0 {
 		if s.rabbit, err = newPool(c.feed, s.VHost, c.tls, memory); err != nil {

@@ -59,9 +59,9 @@ type Mirror struct {
 	Skipped uint64 `json:"skipped_offsets,omitempty"`
 	// Behind counts the offsets that the source had at the last comparison, and the mirror lacks.
 	Behind uint64 `json:"behind_offsets"`
-	// LevelAt is a time at which the source had nothing that the mirror lacks now. LagSeconds have
+	// CaughtUpAt is a time at which the source had nothing that the mirror lacks now. LagSeconds have
 	// passed since then, or since the mirror's newest message if the leader knows no such time.
-	LevelAt    time.Time `json:"level_at,omitzero"`
+	CaughtUpAt time.Time `json:"level_at,omitzero"`
 	LagSeconds float64   `json:"lag_seconds"`
 	// RaisedTimestamps counts the chunks that got a later timestamp from this leader.
 	RaisedTimestamps int `json:"raised_timestamps,omitempty"`

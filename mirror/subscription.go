@@ -44,7 +44,7 @@ type subscription struct {
 	window, credit int
 
 	mu    sync.Mutex // guards the fields below
-	queue []received
+	queue []receivedChunk
 	held  int64 // bytes that are queued or taken
 	ended error
 }
@@ -73,7 +73,7 @@ func (s *subscription) deliver(raw []byte) {
 }
 
 // put queues a chunk, or ends the queue. A single chunk always fits if the node holds no other.
-func (s *subscription) put(c received, err error) {
+func (s *subscription) put(c receivedChunk, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch held := s.memory.held.Load(); {
@@ -92,7 +92,7 @@ func (s *subscription) put(c received, err error) {
 	}
 }
 
-func (s *subscription) end(err error) { s.put(received{}, err) }
+func (s *subscription) end(err error) { s.put(receivedChunk{}, err) }
 
 // count adds to the bytes that the subscription holds. The caller holds the lock.
 func (s *subscription) count(bytes int64) {
@@ -104,7 +104,7 @@ func (s *subscription) count(bytes int64) {
 
 // take returns the queued chunks, and why no more will come. It asks for more at once, so that
 // they arrive while these are written. The caller must call done when it no longer holds them.
-func (s *subscription) take() (chunks []received, done func(), ended error) {
+func (s *subscription) take() (chunks []receivedChunk, done func(), ended error) {
 	s.mu.Lock()
 	chunks = s.queue
 	ended = s.ended
@@ -170,15 +170,15 @@ func unsubscribe(ctx context.Context, conn *client.Conn, c *client.Consumer) {
 	}
 }
 
-// sight is what one look at a stream has shown.
-type sight struct {
+// streamObservation is what one look at a stream has shown.
+type streamObservation struct {
 	headers []chunk.Header
 	shared  bool // the connection may lead to a lagging replica instead of the leader
 }
 
 // peek returns the headers of the first chunks at an offset, up to credit. RabbitMQ sends those that
 // exist before it answers the next request, which here is the check that it still leads the stream.
-func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) (seen sight, _ error) {
+func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.ConsumerConfig) (seen streamObservation, _ error) {
 	headers := make(chan chunk.Header, config.Credit)
 	config.ManualCredit = true
 	config.DeliverRaw = func(raw []byte) {
@@ -199,7 +199,7 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 	if leader.addr != conn.Server.AdvertisedAddr && !misnamed {
 		return seen, sourceFailed(errors.New("the stream's leader has moved to " + leader.addr))
 	}
-	seen = sight{make([]chunk.Header, len(headers)), leader.shared || misnamed}
+	seen = streamObservation{make([]chunk.Header, len(headers)), leader.shared || misnamed}
 	for i := range seen.headers {
 		seen.headers[i] = <-headers
 	}
@@ -219,7 +219,7 @@ func (p *pool) firstOffset(ctx context.Context, stream string) (first chunk.Offs
 		if err == nil || conn.Err() == nil {
 			break
 		}
-		err = blame(conn, lane, err)
+		err = explainClose(conn, lane, err)
 	}
 	return first, err
 }
@@ -241,8 +241,8 @@ func (p *pool) firstOn(ctx context.Context, conn *client.Conn, stream string) (c
 
 var errHugeChunk = errors.New("the source has a chunk above 256 MiB, which a feed does not take; copy the stream's folder, and use millrace stream import FOLDER NAME")
 
-// blame returns errHugeChunk if a connection has ended at such a chunk, and had only one stream.
-func blame(conn *client.Conn, lane lane, err error) error {
+// explainClose returns errHugeChunk if a connection has ended at such a chunk, and had only one stream.
+func explainClose(conn *client.Conn, lane lane, err error) error {
 	if lane == alone && errors.Is(conn.Err(), wire.ErrFrameTooLarge) {
 		return errHugeChunk
 	}

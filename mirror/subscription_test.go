@@ -17,10 +17,10 @@ func TestSubscription_boundsTheNodesMemory(t *testing.T) {
 	var shared memory
 	first, second := &subscription{memory: &shared}, &subscription{memory: &shared}
 	shared.held.Store(heldBytesMax - 100) // of other streams
-	first.put(received{bytes: 100}, nil)
-	second.put(received{bytes: 1}, nil)
+	first.put(receivedChunk{bytes: 100}, nil)
+	second.put(receivedChunk{bytes: 1}, nil)
 	first.discard()
-	second.put(received{bytes: 1}, nil) // it must not follow a dropped chunk
+	second.put(receivedChunk{bytes: 1}, nil) // it must not follow a dropped chunk
 	if chunks, _, err := second.take(); len(chunks) > 0 || !errors.Is(err, errOverflow) {
 		t.Errorf("the second subscription has %d chunks and %v", len(chunks), err)
 	}

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// switchTimeout bounds how long a switch waits until the mirrors have caught up with their demoted
-	// (read-only) sources and nothing changes. It also bounds an undo's wait for the leaders.
-	// Publishers are refused on both sides meanwhile.
+	// switchTimeout bounds how long a switch waits until the mirrors have caught up with their demoted sources
+	// and nothing changes. It also bounds an undo's wait for the leaders. Publishers are refused on both sides
+	// meanwhile.
 	switchTimeout = time.Minute
 	// namesMax bounds the streams of one request, which the source must answer within sourceTimeout.
 	namesMax = 512
@@ -74,8 +74,7 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 	return report, nil
 }
 
-// refuseDuringSwitch keeps other commands from ending a feed (the link to a source) whose source a
-// switch may have demoted.
+// refuseDuringSwitch keeps other commands from ending a feed whose source a switch may have demoted.
 func refuseDuringSwitch(view *catalog.State, feed string) error {
 	if f, ok := view.Feed(feed); ok && f.Switch.Step != catalog.SwitchNone {
 		return fmt.Errorf("%w: a switch of feed %q is unfinished; run millrace mirror switch again, or mirror promote --force if the source is gone", catalog.ErrUnsafe, feed)
@@ -170,7 +169,7 @@ func (w *switcher) finish() (*Promotion, error) {
 		report := p.report()
 		late := time.Now().After(until)
 		switch refusal := report.Refusal(); {
-		case refusal != nil && !late && !slices.ContainsFunc(report.Findings, lasts):
+		case refusal != nil && !late && !slices.ContainsFunc(report.Findings, isPermanentRefusal):
 			continue
 		case refusal != nil && w.feed.Switch.Step == catalog.SwitchPromoting:
 			return nil, refusal
@@ -199,8 +198,8 @@ func (w *switcher) finish() (*Promotion, error) {
 
 func (o Outcome) failed() bool { return o.Error != "" }
 
-// lasts reports whether a finding refuses, and waiting would not end it.
-func lasts(f Finding) bool {
+// isPermanentRefusal reports whether a finding refuses, and waiting would not end it.
+func isPermanentRefusal(f Finding) bool {
 	return f.refuses() && !slices.Contains([]Kind{KindChanging, KindMessages, KindWritable, KindPublisher}, f.Kind)
 }
 

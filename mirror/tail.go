@@ -51,8 +51,8 @@ func fingerprintOf(c *chunk.Content) *fingerprint {
 // haltError ends an attempt because the source can't continue the mirror.
 type haltError struct {
 	catalog.Halt
-	// doubtful means that the source may only be recovering, so the worker keeps trying.
-	doubtful bool
+	// mayBeRecovering means that the source may only be recovering, so the worker keeps trying.
+	mayBeRecovering bool
 }
 
 func (e *haltError) Error() string { return e.Reason }

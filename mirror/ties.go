@@ -34,7 +34,7 @@ func candidates(policies catalog.Policies, stream string, operator bool) (rules 
 
 // assumeLongest is for a stream of which RabbitMQ has not told the policy. If policies of equal priority give it
 // different limits, it gets the longest, because any other could delete messages that the source keeps.
-func (o *offered) assumeLongest(policies catalog.Policies) {
+func (o *listedStream) assumeLongest(policies catalog.Policies) {
 	rules := candidates(policies, o.Name, false)
 	operatorRules := candidates(policies, o.Name, true)
 	longest := o.Retention()
@@ -72,8 +72,8 @@ func longerOf(a, b catalog.Retention) catalog.Retention {
 
 // breakTies asks again with statistics, without which RabbitMQ 3.13 omits the policy in force. Statistics are
 // costly and some seconds old, so they decide only ties. After a failure the longest limits stay.
-func (s *source) breakTies(ctx context.Context, f *catalog.Feed, o *offer, inForce map[qualifiedName]definitions.Values) (*offer, error) {
-	tied := without(o.streams, func(stream offered) bool { return stream.tie == "" })
+func (s *source) breakTies(ctx context.Context, f *catalog.Feed, o *sourceListing, inForce map[qualifiedName]definitions.Values) (*sourceListing, error) {
+	tied := without(o.streams, func(stream listedStream) bool { return stream.tie == "" })
 	if len(tied) == 0 {
 		return o, nil
 	}

@@ -34,7 +34,7 @@ func TestOffer_neverGuessesTheShorterOfTiedPolicies(t *testing.T) {
 			}
 		})
 		f := &catalog.Feed{VHost: "/", Source: catalog.FeedSource{VHost: "/", Rabbit: []string{"unused"}}}
-		rabbit := &source{FeedSource: s.FeedSource, shared: s.shared, rabbit: &pool{}}
+		rabbit := &source{FeedSource: s.FeedSource, sourceCommon: s.sourceCommon, rabbit: &pool{}}
 		o, err := rabbit.offer(t.Context(), f)
 		if err != nil {
 			t.Fatal(err)

@@ -11,9 +11,9 @@ import (
 // twinsTimeout bounds the time for which an import waits for the sources.
 const twinsTimeout = 10 * time.Second
 
-// SourceStreams asks the sources of all feeds (the links by which this cluster mirrors others) for their streams. The
-// returned function names the feed whose source has a given stream, or returns "". A source that does not answer is
-// assumed to have every stream that its feed would select.
+// SourceStreams asks the sources of all feeds for their streams. The returned function names the feed
+// whose source has a given stream, or returns "". A source that does not answer is assumed to have every
+// stream that its feed would select.
 func (s *Service) SourceStreams(ctx context.Context) func(vhost, name string) (feed string) {
 	ctx, cancel := context.WithTimeout(ctx, twinsTimeout)
 	defer cancel()

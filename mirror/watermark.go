@@ -28,7 +28,7 @@ type watermark struct {
 
 // mirrorLag is what a mirror's leader tells other nodes. It holds no time of day, because their clocks differ.
 type mirrorLag struct {
-	Lag   time.Duration `json:"lag,omitempty"`   // since it was level; 0 if it never was
+	Lag   time.Duration `json:"lag,omitempty"`   // since it was caught up; 0 if it never was
 	State State         `json:"state,omitempty"` // set if it has stopped
 }
 
@@ -72,9 +72,9 @@ func sameSource(a, b *catalog.Feed) bool {
 	return slices.ContainsFunc(a.Source.HTTP, func(url string) bool { return slices.Contains(b.Source.HTTP, url) })
 }
 
-// departures notices mirrors that leave their feeds. After the loss of a source, promoting the slowest mirror
+// departureWatch notices mirrors that leave their feeds. After the loss of a source, promoting the slowest mirror
 // must not raise the watermark of the others.
-type departures struct {
+type departureWatch struct {
 	mu      sync.Mutex
 	view    *catalog.State
 	mirrors []*catalog.Stream // those with a feed
@@ -82,7 +82,7 @@ type departures struct {
 }
 
 // observe returns the mirrors that have a feed, and the last time at which one was seen to leave.
-func (d *departures) observe(view *catalog.State, now time.Time) ([]*catalog.Stream, time.Time) {
+func (d *departureWatch) observe(view *catalog.State, now time.Time) ([]*catalog.Stream, time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if view == d.view {
@@ -114,7 +114,7 @@ func (s *Service) advanceCheckpoints(ctx context.Context) {
 	mirrors, departed := s.departures.observe(view, now)
 	workers := slices.DeleteFunc(s.allWorkers(), func(w *worker) bool {
 		p := w.seen()
-		return w.settled.Load() || !latest(p.levelAt, p.movedAt).After(departed)
+		return w.settled.Load() || !latest(p.caughtUpAt, p.movedAt).After(departed)
 	})
 	if len(workers) == 0 || view.Agreed() < catalog.Release05 {
 		return
@@ -161,8 +161,8 @@ func (s *Service) ownLags() mirrorLags {
 		switch p := w.seen(); {
 		case p.failure != nil && stateAfter(p.failure).stopped():
 			lags[w.stream.Incarnation] = mirrorLag{State: stateAfter(p.failure)}
-		case !p.levelAt.IsZero():
-			lags[w.stream.Incarnation] = mirrorLag{Lag: max(time.Since(p.levelAt), 1)}
+		case !p.caughtUpAt.IsZero():
+			lags[w.stream.Incarnation] = mirrorLag{Lag: max(time.Since(p.caughtUpAt), 1)}
 		}
 	}
 	return lags

@@ -27,12 +27,11 @@ type findings struct {
 	whyWait string
 }
 
-// wholeReading is one pass of a feed (the link to a source) that copies a whole cluster's
-// definitions. Every step is idempotent.
-type wholeReading struct {
+// definitionsSync is one pass of a feed that copies a whole cluster's definitions. Every step is idempotent.
+type definitionsSync struct {
 	parts *admin.Parts
 	feed  *catalog.Feed
-	offer *offer
+	offer *sourceListing
 	// adopt gives the offered streams their mirrors and limits.
 	adopt func(context.Context) []Mirror
 	// accepted are the deletions that an operator has seen and allowed.
@@ -47,12 +46,12 @@ type wholeReading struct {
 // Policies come first, so that new mirrors follow them. A policy that would shorten a mirror is refused
 // until that mirror has got the shorter limit by itself, so the policies come again after the mirrors. The
 // limits of virtual hosts come only then, because the source may have more streams than its limit.
-func (w *wholeReading) run(ctx context.Context) error {
+func (w *definitionsSync) run(ctx context.Context) error {
 	c, err := w.plan(ctx)
 	if err != nil {
 		return err
 	}
-	if _, err := w.imports(ctx, groundwork(&c.file)); err != nil {
+	if _, err := w.imports(ctx, vhostsAndPolicies(&c.file)); err != nil {
 		return err
 	}
 	w.notes = w.adopt(ctx)
@@ -81,7 +80,7 @@ func (w *wholeReading) run(ctx context.Context) error {
 
 // plan compares the definitions, and marks those that the feed is going to make. The mark lets the
 // feed delete them when the source does.
-func (w *wholeReading) plan(ctx context.Context) (*changes, error) {
+func (w *definitionsSync) plan(ctx context.Context) (*changes, error) {
 	c := planChanges(w.parts.Cluster.View(), w.feed, w.offer.all)
 	for items := range slices.Chunk(c.mark, marksAtOnce) {
 		if err := propose(ctx, w.parts, &catalog.MarkItems{Feed: w.feed.Name, Mark: items}); err != nil {
@@ -96,8 +95,8 @@ func (w *wholeReading) plan(ctx context.Context) (*changes, error) {
 	return c, nil
 }
 
-// groundwork returns the virtual hosts and policies of a file.
-func groundwork(file *definitions.File) *definitions.File {
+// vhostsAndPolicies returns the virtual hosts and policies of a file.
+func vhostsAndPolicies(file *definitions.File) *definitions.File {
 	first := &definitions.File{Policies: file.Policies, Parameters: without(file.Parameters, func(p definitions.Parameter) bool { return !p.IsPolicy() })}
 	for _, v := range file.VHosts {
 		first.VHosts = append(first.VHosts, definitions.VHost{Name: v.Name})
@@ -110,20 +109,20 @@ func importPlan(file *definitions.File, view *catalog.State) *definitions.Plan {
 	return definitions.NewPlan(file, view, definitions.Options{Proves: func(string, []byte) bool { return false }})
 }
 
-func (w *wholeReading) imports(ctx context.Context, file *definitions.File) (*definitions.Report, error) {
+func (w *definitionsSync) imports(ctx context.Context, file *definitions.File) (*definitions.Report, error) {
 	plan := importPlan(file, w.parts.Cluster.View())
 	return &plan.Report, plan.Apply(ctx, w.parts.Cluster, func(e definitions.Entry) {
 		w.changed("definition copied", Definition{Kind: e.Kind, VHost: e.VHost, Name: e.Name})
 	})
 }
 
-func (w *wholeReading) changed(message string, d Definition) {
+func (w *definitionsSync) changed(message string, d Definition) {
 	w.parts.Log.Info(message, "kind", d.Kind, "name", d.Name, "vhost", d.VHost, "feed", w.feed.Name)
 	w.policiesChanged = w.policiesChanged || d.Kind == string(catalog.PolicyItem) || d.Kind == string(catalog.OperatorPolicyItem)
 }
 
 // due returns the deletions of this reading, and notes those that wait.
-func (w *wholeReading) due(deletions []catalog.Item, suspicion string) []catalog.Item {
+func (w *definitionsSync) due(deletions []catalog.Item, suspicion string) []catalog.Item {
 	accepted := setOf(w.accepted)
 	others := without(deletions, func(i catalog.Item) bool { return accepted[i] })
 	w.whyWait = whyWait(others, suspicion)
@@ -135,7 +134,7 @@ func (w *wholeReading) due(deletions []catalog.Item, suspicion string) []catalog
 }
 
 // delete lists the deletions that the catalog refuses, such as that of the last administrator.
-func (w *wholeReading) delete(ctx context.Context, items []catalog.Item) error {
+func (w *definitionsSync) delete(ctx context.Context, items []catalog.Item) error {
 	for _, i := range items {
 		err := propose(ctx, w.parts, i.Removal())
 		switch _, refused := errors.AsType[*catalog.Refusal](err); {
@@ -177,7 +176,7 @@ func unreadable(notes []Mirror) (list []Definition) {
 }
 
 // previewWhole returns what the first reading would leave out and delete. The view must hold the feed.
-func previewWhole(view *catalog.State, f *catalog.Feed, o *offer) (leftOut, deletions []Definition) {
+func previewWhole(view *catalog.State, f *catalog.Feed, o *sourceListing) (leftOut, deletions []Definition) {
 	c := planChanges(view, f, o.all)
 	reason := "the source does not have it"
 	if why := whyWait(c.deletions, c.suspicion); why != "" {

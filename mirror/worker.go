@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	// levelFor is how long a mirror counts as level (caught up) after a comparison with its source's
-	// end. Workers compare at least twice as often.
-	levelFor = 20 * time.Second
+	// caughtUpFor is how long a mirror counts as caught up after a comparison with its source's end. Workers
+	// compare at least twice as often.
+	caughtUpFor = 20 * time.Second
 	// stuckAfter is how long a mirror may make no progress before that is a problem.
 	stuckAfter = time.Minute
 	// A failed attempt is repeated after retryMin, and then ever later up to retryMax.
@@ -50,7 +50,7 @@ type worker struct {
 	// consumer of the mirror has stored. The worker changes it under mu.
 	offsets storedOffsets
 	// Only the worker's own goroutine uses these.
-	copied copiedReferences
+	copied copiedConsumers
 	lane   lane
 
 	mu       sync.Mutex // guards progress
@@ -59,26 +59,26 @@ type worker struct {
 
 // progress is what a worker knows about its mirror.
 type progress struct {
-	started  time.Time
-	levelAt  time.Time // the mirror has all that the source had at this time
-	doubt    error     // why that may be untrue
-	newest   time.Time // of the last copied message, or else when the stream became a mirror
-	movedAt  time.Time
-	failedAt time.Time
-	failure  error // of the last attempt, until another one gets an answer
-	next     chunk.Offset
-	readTo   chunk.Offset // how far the source was read
-	end      chunk.Offset // of the source at the last comparison
-	gaps     chunk.Holes  // the source's offset gaps at the last comparison
-	changes  uint64       // counts copied chunks and offsets
-	raised   int
+	started    time.Time
+	caughtUpAt time.Time // the mirror has all that the source had at this time
+	doubt      error     // why that may be untrue
+	newest     time.Time // of the last copied message, or else when the stream became a mirror
+	movedAt    time.Time
+	failedAt   time.Time
+	failure    error // of the last attempt, until another one gets an answer
+	next       chunk.Offset
+	readTo     chunk.Offset // how far the source was read
+	end        chunk.Offset // of the source at the last comparison
+	gaps       chunk.Holes  // the source's offset gaps at the last comparison
+	changes    uint64       // counts copied chunks and offsets
+	raised     int
 }
 
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
 		offsets: storedOffsets{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
-		copied: copiedReferences{names: map[string]bool{}, recorded: stream.Mirror.References},
+		copied: copiedConsumers{names: map[string]bool{}, recorded: stream.Mirror.ConsumerDigests},
 	}
 }
 
@@ -124,7 +124,7 @@ func (w *worker) run(ctx context.Context) {
 			p.failedAt = time.Now()
 		})
 		halt, halts := errors.AsType[*haltError](err)
-		halts = halts && !halt.doubtful
+		halts = halts && !halt.mayBeRecovering
 		if halts && suspected {
 			err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorHalt, Halt: halt.Halt})
 			log.Error("a mirror stops", "why", halt.Reason, "recorded", err == nil)
@@ -251,7 +251,7 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 			stores.Offsets = append(stores.Offsets, offsets[reference])
 		}
 	}
-	w.recordReferences(ctx, stores.Offsets)
+	w.recordConsumers(ctx, stores.Offsets)
 	release, err := w.freeze(ctx)
 	if err != nil {
 		return err
@@ -311,13 +311,13 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 	}
 }
 
-// level records that the mirror has all that the source had at a time.
-func (w *worker) level(at time.Time) { w.levelWith(at, nil) }
+// markCaughtUp records that the mirror has all that the source had at a time.
+func (w *worker) markCaughtUp(at time.Time) { w.markCaughtUpWith(at, nil) }
 
-// levelWith is level for a source that may be a lagging replica.
-func (w *worker) levelWith(at time.Time, doubt error) {
+// markCaughtUpWith is markCaughtUp for a source that may be a lagging replica.
+func (w *worker) markCaughtUpWith(at time.Time, doubt error) {
 	w.note(func(p *progress) {
-		p.levelAt = at
+		p.caughtUpAt = at
 		p.doubt = doubt
 		p.failure = nil
 		p.readTo = max(p.readTo, p.end)
@@ -331,7 +331,7 @@ func (w *worker) sourceBegins(first chunk.Offset) {
 	}
 }
 
-// compareTimeout bounds the wait for a mirror to become level.
+// compareTimeout bounds the wait for a mirror to catch up.
 const compareTimeout = 15 * time.Second
 
 // compare waits until the mirror has all that the source has now.
@@ -349,7 +349,7 @@ func (w *worker) compare(ctx context.Context) error {
 	}
 	for tick := time.Tick(20 * time.Millisecond); ; {
 		switch p := w.seen(); {
-		case p.levelAt.After(began):
+		case p.caughtUpAt.After(began):
 			return p.doubt
 		case p.failedAt.After(began) && p.failure != nil:
 			return p.failure
@@ -368,7 +368,7 @@ func (p *progress) behind() uint64 {
 func (w *worker) status() Mirror {
 	m := describe(w.stream, w.source != nil)
 	p := w.seen()
-	m.LevelAt = p.levelAt.UTC()
+	m.CaughtUpAt = p.caughtUpAt.UTC()
 	m.Behind = p.behind()
 	m.RaisedTimestamps = p.raised
 	if replica, err := w.replica(); err == nil {
@@ -377,7 +377,7 @@ func (w *worker) status() Mirror {
 	}
 	m.Skipped = p.gaps.Between(chunk.Offset(m.First), chunk.Offset(m.Next))
 	if w.source != nil {
-		m.LagSeconds = max(time.Since(cmp.Or(p.levelAt, p.newest, p.started)), 0).Seconds()
+		m.LagSeconds = max(time.Since(cmp.Or(p.caughtUpAt, p.newest, p.started)), 0).Seconds()
 	}
 	switch {
 	case !w.copies():
@@ -385,13 +385,13 @@ func (w *worker) status() Mirror {
 	case p.failure != nil:
 		m.State = stateAfter(p.failure)
 		m.Reason = p.failure.Error()
-	case time.Since(p.levelAt) < levelFor:
+	case time.Since(p.caughtUpAt) < caughtUpFor:
 		m.State = Level
 		m.Reason = admin.ErrorText(p.doubt)
 	default:
 		m.State = Copying
 	}
-	m.Stuck = !m.State.stopped() && time.Since(latest(p.started, p.levelAt, p.movedAt)) > stuckAfter
+	m.Stuck = !m.State.stopped() && time.Since(latest(p.started, p.caughtUpAt, p.movedAt)) > stuckAfter
 	return m
 }
 

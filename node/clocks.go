@@ -47,10 +47,10 @@ type clocks struct {
 	tasks    *tasks
 	log      hclog.Logger
 
-	ahead    atomic.Int64 // nanoseconds
-	pair     atomic.Bool  // only two clocks are known
-	dispute  atomic.Int64 // see retention.Timekeeper.Dispute
-	outvoted atomic.Bool  // a majority keeps another time
+	ahead         atomic.Int64 // nanoseconds
+	onlyTwoClocks atomic.Bool
+	dispute       atomic.Int64 // see retention.Timekeeper.Dispute
+	outvoted      atomic.Bool  // a majority keeps another time
 
 	mu      sync.Mutex // guards the two below
 	answers map[protocol.NodeID]clockAnswer
@@ -245,7 +245,7 @@ func (k *clocks) compare() {
 		most = time.Now()
 	}
 	k.ahead.Store(int64(time.Since(most)))
-	k.pair.Store(len(k.now()) == 1)
+	k.onlyTwoClocks.Store(len(k.now()) == 1)
 	own := k.replicas.Clock()
 	k.outvoted.Store(own.Outvoted)
 	k.dispute.Store(own.Dispute)
@@ -259,7 +259,7 @@ func (k *clocks) Ahead() time.Duration { return time.Duration(k.ahead.Load()) }
 func (k *clocks) problem() string {
 	ahead := k.Ahead().Round(time.Second)
 	of := "most nodes' clocks"
-	if k.pair.Load() {
+	if k.onlyTwoClocks.Load() {
 		of = "the other node's clock, which may be the wrong one"
 	}
 	switch {

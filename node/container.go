@@ -30,7 +30,8 @@ func resolveAutoHost(c *config.Config, hostName string) bool {
 	return !c.Clustered() && specificHost(c.StreamAddr) == "" && engineHostName.MatchString(hostName)
 }
 
-// inspectContainer runs before anything reads advertised.host.
+// inspectContainer adapts the advertised address to a container. It runs before anything reads
+// advertised.host.
 func (n *Node) inspectContainer(context.Context) error {
 	if ignored := n.config.Image.Ignored; len(ignored) > 0 {
 		n.log.Warn("these settings of RabbitMQ have no effect; millrace server --help lists ours", "variables", strings.Join(ignored, " "))

@@ -55,8 +55,8 @@ func (n *Node) loadDefinitions(context.Context) (err error) {
 	return err
 }
 
-// importDefinitions runs before clients are served. If the cluster can't take the changes now, the
-// node serves the streams that exist, and keeps trying.
+// importDefinitions imports the configured definitions file. It runs before clients are served. If the cluster
+// can't take the changes now, the node serves the streams that exist, and keeps trying.
 func (n *Node) importDefinitions(ctx context.Context) error {
 	file := n.definitions
 	n.definitions = nil

@@ -23,8 +23,8 @@ import (
 // because the disk is watched before the broker opens.
 type diskAlarm struct {
 	mu     sync.Mutex // guards all below
-	on     bool       // the disk is low
-	failed bool       // the disk has failed
+	isLow  bool
+	failed bool // the disk has failed
 	broker *broker.Broker
 }
 
@@ -35,8 +35,8 @@ const failureReason = "failed disk"
 func (a *diskAlarm) set(on bool) (was bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	was = a.on
-	a.on = on
+	was = a.isLow
+	a.isLow = on
 	if a.broker != nil {
 		a.broker.SetDiskAlarm(on)
 	}
@@ -47,7 +47,7 @@ func (a *diskAlarm) attach(b *broker.Broker) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.broker = b
-	b.SetDiskAlarm(a.on)
+	b.SetDiskAlarm(a.isLow)
 	b.SetAlarm(failureReason, a.failed)
 }
 
@@ -132,7 +132,8 @@ func (l *peerDisks) neighbour(node protocol.NodeID) replication.Neighbour {
 	return replication.NeighbourWell
 }
 
-// peerDisksChanged is called when the set of nodes with a disk alarm changes.
+// peerDisksChanged passes on the other nodes' disk alarms. It is called when the set of nodes with a disk
+// alarm changes.
 func (s *storage) peerDisksChanged() {
 	s.metadata.tell(func(c *cluster.Cluster) {
 		low := c.Low()

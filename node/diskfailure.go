@@ -31,8 +31,8 @@ func (n *Node) watchMetadata(context.Context) {
 	}
 }
 
-// diskFailed is called when the disk fails, and with nil when it recovers. A final failure
-// needs a restart.
+// diskFailed reports the state of the disk. It is called when the disk fails, and with nil when it recovers. A
+// final failure needs a restart.
 func (s *storage) diskFailed(why error, final bool) {
 	if why == nil {
 		s.log.Info("the disk works again")

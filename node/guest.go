@@ -84,7 +84,7 @@ type guestWatch struct {
 	proven atomic.Value
 }
 
-// hasFirstPassword never blocks.
+// hasFirstPassword reports whether guest still has its initial password. It never blocks.
 func (g *guestWatch) hasFirstPassword(view *catalog.State) bool {
 	user, exists := view.User(guest)
 	return exists && (user.Hash == password.GuestHash || g.proven.Load() == user.Hash)

@@ -17,7 +17,8 @@ func (n *network) Up(peer protocol.NodeID) {
 	}
 }
 
-// Down runs before any request arrives on the next link, which the broker relies on.
+// Down reports that the link to a peer is lost. It runs before any request arrives on the next link, which the
+// broker relies on.
 func (n *network) Down(peer protocol.NodeID, _ error) {
 	n.replicas.LinkDown(peer)
 	if h := n.host.Load(); h != nil {

@@ -25,7 +25,7 @@ type keyWatch struct {
 	report atomic.Pointer[admin.Keys]
 }
 
-// health never waits for the disk.
+// health returns the state of the node's keys and certificates. It never waits for the disk.
 func (w *keyWatch) health() admin.Keys {
 	if r := w.report.Load(); r != nil {
 		return *r

@@ -106,7 +106,7 @@ func (n *network) configure(c *cluster.Config) (err error) {
 	return err
 }
 
-// close may be called more than once.
+// close stops all traffic with other nodes. It may be called more than once.
 func (n *network) close() error {
 	if n.mux == nil {
 		return nil

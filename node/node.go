@@ -105,8 +105,8 @@ func (n *Node) loadCertificates(context.Context) (err error) {
 	return err
 }
 
-// takePorts runs before anything is written, because a busy port is the most common reason
-// for a failed start. It also completes the node's name and advertised addresses.
+// takePorts reserves the node's ports. It runs before anything is written, because a busy port is the most
+// common reason for a failed start. It also completes the node's name and advertised addresses.
 func (n *Node) takePorts(context.Context) (err error) {
 	if n.ports, err = takePorts(n.config); err != nil {
 		return err

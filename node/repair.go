@@ -11,7 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// damaged is called once for each segment in which a read or the scrub finds damage.
+// damaged logs a damaged segment. It is called once for each segment in which a read or the scrub finds
+// damage.
 func (s *storage) damaged(l *segstore.Log, d *segstore.DamageError) {
 	s.repairer.Damaged(l.Incarnation())
 	s.log.Error("a log is damaged", "stream", l.Incarnation().String(), "error", d, "try", "millrace replica repair STREAM")

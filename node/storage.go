@@ -239,11 +239,11 @@ func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
 		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
 }
 
-func (s *storage) staleEvicted(stream chunk.Incarnation, reference string, expired uint64) {
+func (s *storage) staleEvicted(stream chunk.Incarnation, consumerName string, expired uint64) {
 	s.metadata.tell(func(c *cluster.Cluster) {
 		if entry, ok := c.View().Incarnation(stream); ok {
 			s.log.Warn("a stale offset is evicted after tracking.grace; its consumer will start like a new one",
-				"stream", entry.Name, "vhost", entry.VHost, "reference", reference, "expired_messages", expired)
+				"stream", entry.Name, "vhost", entry.VHost, "reference", consumerName, "expired_messages", expired)
 		}
 	})
 }

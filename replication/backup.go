@@ -15,8 +15,7 @@ import (
 type RestorePoint struct {
 	First, Next chunk.Offset
 	GapOffsets  uint64 // offsets between First and Next without a message
-	// LogFirst is where the log starts. The stream's History (tiered storage) has the messages
-	// before it.
+	// LogFirst is where the log starts. The stream's History has the messages before it.
 	LogFirst chunk.Offset
 	// Gaps are the offsets that the stream skips on purpose (Settings.Holes). They may also lie
 	// before First, or from Next on.

@@ -17,7 +17,7 @@ type compaction struct {
 
 	mu      sync.Mutex // guards the fields below
 	running bool
-	again   bool // arm was called during the current step
+	rearmed bool // arm was called during the current step
 	closed  bool
 	ended   chan struct{} // closed when compaction is closed and no step is running
 	stop    func() bool   // stops the timer
@@ -56,7 +56,7 @@ func (c *compaction) arm(wait time.Duration) {
 	switch due := c.node.config.Clock.Now().Add(wait); {
 	case c.closed:
 	case c.running:
-		c.again = true
+		c.rearmed = true
 	case c.stop != nil && !due.Before(c.due):
 	default:
 		if c.stop != nil {
@@ -87,7 +87,7 @@ func (c *compaction) begin() bool {
 		return false
 	}
 	c.running = true
-	c.again = false
+	c.rearmed = false
 	c.stop = nil
 	return true
 }
@@ -100,7 +100,7 @@ func (c *compaction) end() (again bool) {
 		c.compactor.Stop()
 		close(c.ended)
 	}
-	return c.again
+	return c.rearmed
 }
 
 // close stops compaction and waits for the current step.

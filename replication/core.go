@@ -54,7 +54,7 @@ type core struct {
 type run struct {
 	log      *segstore.Log
 	protocol *protocol.Replica
-	feeds    map[protocol.NodeID]feed
+	feeds    map[protocol.NodeID]catchUpReader
 
 	syncWanted bool // the protocol has asked for the sync wantedID
 	wantedID   uint64
@@ -280,8 +280,7 @@ func (c *core) reset(start protocol.LogStart) {
 	c.results = append(c.results, protocol.Input{Kind: protocol.InReset})
 }
 
-// persist writes the protocol's promise (the lowest epoch that it accepts) and registration
-// (the number of its entry in the metadata) to the journal (A2).
+// persist writes the protocol's promise and registration to the journal (A2).
 func (c *core) persist(out *protocol.Output) {
 	run := c.run
 	id := out.ID

@@ -59,10 +59,9 @@ func (d *damage) assess() {
 	c.fail(fmt.Errorf("%s is quarantined, with damage above its known commit %d: %w", c.stream.Name, commit, found))
 }
 
-// endsUnit tells whether a leader should begin a retention unit (a run of segments that are
-// deleted together) because the newest one is damaged, and no other voter has a copy. An
-// operator's trim is then the only way past the damage, and it never deletes the newest unit
-// (E4).
+// endsUnit tells whether a leader should begin a retention unit because the newest one is damaged, and no
+// other voter has a copy. An operator's trim is then the only way past the damage, and it never deletes
+// the newest unit (E4).
 func (d *damage) endsUnit() bool {
 	u := d.core.run
 	leader, leads := u.protocol.Leading()

@@ -70,7 +70,7 @@ type diskRound struct {
 }
 
 func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
-	n.failures = &diskFailures{node: n, report: c.Failed, stalled: map[chunk.Incarnation]*stalled{}}
+	n.failures = &diskFailures{node: n, report: c.Failed, stalled: map[chunk.Incarnation]*stalledReplica{}}
 	d := &diskWatch{node: n, rule: c.Rule, every: c.Every, changed: c.Changed, reclaim: c.Reclaim}
 	if d.every <= 0 {
 		d.every = diskEveryDefault

@@ -28,17 +28,17 @@ type diskFailures struct {
 	node   *Node
 	report func(why error, final bool) // DiskConfig.Failed; nil turns check off
 
-	// failed and over are the state that was last reported. Only check uses them.
-	failed, over bool
+	// Only check uses these.
+	reportedFailed, reportedFinal bool
 
 	mu      sync.Mutex // guards the fields below
 	final   error      // why the whole node cannot continue
 	last    error      // the result of the last check of the data directory
-	stalled map[chunk.Incarnation]*stalled
+	stalled map[chunk.Incarnation]*stalledReplica
 }
 
-// stalled is a replica whose run a disk error has ended.
-type stalled struct {
+// stalledReplica is a replica whose run a disk error has ended.
+type stalledReplica struct {
 	name string
 	err  error
 	// since is when its log was first seen to be writable again, or zero.
@@ -103,7 +103,7 @@ func (f *diskFailures) stall(stream *Stream, err error) {
 		return
 	}
 	f.mu.Lock()
-	f.stalled[stream.Incarnation] = &stalled{name: stream.Name, err: err}
+	f.stalled[stream.Incarnation] = &stalledReplica{name: stream.Name, err: err}
 	f.mu.Unlock()
 	f.node.disk.arm(0)
 }
@@ -131,16 +131,16 @@ func (f *diskFailures) check(now time.Time) {
 		f.observe(stream, s, runs && r.writable(), now)
 	}
 	why := f.reason()
-	over := f.ended() != nil
-	if failed := why != nil; failed != f.failed || over != f.over {
-		f.failed = failed
-		f.over = over
-		f.report(why, over)
+	final := f.ended() != nil
+	if failed := why != nil; failed != f.reportedFailed || final != f.reportedFinal {
+		f.reportedFailed = failed
+		f.reportedFinal = final
+		f.report(why, final)
 	}
 }
 
 // observe forgets a stalled replica once it has been writable for repairedAfter.
-func (f *diskFailures) observe(stream chunk.Incarnation, s *stalled, writable bool, now time.Time) {
+func (f *diskFailures) observe(stream chunk.Incarnation, s *stalledReplica, writable bool, now time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	switch {

@@ -16,8 +16,7 @@ type draft struct {
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	limit chunkLimit
-	// shares lets sub-batches (entries that pack several messages) share a chunk with other entries.
-	// It is set only from data format 3 on.
+	// shares lets sub-batches share a chunk with other entries. It is set only from data format 3 on.
 	shares bool
 
 	open bool // the builder has buffers, and at least one entry

@@ -58,8 +58,8 @@ var (
 	ErrClosed = errors.New("replication: closed")
 )
 
-// RefusedError reports that the protocol refused a fence (a request to promise a new epoch),
-// a leader assignment or a query. A refused query also matches ErrNotLeader.
+// RefusedError reports that the protocol refused a fence, a leader assignment or a query. A refused query
+// also matches ErrNotLeader.
 type RefusedError struct {
 	Reason protocol.Reason
 	// Promise is the lowest epoch that the replica still accepts.

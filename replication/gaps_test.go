@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-// Wherever the power fails, the next leader leaves the hole exactly once, and keeps the publisher's sequence.
+// Wherever the power fails, the next leader leaves the gap exactly once, and keeps the publisher's sequence.
 func TestHoles_surviveCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards crashes and random

@@ -14,7 +14,7 @@ import (
 // start by the local limits, and adds the messages before it to stats, restore points and reports. Followers
 // and the protocol see only a log start that moves.
 
-// History is a stream's messages in a bucket (tiered storage). Only Search and Locate may wait.
+// History is a stream's messages in a bucket. Only Search and Locate may wait.
 type History interface {
 	segstore.History
 	// Saved returns false if the stream is not saved.
@@ -125,8 +125,7 @@ func searchOf(ctx context.Context, h History) retention.Search {
 	}
 }
 
-// boundLocally drops the retention units (runs of segments) that exceed the local limits and
-// are in the bucket already.
+// boundLocally drops the retention units that exceed the local limits and are in the bucket already.
 func (r *retainer) boundLocally() error {
 	c := r.core
 	s := &c.stream.Settings

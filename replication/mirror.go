@@ -25,7 +25,7 @@ func reservedForMirror[T string | []byte](reference T) bool {
 	return string(reference) == positionReference || len(reference) >= n && string(reference[:n]) == checkpointPrefix
 }
 
-// mirrorTrailerMax leaves space for a hole.
+// mirrorTrailerMax leaves space for an offset gap.
 const mirrorTrailerMax = chunk.TrailerLengthMax - chunk.HoleLength
 
 // MirrorEnd is the committed end of a mirror.
@@ -292,9 +292,10 @@ func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 	return ok && m.pacing.startSegment(plan.RollControl, right)
 }
 
-// promoted runs when a mirror becomes an ordinary stream. Its stored offsets have the times of
-// copied messages. They are written again with the present time, so that they don't look abandoned
-// to this leader or a later one. The checkpoint and the position go last, because they tell that this is still to do.
+// promoted removes a mirror's traces from the tracking. It runs when a mirror becomes an ordinary stream. The
+// mirror's stored offsets have the times of copied messages. They are written again with the present time, so
+// that they don't look abandoned to this leader or a later one. The checkpoint and the position go last,
+// because they tell that this is still to do.
 func (p *pacing) promoted() {
 	if !p.accepts() {
 		return

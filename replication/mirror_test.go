@@ -37,7 +37,7 @@ func (f *fixture) mirrorEnd() (end *MirrorEnd) {
 	return end
 }
 
-// copied is the batch with the nth message, from 1 on. It has the offset 2n−1, after a hole.
+// copied is the batch with the nth message, from 1 on. It has the offset 2n−1, after an offset gap.
 func copied(n uint64) MirrorBatch {
 	content := chunk.Content{
 		BaseOffset: chunk.Offset(2*n - 1), Hole: 1, Timestamp: chunk.Timestamp(n), Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte("m")),

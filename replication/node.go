@@ -36,7 +36,7 @@ type Config struct {
 	Scheduler Scheduler
 	// Clock defaults to the system clock.
 	Clock Clock
-	// Duplicates decides between two sessions with the same publisher name (reference).
+	// Duplicates decides between two sessions with the same publisher name.
 	Duplicates Duplicates
 	// Limits bound what a replica queues for others.
 	Limits protocol.Limits
@@ -59,8 +59,8 @@ type Config struct {
 	CompactBytesPerSecond int64
 	// Propose passes a replica's proposal to the metadata.
 	Propose func(chunk.Incarnation, protocol.Proposal)
-	// Yield is called when a leader that is no longer a voter has handed its whole log to heir.
-	// The heir should be elected next (rules D3, D4 in replication/PROTOCOL.md).
+	// Yield is called when a leader that is no longer a voter has handed its whole log to successor. The
+	// successor should be elected next (rules D3, D4 in replication/PROTOCOL.md).
 	Yield func(stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID)
 	// RunID returns a new, unique ID for a run: the life of a replica from one opening of its
 	// log to the next. The default uses crypto/rand.

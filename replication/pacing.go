@@ -132,7 +132,7 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 	before := p.pending.Version()
 	p.protect(func() {
 		for _, s := range p.stored {
-			if !reservedForMirror(s.reference) && p.pacer.Store(state, s.reference, s.offset, c.stamp, c.monotonic) == tracking.Back {
+			if !reservedForMirror(s.consumerName) && p.pacer.Store(state, s.consumerName, s.offset, c.stamp, c.monotonic) == tracking.Back {
 				p.urgent = true
 			}
 		}
@@ -161,12 +161,12 @@ func (p *pacing) change(c *TrackingChange) bool {
 }
 
 // lookup returns a consumer name's pending offset, or else the one in the log.
-func (p *pacing) lookup(reference string) (chunk.Offset, bool, error) {
+func (p *pacing) lookup(consumerName string) (chunk.Offset, bool, error) {
 	if p.core.run == nil {
 		return 0, false, ErrUnavailable
 	}
 	state := p.core.run.log.Tracking()
-	offset, ok := p.pending.Current(state, []byte(reference))
+	offset, ok := p.pending.Current(state, []byte(consumerName))
 	if !ok && !state.Known() {
 		return 0, false, ErrTrackingUnknown
 	}

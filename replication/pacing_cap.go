@@ -20,14 +20,14 @@ func (p *pacing) takeStores() {
 	needsPoll := false
 	p.takeStoresExcept(func(e *latestStore) bool {
 		if e.poll == 0 {
-			if _, has := p.pending.Current(state, e.reference); has {
+			if _, has := p.pending.Current(state, e.consumerName); has {
 				return false
 			}
 			if room <= 0 {
 				e.poll = next
 				needsPoll = true
 			} else {
-				p.usage.touch(string(e.reference)) // a running poll may have missed it
+				p.usage.touch(string(e.consumerName)) // a running poll may have missed it
 			}
 		}
 		room--

@@ -237,8 +237,7 @@ type catchUpRead struct {
 	bytes int64
 }
 
-// A turn (one pass of the replica's event loop) reads at most this much for one follower, so
-// that a follower that catches up does not delay publishers.
+// A turn reads at most this much for one follower, so that a follower that catches up does not delay publishers.
 const (
 	readBytesMax  = 1 << 20
 	readChunksMax = 256
@@ -276,9 +275,9 @@ func (p *peers) serveReads() {
 	}
 }
 
-// feed is the reader of a follower that catches up. It lasts from one read to the next, because it
+// catchUpReader is the reader of a follower that catches up. It lasts from one read to the next, because it
 // may wait for the disk in between.
-type feed struct {
+type catchUpReader struct {
 	reader *segstore.Reader
 	next   chunk.LSN // follows the last chunk that it has given out
 }
@@ -309,9 +308,9 @@ func (p *peers) serveRead(want catchUpRead) (served bool) {
 			c.counters.fail(err) // the leader ends the session and starts a new one
 		case last < want.limit:
 			if u.feeds == nil {
-				u.feeds = map[protocol.NodeID]feed{}
+				u.feeds = map[protocol.NodeID]catchUpReader{}
 			}
-			u.feeds[want.peer] = feed{reader, last + 1}
+			u.feeds[want.peer] = catchUpReader{reader, last + 1}
 		}
 		if cold && last < want.lsn {
 			return false

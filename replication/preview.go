@@ -21,9 +21,8 @@ type RetentionQuery struct {
 	TrimAt *retention.Mark
 
 	logOnly bool // the report may lack the messages in tiered storage (History)
-	// EndUnit first lets a leader begin a new retention unit (a run of segments that are deleted
-	// together), if the newest one has messages. A trim can then delete those (rule E4 in
-	// replication/PROTOCOL.md).
+	// EndUnit first lets a leader begin a new retention unit, if the newest one has messages. A trim can then
+	// delete those (rule E4 in replication/PROTOCOL.md).
 	EndUnit bool
 }
 

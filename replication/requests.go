@@ -27,9 +27,9 @@ type requests struct {
 type request struct {
 	report func(*protocol.Report, error)
 	done   func(error)
-	// A handover stays open until the protocol reports its outcome. Other requests with
+	// A isHandover stays open until the protocol reports its outcome. Other requests with
 	// done succeed unless the protocol refuses them at once.
-	handover bool
+	isHandover bool
 }
 
 func (q request) fail(err error) {
@@ -75,7 +75,7 @@ func (r *requests) submit(e *event) {
 			r.publishers.begin(c.epoch)
 		}
 	}
-	if q, ok := r.open[r.lastID]; ok && q.done != nil && !q.handover {
+	if q, ok := r.open[r.lastID]; ok && q.done != nil && !q.isHandover {
 		delete(r.open, r.lastID)
 		q.done(nil)
 	}
@@ -129,7 +129,7 @@ func (r *requests) answer(id uint64) {
 	}
 }
 
-// reportBytesMax bounds the pending offsets (stored, but not in the log yet) in one report.
+// reportBytesMax bounds the pending offsets in one report.
 const reportBytesMax = 1 << 20
 
 // report completes a fence (A3).
@@ -167,7 +167,7 @@ func (r *requests) fail(id uint64, err error) {
 // stepDown fails the open handovers.
 func (r *requests) stepDown() {
 	for _, id := range sortedKeys(r.open) {
-		if r.open[id].handover {
+		if r.open[id].isHandover {
 			r.fail(id, ErrHandover)
 		}
 	}

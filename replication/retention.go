@@ -21,7 +21,7 @@ type retainer struct {
 	expired atomic.Uint64                  // Progress.Expired; any goroutine may read this
 	past    atomic.Pointer[retention.Past] // the messages that only tiered storage has, as of the last check
 
-	due         bool      // check the limits at the end of this turn (pass of the event loop)
+	due         bool      // check the limits at the end of this turn
 	rollCheck   bool      // check whether age or damage calls for a new segment
 	leaderStart chunk.LSN // the log start that the protocol asks for, or 0
 	snapshot    chunk.LSN // the end of the newest snapshot, until it is committed
@@ -35,7 +35,7 @@ type retainer struct {
 	// so all later messages repeat it until that time comes. Meanwhile these two fields measure age by
 	// the monotonic clock.
 	sightings retention.Sightings // when the log reached which LSN
-	unitBegan chunk.Timestamp     // when the newest retention unit (run of segments) began, or 0 if unknown
+	unitBegan chunk.Timestamp     // when the newest retention unit began, or 0 if unknown
 }
 
 // request makes this turn check the limits and the age of the open segment.

@@ -9,10 +9,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// An operator may continue a stream from a damaged replica (rule A9 in
-// replication/PROTOCOL.md). Remains shows what that would keep, and the election's request (a
-// fence) with Salvage does it. Only the log's damaged end is truncated. A damaged segment in
-// the middle stays, because truncating there would lose all the good ones after it.
+// An operator may continue a stream from a damaged replica (rule A9 in replication/PROTOCOL.md). Remains
+// shows what that would keep, and the election's request with Salvage does it. Only the log's damaged end
+// is truncated. A damaged segment in the middle stays, because truncating there would lose all the good
+// ones after it.
 
 // Remains returns what a recovery could keep of the replica. It changes nothing.
 //

@@ -239,7 +239,7 @@ func (r *Replica) Count(from, to chunk.Offset) uint64 {
 		if err != nil {
 			break
 		}
-		if log.First() == first { // otherwise retention may have taken a hole meanwhile
+		if log.First() == first { // otherwise retention may have taken an offset gap meanwhile
 			return uint64(to-from) - held - listed.Between(from, min(first, to))
 		}
 	}

@@ -11,18 +11,17 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// storesEvery is how long stored offsets collect before a turn (one pass of the replica's
-// event loop) takes them. Only the last value of each reference remains. A leader's crash
-// can lose these offsets and those still in transit to the followers.
+// storesEvery is how long stored offsets collect before a turn takes them. Only the last value of each
+// reference remains. A leader's crash can lose these offsets and those still in transit to the followers.
 const storesEvery = 20 * time.Millisecond
 
 // heldStoresMax bounds the new names that wait for a poll. Further ones are judged by the previous poll.
 const heldStoresMax = 65_536
 
-// stores lets clients store and query offsets without waiting for a turn. It holds the newest value
-// of each reference (consumer name) that was stored in this epoch, and judges late stores. Those
-// are offset commits that a node has buffered, as during an election. They must not overwrite a
-// newer change (rule F8 in replication/PROTOCOL.md).
+// stores lets clients store and query offsets without waiting for a turn. It holds the newest value of
+// each consumer name that was stored in this epoch, and judges late stores. Those are offset commits that
+// a node has buffered, as during an election. They must not overwrite a newer change (rule F8 in
+// replication/PROTOCOL.md).
 //
 // A position is a reading of the node's monotonic clock (Node.position). No two changes have the
 // same position.
@@ -73,12 +72,12 @@ type predecessors struct {
 
 // latestStore is a reference's last change.
 type latestStore struct {
-	reference []byte
-	offset    chunk.Offset
-	cached    bool // offset is the reference's value
-	changed   bool
-	poll      uint64 // the poll of the names in use that the value waits for, or 0
-	late      bool   // a node had buffered the value; see putLate
+	consumerName []byte
+	offset       chunk.Offset
+	cached       bool // offset is the reference's value
+	changed      bool
+	poll         uint64 // the poll of the names in use that the value waits for, or 0
+	late         bool   // a node had buffered the value; see putLate
 	// node is the node whose client stored the value, and at is the latest position at which
 	// it may have done so. foreign is the same for the last change through any other node.
 	node        string
@@ -102,13 +101,13 @@ type Origin struct {
 
 // put records a store and returns its position. If ask is true, the caller must schedule
 // a turn for due, which may be in the past. Otherwise a turn is already scheduled.
-func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uint64) (place uint64, due time.Time, ask bool, err error) {
+func (s *stores) put(from Origin, consumerName string, offset chunk.Offset, now uint64) (place uint64, due time.Time, ask bool, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.gate != gateOpen || from.Epoch != 0 && from.Epoch != s.epoch {
 		return 0, time.Time{}, false, ErrNotLeader
 	}
-	e := s.latest[reference]
+	e := s.latest[consumerName]
 	if from.Since != 0 && s.lastOfOthers(e, from.Node) >= from.Since {
 		return 0, time.Time{}, false, ErrOvertaken
 	}
@@ -116,7 +115,7 @@ func (s *stores) put(from Origin, reference string, offset chunk.Offset, now uin
 	// lost (F6). Without a cached value to compare with, every store is treated as urgent.
 	urgent := e == nil || !e.cached || offset < e.offset
 	first := len(s.changed) <= s.held
-	s.set(s.record(e, reference, from.Node, now, 0), offset, false)
+	s.set(s.record(e, consumerName, from.Node, now, 0), offset, false)
 	switch {
 	case urgent:
 		return s.order, s.taken, true, nil
@@ -154,14 +153,14 @@ func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, n
 }
 
 // record notes a change that was made at least age before now. e is the reference's entry, or nil.
-func (s *stores) record(e *latestStore, reference, node string, now uint64, age tracking.Nanos) *latestStore {
+func (s *stores) record(e *latestStore, consumerName, node string, now uint64, age tracking.Nanos) *latestStore {
 	s.order = max(s.order+1, now)
 	if e == nil {
-		e = &latestStore{reference: []byte(reference), node: node}
+		e = &latestStore{consumerName: []byte(consumerName), node: node}
 		if s.latest == nil {
 			s.latest = make(map[string]*latestStore)
 		}
-		s.latest[strings.Clone(reference)] = e
+		s.latest[strings.Clone(consumerName)] = e
 	}
 	if e.node != node {
 		e.node = node
@@ -196,10 +195,10 @@ func (r *epochState) lastOfOthers(e *latestStore, node string) uint64 {
 }
 
 // lookup returns the newest value stored under a reference in this epoch.
-func (s *stores) lookup(reference string) (chunk.Offset, bool) {
+func (s *stores) lookup(consumerName string) (chunk.Offset, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if e := s.latest[reference]; e != nil && e.cached && s.gate != gateEnded {
+	if e := s.latest[consumerName]; e != nil && e.cached && s.gate != gateEnded {
 		return e.offset, true
 	}
 	return 0, false
@@ -207,8 +206,8 @@ func (s *stores) lookup(reference string) (chunk.Offset, bool) {
 
 // storedOffset is one value that a turn takes.
 type storedOffset struct {
-	reference []byte
-	offset    chunk.Offset
+	consumerName []byte
+	offset       chunk.Offset
 }
 
 // take appends the values that changed since the last call, except those that hold leaves for later. If more than
@@ -225,7 +224,7 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int, hold func(*la
 			held = append(held, e)
 			continue
 		}
-		dst = append(dst, storedOffset{e.reference, e.offset})
+		dst = append(dst, storedOffset{e.consumerName, e.offset})
 		e.changed = false
 		e.poll = 0
 		s.moving++
@@ -247,11 +246,11 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int, hold func(*la
 func (s *stores) forget() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for reference, e := range s.latest {
+	for consumerName, e := range s.latest {
 		e.cached = e.changed
 		if !e.changed && e.at+uint64(tracking.HoldFor) < s.order {
 			s.forgotten = max(s.forgotten, e.at)
-			delete(s.latest, reference)
+			delete(s.latest, consumerName)
 		}
 	}
 }
@@ -260,10 +259,10 @@ func (s *stores) forget() {
 // arrived meanwhile and be waiting for a turn. If it came directly from the client, it counts as
 // newer and stays. If a node had buffered it, it may be older than the operator's change, so it is
 // dropped.
-func (s *stores) edited(reference string, now uint64) {
+func (s *stores) edited(consumerName string, now uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	e := s.record(s.latest[reference], reference, byOperator, now, 0)
+	e := s.record(s.latest[consumerName], consumerName, byOperator, now, 0)
 	if e.changed && e.late {
 		e.changed = false
 		s.changed = slices.DeleteFunc(s.changed, func(c *latestStore) bool { return c == e })

@@ -73,8 +73,8 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 		}
 	}
 	got := s.take(nil, now, 100, nil)
-	if len(got) != 2 || string(got[0].reference) != "a" || got[0].offset != 98 ||
-		string(got[1].reference) != "b" || got[1].offset != 99 {
+	if len(got) != 2 || string(got[0].consumerName) != "a" || got[0].offset != 98 ||
+		string(got[1].consumerName) != "b" || got[1].offset != 99 {
 		t.Fatalf("took %+v", got)
 	}
 	if got := s.take(nil, now, 100, nil); len(got) != 0 {

@@ -94,8 +94,8 @@ type epochs struct {
 	diverged            atomic.Bool
 }
 
-// update must run before a step's outputs are performed, because a peer may answer a sent
-// message at once.
+// update publishes the protocol's epochs to other goroutines. It must run before a step's outputs are
+// performed, because a peer may answer a sent message at once.
 func (s *epochs) update(p *protocol.Replica) {
 	storeIfChanged(&s.promise, uint64(p.Promise()))
 	leads := uint64(0)

@@ -16,7 +16,7 @@ import (
 type SpecKind uint8
 
 const (
-	// First is the oldest chunk in the log, or in its History (tiered storage).
+	// First is the oldest chunk in the log, or in its History.
 	First SpecKind = iota + 1
 	// Last is the last committed user chunk. Without one, it equals Next.
 	Last
@@ -186,7 +186,7 @@ func (r *Reader) rewindAfterTruncation() {
 // hold no messages. A leader reads from it for followers that catch up.
 func (l *Log) AttachLSN(lsn chunk.LSN) *Reader {
 	r := l.newReader()
-	r.all = true
+	r.includesControl = true
 	r.verifyAll = true
 	r.lsn = lsn
 	return r

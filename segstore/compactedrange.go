@@ -13,9 +13,9 @@ import (
 // below the leader's commit.
 type CompactedRange struct {
 	Last chunk.LSN // of the missing chunks; the first follows the tail
-	// Lines holds the epoch table's entries for the epochs that begin in the gap.
+	// Lines holds the epoch table's entries for the epochs that begin in the compacted range.
 	Lines []manifest.EpochLine
-	// Segments lists the leader's segments that begin in the gap, ascending.
+	// Segments lists the leader's segments that begin in the compacted range, ascending.
 	Segments []CompactedSegment
 }
 
@@ -25,13 +25,13 @@ type CompactedSegment struct {
 	UnitStart bool
 }
 
-// Skip passes a gap, so that the next chunk follows Gap.Last. The epoch lines are durable
-// when it returns. Only the next chunk records the gap itself, so after a crash before that
-// chunk the log ends before the gap, and recovery drops the lines.
+// Skip passes a compacted range, so that the next chunk follows CompactedRange.Last. The epoch lines are
+// durable when it returns. Only the next chunk records the compacted range itself, so after a crash before
+// that chunk the log ends before the compacted range, and recovery drops the lines.
 //
-// If the leader began segments in the gap, this log begins one directly after its tail. So
-// no segment ends in a gap, and none is empty. Mutator: only the one goroutine that changes
-// the log may call it.
+// If the leader began segments in the compacted range, this log begins one directly after its tail. So no
+// segment ends in a compacted range, and none is empty. Mutator: only the one goroutine that changes the
+// log may call it.
 //
 // Errors: ErrNotContiguous, I/O errors, ErrPoisoned, ErrDamaged,
 // ErrClosed.
@@ -52,9 +52,9 @@ func (l *Log) Skip(g CompactedRange) error {
 	return nil
 }
 
-// beginAfterCompacted makes the next chunk begin a segment if one began in the gap. If a retention
-// unit (a run of segments that are deleted together) began there, it records that in
-// MANIFEST, because the chunk whose flag says so is missing.
+// beginAfterCompacted makes the next chunk begin a segment if one began in the compacted range. If a
+// retention unit began there, it records that in MANIFEST, because the chunk whose flag says so is
+// missing.
 func (w *writer) beginAfterCompacted(inside []CompactedSegment) error {
 	if len(inside) == 0 {
 		return nil
@@ -71,8 +71,7 @@ func (w *writer) beginAfterCompacted(inside []CompactedSegment) error {
 	return w.segments.record(&manifest.Record{Kind: manifest.KindUnit, LSN: lsn})
 }
 
-// predecessor returns what the next chunk must follow on: the tail, or the end of a
-// gap after it.
+// predecessor returns what the next chunk must follow on: the tail, or the end of a compacted range after it.
 func (w *writer) predecessor() chunk.Tail {
 	if w.skipped > w.progress.tail.LSN {
 		return w.tailAt(w.skipped)
@@ -113,8 +112,7 @@ func (w *writer) passCompacted(to chunk.LSN) {
 	}
 }
 
-// lastChunk returns the last chunk of the log at or below n: n, unless that is in a
-// gap.
+// lastChunk returns the last chunk of the log at or below n: n, unless that is in a compacted range.
 func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 	lay := l.segments.layout.Load()
 	i := lay.holding(n)
@@ -134,8 +132,8 @@ func (l *Log) lastChunk(n chunk.LSN) (chunk.LSN, error) {
 	}
 }
 
-// newSummary returns the summary of a segment whose first stored chunk is h. After a gap,
-// the segment begins at a lower LSN than h.
+// newSummary returns the summary of a segment whose first stored chunk is h. After a compacted range, the
+// segment begins at a lower LSN than h.
 func (w *writer) newSummary(name manifest.Name, h *chunk.Header) manifest.Summary {
 	s := manifest.NewSummary(w.folder.inc, name.Generation, h)
 	if w.segments.state.UnitStart == name.FirstLSN {

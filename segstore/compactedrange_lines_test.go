@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// skipEpochs passes a gap in which two epochs begin, and appends the chunk after it.
+// skipEpochs passes a compacted range in which two epochs begin, and appends the chunk after it.
 func (f *fixture) skipEpochs() {
 	f.t.Helper()
 	tail := f.log.Tail().LSN
@@ -24,7 +24,7 @@ func (f *fixture) skipEpochs() {
 	f.publish(1, 10)
 }
 
-// No chunk shows where an epoch began in a gap. A leader without that line stops its followers.
+// No chunk shows where an epoch began in a compacted range. A leader without that line stops its followers.
 func TestSkip_linesSurvive(t *testing.T) {
 	seal := func(f *fixture) { f.roll(true); f.sync() }
 	retain := func(f *fixture) { f.must(f.log.Retention.SetLogStart(f.log.Segments()[1].FirstLSN)) }
@@ -90,10 +90,10 @@ func (f *fixture) crashWithoutManifest() {
 	f.kill()
 }
 
-// Epoch 1 ends at LSN 2, inside the gap. A leader whose table let it end later would tell a
+// Epoch 1 ends at LSN 2, inside the compacted range. A leader whose table let it end later would tell a
 // follower that the uncommitted chunks of that epoch are committed.
 func TestSkip_lostLinesNeverExtendAnEpoch(t *testing.T) {
-	// Release 0.1 left the lines of gaps out of footers and checkpoints.
+	// Release 0.1 left the lines of compacted ranges out of footers and checkpoints.
 	asReleased := func(f *fixture) { f.log.progress.summary.Lines = f.log.progress.summary.Lines[:1] }
 	seal := func(f *fixture) { f.roll(true); f.sync() }
 	compact := func(f *fixture) { f.compactAll() }
@@ -152,7 +152,7 @@ func TestSkip_rebuildsFromALoneFileThatBeginsInAGap(t *testing.T) {
 	}
 }
 
-// An operator may force a lagging replica to lead. Its own chunks then take the gap's LSNs.
+// An operator may force a lagging replica to lead. Its own chunks then take the compacted range's LSNs.
 func TestSkip_crashLeavesNoLinesAboveTheTail(t *testing.T) {
 	f := memFixture(t)
 	f.sync()

@@ -44,8 +44,8 @@ func (k *tracker) copyTo(to *fixture, from chunk.LSN) (gaps int) {
 	}
 }
 
-// A follower of a compacted leader has gaps, and knows all that it must in spite
-// of them, also after a restart (C5, C1).
+// A follower of a compacted leader has compacted ranges, and knows all that it must in spite of them, also
+// after a restart (C5, C1).
 func TestSkip_copiesACompactedLog(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
@@ -110,8 +110,7 @@ func units(l *Log) (starts []chunk.Offset) {
 	return starts
 }
 
-// A segment whose head is in a gap begins its unit whatever happens before it is
-// sealed (I21).
+// A segment whose head is in a compacted range begins its unit whatever happens before it is sealed (I21).
 func TestSkip_unitStartSurvives(t *testing.T) {
 	f := memFixture(t)
 	f.publish(2, 10)
@@ -151,8 +150,8 @@ func TestSkip_unitStartSurvives(t *testing.T) {
 	want("with MANIFEST rewritten", size)
 }
 
-// A crash behind Skip and before the chunk behind the gap leaves the log before
-// it, and the gap may come again.
+// A crash behind Skip and before the chunk behind the compacted range leaves the log before it, and the
+// compacted range may come again.
 func TestSkip_crashBeforeTheChunk(t *testing.T) {
 	f := memFixture(t)
 	f.publish(2, 10)
@@ -179,7 +178,8 @@ func TestSkip_crashBeforeTheChunk(t *testing.T) {
 	}
 }
 
-// A truncation to a missing chunk takes what is behind the gap, and the gap may be gone on from.
+// A truncation to a missing chunk takes what is behind the compacted range, and the compacted range may be
+// gone on from.
 func TestSkip_truncateToTheGap(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
@@ -231,7 +231,7 @@ func TestSkip_truncateToTheGap(t *testing.T) {
 	}
 }
 
-// A follower's unsealed segment may begin in a gap. Its name is then below its first chunk.
+// A follower's unsealed segment may begin in a compacted range. Its name is then below its first chunk.
 func TestSkip_unsealedSegmentVerifies(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()

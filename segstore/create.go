@@ -102,8 +102,7 @@ func (s *Store) createUnsynced(dir string, inc chunk.Incarnation, promise chunk.
 	return s.journal.Note(inc, atLeast(journal.StreamState{Promise: promise}))
 }
 
-// atLeast returns a change that raises a stream's promised epoch and durable mark (its
-// highest synced LSN) to those of proven.
+// atLeast returns a change that raises a stream's promised epoch and durable mark to those of proven.
 func atLeast(proven journal.StreamState) func(*journal.StreamState) {
 	return func(kept *journal.StreamState) {
 		kept.Promise = max(kept.Promise, proven.Promise)

@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// GapOffsets counts the offsets from one up to another that lie in the log and have no record (offset
-// gaps). A stream has them if it was copied from another broker, or has skipped offsets after a
-// loss. It reads from the disk only if an end of the range lies inside a segment with holes.
+// GapOffsets counts the offsets from one up to another that lie in the log and have no record. A stream
+// has them if it was copied from another broker, or has skipped offsets after a loss. It reads from the
+// disk only if an end of the range lies inside a segment with gaps.
 //
 // Errors: a *DamageError, ErrClosed, I/O errors.
 func (l *Log) GapOffsets(from, to chunk.Offset) (gapOffsets uint64, err error) {
@@ -47,8 +47,8 @@ func (r *Reader) gapOffsetsBelow(s *segment, o chunk.Offset) (gapOffsets uint64,
 	case o >= sum.NextOffset:
 		return sum.GapOffsets, nil
 	}
-	counted := sum.BaseOffset // holes covers the offsets below it
-	// The search always tries the entry that it ends with, and that has the most holes.
+	counted := sum.BaseOffset // gapOffsets covers the offsets below it
+	// The search always tries the entry that it ends with, and that has the most gaps.
 	indexed := func(e segfile.IndexEntry) bool {
 		if e.Base <= o {
 			gapOffsets = max(gapOffsets, e.GapOffsets)

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// holed returns a log of several segments with holes.
+// holed returns a log of several segments with gaps.
 func holed(t *testing.T) *tracker {
 	k := newTracker(t)
 	k.gaps = true
@@ -143,7 +143,7 @@ func TestHoles_areRepaired(t *testing.T) {
 	}
 }
 
-// A search passes over a bad chunk in the unsealed segment, and that chunk's hole is unknown.
+// A search passes over a bad chunk in the unsealed segment, and that chunk's gap is unknown.
 func TestHoles_areNotMiscountedBehindRot(t *testing.T) {
 	f := memFixture(t)
 	f.gaps = true

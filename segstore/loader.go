@@ -108,8 +108,8 @@ func (s span) covers(other span) bool {
 	return s.segment == other.segment && s.from <= other.from && other.to <= s.to
 }
 
-// residence is what a Reader knows about the page cache.
-type residence struct {
+// pageCacheState is what a Reader knows about the page cache.
+type pageCacheState struct {
 	cached span
 	seen   time.Time // when cached was found or loaded
 	load   *load     // nil unless the Reader has returned ErrNotReady

@@ -42,7 +42,7 @@ func TestReader_withWakeNeverWaitsForTheDisk(t *testing.T) {
 		f := coldFixture(t, disk, "data", replayBytes)
 		disk.Empty()
 		r, woken := f.log.AttachLSN(5), make(chan struct{}, 1) // inside a segment, so it needs the index
-		r.all = false
+		r.includesControl = false
 		r.verifyAll = false
 		r.Wake = func() { woken <- struct{}{} }
 		defer r.Close()

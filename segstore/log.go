@@ -68,14 +68,13 @@ func (s *Store) newLog(inc chunk.Incarnation, dir string, c Config) *Log {
 // Config is what a stream's arguments and the node's settings say about a log.
 // Zero fields take the defaults.
 type Config struct {
-	// SegmentBytes is the user bytes after which a new retention unit (a run of segments that
-	// are deleted together) begins: 500,000,000 by default, and no less than 64 KiB.
+	// SegmentBytes is the user bytes after which a new retention unit begins: 500,000,000 by default, and no
+	// less than 64 KiB.
 	SegmentBytes int64
 	// MaxAge is the stream's age limit, or 0. A unit rolls after a quarter of it.
 	MaxAge time.Duration
-	// ControlBytes is the least size of control chunks that rolls the active segment, so that
-	// compaction can drop them. It counts deltas (changes of stored offsets) and barriers (each
-	// leader's first chunk). The default is 1 MiB.
+	// ControlBytes is the least size of control chunks that rolls the active segment, so that compaction can
+	// drop them. It counts deltas and barriers. The default is 1 MiB.
 	ControlBytes int64
 	// ControlPerMille is the share of the segment's user bytes that they must exceed too.
 	// The default is 20.

@@ -32,8 +32,8 @@ type manifestFile struct {
 
 func (m *manifestFile) path() string { return path.Join(m.dir, segfile.ManifestName) }
 
-// syncNames must precede every change, because the node's write-ahead log can restore only the
-// first record.
+// syncNames makes the names of the stream's files durable. It must precede every change, because the node's
+// write-ahead log can restore only the first record.
 func (m *manifestFile) syncNames() error {
 	if m.folder == nil {
 		return nil

@@ -101,9 +101,9 @@ func (p *progress) advance(h *chunk.Header, sequenceBytes int64) {
 	p.next = h.Next()
 }
 
-// passCompacted moves the tail over chunks that the leader has compacted away. The summary takes the
-// epoch table's entries (lines) that begin in the gap, so that the footer and the checkpoint
-// have them if MANIFEST is lost.
+// passCompacted moves the tail over chunks that the leader has compacted away. The summary takes the epoch
+// table's entries that begin in the compacted range, so that the footer and the checkpoint have them if
+// MANIFEST is lost.
 func (p *progress) passCompacted(to chunk.Tail, lines []manifest.EpochLine) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

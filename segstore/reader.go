@@ -22,9 +22,8 @@ const (
 	sendFileMin = 64 << 10
 )
 
-// Reader walks a log's chunks in order: its user chunks (those with messages), or all for a
-// link to a follower. It owns no descriptor and, after Rest or at the end, no buffer. One
-// goroutine at a time uses it.
+// Reader walks a log's chunks in order: its user chunks, or all for a link to a follower. It owns no
+// descriptor and, after Rest or at the end, no buffer. One goroutine at a time uses it.
 //
 // A Reader remembers the next LSN. It looks for the chunk's place again whenever files were truncated,
 // replaced or removed meanwhile. If retention removes chunks before the Reader gets there, it skips them
@@ -50,9 +49,9 @@ type Reader struct {
 	woken  chan struct{} // signal fills it, for a Reader without Wake
 	signal func()
 
-	all    bool         // the Reader returns control chunks too
-	lsn    chunk.LSN    // of the next chunk to look at
-	offset chunk.Offset // first record that the Reader has not given out
+	includesControl bool         // the Reader returns control chunks too
+	lsn             chunk.LSN    // of the next chunk to look at
+	offset          chunk.Offset // first record that the Reader has not given out
 	// anchored means that the chunk lsn must begin at offset: the Reader has seen its predecessor, and
 	// nothing was truncated since.
 	anchored bool
@@ -65,13 +64,13 @@ type Reader struct {
 	position    int64
 	truncations uint64
 
-	block   *Chunk // bytes of segment from blockAt on
-	blockAt int64
-	large   bool // the last user chunk had at least sendFileMin bytes of data
+	block        *Chunk // bytes of segment from blockAt on
+	blockAt      int64
+	lastWasLarge bool // the last user chunk had at least sendFileMin bytes of data
 
 	verified  checkedRun // ends at position
 	verifyAll bool
-	residence residence
+	residence pageCacheState
 
 	split split // progress through a chunk that is given out in parts
 }
@@ -203,13 +202,13 @@ func (r *Reader) passed(h *chunk.Header) {
 	r.offset = h.Next()
 	r.anchored = true
 	if h.Type == chunk.User {
-		r.large = h.DataLength >= sendFileMin
+		r.lastWasLarge = h.DataLength >= sendFileMin
 	}
 }
 
 // wants reports whether the Reader gives out a chunk.
 func (r *Reader) wants(h *chunk.Header) bool {
-	return r.all || h.Type == chunk.User && (r.pending == nil || r.pending.reachedBy(h))
+	return r.includesControl || h.Type == chunk.User && (r.pending == nil || r.pending.reachedBy(h))
 }
 
 // ErrNotAdmitted says that Reader.Admit has refused a chunk. The next call asks again.
@@ -353,7 +352,7 @@ func (r *Reader) bytes(n int) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %d bytes left for %d", chunk.ErrShort, left, n)
 	}
 	ahead := readAhead
-	if r.large {
+	if r.lastWasLarge {
 		ahead = readAheadSmall
 	}
 	want := int(min(left, int64(max(n, ahead))))

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// split is a Reader's progress through a chunk with chunk.FlagShared. Such a chunk mixes a
-// sub-batch (messages that a client has packed into one entry) with other entries.
+// split is a Reader's progress through a chunk with chunk.FlagShared. Such a chunk mixes a sub-batch with
+// other entries.
 type split struct {
 	wanted bool
 	from   chunk.Offset // parts that end at or before it are skipped

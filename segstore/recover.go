@@ -67,8 +67,8 @@ type recovery struct {
 	writer   *writer
 
 	config *Config
-	// fresh means that the stream was just created, so MANIFEST needs no further sync.
-	fresh bool
+	// justCreated means that the stream was just created, so MANIFEST needs no further sync.
+	justCreated bool
 	// files are the segment files that are there, with their sizes.
 	files   map[manifest.Name]int64
 	indexes map[manifest.Name]bool
@@ -79,8 +79,8 @@ type recovery struct {
 	mark chunk.LSN
 	// finishedTruncation means that MANIFEST still has the records of a finished truncation.
 	finishedTruncation bool
-	// lineMissing means that the scan found an epoch without an entry (line) in the epoch table.
-	// The epoch began in a gap, among chunks that the leader had compacted away.
+	// lineMissing means that the scan found an epoch without an entry in the epoch table. The epoch began in a
+	// compacted range, among chunks that the leader had compacted away.
 	lineMissing bool
 }
 
@@ -93,7 +93,7 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 	var out Recovery
 	r := &recovery{
 		Recovery: &out, folder: &l.folder, progress: &l.progress, segments: &l.segments, writer: &l.writer,
-		config: &l.config, fresh: fresh, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{},
+		config: &l.config, justCreated: fresh, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{},
 	}
 	l.recoveryFailed = true
 	err := r.run()
@@ -104,7 +104,7 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 func (r *recovery) run() error {
 	// The next start must not replay, from the shared write-ahead log, chunks that this recovery
 	// truncates.
-	if !r.fresh {
+	if !r.justCreated {
 		if err := r.folder.shared.Release(r.folder.inc); err != nil {
 			return err
 		}
@@ -228,8 +228,7 @@ func (r *recovery) footerProvesSync(footer *manifest.Summary) bool {
 	return followed || footer.Generation > 0
 }
 
-// newest returns the file with the highest generation (the latest rewrite) that begins at an
-// LSN.
+// newest returns the file with the highest generation that begins at an LSN.
 func (r *recovery) newest(first chunk.LSN) (name manifest.Name, found bool) {
 	for n := range r.files {
 		if n.FirstLSN == first && (!found || n.Generation > name.Generation) {
@@ -395,8 +394,7 @@ func (r *recovery) findActive() (*segment, error) {
 	for {
 		end, next, digest, tail := r.segments.state.End()
 		r.writer.setTail(tail, next, digest)
-		// Tracking (stored offsets and sequences) from before a truncation or reset is void, even if
-		// it ends at the new tail's LSN.
+		// Tracking from before a truncation or reset is void, even if it ends at the new tail's LSN.
 		r.writer.tracking = tracking.New(r.config.Caps, r.segments.state.Start.LSN)
 		name, ok := r.newest(end)
 		if !ok {

@@ -34,8 +34,8 @@ func (r *recovery) manifest() error {
 	if good < len(b) || manifest.WorthRewriting(int64(good), live) && len(r.segments.state.Obsolete) == 0 {
 		return r.segments.records.rewrite(r.segments.state.Records())
 	}
-	if r.fresh {
-		r.fresh = false
+	if r.justCreated {
+		r.justCreated = false
 		return nil
 	}
 	if len(records) == 0 { // most quiet streams; two syncs for each would dominate a start
@@ -46,15 +46,13 @@ func (r *recovery) manifest() error {
 	return r.segments.records.resync(records)
 }
 
-// dropStaleRecords rewrites MANIFEST without finished truncations and without epoch lines (entries
-// of the epoch table) above the tail. Otherwise damage to the file's end could open a truncation
-// again, and the next start would drop all chunks written since. A full disk leaves this to the
-// next start.
+// dropStaleRecords rewrites MANIFEST without finished truncations and without epoch lines above the tail.
+// Otherwise damage to the file's end could open a truncation again, and the next start would drop all
+// chunks written since. A full disk leaves this to the next start.
 func (r *recovery) dropStaleRecords() error {
-	// A follower records the epoch lines of a gap (chunks that the leader has compacted away)
-	// before it writes the chunk after the gap. A crash in between leaves lines above the tail,
-	// which are dropped here. A damaged log keeps its lines, because their chunks may be readable
-	// again at the next start.
+	// A follower records the epoch lines of a compacted range before it writes the chunk after the compacted
+	// range. A crash in between leaves lines above the tail, which are dropped here. A damaged log keeps its
+	// lines, because their chunks may be readable again at the next start.
 	if n := manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN); n < len(r.segments.state.Lines) && r.progress.damage == nil {
 		// The rewritten MANIFEST may have no records, and recovery does not sync such a file. A
 		// power loss could then bring the old file back, so cancel the lines there too.
@@ -74,8 +72,9 @@ func (r *recovery) dropStaleRecords() error {
 	return err
 }
 
-// restoreLines writes the epoch lines of gaps to MANIFEST again. No chunk shows these lines. It copies
-// them from the checkpoint, because a truncation may remove that. It estimates those that no file has.
+// restoreLines writes the epoch lines of compacted ranges to MANIFEST again. No chunk shows these lines.
+// It copies them from the checkpoint, because a truncation may remove that. It estimates those that no
+// file has.
 func (r *recovery) restoreLines() error {
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
 	lines := r.segments.epochs()
@@ -101,8 +100,8 @@ func (r *recovery) restoreLines() error {
 	return r.segments.records.rewrite(r.segments.state.Records())
 }
 
-// estimateLines adds a line for each epoch that a segment's chunks show and the table lacks.
-// It treats an unreadable rest of the file as a gap. Readers and the scrub report that damage.
+// estimateLines adds a line for each epoch that a segment's chunks show and the table lacks. It treats an
+// unreadable rest of the file as a compacted range. Readers and the scrub report that damage.
 func (r *recovery) estimateLines(lines []manifest.EpochLine, s *manifest.Summary) []manifest.EpochLine {
 	last := s.FirstLSN - 1
 	next := s.BaseOffset
@@ -157,11 +156,11 @@ func readIfThere(fsys vfs.FS, name string) (b []byte, exists bool, err error) {
 	return b, true, err
 }
 
-// rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among files that
-// begin at one LSN, the highest generation (the latest rewrite) with a valid footer wins. Two
-// things are lost without harm: a higher log start, which retention sets again, and an open
-// truncation, which the next search for the common point with the leader repeats. restoreLines
-// deals with the epoch lines of gaps (FORMAT.md 9.8).
+// rebuild recreates MANIFEST from the footers. The log starts at the lowest file. Among files that begin
+// at one LSN, the highest generation with a valid footer wins. Two things are lost without harm: a higher
+// log start, which retention sets again, and an open truncation, which the next search for the common
+// point with the leader repeats. restoreLines deals with the epoch lines of compacted ranges (FORMAT.md
+// 9.8).
 func (r *recovery) rebuild(exists bool) error {
 	r.ManifestRebuilt = true
 	if exists {
@@ -251,8 +250,8 @@ func (r *recovery) lowestStart() (manifest.Start, error) {
 			File: r.folder.file(segfile.SegmentFile(lowest)), Segment: lowest, First: lowest.FirstLSN, Cause: err,
 		})
 	}
-	// The file may begin in a gap, which changes neither offset nor digest. Only the checkpoint
-	// knows whether the gap began in an earlier epoch.
+	// The file may begin in a compacted range, which changes neither offset nor digest. Only the checkpoint
+	// knows whether the compacted range began in an earlier epoch.
 	epoch := h.Epoch
 	if c, _ := r.loadCheckpoint(f, lowest, r.files[lowest]); c != nil {
 		epoch = c.Summary.FirstEpoch

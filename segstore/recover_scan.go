@@ -87,9 +87,8 @@ func (r *recovery) resume(c *segfile.Checkpoint, state *tracking.State, x *segfi
 	x.Resume(c)
 }
 
-// readChunks adds good chunks to the log. It returns the position of the first chunk above
-// the durable mark (the highest LSN known to be synced), or -1, and the error that stopped
-// it before the end of the file.
+// readChunks adds good chunks to the log. It returns the position of the first chunk above the durable
+// mark, or -1, and the error that stopped it before the end of the file.
 func (r *recovery) readChunks(w *segfile.Walker, name manifest.Name, x *segfile.Sparse) (unproven int64, cause error) {
 	proven := r.mark
 	unproven = -1

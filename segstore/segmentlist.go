@@ -94,11 +94,10 @@ func (ls *segmentList) summaries() []manifest.Summary {
 // line for each leader epoch, which says where that begins. Mutator.
 func (ls *segmentList) epochs() []manifest.EpochLine {
 	lines := append([]manifest.EpochLine(nil), ls.state.Lines...)
-	// The lines of a gap (chunks that the leader has compacted away) are written before the
-	// chunk after it, so they may lie above the tail.
+	// The lines of a compacted range are written before the chunk after it, so they may lie above the tail.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN > ls.progress.tail.LSN })
 	for _, line := range ls.progress.summary.Lines {
-		// A segment with gaps, or one that was opened again, has lines in both places.
+		// A segment with compacted ranges, or one that was opened again, has lines in both places.
 		if n := len(lines); n == 0 || line.Epoch > lines[n-1].Epoch {
 			lines = append(lines, line)
 		}

@@ -10,11 +10,11 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// Truncate removes everything after the chunk n, which may directly precede the log start (rule
-// C3 in replication/PROTOCOL.md). Stored offsets and publisher sequences (tracking) return to
-// their exact state at n (invariant I18 in integration/INVARIANTS.md). Truncate only records
-// the truncation and then runs recovery, which carries it out. So the next start finishes an
-// interrupted truncation. Mutator: only the one goroutine that changes the log may call it.
+// Truncate removes everything after the chunk n, which may directly precede the log start (rule C3 in
+// replication/PROTOCOL.md). Stored offsets and publisher sequences return to their exact state at n
+// (invariant I18 in integration/INVARIANTS.md). Truncate only records the truncation and then runs
+// recovery, which carries it out. So the next start finishes an interrupted truncation. Mutator: only the
+// one goroutine that changes the log may call it.
 //
 // ErrBelowCommit means that n is below the known commit (B6), and nothing has changed. After
 // a *DamageError or an I/O error, the log accepts no chunk until it is reopened.
@@ -51,8 +51,8 @@ func (l *Log) Truncate(n chunk.LSN) (Recovery, error) {
 	if err != nil || to == n {
 		return r, err
 	}
-	// n lies in a gap: chunks that the leader had compacted away. The truncation went back to
-	// the chunk before the gap, so restore the gap.
+	// n lies in a compacted range. The truncation went back to the chunk before the compacted range, so
+	// restore the compacted range.
 	lines = slices.DeleteFunc(lines, func(line manifest.EpochLine) bool { return line.LSN <= to || line.LSN > n })
 	return r, l.Skip(CompactedRange{Last: n, Lines: lines})
 }
@@ -76,11 +76,11 @@ func (l *Log) Reset(start manifest.Start) (Recovery, error) {
 	return l.reload(fmt.Sprintf("reset to %d", start.LSN), start.LSN-1)
 }
 
-// DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and
-// everything after them. DropDamaged does the same with the log's end. It is for a non-voting
-// replica that a leader is about to fill again. A copy of the file's readable part goes to
-// quarantine. The journal's durable mark (the highest synced LSN) and known commit are lowered to
-// the chunk before the damage, so the log must be opened again afterwards. Mutator.
+// DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and everything after
+// them. DropDamaged does the same with the log's end. It is for a non-voting replica that a leader is
+// about to fill again. A copy of the file's readable part goes to quarantine. The journal's durable mark
+// and known commit are lowered to the chunk before the damage, so the log must be opened again afterwards.
+// Mutator.
 func (l *Log) DropFrom(d *DamageError) (Recovery, error) {
 	n := d.Segment.FirstLSN - 1
 	if l.segments.active != nil && l.segments.active.name == d.Segment {

@@ -23,8 +23,8 @@ const (
 )
 
 type consumerKey struct {
-	stream    chunk.Incarnation
-	reference string
+	stream       chunk.Incarnation
+	consumerName string
 }
 
 // A lagRecorder keeps the histories of the streams that this node leads.
@@ -65,7 +65,7 @@ func (l *lagRecorder) record(now time.Time, report lag.Report) {
 func (l *lagRecorder) choose(now time.Time, report lag.Report) (list []*consumerLag) {
 	lowestPeak := math.Inf(1)
 	for key, c := range l.consumers {
-		if measured, ok := report[key.stream].Find(key.reference); ok {
+		if measured, ok := report[key.stream].Find(key.consumerName); ok {
 			c.lag = measured.Messages
 			list = append(list, c)
 			if c.viewed.IsZero() {
@@ -109,7 +109,7 @@ func (l *lagRecorder) history(key consumerKey, span span, now int64) []point {
 	}
 	worst := map[int64]float32{}
 	for other, c := range l.consumers {
-		if other == key || key.reference == "" && other.stream == key.stream {
+		if other == key || key.consumerName == "" && other.stream == key.stream {
 			for _, p := range c.history.Points(span, now) {
 				worst[p.Time] = max(worst[p.Time], p.Value)
 			}

@@ -21,8 +21,8 @@ func (p *Plan) leftToFeed(e Entry) error {
 	return nil
 }
 
-// takenByFeeds stands in for Options.SourceStreams where no source can be asked. It goes by which
-// streams each feed (the link to a mirrored cluster) selects.
+// takenByFeeds stands in for Options.SourceStreams where no source can be asked. It goes by which streams
+// each feed selects.
 func takenByFeeds(view *catalog.State) func(vhost, name string) (feed string) {
 	var names []string
 	var takers []func(vhost, name string) bool

@@ -68,8 +68,8 @@ type Options struct {
 	// ShortenRetention lets the file lower the limits of existing streams, which deletes messages.
 	// Without it, such policies and retention settings are skipped.
 	ShortenRetention bool
-	// SourceStreams, if set, names the feed (the link to a mirrored cluster) whose source has a
-	// stream. The import does not create such a stream, because its mirror needs the name.
+	// SourceStreams, if set, names the feed whose source has a stream. The import does not create such a
+	// stream, because its mirror needs the name.
 	SourceStreams func(vhost, name string) (feed string)
 	// Proves reports whether a password matches a stored hash.
 	Proves func(hash string, password []byte) bool

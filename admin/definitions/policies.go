@@ -225,7 +225,7 @@ func (p *Plan) shortfalls(f *File) {
 			continue
 		}
 		for s := range p.state.StreamsOf(vhost) {
-			if lowered := shortfall(s, skipped, list); lowered != "" && !named[s] {
+			if lowered := higherLimitsNote(s, skipped, list); lowered != "" && !named[s] {
 				named[s] = true
 				p.note(Entry{Kind: "retention", VHost: vhost, Name: s.Name}, Skipped, fmt.Sprintf(
 					"the stream has %s, because %s %q is skipped and may have governed it", lowered, skipped.Kind(), skipped.Name))
@@ -234,8 +234,8 @@ func (p *Plan) shortfalls(f *File) {
 	}
 }
 
-// shortfall describes the limits that would be higher if a policy joined the list, or returns "".
-func shortfall(s *catalog.Stream, joining *catalog.Policy, list catalog.Policies) string {
+// higherLimitsNote describes the limits that would be higher if a policy joined the list, or returns "".
+func higherLimitsNote(s *catalog.Stream, joining *catalog.Policy, list catalog.Policies) string {
 	rivals := catalog.Policies{joining}
 	for _, name := range []catalog.PolicyName{{Name: s.Policy.Name}, {Name: s.OperatorPolicy.Name, Operator: true}} {
 		if winner := list.Find(name); winner != nil && name != joining.PolicyName {

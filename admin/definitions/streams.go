@@ -57,8 +57,7 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 
 // streams plans all creates first, so that they can run together, and then the changed limits.
 func (p *Plan) streams(list []plannedStream) {
-	// The dry run on a copy of the catalog needs some node and some incarnation (stream id). The
-	// cluster chooses the real ones.
+	// The dry run on a copy of the catalog needs some node and some incarnation. The cluster chooses the real ones.
 	var someNode []protocol.NodeID
 	for n := range p.state.Nodes() {
 		someNode = []protocol.NodeID{n.ID}

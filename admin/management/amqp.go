@@ -21,17 +21,17 @@ type message struct {
 	Properties definitions.Values `json:"properties"`
 }
 
-// A converted message is as the AMQP port would store it.
-type converted struct {
+// A convertedMessage message is as the AMQP port would store it.
+type convertedMessage struct {
 	encoded []byte
 	filter  string
 	copies  []string // its further routing keys
 }
 
-func (m *message) convert(exchange string, r *admin.Request) (converted, error) {
+func (m *message) convert(exchange string, r *admin.Request) (convertedMessage, error) {
 	payload, err := m.payload()
 	if err != nil {
-		return converted{}, err
+		return convertedMessage{}, err
 	}
 	p, err := convert.PropertiesOf(m.givenProperties())
 	if err == nil && p.UserID != nil && !r.Identity.MayPublishAs(r.View, string(p.UserID)) {
@@ -39,10 +39,10 @@ func (m *message) convert(exchange string, r *admin.Request) (converted, error) 
 	}
 	copies, errCopies := convert.CopyKeys(p.Headers)
 	if err := cmp.Or(err, errCopies); err != nil {
-		return converted{}, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
+		return convertedMessage{}, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
 	}
 	encoded := convert.Append(nil, []byte(exchange), []byte(m.RoutingKey), &p, []byte(payload))
-	return converted{encoded, string(convert.FilterValue(p.Headers)), copies}, nil
+	return convertedMessage{encoded, string(convert.FilterValue(p.Headers)), copies}, nil
 }
 
 // givenProperties leaves out the empty fields of a form, and takes a list of pairs for the headers.

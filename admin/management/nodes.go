@@ -59,12 +59,12 @@ func (n nodes) stats(r *admin.Request) (admin.Across[nodeStats], error) {
 		Health: status.Health, Disk: status.Disk, UptimeMS: time.Since(status.Started).Milliseconds(), PID: os.Getpid(), Processors: runtime.NumCPU(),
 		Connections: traffic.Connections, Published: traffic.Published, Confirmed: traffic.Confirmed, Delivered: traffic.Delivered,
 		Returned: traffic.Returned, Dropped: traffic.Dropped,
-		AMQP: listening(n.Config.AMQPAddr, status.Addresses.AMQP), AMQPTLS: listening(n.Config.AMQPTLSAddr, status.Addresses.AMQPTLS),
+		AMQP: listenAddress(n.Config.AMQPAddr, status.Addresses.AMQP), AMQPTLS: listenAddress(n.Config.AMQPTLSAddr, status.Addresses.AMQPTLS),
 	}})
 }
 
-// listening returns the configured host, or :: for all, with the port that the node has taken.
-func listening(configured, taken string) string {
+// listenAddress returns the configured host, or :: for all, with the port that the node has taken.
+func listenAddress(configured, taken string) string {
 	host, _ := splitAddress(configured)
 	_, port := splitAddress(taken)
 	if port == 0 {

@@ -68,7 +68,7 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 		"node": nodeName(view, cmp.Or(s.Leader, s.Replicas[0])), "members": members, "online": online, "state": "down",
 		"exclusive": false,
 	})
-	if exact(s) {
+	if isFromLeader(s) {
 		o["leader"] = o["node"]
 		o["state"] = "running"
 		o["segments"] = s.Segments
@@ -85,14 +85,14 @@ func (q queues) describe(view *catalog.State, stream *catalog.Stream, s *admin.S
 	return o
 }
 
-// exact reports whether the stats are the leader's. A follower's may lag.
-func exact(s *admin.Stream) bool { return s.Leader != "" && s.StatsOf == s.Leader }
+// isFromLeader reports whether the stats are the leader's. A follower's may lag.
+func isFromLeader(s *admin.Stream) bool { return s.Leader != "" && s.StatsOf == s.Leader }
 
 // messageCounts sums the messages of streams. It is empty if one count is unknown.
 func messageCounts(streams ...admin.Stream) object {
 	var sum uint64
 	for i := range streams {
-		if !exact(&streams[i]) {
+		if !isFromLeader(&streams[i]) {
 			return object{}
 		}
 		sum += streams[i].Messages
@@ -136,7 +136,7 @@ func hasCondition(r *admin.Request, name string) bool {
 // checkConditions returns an error unless the conditions of a DELETE are known to hold.
 func (q queues) checkConditions(r *admin.Request, stream *catalog.Stream) error {
 	if hasCondition(r, "if-empty") {
-		if s := q.Server.Streams.Describe(r, []*catalog.Stream{stream})[0]; !exact(&s) || s.Messages > 0 {
+		if s := q.Server.Streams.Describe(r, []*catalog.Stream{stream})[0]; !isFromLeader(&s) || s.Messages > 0 {
 			return fmt.Errorf("%w: stream %q is not known to be empty", catalog.ErrBadArgument, stream.Name)
 		}
 	}

@@ -94,7 +94,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// extended is the sample with a hole before the second chunk, and a shared last chunk.
+// extended is the sample with an offset gap before the second chunk, and a shared last chunk.
 func extended() *Batch {
 	b := sample()
 	b.Chunks[1].Hole = 4

@@ -16,8 +16,7 @@ type Extent struct {
 	Digest string       `json:"digest,omitempty"`
 	// GapOffsets counts the offsets between First and Next that no message has.
 	GapOffsets uint64 `json:"holes,omitempty"`
-	// Shared counts the chunks that hold a sub-batch (messages that a client packed into one entry)
-	// beside other entries. A restore point leaves it 0.
+	// Shared counts the chunks that hold a sub-batch beside other entries. A restore point leaves it 0.
 	Shared uint64 `json:"shared_chunks,omitempty"`
 }
 

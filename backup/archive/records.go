@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Chunk is a chunk of messages, with the sequences (last publishing ids) that its publishers had reached.
+// Chunk is a chunk of messages, with the sequences that its publishers had reached.
 type Chunk struct {
 	chunk.Content
 	LSN   chunk.LSN // in the source's log, or 0 if the chunk is from an earlier log
@@ -23,8 +23,8 @@ type Chunk struct {
 	MarksLost bool
 }
 
-// Mark is the last publishing id of one publisher in a chunk. A mark with both a reference (the publisher's
-// name) and an alias (a short id for it) defines that alias, and later marks may have only the alias.
+// Mark is the last publishing id of one publisher in a chunk. A mark with both a publisher name and an
+// alias (a short id for it) defines that alias, and later marks may have only the alias.
 type Mark struct {
 	Reference string
 	Alias     uint32 // 0 for none
@@ -70,16 +70,16 @@ type Description struct {
 	LogFirst chunk.Offset `json:"log_first,omitempty"`
 	// MayLack is set if the stream was not read from its leader, or has an accepted loss. It says what may be missing.
 	MayLack string `json:"may_lack,omitempty"`
-	// Gaps are the holes (offset gaps) that a forced promotion or a recovery has left on purpose.
-	// They may also lie before First, or from Next on.
+	// Gaps are the offset gaps that a forced promotion or a recovery has left on purpose. They may also lie
+	// before First, or from Next on.
 	Gaps chunk.Holes `json:"skips,omitempty"`
 	// Checkpoint is set in a mirror's restore points in a bucket.
 	Checkpoint Checkpoint `json:"checkpoint,omitzero"`
 	Extent
 }
 
-// EndsBeforeGap reports whether the stream's next message must skip offsets. Only the description can tell, because
-// a hole is recorded in the chunk after it, which does not exist yet.
+// EndsBeforeGap reports whether the stream's next message must skip offsets. Only the description can
+// tell, because an offset gap is recorded in the chunk after it, which does not exist yet.
 func (d *Description) EndsBeforeGap() bool { return d.Gaps.Reached(d.Next).End() > d.Next }
 
 // Version returns the version that the stream's file needs.
@@ -224,8 +224,8 @@ func (c *Chunk) Size() int {
 	return size
 }
 
-// Unshared yields the chunk in parts, with each sub-batch in a part of its own. Release 0.2 needs that form, although
-// it still can't store a chunk that follows a hole. The last part has the marks.
+// Unshared yields the chunk in parts, with each sub-batch in a part of its own. Release 0.2 needs that
+// form, although it still can't store a chunk that follows an offset gap. The last part has the marks.
 func (c *Chunk) Unshared(yield func(Chunk) bool) {
 	for part, rest := c.CutUnshared(); ; part, rest = rest.CutUnshared() {
 		if rest.Entries == 0 {
@@ -257,7 +257,7 @@ func (c *Chunk) encode(e *encoder) {
 	e.record(kind, appendContentHead(b, &c.Content), c.Data)
 }
 
-// appendContentHead appends all fields of the content except its data and its hole.
+// appendContentHead appends all fields of the content except its data and its gap.
 func appendContentHead(b []byte, c *chunk.Content) []byte {
 	b = be.AppendUint64(b, uint64(c.BaseOffset))
 	b = be.AppendUint64(b, uint64(c.Timestamp))

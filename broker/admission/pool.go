@@ -15,10 +15,10 @@ import (
 // if the pool is full. Requests, deliveries and the lists of the HTTP ports have a pool each. So
 // neither publishers that a memory or disk alarm blocks nor a busy dashboard can stop consumers.
 //
-// A tenant is a user in a virtual host. The tenant with the least memory goes first, and a quarter
-// of the pool is kept for tenants that hold little. If a claim waits all the same, the pool closes
-// connections of a tenant that has more, or ones that have stalled. A tenant's small, medium and
-// large claims wait in separate queues (lanes), and each lane may use the kept quarter.
+// A tenant is a user in a virtual host. The tenant with the least memory goes first, and a quarter of the
+// pool is kept for tenants that hold little. If a claim waits all the same, the pool closes connections of
+// a tenant that has more, or ones that have stalled. A tenant's small, medium and large claims wait in
+// separate lanes, and each lane may use the kept quarter.
 
 const (
 	// Each memory pool has 1/poolPart of the budget's size.

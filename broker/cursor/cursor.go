@@ -38,8 +38,8 @@ type Cursor struct {
 	owned   int          // the size of batch's memory, if the cursor has copied it
 
 	// For Unread.
-	repeat      bool   // the present one of entries comes again
-	batchBefore []byte // batch with the last message, if that came from there
+	repeatsEntry bool   // the present one of entries comes again
+	batchBefore  []byte // batch with the last message, if that came from there
 }
 
 // Message is a simple entry, unless Unreadable is set. The zero Message stands for none.
@@ -156,9 +156,9 @@ func (c *Cursor) nextEntry(entry *chunk.Entry) bool {
 		entry.Offset = c.batchAt
 		c.batch = c.batch[len(entry.Raw):]
 		c.batchAt++
-	case c.repeat || c.entries.Next():
+	case c.repeatsEntry || c.entries.Next():
 		*entry = c.entries.Entry()
-		c.repeat = false
+		c.repeatsEntry = false
 	default:
 		return false
 	}
@@ -170,7 +170,7 @@ func (c *Cursor) Unread(m *Message) {
 	c.from = m.Offset
 	c.batch = c.batchBefore
 	c.batchAt = m.Offset
-	c.repeat = len(c.batch) == 0
+	c.repeatsEntry = len(c.batch) == 0
 }
 
 // unpackWeight is the memory for unpacking as a multiple of the result, whose buffer grows by doubling. A few
@@ -299,7 +299,7 @@ const unpackedPart = 1 << 10
 
 func (c *Cursor) leaveChunk() {
 	c.view.Release()
-	c.repeat = false
+	c.repeatsEntry = false
 	c.batchBefore = nil
 	c.inChunk = false
 	c.entries = chunk.Entries{}

@@ -82,12 +82,12 @@ type Keeper struct {
 	Closed  <-chan struct{}                  // closed with the connection
 
 	turn  Turn
-	kept  map[*Cursor]keeping
+	kept  map[*Cursor]keptState
 	sweep <-chan time.Time // nil while nothing is kept
 }
 
-// keeping is what a Cursor keeps between turns.
-type keeping struct {
+// keptState is what a Cursor keeps between turns.
+type keptState struct {
 	bytes int64
 	used  bool // it has had a turn since the last sweep
 }
@@ -124,10 +124,10 @@ func (k *Keeper) pause(c *Cursor, t *Turn) {
 	}
 	c.keep()
 	if k.sweep == nil {
-		k.kept = map[*Cursor]keeping{}
+		k.kept = map[*Cursor]keptState{}
 		k.sweep = time.After(keepFor)
 	}
-	k.kept[c] = keeping{bytes: size, used: true}
+	k.kept[c] = keptState{bytes: size, used: true}
 }
 
 func (k *Keeper) count(bytes int64) {
@@ -144,7 +144,7 @@ func (k *Keeper) SweepDue() <-chan time.Time { return k.sweep }
 func (k *Keeper) Sweep() {
 	for c, held := range k.kept {
 		if held.used {
-			k.kept[c] = keeping{bytes: held.bytes}
+			k.kept[c] = keptState{bytes: held.bytes}
 		} else {
 			k.free(c)
 		}

@@ -8,19 +8,19 @@ import (
 
 // claimRequest is the body of methodClaim.
 type claimRequest struct {
-	question
+	nameQuery
 	claim tracking.Claim
 }
 
 func (q *claimRequest) append(body []byte) []byte {
-	return appendU64(q.question.append(body), uint64(q.claim.Instance), uint64(q.claim.Replaces))
+	return appendU64(q.nameQuery.append(body), uint64(q.claim.Instance), uint64(q.claim.Replaces))
 }
 
 func decodeClaim(body []byte) (claimRequest, error) {
 	r := fields.NewReader(body)
 	q := claimRequest{
-		question: question{stream: chunk.Incarnation(r.U64()), epoch: chunk.Epoch(r.U64()), reference: r.Text()},
-		claim:    tracking.Claim{Instance: tracking.Instance(r.U64()), Replaces: tracking.Instance(r.U64())},
+		nameQuery: nameQuery{stream: chunk.Incarnation(r.U64()), epoch: chunk.Epoch(r.U64()), reference: r.Text()},
+		claim:     tracking.Claim{Instance: tracking.Instance(r.U64()), Replaces: tracking.Instance(r.U64())},
 	}
 	return q, endOf(&r)
 }
@@ -29,7 +29,7 @@ func decodeClaim(body []byte) (claimRequest, error) {
 // support metadata version 7 (release 0.6).
 func (t *Target) Claim(name string, claim tracking.Claim) (tracking.Instance, error) {
 	if t.peer != nil {
-		q := claimRequest{question{t.Stream.Incarnation, t.Stream.Epoch, name}, claim}
+		q := claimRequest{nameQuery{t.Stream.Incarnation, t.Stream.Epoch, name}, claim}
 		body, err := t.peer.call(t.waiter, methodClaim, q.append(nil))
 		if err != nil {
 			return tracking.NoInstance, err

@@ -67,14 +67,14 @@ const (
 
 // declaration is the body of methodDeclare.
 type declaration struct {
-	stream    chunk.Incarnation
-	epoch     chunk.Epoch
-	publisher uint64
-	reference string
+	stream        chunk.Incarnation
+	epoch         chunk.Epoch
+	publisher     uint64
+	publisherName string
 }
 
 func (d *declaration) append(body []byte) []byte {
-	return appendText(appendU64(body, uint64(d.stream), uint64(d.epoch), d.publisher), d.reference)
+	return appendText(appendU64(body, uint64(d.stream), uint64(d.epoch), d.publisher), d.publisherName)
 }
 
 func decodeDeclaration(body []byte) (d declaration, err error) {
@@ -82,22 +82,22 @@ func decodeDeclaration(body []byte) (d declaration, err error) {
 	d.stream = chunk.Incarnation(r.U64())
 	d.epoch = chunk.Epoch(r.U64())
 	d.publisher = r.U64()
-	d.reference = r.Text()
+	d.publisherName = r.Text()
 	return d, endOf(&r)
 }
 
-// question is the body of a request that asks a leader about a publisher or consumer name.
-type question struct {
+// nameQuery is the body of a request that asks a leader about a publisher or consumer name.
+type nameQuery struct {
 	stream    chunk.Incarnation
 	epoch     chunk.Epoch
 	reference string
 }
 
-func (q *question) append(body []byte) []byte {
+func (q *nameQuery) append(body []byte) []byte {
 	return appendText(appendU64(body, uint64(q.stream), uint64(q.epoch)), q.reference)
 }
 
-func decodeQuestion(body []byte) (q question, err error) {
+func decodeQuestion(body []byte) (q nameQuery, err error) {
 	r := fields.NewReader(body)
 	q.stream = chunk.Incarnation(r.U64())
 	q.epoch = chunk.Epoch(r.U64())

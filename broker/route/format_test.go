@@ -18,8 +18,8 @@ func goldenRequests() map[string][]byte {
 	var frame wire.PublishBuilder
 	frame.Begin(nil, 1, 7)
 	frame.Add(42, []byte("abc"))
-	d := declaration{stream: 0x0102030405060708, epoch: 9, publisher: 10, reference: "writer"}
-	q := question{stream: 0x0102030405060708, epoch: 9, reference: "reader"}
+	d := declaration{stream: 0x0102030405060708, epoch: 9, publisher: 10, publisherName: "writer"}
+	q := nameQuery{stream: 0x0102030405060708, epoch: 9, reference: "reader"}
 	at := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtOffset, Offset: 14}}
 	since := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 15}}
 	s := stored{stream: 0x0102030405060708, epoch: 9, since: 20, offset: 11, reference: "reader"}
@@ -28,7 +28,7 @@ func goldenRequests() map[string][]byte {
 		{Ref: "reader", Offset: 11, Since: 25, Age: 26, Cleared: 8},
 	}}
 	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}
-	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, part: true, position: 30}
+	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, wantsPart: true, position: 30}
 	pipelined := readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33}
 	return map[string][]byte{
 		"chained":  pipelined.append(nil),

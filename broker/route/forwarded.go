@@ -23,7 +23,7 @@ func (f forwardedBatch) publish() {
 		f.refuse()
 		return
 	}
-	f.batch.Publisher = f.publisher.publisher
+	f.batch.Publisher = f.publisher.declared
 	f.batch.Sink = &f
 	f.publisher.replica.Publish(f.batch)
 }
@@ -31,7 +31,7 @@ func (f forwardedBatch) publish() {
 func (f *forwardedBatch) Confirmed(b *replication.Batch) { f.finish(b, nil) }
 
 func (f *forwardedBatch) Failed(b *replication.Batch, err error) {
-	if f.publisher.key.reference != "" && LeavesGap(err) {
+	if f.publisher.key.publisherName != "" && LeavesGap(err) {
 		f.publisher.hasGap.Store(true) // before a later batch comes
 	}
 	f.finish(b, err)

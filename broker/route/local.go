@@ -22,11 +22,9 @@ type Replica interface {
 	Claim(name string, claim tracking.Claim, answer func(owner tracking.Instance, err error))
 	// Publish takes a batch and returns it through its Sink, perhaps at once.
 	Publish(*replication.Batch)
-	// Sequence finds the last publishing id of a reference (a publisher's deduplication name). It
-	// calls answer once, from any goroutine.
+	// Sequence finds the last publishing id of a publisher name. It calls answer once, from any goroutine.
 	Sequence(reference string, answer func(sequence uint64, known bool, err error))
-	// StoreOffset records how far the consumer with that name (reference) has read. It must not keep
-	// the reference's memory.
+	// StoreOffset records how far the consumer with that name has read. It must not keep the reference's memory.
 	StoreOffset(reference string, offset chunk.Offset) error
 	// StoreOffsetFrom does the same for another node, and returns the store's position.
 	StoreOffsetFrom(from replication.Origin, reference string, offset chunk.Offset) (position uint64, err error)
@@ -44,17 +42,17 @@ type Replica interface {
 
 // localPublisher publishes to a leader on this node, for a client of this node or of another.
 type localPublisher struct {
-	replica   Replica
-	publisher *replication.Publisher
-	holders   *holders
-	key       referenceKey
+	replica  Replica
+	declared *replication.Publisher
+	holders  *holders
+	key      publisherKey
 	// hasGap is set once a forwarded batch was refused. Later batches are then refused too, or the
 	// resent batch would count as a duplicate.
 	hasGap atomic.Bool
 }
 
 func (p *localPublisher) Publish(b *replication.Batch, _ []byte) error {
-	b.Publisher = p.publisher
+	b.Publisher = p.declared
 	p.replica.Publish(b)
 	return nil
 }
@@ -64,32 +62,32 @@ func (p *localPublisher) TryPublish(b *replication.Batch) bool { return p.Publis
 func (p *localPublisher) Lost() bool { return false }
 
 func (p *localPublisher) Close() {
-	p.publisher.Close()
+	p.declared.Close()
 	p.holders.remove(p)
 }
 
-// referenceKey names a reference in one stream.
-type referenceKey struct {
-	stream    chunk.Incarnation
-	reference string
+// publisherKey names a reference in one stream.
+type publisherKey struct {
+	stream        chunk.Incarnation
+	publisherName string
 }
 
 // holders knows the newest publisher of each reference on this node's leaders, until it closes.
 type holders struct {
 	mu     sync.Mutex // guards newest; held while declaring, so that the replica sees the same order
-	newest map[referenceKey]*localPublisher
+	newest map[publisherKey]*localPublisher
 }
 
 // declare opens a publisher on a local leader.
-func (h *holders) declare(replica Replica, key referenceKey) (*localPublisher, error) {
+func (h *holders) declare(replica Replica, key publisherKey) (*localPublisher, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	declared, err := replica.Declare(key.reference)
+	declared, err := replica.Declare(key.publisherName)
 	if err != nil {
 		return nil, err
 	}
-	p := &localPublisher{replica: replica, publisher: declared, holders: h, key: key}
-	if key.reference != "" {
+	p := &localPublisher{replica: replica, declared: declared, holders: h, key: key}
+	if key.publisherName != "" {
 		h.newest[key] = p
 	}
 	return p, nil
@@ -103,7 +101,7 @@ func (h *holders) remove(p *localPublisher) {
 	}
 }
 
-func (h *holders) has(key referenceKey) bool {
+func (h *holders) has(key publisherKey) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.newest[key] != nil

@@ -27,16 +27,15 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodClaim:      (*Server).claim,
 }
 
-// Sequence asks the leader for the last publishing id of a reference (a publisher's deduplication
-// name). It is 0 if there is none.
-func (t *Target) Sequence(reference string) (uint64, error) {
+// Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.
+func (t *Target) Sequence(publisherName string) (uint64, error) {
 	if t.peer != nil {
-		sequence, _, err := t.askLeader(methodSequence, reference)
+		sequence, _, err := t.askLeader(methodSequence, publisherName)
 		return sequence, err
 	}
 	var sequence uint64
 	done := make(chan error, 1)
-	t.replica.Sequence(reference, func(last uint64, known bool, err error) {
+	t.replica.Sequence(publisherName, func(last uint64, known bool, err error) {
 		if known {
 			sequence = last
 		}
@@ -63,29 +62,29 @@ func (t *Target) await(done <-chan error) error {
 }
 
 func (s *Server) sequence(body []byte, reply replyFunc) {
-	s.asLeader(body, reply, func(replica Replica, q question) { replica.Sequence(q.reference, reply.known) })
+	s.asLeader(body, reply, func(replica Replica, q nameQuery) { replica.Sequence(q.reference, reply.known) })
 }
 
 // QueryOffset asks the leader for the offset that is stored under a consumer's name. If this node
 // has yet to forward a store for that name, it waits for that first. The value may be
 // tracking.AtStart, for a consumer that begins at offset 0.
-func (t *Target) QueryOffset(reference string) (offset chunk.Offset, known bool, err error) {
+func (t *Target) QueryOffset(consumerName string) (offset chunk.Offset, known bool, err error) {
 	config := &t.router.config
-	if !t.router.offsets.await(t.Stream.Incarnation, reference, false, config.RequestTimeout, t.waiter.Closed) {
+	if !t.router.offsets.await(t.Stream.Incarnation, consumerName, false, config.RequestTimeout, t.waiter.Closed) {
 		return 0, false, unreached(errPeerTimeout)
 	}
 	if now, ok := config.Catalog.View().Incarnation(t.Stream.Incarnation); !ok || now.Epoch != t.Stream.Epoch {
 		return 0, false, ErrUnavailable // that store may have gone to the next leader
 	}
 	if t.peer == nil {
-		return t.replica.QueryOffset(reference)
+		return t.replica.QueryOffset(consumerName)
 	}
-	value, known, err := t.askLeader(methodOffset, reference)
+	value, known, err := t.askLeader(methodOffset, consumerName)
 	return chunk.Offset(value), known, err
 }
 
 func (s *Server) offset(body []byte, reply replyFunc) {
-	s.asLeader(body, reply, func(replica Replica, q question) {
+	s.asLeader(body, reply, func(replica Replica, q nameQuery) {
 		go func() {
 			offset, known, err := replica.QueryOffset(q.reference)
 			reply.known(uint64(offset), known, err)
@@ -95,8 +94,8 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 
 // StoreFirst stores an offset under a consumer name unless that name already has one, and waits for the commit. All
 // nodes must support metadata version 5 (release 0.4).
-func (t *Target) StoreFirst(reference string, value chunk.Offset) error {
-	one := stored{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, reference: reference}
+func (t *Target) StoreFirst(consumerName string, value chunk.Offset) error {
+	one := stored{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, reference: consumerName}
 	if t.peer != nil {
 		_, err := t.peer.call(t.waiter, methodStoreFirst, one.append(nil))
 		return err
@@ -128,15 +127,15 @@ func storeFirst(replica Replica, one stored, done func(error)) {
 // InUse asks the leader's node whether a publisher holds a reference.
 func (t *Target) InUse(reference string) (bool, error) {
 	if t.peer == nil {
-		return t.router.holders.has(referenceKey{t.Stream.Incarnation, reference}), nil
+		return t.router.holders.has(publisherKey{t.Stream.Incarnation, reference}), nil
 	}
 	_, inUse, err := t.askLeader(methodInUse, reference)
 	return inUse, err
 }
 
 func (s *Server) inUse(body []byte, reply replyFunc) {
-	s.asLeader(body, reply, func(_ Replica, q question) {
-		reply.known(0, s.router.holders.has(referenceKey{q.stream, q.reference}), nil)
+	s.asLeader(body, reply, func(_ Replica, q nameQuery) {
+		reply.known(0, s.router.holders.has(publisherKey{q.stream, q.reference}), nil)
 	})
 }
 
@@ -185,7 +184,7 @@ func (s *Server) resolve(body []byte, reply replyFunc) {
 
 // askLeader sends a question about a reference to the leader's node, where asLeader receives it.
 func (t *Target) askLeader(method Method, reference string) (value uint64, known bool, err error) {
-	q := question{t.Stream.Incarnation, t.Stream.Epoch, reference}
+	q := nameQuery{t.Stream.Incarnation, t.Stream.Epoch, reference}
 	body, err := t.peer.call(t.waiter, method, q.append(nil))
 	if err != nil {
 		return 0, false, err
@@ -194,7 +193,7 @@ func (t *Target) askLeader(method Method, reference string) (value uint64, known
 }
 
 // asLeader calls answer if this node leads the question's stream. Otherwise it replies with an error.
-func (s *Server) asLeader(body []byte, reply replyFunc, answer func(Replica, question)) {
+func (s *Server) asLeader(body []byte, reply replyFunc, answer func(Replica, nameQuery)) {
 	q, err := decodeQuestion(body)
 	var replica Replica
 	if err == nil {

@@ -25,19 +25,19 @@ type block struct {
 	node    string
 	tried   []string  // the nodes that have failed since the last pause
 	failing time.Time // when the reads began to fail, or zero
-	// historic means that a node has had to wait for tiered storage (the bucket) to read this block.
-	// fetching is when the current node began to wait, or zero.
-	historic bool
-	fetching time.Time
-	ahead    int  // how many blocks after it are wanted
-	atTail   bool // it follows a commit, so the Relay's watchers wait for it
-	waiters  map[*cursor]func()
-	blocked  []func() // wakes the Readers that wait in Next, and so watch nothing
-	err      error    // why it was given up
+	// waitedForBucket means that a node has had to wait for tiered storage to read this block. fetching is
+	// when the current node began to wait, or zero.
+	waitedForBucket bool
+	fetching        time.Time
+	ahead           int  // how many blocks after it are wanted
+	atTail          bool // it follows a commit, so the Relay's watchers wait for it
+	waiters         map[*cursor]func()
+	blocked         []func() // wakes the Readers that wait in Next, and so watch nothing
+	err             error    // why it was given up
 	pipelining
 
 	// These fields apply once the block has arrived.
-	contents
+	answerContents
 	data   *segstore.Chunk // nil once it is dropped
 	chunks []byte          // inside data
 
@@ -237,12 +237,12 @@ func (r *Relay) raise(last, next chunk.Offset) bool {
 }
 
 // arrive makes a block readable.
-func (b *block) arrive(data *segstore.Chunk, chunks []byte, found contents) {
+func (b *block) arrive(data *segstore.Chunk, chunks []byte, found answerContents) {
 	r := b.relay
 	b.state = arrived
 	b.data = data
 	b.chunks = chunks
-	b.contents = found
+	b.answerContents = found
 	r.all.memory.keep(b, time.Now())
 	b.wake(r.raise(found.last, found.next))
 	if uint64(found.next) >= r.next.Load() || b.atTail {

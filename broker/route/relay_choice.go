@@ -89,8 +89,8 @@ func findCandidate(list []candidate, node string) (candidate, bool) {
 
 // failure is the last time that a replica did not serve a Relay.
 type failure struct {
-	at  time.Time
-	old bool // its node is of a release without the relay
+	at         time.Time
+	lacksRelay bool // its node is of a release without the relay
 }
 
 const (
@@ -120,5 +120,5 @@ func pick(list []candidate, failures map[string]failure, current string, now tim
 
 // allOld reports whether every candidate is known to lack the relay.
 func allOld(list []candidate, failures map[string]failure) bool {
-	return len(list) > 0 && !slices.ContainsFunc(list, func(c candidate) bool { return !failures[c.node].old })
+	return len(list) > 0 && !slices.ContainsFunc(list, func(c candidate) bool { return !failures[c.node].lacksRelay })
 }

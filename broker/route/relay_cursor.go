@@ -27,13 +27,13 @@ type cursor struct {
 
 	// These fields apply while the cursor reads from another node. The cursor does not keep its block in memory while
 	// its Reader is idle.
-	block    *block    // the block that it reads or waits for
-	entered  time.Time // when it first took that block
-	position int       // in the block's chunks
-	held     *segstore.Chunk
-	chunks   []byte // inside held
-	brisk    bool   // it takes full blocks fast enough for reading ahead
-	ahead    int    // how many blocks it can use beyond blocksAhead
+	block     *block    // the block that it reads or waits for
+	entered   time.Time // when it first took that block
+	position  int       // in the block's chunks
+	held      *segstore.Chunk
+	chunks    []byte // inside held
+	readsFast bool   // it takes full blocks fast enough for reading ahead
+	ahead     int    // how many blocks it can use beyond blocksAhead
 }
 
 // attach starts the cursor in the local replica. It returns nil, nil if the wanted offset is committed elsewhere but
@@ -240,7 +240,7 @@ func (c *cursor) take(q *segstore.Demand) error {
 		if b == nil {
 			b = r.fetch(c.at, bytes, false)
 		}
-		if c.brisk {
+		if c.readsFast {
 			r.readAhead(b, blocksAhead+c.ahead)
 		}
 		if b != c.block {
@@ -277,12 +277,12 @@ func (c *cursor) leaveBlock(now time.Time) (bytes int) {
 	case b == nil || c.entered.IsZero() && b.state != dropped:
 		return readBytesFirst
 	case c.entered.IsZero() || c.at < b.next:
-		c.brisk = c.brisk && b.state != dropped
+		c.readsFast = c.readsFast && b.state != dropped
 		return b.readBytes(0)
 	}
 	c.relay.all.memory.spend(b, now)
 	keepsPace := now.Sub(c.entered) < briskWithin
-	c.brisk = keepsPace && 2*b.length > readBytesFull
+	c.readsFast = keepsPace && 2*b.length > readBytesFull
 	c.ahead = c.usefulAhead(b, now)
 	if keepsPace {
 		return b.readBytes(2 * b.length)

@@ -126,7 +126,7 @@ func (b *block) pause(cause error) {
 		b.failing = now
 	}
 	timeout := r.all.config.RequestTimeout
-	if b.historic {
+	if b.waitedForBucket {
 		timeout = max(timeout, historicMax)
 	}
 	r.all.after(retryPause, func() {
@@ -233,7 +233,7 @@ func (f *fetch) ask() {
 	q := readRequest{stream: f.stream, offset: f.from, bytes: f.bytes, id: f.id, after: f.after}
 	if f.inParts {
 		q.bytes = min(f.bytes-f.got, askedBytesMax)
-		q.part = true
+		q.wantsPart = true
 		q.position = f.got
 	}
 	buffer := f.data.Data[f.got:][:q.bytes]
@@ -242,7 +242,7 @@ func (f *fetch) ask() {
 			err = errBadAnswer
 		}
 		if err != nil {
-			f.finish(nil, contents{}, err)
+			f.finish(nil, answerContents{}, err)
 			return
 		}
 		f.upstream.all.count(f.upstream.node, len(answer))
@@ -283,7 +283,7 @@ var errLagging = errors.New("the replica lags")
 
 // finish ends the attempt. After an error it leaves the buffer to the garbage collector, because the
 // link may still be filling it.
-func (f *fetch) finish(chunks []byte, found contents, err error) {
+func (f *fetch) finish(chunks []byte, found answerContents, err error) {
 	s := f.upstream
 	b := f.block
 	s.all.mu.Lock()
@@ -301,7 +301,7 @@ func (f *fetch) finish(chunks []byte, found contents, err error) {
 }
 
 // settle gives the outcome to a block that is placed or dropped.
-func (f *fetch) settle(chunks []byte, found contents, err error) {
+func (f *fetch) settle(chunks []byte, found answerContents, err error) {
 	b := f.block
 	joins := f.after == 0 || found.start == b.from
 	if err == nil && joins && found.next > b.from && b.state != dropped {
@@ -361,7 +361,7 @@ func (b *block) retry(cause error) {
 // awaitBucket asks the same node again after a moment. It returns false if that node has waited for the
 // bucket for too long.
 func (b *block) awaitBucket() bool {
-	b.historic = true
+	b.waitedForBucket = true
 	if b.fetching.IsZero() {
 		b.fetching = time.Now()
 	}

@@ -16,16 +16,16 @@ type readRequest struct {
 	stream chunk.Incarnation
 	offset chunk.Offset
 	bytes  int
-	// part asks for the bytes of one chunk from a position on.
-	part     bool
-	position int
+	// wantsPart asks for the bytes of one chunk from a position on.
+	wantsPart bool
+	position  int
 	// id names a pipelined read. after, if set, replaces offset by the end of an earlier one.
 	id, after uint64
 }
 
 func (q *readRequest) append(body []byte) []byte {
 	body = appendU64(body, uint64(q.stream), uint64(q.offset))
-	body = appendFlag(binary.BigEndian.AppendUint32(body, uint32(q.bytes)), q.part)
+	body = appendFlag(binary.BigEndian.AppendUint32(body, uint32(q.bytes)), q.wantsPart)
 	body = binary.BigEndian.AppendUint32(body, uint32(q.position))
 	if q.id != 0 {
 		body = appendU64(body, q.id, q.after)
@@ -38,14 +38,14 @@ const chunkBytesMax = chunk.HeadLengthMax + chunk.DataLengthMax
 
 func decodeRead(body []byte) (readRequest, error) {
 	r := fields.NewReader(body)
-	q := readRequest{stream: chunk.Incarnation(r.U64()), offset: chunk.Offset(r.U64()), bytes: int(r.U32()), part: flagOf(&r), position: int(r.U32())}
+	q := readRequest{stream: chunk.Incarnation(r.U64()), offset: chunk.Offset(r.U64()), bytes: int(r.U32()), wantsPart: flagOf(&r), position: int(r.U32())}
 	if r.More() {
 		q.id = r.U64()
 		q.after = r.U64()
-		r.Require(q.id > q.after && !q.part)
+		r.Require(q.id > q.after && !q.wantsPart)
 	}
 	r.Require(q.bytes > 0 && q.bytes <= readBytesMax && q.position >= 0 && q.position < chunkBytesMax)
-	r.Require(q.part || q.position == 0 && q.bytes >= answerHead)
+	r.Require(q.wantsPart || q.position == 0 && q.bytes >= answerHead)
 	return q, endOf(&r)
 }
 
@@ -57,8 +57,8 @@ func putAnswerHead(answer []byte, next chunk.Offset, tooLarge int) {
 	binary.BigEndian.PutUint32(answer[8:], uint32(tooLarge))
 }
 
-// contents describes the chunks of an answer.
-type contents struct {
+// answerContents describes the chunks of an answer.
+type answerContents struct {
 	start           chunk.Offset // of the first chunk
 	last, next      chunk.Offset // the last chunk's base offset, and where the following read begins
 	length, largest int          // in bytes: all chunks, and the largest one
@@ -68,7 +68,7 @@ type contents struct {
 var errBadAnswer = errors.New("another node's chunks are malformed")
 
 // decodeAnswer verifies the answer to a read from an offset.
-func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (chunks []byte, found contents, err error) {
+func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (chunks []byte, found answerContents, err error) {
 	r := fields.NewReader(answer)
 	next := chunk.Offset(r.U64())
 	tooLarge := int(r.U32())
@@ -77,7 +77,7 @@ func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (c
 	case r.Failed(), next < from, tooLarge < 0, tooLarge > chunkBytesMax, tooLarge > 0 && (len(chunks) > 0 || next != from):
 		return nil, found, errBadAnswer
 	case len(chunks) == 0:
-		return nil, contents{next: next, tooLarge: tooLarge}, nil
+		return nil, answerContents{next: next, tooLarge: tooLarge}, nil
 	}
 	if found, err = verifyChunks(stream, from, chunks); err == nil && found.next != next {
 		err = errBadAnswer
@@ -87,7 +87,7 @@ func decodeAnswer(stream chunk.Incarnation, from chunk.Offset, answer []byte) (c
 
 // verifyChunks checks that b is whole message chunks of the stream without a gap, of which the
 // first ends after an offset.
-func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found contents, err error) {
+func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found answerContents, err error) {
 	found.next = from
 	for len(b) > 0 {
 		h, err := chunk.Decode(stream, b)
@@ -106,7 +106,7 @@ func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found 
 		if found.length == 0 {
 			found.start = h.Start()
 		}
-		found = contents{start: found.start, last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
+		found = answerContents{start: found.start, last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
 		b = b[h.Length():]
 	}
 	return found, nil

@@ -63,7 +63,7 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 	commit, end := replica.Committed()
 	switch {
 	case q.offset < end:
-	case q.part:
+	case q.wantsPart:
 		return 0, 0, errNoSuchPart
 	default: // Attach would move the start back to the replica's end
 		putAnswerHead(answer, q.offset, 0)
@@ -77,7 +77,7 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 		}
 	}
 	next = q.offset
-	if q.part {
+	if q.wantsPart {
 		n = len(answer)
 		err = readPartOf(reader, commit, q.position, answer)
 	} else {
@@ -164,8 +164,8 @@ func newSourceReader(replica Replica, from chunk.Offset) (*sourceReader, error) 
 	return &sourceReader{reader, woken}, nil
 }
 
-// bucketWait is how long a read waits for tiered storage (the bucket). The other node can have only a
-// few reads in flight, and those at the tail must not wait for long.
+// bucketWait is how long a read waits for tiered storage. The other node can have only a few reads in
+// flight, and those at the tail must not wait for long.
 const bucketWait = 100 * time.Millisecond
 
 // await is Next, and waits until the chunk is ready. It returns errFetching if the bucket takes longer.

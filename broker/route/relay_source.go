@@ -224,7 +224,7 @@ func (r *Relay) noteFailure(node string, cause error) {
 	if r.search.failures == nil {
 		r.search.failures = map[string]failure{}
 	}
-	r.search.failures[node] = failure{at: time.Now(), old: errors.Is(cause, errMalformedRequest)}
+	r.search.failures[node] = failure{at: time.Now(), lacksRelay: errors.Is(cause, errMalformedRequest)}
 	switch node {
 	case r.search.attempt:
 		r.endAttempt()

@@ -157,14 +157,14 @@ type remotePublishers struct {
 	reporting bool     // the timer for report is running
 }
 
-func (ps *remotePublishers) declare(t *Target, reference string, lost func()) (Publisher, error) {
+func (ps *remotePublishers) declare(t *Target, publisherName string, lost func()) (Publisher, error) {
 	ps.mu.Lock()
 	ps.last++
 	p := &remotePublisher{all: ps, waiter: t.waiter, stream: t.Stream.Incarnation, number: ps.last, onLost: lost}
 	ps.open[p.number] = p
 	ps.mu.Unlock()
 	ps.sendClosed() // a closed publisher may still hold the deduplication name there
-	d := declaration{p.stream, t.Stream.Epoch, p.number, reference}
+	d := declaration{p.stream, t.Stream.Epoch, p.number, publisherName}
 	if _, err := ps.caller.call(t.waiter, methodDeclare, d.append(nil)); err != nil {
 		ps.close(p) // the request may have arrived all the same
 		return nil, err

@@ -55,7 +55,7 @@ type Router struct {
 // New returns a Router that works until ctx ends.
 func New(ctx context.Context, config Config) *Router {
 	return &Router{
-		config: config, context: ctx, holders: holders{newest: map[referenceKey]*localPublisher{}},
+		config: config, context: ctx, holders: holders{newest: map[publisherKey]*localPublisher{}},
 		offsets: newOffsetSender(config), relays: newRelays(ctx, config), peers: map[string]*peer{},
 	}
 }
@@ -187,9 +187,9 @@ type Publisher interface {
 
 // Declare opens a publisher with the leader. If the leader is on another node and that node forgets the publisher, as
 // after a link failure, lost is called after a delay.
-func (t *Target) Declare(reference string, lost func()) (Publisher, error) {
+func (t *Target) Declare(publisherName string, lost func()) (Publisher, error) {
 	if t.peer != nil {
-		return t.peer.publishers.declare(t, reference, lost)
+		return t.peer.publishers.declare(t, publisherName, lost)
 	}
-	return t.router.holders.declare(t.replica, referenceKey{t.Stream.Incarnation, reference})
+	return t.router.holders.declare(t.replica, publisherKey{t.Stream.Incarnation, publisherName})
 }

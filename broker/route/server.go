@@ -120,7 +120,7 @@ func (s *Server) declare(node string, body []byte) error {
 	if p, count := s.find(node, d.publisher); p != nil || count >= publishersMax {
 		return errMalformedRequest
 	}
-	p, err := s.router.holders.declare(replica, referenceKey{d.stream, d.reference})
+	p, err := s.router.holders.declare(replica, publisherKey{d.stream, d.publisherName})
 	if err != nil {
 		return err
 	}

@@ -106,9 +106,10 @@ func (w *Writer) RoundBytes(setting int) int {
 	return setting
 }
 
-// Grow is called before a turn that may add this many bytes to the round. It returns false if the round should end
-// instead. Flush alone would count too late: many writers could gather large rounds at once, and none would
-// find the budget tight. A small round is not counted yet, so that live deliveries don't touch the shared counter.
+// Grow counts a turn's bytes against the budget in advance. It is called before a turn that may add this many
+// bytes to the round. It returns false if the round should end instead. Flush alone would count too late: many
+// writers could gather large rounds at once, and none would find the budget tight. A small round is not
+// counted yet, so that live deliveries don't touch the shared counter.
 func (w *Writer) Grow(bytes int) bool {
 	gathered := w.size - w.covered + len(w.Buf) - w.begun
 	if gathered < admission.TightBytes {

@@ -13,10 +13,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Private buffers would be lost whenever a reader's credit ends, and a cache of whole parts (the bucket's
-// files of chunks, about 8 MiB each) would serve only a few readers. So the cache holds small blocks, and
-// each reader may have a share of half of it fetched ahead. Blocks that a reader has finished are evicted
-// first. The others stay for guardedFor at least, and loads queue for their memory in order.
+// Private buffers would be lost whenever a reader's credit ends, and a cache of whole 8 MiB parts would serve
+// only a few readers. So the cache holds small blocks, and each reader may have a share of half of it
+// fetched ahead. Blocks that a reader has finished are evicted first. The others stay for guardedFor at
+// least, and loads queue for their memory in order.
 
 const (
 	// blockBytes is the size of a block, unless one chunk is larger.
@@ -78,7 +78,7 @@ type block struct {
 }
 
 // has reports whether the wanted chunk is in the block. It reads only fields that never change.
-func (b *block) has(w want) bool {
+func (b *block) has(w wantedChunk) bool {
 	return b.next > w.from && (b.newest >= w.since || b.next == b.part.Next) && (b.from <= w.from || b.before < w.since)
 }
 
@@ -120,7 +120,7 @@ func (c *cache) allot(p *pace, now time.Time) (ahead, load int64) {
 }
 
 // find returns the cached block with the wanted chunk, or nil. It looks first in the part hint, which may be nil.
-func (c *cache) find(l label, hint *part, w want) *block {
+func (c *cache) find(l label, hint *part, w wantedChunk) *block {
 	if w.since > 0 {
 		return nil // a reader that seeks a time needs a search to find the part
 	}
@@ -153,14 +153,14 @@ func (c *cache) readAhead(b *block, bytes int64, below chunk.Offset) {
 			}
 			position = 0
 		}
-		if b := p.find(want{from: at}); b != nil {
+		if b := p.find(wantedChunk{from: at}); b != nil {
 			ahead += b.end - b.start
 			at = b.next
 			position = b.end
 			continue
 		}
 		if p.loading == nil {
-			c.start(p, want{from: at}, max(bytes, loadBytes))
+			c.start(p, wantedChunk{from: at}, max(bytes, loadBytes))
 		}
 		if l := p.loading; l.end < p.Size || l.want.from > at {
 			return

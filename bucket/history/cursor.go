@@ -27,9 +27,9 @@ type cursor struct {
 	request  *request
 }
 
-// want is what a reader needs next: the first chunk that ends after from, and is not older than
-// since. The last chunk of a part (one uploaded file) matches whatever its timestamp is.
-type want struct {
+// wantedChunk is what a reader needs next: the first chunk that ends after from, and is not older than
+// since. The last chunk of a part matches whatever its timestamp is.
+type wantedChunk struct {
 	from  chunk.Offset
 	since chunk.Timestamp
 }
@@ -46,14 +46,14 @@ func (c *cursor) Rest() {
 	}
 }
 
-func (c *cursor) wants(q *segstore.Demand) want {
+func (c *cursor) wants(q *segstore.Demand) wantedChunk {
 	switch {
 	case q.Since <= 0:
-		return want{from: q.From}
+		return wantedChunk{from: q.From}
 	case q.Since == c.sought:
-		return want{from: max(q.From, c.floor)}
+		return wantedChunk{from: max(q.From, c.floor)}
 	}
-	return want{q.From, q.Since}
+	return wantedChunk{q.From, q.Since}
 }
 
 // Next implements segstore.Cursor.

@@ -489,7 +489,7 @@ func FuzzPart(f *testing.F) {
 		listed := layout.Part{Stream: incarnation, Next: chunk.CopiedOffsetMax, Seal: layout.Seal{Size: int64(file.Len())}}
 		w.must(w.Put(t.Context(), listed.Key(), file.Bytes()))
 		c := w.service.cache
-		b, err := c.await(t.Context(), c.indexParts(label{}, &w.Memory, []layout.Part{listed}, 0), want{}, loadBytes)
+		b, err := c.await(t.Context(), c.indexParts(label{}, &w.Memory, []layout.Part{listed}, 0), wantedChunk{}, loadBytes)
 		if err != nil {
 			if !errors.Is(err, errDamaged) {
 				t.Fatal(err)

@@ -31,13 +31,13 @@ var (
 	errSilent  = errors.New("the store does not answer in time")
 )
 
-// load turns a byte range of a part (a file of chunks in the bucket) into blocks for the cache. It
-// begins at the last known seek point (the position of a chunk's record) before the wanted chunk.
-// It checks and drops the chunks between them, and notes seek points for later loads.
+// load turns a byte range of a part into blocks for the cache. It begins at the last known seek point (the
+// position of a chunk's record) before the wanted chunk. It checks and drops the chunks between them, and
+// notes seek points for later loads.
 type load struct {
 	cache *cache
 	part  *part
-	want  want
+	want  wantedChunk
 	bytes int64 // from the wanted chunk on
 	end   int64 // of the range that it asks for
 
@@ -50,7 +50,7 @@ type load struct {
 }
 
 // start begins the part's next load. The caller holds the lock.
-func (c *cache) start(p *part, w want, bytes int64) {
+func (c *cache) start(p *part, w wantedChunk, bytes int64) {
 	later := sort.Search(len(p.seekPoints), func(i int) bool { return p.seekPoints[i].offset > w.from && p.seekPoints[i].before >= w.since })
 	l := &load{cache: c, part: p, want: w, bytes: bytes, at: p.seekPoints[later-1]}
 	latest := p.Size // the wanted chunk does not begin after it
@@ -196,7 +196,7 @@ func (l *load) freeSpace(bytes int, left int64) ([]byte, error) {
 }
 
 // add builds a chunk in the buffer that holds its record. A part does not keep epochs and digests. It
-// keeps the LSNs and the publishers' marks (their last publishing ids in the chunk), which a backup needs.
+// keeps the LSNs and the publishers' marks, which a backup needs.
 func (l *load) add(c *archive.Chunk, space []byte) {
 	if b := l.filling; l.filled == 0 {
 		b.from = l.at.offset

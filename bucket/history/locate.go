@@ -122,7 +122,7 @@ func (h *Stream) lookUp(s *catalog.Stream, o, below chunk.Offset) (retention.Loc
 		return retention.Location{}, err
 	}
 	defer func() { <-h.service.lookups }()
-	r := request{stream: h, want: want{from: o}, below: below, bytes: loadBytes}
+	r := request{stream: h, want: wantedChunk{from: o}, below: below, bytes: loadBytes}
 	c := cursor{stream: h}
 	defer c.Rest()
 	for c.held == nil { // the cache may evict the block at once

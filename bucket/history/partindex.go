@@ -126,7 +126,7 @@ func (c *cache) tidy() {
 
 func (p *part) holds(o chunk.Offset) bool { return p != nil && !p.gone && p.First <= o && o < p.Next }
 
-func (p *part) find(w want) *block {
+func (p *part) find(w wantedChunk) *block {
 	if at := slices.IndexFunc(p.blocks, func(b *block) bool { return b.has(w) }); at >= 0 {
 		return p.blocks[at]
 	}
@@ -175,7 +175,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 		if err != nil {
 			return nil, fmt.Errorf("offset %d: %w", o, err)
 		}
-		if p := c.indexParts(l, folder, settled(page.Parts, more, o, below), o); p != nil {
+		if p := c.indexParts(l, folder, cacheableParts(page.Parts, more, o, below), o); p != nil {
 			return p, nil
 		}
 		for _, flaw := range page.Flawed {
@@ -211,11 +211,11 @@ func (c *cache) missesOf(l label) *atomic.Uint64 {
 	return &c.misses[uint64(l.stream)%uint64(len(c.misses))]
 }
 
-// settled returns the parts of a listed page that are safe to cache. Where parts overlap, the one with the highest
-// epoch must be read. So settled drops a part that a listed one of a higher epoch overlaps. It also drops those that
+// cacheableParts returns the parts of a listed page that are safe to cache. Where parts overlap, the one with the highest
+// epoch must be read. So it drops a part that a listed one of a higher epoch overlaps. It also drops those that
 // an unlisted one may overlap: the last parts of a full page, and those that reach into the local log. It always
 // keeps the part from which offset o must be read.
-func settled(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
+func cacheableParts(parts []layout.Part, more bool, o, below chunk.Offset) (kept []layout.Part) {
 	holder, _ := layout.Holder(parts, o)
 	for i, p := range parts {
 		outranked := slices.ContainsFunc(parts, func(q layout.Part) bool { return q.Epoch > p.Epoch && q.First < p.Next && p.First < q.Next })

@@ -37,7 +37,7 @@ var (
 // request gets the block of chunks that one cursor missed in the cache, in a goroutine of its own.
 type request struct {
 	stream *Stream
-	want   want
+	want   wantedChunk
 	below  chunk.Offset // the log's start
 	bytes  int64
 	hint   *part
@@ -54,7 +54,7 @@ type request struct {
 }
 
 // ask starts a request. The caller holds the cache's lock.
-func (h *Stream) ask(w want, q *segstore.Demand, hint *part, bytes int64) *request {
+func (h *Stream) ask(w wantedChunk, q *segstore.Demand, hint *part, bytes int64) *request {
 	r := &request{stream: h, want: w, below: q.Below, bytes: bytes, hint: hint, wake: q.Wake}
 	c := h.service.cache
 	c.waiting++
@@ -215,7 +215,7 @@ func (r *request) try(ctx context.Context, s *catalog.Stream) (*block, error) {
 }
 
 // await waits for the part's loads, and starts one if they don't bring the block.
-func (c *cache) await(ctx context.Context, p *part, w want, bytes int64) (*block, error) {
+func (c *cache) await(ctx context.Context, p *part, w wantedChunk, bytes int64) (*block, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for l := (*load)(nil); ; {

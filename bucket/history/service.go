@@ -7,9 +7,9 @@
 //	segstore.Reader → cursor → block ← load ← part ← partIndex ← LIST
 //	                     └─ request ────┘      GET
 //
-// A cursor never waits. If the cache lacks its offset, a request finds the part (request.go), and a load
-// turns a range of that into blocks of verified chunks (load.go). All readers of a node share one cache of
-// blocks (cache.go). An idle cursor holds only a position, so the cache bounds the memory.
+// A cursor never waits. If the cache lacks its offset, a request finds the part (request.go), and a load turns a range
+// of that into blocks of verified chunks (load.go). All readers of a node share one cache of blocks
+// (cache.go). An idle cursor holds only a position, so the cache bounds the memory.
 //
 // Invariant: only Stored.First, the stream's first offset in the catalog, and a loss that the operator
 // has accepted let a reader skip an offset. Every other reason not to have a chunk is an error.
@@ -94,7 +94,7 @@ type Report struct {
 	Failures   []string // one for each stream
 }
 
-// Report never waits.
+// Report returns the service's current state. It never waits.
 func (s *Service) Report() (r Report) {
 	r.CacheBytes, r.Waiting = s.cache.stats()
 	s.mu.Lock()
@@ -205,15 +205,15 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	saved := retention.Saved{First: markOf(stored.First, 0, stored.Dropped), Next: markOf(stored.Next, 0, stored.Totals)}
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
 	saved.LacksBelow = stored.Damage().Next
-	saved.Firm = b != nil && firm(s, b) && h.service.config.Claimed()
+	saved.Firm = b != nil && partsAreCertain(s, b) && h.service.config.Claimed()
 	if expiring := h.service.config.Expiring; expiring != nil && expiring(s) {
 		saved.Firm = false
 	}
 	return saved, true
 }
 
-// firm reports whether nothing in the catalog casts doubt on a stream's parts.
-func firm(s *catalog.Stream, b *catalog.Bucket) bool {
+// partsAreCertain reports whether nothing in the catalog casts doubt on a stream's parts.
+func partsAreCertain(s *catalog.Stream, b *catalog.Bucket) bool {
 	// Findings name streams only until all nodes have release 0.5.
 	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
 	// The catalog has a bounded list of faults found in the bucket, with those of streams first. If

@@ -72,8 +72,8 @@ func (a *Assessment) addGap(gap Range, accepted chunk.Holes) {
 	}
 }
 
-// earlierGaps returns the gaps below an offset that restore points need. It leaves out
-// the restore points that the sweep (the periodic cleanup) may be deleting.
+// earlierGaps returns the gaps below an offset that restore points need. It leaves out the restore points
+// that the sweep may be deleting.
 func (o *Objects) earlierGaps(below chunk.Offset, view *catalog.State) (gaps []Range) {
 	kept := o.keptRestorePoints(func(clockMillis int64) bool { return isOld(clockMillis, view, view) })
 	for _, gap := range gapsOf(o.Parts, 0, below) {

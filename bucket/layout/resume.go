@@ -14,8 +14,7 @@ import (
 // Log is what a leader's log says about itself.
 type Log struct {
 	First, Next chunk.Offset
-	// Digests has the running digest (a hash of all chunks so far) at each of the Probes at which a
-	// chunk begins or ends.
+	// Digests has the running digest at each of the Probes at which a chunk begins or ends.
 	Digests map[chunk.Offset]chunk.Digest
 	// Totals are the running totals at First. Only a resume needs them.
 	Totals catalog.Totals
@@ -224,7 +223,7 @@ func Strangers(v *Inventory, view *catalog.State, named map[chunk.Incarnation]bo
 	for _, i := range v.Streams() {
 		newest := v.Of(i).newestClock()
 		resume.ClockMillis = max(resume.ClockMillis, newest)
-		if deleted := named != nil && !named[i] && 0 < newest && newest < last.ClockMillis; !deleted && !known(view, i) {
+		if deleted := named != nil && !named[i] && 0 < newest && newest < last.ClockMillis; !deleted && !existsOrUndeletable(view, i) {
 			streams = append(streams, i)
 		}
 	}

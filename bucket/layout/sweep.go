@@ -56,7 +56,7 @@ func Sweep(s *Survey) (w Sweeping, ok bool) {
 	}
 	for _, i := range s.Inventory.Streams() {
 		undated := len(manifests) == 0 || manifests[len(manifests)-1].ClockMillis <= s.Inventory.Of(i).newestClock()
-		w.Manifest = w.Manifest || undated && !known(s.After, i)
+		w.Manifest = w.Manifest || undated && !existsOrUndeletable(s.After, i)
 	}
 	for _, text := range s.strays() {
 		w.Findings = append(w.Findings, catalog.SweepFinding{Text: text})
@@ -182,7 +182,7 @@ func (s *Survey) Orphans() []chunk.Incarnation {
 	return slices.DeleteFunc(s.Inventory.Streams(), func(i chunk.Incarnation) bool {
 		o := s.Inventory.Of(i)
 		_, flawedPoints := o.flawed()
-		return known(s.Before, i) || known(s.After, i) || !s.Inventory.dates(o, s.old) || len(flawedPoints) > 0
+		return existsOrUndeletable(s.Before, i) || existsOrUndeletable(s.After, i) || !s.Inventory.dates(o, s.old) || len(flawedPoints) > 0
 	})
 }
 
@@ -210,7 +210,7 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 		for _, f := range o.Flawed {
 			texts = append(texts, f.String())
 		}
-		if known(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
+		if existsOrUndeletable(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
 			for _, gap := range o.earlierGaps(math.MaxUint64, view) {
 				texts = append(texts, earlierGapText(gap))
 			}
@@ -228,8 +228,8 @@ func (v *Inventory) dates(o *Objects, old func(clockMillis int64) bool) bool {
 	return slices.ContainsFunc(v.Manifests, func(m Manifest) bool { return m.ClockMillis > newest && old(m.ClockMillis) })
 }
 
-// known reports whether a stream exists, or can be undeleted.
-func known(view *catalog.State, i chunk.Incarnation) bool {
+// existsOrUndeletable reports whether a stream exists, or can be undeleted.
+func existsOrUndeletable(view *catalog.State, i chunk.Incarnation) bool {
 	_, live := view.Incarnation(i)
 	_, kept := view.Deleted(i)
 	return live || kept

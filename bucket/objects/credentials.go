@@ -36,8 +36,9 @@ const (
 // getenv drops the newline that a variable often has if it comes from a file.
 func getenv(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
-// openCredentials never falls back on another source, or on anonymous access.
-func openCredentials(source, region string) (*renewing, error) {
+// openCredentials returns the credentials of the named source. It never falls back on another source, or on
+// anonymous access.
+func openCredentials(source, region string) (*renewingCredentials, error) {
 	profile := getenv("AWS_PROFILE")
 	// The variable may be meant for other programs, so a file that the settings name need not have that profile.
 	file := &credentialsFile{path: source, profiles: slices.Compact([]string{cmp.Or(profile, defaultProfile), defaultProfile})}
@@ -48,7 +49,7 @@ func openCredentials(source, region string) (*renewing, error) {
 			SignerType: credentials.SignatureV4,
 		}
 		if v.AccessKeyID != "" && v.SecretAccessKey != "" {
-			return &renewing{source: &credentials.Static{Value: v}}, nil
+			return &renewingCredentials{source: &credentials.Static{Value: v}}, nil
 		}
 		if profile == "" {
 			return nil, errors.New("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE, or name a file, or say role")
@@ -57,35 +58,37 @@ func openCredentials(source, region string) (*renewing, error) {
 		file.path = cmp.Or(getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(cmp.Or(home, "/"), ".aws", "credentials"))
 		file.profiles = []string{profile}
 	case "role":
-		return &renewing{source: roleCredentials(region)}, nil
+		return &renewingCredentials{source: roleCredentials(region)}, nil
 	}
-	keys := &renewing{source: file}
+	keys := &renewingCredentials{source: file}
 	_, err := keys.Retrieve()
 	return keys, err
 }
 
-// renewing keeps the last keys of a source whose renewal fails, until they expire. The library calls its
+// renewingCredentials keeps the last keys of a source whose renewal fails, until they expire. The library calls its
 // methods under one lock.
-type renewing struct {
+type renewingCredentials struct {
 	source  credentials.Provider
 	last    credentials.Value
 	retryAt time.Time
 	failure atomic.Pointer[error] // of the last renewal, or nil
 }
 
-func (r *renewing) valid() bool {
+func (r *renewingCredentials) valid() bool {
 	expired := !r.last.Expiration.IsZero() && time.Now().After(r.last.Expiration)
 	return r.last.AccessKeyID != "" && !expired
 }
 
-func (r *renewing) IsExpired() bool {
+func (r *renewingCredentials) IsExpired() bool {
 	pausing := r.valid() && time.Now().Before(r.retryAt)
 	return r.source.IsExpired() && !pausing
 }
 
-func (r *renewing) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+func (r *renewingCredentials) Retrieve() (credentials.Value, error) {
+	return r.RetrieveWithCredContext(nil)
+}
 
-func (r *renewing) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
+func (r *renewingCredentials) RetrieveWithCredContext(c *credentials.CredContext) (credentials.Value, error) {
 	v, err := r.source.RetrieveWithCredContext(c)
 	switch {
 	case err == nil:

@@ -37,7 +37,7 @@ func (m *mockRole) RetrieveWithCredContext(*credentials.CredContext) (credential
 func TestRenewing_keepsValidKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		role, down := new(mockRole), errors.New("down")
-		keys := credentials.New(&renewing{source: role})
+		keys := credentials.New(&renewingCredentials{source: role})
 		for i, step := range []struct {
 			after        time.Duration
 			answer, want error

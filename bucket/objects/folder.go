@@ -45,7 +45,7 @@ func detach[T any](ctx context.Context, f *folder, bytes int, call func() (T, er
 	if ctx.Err() != nil {
 		return none, context.Cause(ctx)
 	}
-	ctx, cancel := limited(ctx, bytes)
+	ctx, cancel := withRequestTimeout(ctx, bytes)
 	defer cancel()
 	select {
 	case f.calls <- struct{}{}:

@@ -69,7 +69,7 @@ func (c *Client) ExpiringUpload() *Upload { return c.s3.expiring.Load() }
 // ExpiryOf asks when an object expires under the present rules. The store must be S3. Errors: ErrNotFound.
 func (c *Client) ExpiryOf(ctx context.Context, key string) (e Expiry, err error) {
 	err = newBackoff(readWindow).do(ctx, func() error {
-		ctx, cancel := limited(ctx, 0)
+		ctx, cancel := withRequestTimeout(ctx, 0)
 		defer cancel()
 		info, err := c.s3.core.StatObject(ctx, c.s3.bucket, c.s3.prefix+key, minio.StatObjectOptions{})
 		e = expiryOf(info.ExpirationRuleID, info.Expiration, info.LastModified)
@@ -83,7 +83,7 @@ func (c *Client) Warnings(ctx context.Context) []string {
 	if c.s3 == nil {
 		return nil
 	}
-	ctx, cancel := limited(ctx, 0)
+	ctx, cancel := withRequestTimeout(ctx, 0)
 	defer cancel()
 	warnings := c.s3.lifecycleWarnings(ctx)
 	if versioning, err := c.s3.core.GetBucketVersioning(ctx, c.s3.bucket); err != nil {

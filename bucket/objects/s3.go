@@ -29,7 +29,7 @@ type s3Store struct {
 	core       minio.Core
 	bucket     string
 	transport  *http.Transport
-	keys       *renewing
+	keys       *renewingCredentials
 	encryption encrypt.ServerSide // nil leaves it to the bucket
 
 	prefix string // of the Client's keys; it is empty or ends with a slash
@@ -132,7 +132,7 @@ func (s *s3Store) Put(ctx context.Context, key string, data []byte) error {
 }
 
 func (s *s3Store) Delete(ctx context.Context, key string) error {
-	ctx, cancel := limited(ctx, 0)
+	ctx, cancel := withRequestTimeout(ctx, 0)
 	defer cancel()
 	if err := explain(ctx, s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})); !errors.Is(err, ErrNotFound) {
 		return err
@@ -141,7 +141,7 @@ func (s *s3Store) Delete(ctx context.Context, key string) error {
 }
 
 func (s *s3Store) Copy(ctx context.Context, from, to string) error {
-	ctx, cancel := limited(ctx, 0)
+	ctx, cancel := withRequestTimeout(ctx, 0)
 	defer cancel()
 	_, err := s.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: s.bucket, Object: to, Encryption: s.encryption},
 		minio.CopySrcOptions{Bucket: s.bucket, Object: from})

@@ -59,8 +59,8 @@ const (
 
 var errSilent = errors.New("the store does not answer in time")
 
-// limited returns a context for a request that sends so many bytes.
-func limited(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
+// withRequestTimeout returns a context for a request that sends so many bytes.
+func withRequestTimeout(ctx context.Context, bytes int) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, timeoutFor(bytes), errSilent)
 }
 
@@ -73,31 +73,31 @@ func Within(s Store, folder string) Store {
 	if folder == "" {
 		return s
 	}
-	return within{s, folder + "/"}
+	return prefixedStore{s, folder + "/"}
 }
 
-type within struct {
+type prefixedStore struct {
 	store  Store
 	prefix string
 }
 
-func (w within) Put(ctx context.Context, key string, data []byte) error {
+func (w prefixedStore) Put(ctx context.Context, key string, data []byte) error {
 	return w.store.Put(ctx, w.prefix+key, data)
 }
 
-func (w within) Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error) {
+func (w prefixedStore) Get(ctx context.Context, key string, from, length int64) (io.ReadCloser, error) {
 	return w.store.Get(ctx, w.prefix+key, from, length)
 }
 
-func (w within) Delete(ctx context.Context, key string) error {
+func (w prefixedStore) Delete(ctx context.Context, key string) error {
 	return w.store.Delete(ctx, w.prefix+key)
 }
 
-func (w within) Copy(ctx context.Context, from, to string) error {
+func (w prefixedStore) Copy(ctx context.Context, from, to string) error {
 	return w.store.Copy(ctx, w.prefix+from, w.prefix+to)
 }
 
-func (w within) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
+func (w prefixedStore) List(ctx context.Context, prefix, after string, limit int) iter.Seq2[Object, error] {
 	if after != "" {
 		after = w.prefix + after
 	}

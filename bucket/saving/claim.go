@@ -25,7 +25,7 @@ type claimer struct {
 	upkeep  *upkeep
 	wake    chan struct{}
 	failure failure
-	rivals  rivals
+	rivals  rivalWatch
 
 	started time.Time
 	drawn   catalog.Claim // the last claim that this process has recorded
@@ -225,8 +225,8 @@ func listClaims(ctx context.Context, folder objects.Store) ([]catalog.Claim, err
 	return v.Claims, err
 }
 
-// rivals watches whether another cluster writes claims while this one is halted.
-type rivals struct {
+// rivalWatch watches whether another cluster writes claims while this one is halted.
+type rivalWatch struct {
 	mu     sync.Mutex
 	ref    catalog.BucketRef
 	claims []catalog.Claim
@@ -235,7 +235,7 @@ type rivals struct {
 }
 
 // see takes a list of claims. It returns how long the claims have been the same, and whether a rival has changed them.
-func (r *rivals) see(b *catalog.Bucket, listed []catalog.Claim) (quiet time.Duration, active bool) {
+func (r *rivalWatch) see(b *catalog.Bucket, listed []catalog.Claim) (quiet time.Duration, active bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.ref != b.Ref() || !slices.Equal(r.claims, listed) {

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// file is a stream file in memory that becomes a part (a run of chunks in the bucket) or a restore point.
+// file is a stream file in memory that becomes a part or a restore point.
 type file struct {
 	buffer bytes.Buffer
 	writer *archive.Writer

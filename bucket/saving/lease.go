@@ -30,11 +30,11 @@ type lease struct {
 	renewed  time.Time // when held changed; zero if that was before watching
 
 	finding chan struct{} // its one slot guards found
-	found   found
+	found   claimLookup
 }
 
-// found is the result of looking for the claim in the store.
-type found struct {
+// claimLookup is the result of looking for the claim in the store.
+type claimLookup struct {
 	cluster string
 	until   time.Time
 	err     error
@@ -51,7 +51,7 @@ func newLease(c *Config) *lease {
 	return &lease{config: c, began: time.Now(), finding: make(chan struct{}, 1)}
 }
 
-// watch must be called once the view has been current.
+// watch starts to track the claim. It must be called once the view has been current.
 func (l *lease) watch() {
 	l.look()
 	l.mu.Lock()
@@ -123,7 +123,7 @@ func (l *lease) permit(ctx context.Context, cluster string) (*catalog.Bucket, er
 		if ctx.Err() != nil {
 			return nil, ctx.Err()
 		}
-		l.found = found{b.Cluster, began.Add(millis(b.IntervalMillis)), err}
+		l.found = claimLookup{b.Cluster, began.Add(millis(b.IntervalMillis)), err}
 		if err != nil {
 			l.found.until = time.Now().Add(l.config.tick())
 		}

@@ -36,7 +36,7 @@ type queue struct {
 	jobs     map[chunk.Incarnation]*job
 	due      []*job // in the order in which their rounds start
 	running  int
-	ended    chan ended
+	ended    chan finishedRound
 	expiring atomic.Bool // a command is on its way
 	// budget counts the small uploads that may start. It falls below 0 when a round has made two.
 	budget   float64
@@ -51,20 +51,20 @@ type job struct {
 	progress Progress
 	seen     bool // by the present scan
 
-	saved          mark      // what the bucket has
-	unsaved        time.Time // since when mark differs from it, or zero
-	whole          time.Time // when the bucket last lacked nothing, or zero if that was before this job
-	restorePointAt time.Time
-	parted         int64     // the value of Progress.Bytes up to which the data is in parts (uploaded files of chunks)
-	backlog        bool      // the last round has left full parts
-	paid           bool      // a full part was uploaded since the last restore point, which exempts the next from the budget
-	doomed         time.Time // since when a new limit waits for a round
-	warned         uint64    // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
-	waiters        []chan<- error
-	running        bool
-	failures       int
-	retryAt        time.Time
-	err            error
+	saved            mark      // what the bucket has
+	unsaved          time.Time // since when mark differs from it, or zero
+	whole            time.Time // when the bucket last lacked nothing, or zero if that was before this job
+	restorePointAt   time.Time
+	parted           int64     // the value of Progress.Bytes up to which the data is in parts
+	hasBacklog       bool      // the last round has left full parts
+	exemptFromBudget bool      // a full part was uploaded since the last restore point, which exempts the next from the budget
+	doomed           time.Time // since when a new limit waits for a round
+	warned           uint64    // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
+	waiters          []chan<- error
+	running          bool
+	failures         int
+	retryAt          time.Time
+	err              error
 }
 
 // mark changes whenever a new restore point might differ from the last one.
@@ -78,8 +78,8 @@ type flush struct {
 	done   chan<- error
 }
 
-// ended is a finished round, with what the job was at its start.
-type ended struct {
+// finishedRound is a finished round, with what the job was at its start.
+type finishedRound struct {
 	job      *job
 	round    *round
 	began    time.Time
@@ -92,7 +92,7 @@ type ended struct {
 func newQueue(c *Config, l *lease) *queue {
 	return &queue{
 		config: c, lease: l, buffers: make(chan struct{}, max(1, min(c.Buffers, BuffersMax))), flushes: make(chan flush),
-		jobs: map[chunk.Incarnation]*job{}, ended: make(chan ended, roundsMax),
+		jobs: map[chunk.Incarnation]*job{}, ended: make(chan finishedRound, roundsMax),
 	}
 }
 
@@ -226,7 +226,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 	}
 	if j == nil {
 		j = &job{epochState: &epochState{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
-		j.backlog = s.Restoring() // it gets no restore point, whose round would find the parts that the last leader has left
+		j.hasBacklog = s.Restoring() // it gets no restore point, whose round would find the parts that the last leader has left
 		q.jobs[s.Incarnation] = j
 	}
 	if j.stream != s {
@@ -320,8 +320,8 @@ func (q *queue) plan(j *job, now time.Time) plan {
 	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
 	switch pointDue := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
 	case pointDue || urgent:
-		return plan{due: true, budgeted: !urgent && !j.paid && !j.backlog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
-	case j.backlog:
+		return plan{due: true, budgeted: !urgent && !j.exemptFromBudget && !j.hasBacklog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
+	case j.hasBacklog:
 		return plan{due: true, partsMax: roundPartsMax}
 	}
 	return plan{due: full > 0, partsMax: full}
@@ -371,7 +371,7 @@ func (q *queue) dispatch(ctx context.Context) {
 
 func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, epochState: j.epochState, partsMax: p.partsMax, withRestorePoint: p.withRestorePoint}
-	e := ended{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
+	e := finishedRound{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
 	j.waiters = nil
 	j.running = true
 	q.running++
@@ -384,7 +384,7 @@ func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 	})
 }
 
-func (q *queue) finish(ctx context.Context, e *ended) {
+func (q *queue) finish(ctx context.Context, e *finishedRound) {
 	j := e.job
 	r := e.round
 	now := time.Now()
@@ -393,13 +393,13 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 	if errors.Is(r.err, errAgain) {
 		r.err = nil
 	} else if r.err == nil {
-		j.backlog = !r.ended && !r.saved && r.partsMax == roundPartsMax
+		j.hasBacklog = !r.ended && !r.saved && r.partsMax == roundPartsMax
 	}
 	if e.budgeted && r.err == nil {
 		q.budget += float64(1 - r.small)
 	}
 	j.parted += int64(r.parted)
-	j.paid = j.paid || r.full > 0 && r.parted > 0
+	j.exemptFromBudget = j.exemptFromBudget || r.full > 0 && r.parted > 0
 	if r.ended && r.err == nil {
 		j.parted = int64(e.bytes) - int64(r.unparted)
 	}
@@ -407,7 +407,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		j.saved = e.mark
 		j.unsaved = e.began
 		j.whole = e.began
-		j.paid = false
+		j.exemptFromBudget = false
 		j.warned = 0
 	}
 	if r.saved || r.err != nil { // later waiters get a round of their own
@@ -436,7 +436,7 @@ func (q *queue) finish(ctx context.Context, e *ended) {
 		j.answer(errMoved)
 	case !j.dirty():
 		j.answer(nil)
-	case len(j.waiters) > 0 || j.backlog:
+	case len(j.waiters) > 0 || j.hasBacklog:
 		q.due = append(q.due, j)
 	}
 }

@@ -42,8 +42,8 @@ func ListStream(ctx context.Context, folder objects.Store, stream chunk.Incarnat
 	return v, list(ctx, folder, v, layout.PartsOf(stream), "")
 }
 
-// ReadPart checks a whole part (an uploaded file of chunks) against its key. visit may be nil, and gets the
-// chunks before the check has ended. Errors: ErrDamaged, objects.ErrNotFound, those of the store and of visit.
+// ReadPart checks a whole part against its key. visit may be nil, and gets the chunks before the check has
+// ended. Errors: ErrDamaged, objects.ErrNotFound, those of the store and of visit.
 func ReadPart(ctx context.Context, folder objects.Store, p layout.Part, visit func(*archive.Chunk) error) (*archive.Contents, error) {
 	return readStream(ctx, folder, p.Key(), p.Seal, layout.Range{First: p.First, Next: p.Next}, visit)
 }

@@ -341,9 +341,9 @@ func (s *Service) mend(ctx context.Context, r *Resume, confirmed Change, corrupt
 	return plan.Missing, s.config.do(ctx, &catalog.ResumeStream{Stream: i, Epoch: stream.Epoch, First: stream.Stored.First, Next: stream.Stored.Next, Stored: plan.Stored})
 }
 
-// planResume compares a stream's listed objects with its log, and plans the resume. It reads the log's state only
-// after the listing, so that no upload from this log can seem to be ahead of it. Unless dry is set, it may upload a
-// shortened copy of a part (a file of chunks).
+// planResume compares a stream's listed objects with its log, and plans the resume. It reads the log's
+// state only after the listing, so that no upload from this log can seem to be ahead of it. Unless dry is
+// set, it may upload a shortened copy of a part.
 func (s *Service) planResume(ctx context.Context, o *layout.Objects, folder objects.Store, accepts []layout.Range, dry bool) (stream *catalog.Stream, _ layout.Resumption, err error) {
 	log := s.config.Log(o.Stream)
 	if log == nil {

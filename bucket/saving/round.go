@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	// roundPartsMax bounds the parts (files of chunks) that one round uploads, so that other streams
-	// get their turn and progress is recorded.
+	// roundPartsMax bounds the parts that one round uploads, so that other streams get their turn and progress
+	// is recorded.
 	roundPartsMax = 16
 	// Messages that don't fill a part are uploaded again with every restore point. They get their own part at
 	// 1/remainderShare of a full one, or after a day.
@@ -46,9 +46,9 @@ type epochState struct {
 	epoch       chunk.Epoch
 	log         Log
 
-	compared bool  // the bucket agrees with the log
-	clock    int64 // of the last restore point
-	unsure   bool  // the bucket may have a restore point that the catalog does not know
+	matchesLog          bool  // the bucket agrees with the log
+	clock               int64 // of the last restore point
+	mayHaveUnknownPoint bool  // the bucket may have a restore point that the catalog does not know
 }
 
 // outcome is what a round tells the queue.
@@ -71,7 +71,7 @@ func (r *round) run(ctx context.Context) error {
 	stored := &r.stream.Stored
 	saved := catalog.SavedRestorePoint{Epoch: r.epoch, Time: max(r.restorePoint.Time, 0), Next: r.restorePoint.Next, Terms: termsOf(r.config, r.stream)}
 	saved.Sum = sumOf(r.restorePoint, stored.First, saved.Terms)
-	if saved.Sum == stored.RestorePoint.Sum && !r.unsure && !r.evictionWaits(stored.Next) {
+	if saved.Sum == stored.RestorePoint.Sum && !r.mayHaveUnknownPoint && !r.evictionWaits(stored.Next) {
 		r.saved = true
 		return nil
 	}
@@ -95,7 +95,7 @@ func (r *round) run(ctx context.Context) error {
 		return cmp.Or(err, refused)
 	}
 	r.saved = step.RestorePoint.Epoch != 0
-	r.unsure = r.unsure && !r.saved
+	r.mayHaveUnknownPoint = r.mayHaveUnknownPoint && !r.saved
 	return err
 }
 
@@ -113,8 +113,7 @@ func (r *round) halt(ctx context.Context, why string) error {
 	return errors.New(why)
 }
 
-// begin takes a restore point (a consistent snapshot of the log's state), and checks that the log
-// continues the parts.
+// begin takes a restore point, and checks that the log continues the parts.
 func (r *round) begin(ctx context.Context) error {
 	view, stream, point, err := takeRestorePoint(ctx, r.config, r.incarnation, r.log)
 	if err != nil {
@@ -199,7 +198,7 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 // compare checks the log against the bucket before a leader's first upload, and halts the uploads if they differ. A
 // log from an old copy of the data directory may have reused offsets under which the bucket holds other messages.
 func (r *round) compare(ctx context.Context) error {
-	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil || r.compared {
+	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil || r.matchesLog {
 		return err
 	}
 	var later layout.Inventory
@@ -219,7 +218,7 @@ func (r *round) compare(ctx context.Context) error {
 	if why := later.Of(i).Differs(r.stream, log); why != "" {
 		return r.halt(ctx, why)
 	}
-	r.compared = true
+	r.matchesLog = true
 	return nil
 }
 
@@ -337,7 +336,7 @@ func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *cat
 		return err
 	}
 	r.clock = max(r.clock+1, b.ClockMillis)
-	r.unsure = true
+	r.mayHaveUnknownPoint = true
 	r.small++
 	saved.ClockMillis = r.clock
 	key := layout.RestorePoint{

@@ -107,7 +107,7 @@ type Config struct {
 	Interval         time.Duration
 	KeepDeleted      time.Duration
 	UploadsPerSecond float64
-	// Buffers is the number of parts (files of chunks to upload) that may be in memory, from 1 to BuffersMax.
+	// Buffers is the number of parts that may be in memory, from 1 to BuffersMax.
 	Buffers int
 	// PartBytes is the size of a full part; 0 means the constant of that name.
 	PartBytes int
@@ -262,7 +262,7 @@ type Unsaved struct {
 	Err    error // why the last attempt failed, or why none is made
 }
 
-// Report never waits for the bucket or the metadata.
+// Report returns the state of this node's uploads. It never waits for the bucket or the metadata.
 func (s *Service) Report() Report {
 	var r Report
 	if published := s.queue.report.Load(); published != nil {
@@ -313,7 +313,7 @@ func (f *failure) lasting(d time.Duration) error {
 	return f.err
 }
 
-// random never returns 0.
+// random returns a random number. It never returns 0.
 func random() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // it never fails

@@ -19,9 +19,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// upkeep runs after each renewal of the claim, the cluster's lease on its folder. It selects the
-// streams to save, writes manifests of the definitions, and sweeps (deletes expired objects). It
-// has its own goroutines, so that none of this delays the next claim.
+// upkeep runs after each renewal of the claim, the cluster's lease on its folder. It selects the streams
+// to save, writes manifests of the definitions, and sweeps. It has its own goroutines, so that none of
+// this delays the next claim.
 type upkeep struct {
 	config                        *Config
 	lease                         *lease
@@ -31,12 +31,12 @@ type upkeep struct {
 
 	mu        sync.Mutex // guards the fields below
 	claim     catalog.Claim
-	written   written
+	written   newestManifest
 	nextSweep time.Time
 }
 
-// written describes the newest manifest. It is zero unless this node has written that one.
-type written struct {
+// newestManifest describes the newest manifest. It is zero unless this node has written that one.
+type newestManifest struct {
 	layout.Manifest
 	sum [sha256.Size]byte
 }
@@ -62,7 +62,7 @@ func (u *upkeep) claimed(claim catalog.Claim) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if claim.Serial != u.claim.Serial+1 { // another node may have written a manifest meanwhile
-		u.written = written{}
+		u.written = newestManifest{}
 	}
 	u.claim = claim
 	wait.Signal(u.manifestDue)
@@ -73,17 +73,17 @@ func (u *upkeep) claimed(claim catalog.Claim) {
 func (u *upkeep) forget() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.written = written{}
+	u.written = newestManifest{}
 	u.nextSweep = time.Time{}
 }
 
-func (u *upkeep) last() (catalog.Claim, written) {
+func (u *upkeep) last() (catalog.Claim, newestManifest) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.claim, u.written
 }
 
-func (u *upkeep) setWritten(w written) {
+func (u *upkeep) setWritten(w newestManifest) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.written = w
@@ -163,11 +163,11 @@ func (u *upkeep) writeManifest(ctx context.Context) error {
 		return err
 	}
 	key := layout.Manifest{ClockMillis: b.ClockMillis, Time: now, Seal: sealOf(file.Bytes())}
-	u.setWritten(written{}) // an upload that fails may still arrive
+	u.setWritten(newestManifest{}) // an upload that fails may still arrive
 	if err := u.config.folder(b).Put(ctx, key.Key(), file.Bytes()); err != nil {
 		return err
 	}
-	u.setWritten(written{key, sum})
+	u.setWritten(newestManifest{key, sum})
 	return nil
 }
 
@@ -185,7 +185,7 @@ func (u *upkeep) manifestOf(view *catalog.State) (_ *archive.Manifest, sum [sha2
 // uploadStatus returns what the next claim says about the manifests. held is what the held one says.
 func (u *upkeep) uploadStatus(view *catalog.State, held UploadStatus, now chunk.Timestamp) UploadStatus {
 	claim, last := u.last()
-	if b := view.Bucket(); b == nil || b.Held != claim || last == (written{}) {
+	if b := view.Bucket(); b == nil || b.Held != claim || last == (newestManifest{}) {
 		return held
 	}
 	s := UploadStatus{ClockMillis: last.ClockMillis, Time: last.Time, Complete: held.Complete}
@@ -285,11 +285,11 @@ func deleteAll(ctx context.Context, folder objects.Store, keys []string) error {
 }
 
 // rewriteIf has a manifest written again, unless a later one has been written since.
-func (u *upkeep) rewriteIf(last written) {
+func (u *upkeep) rewriteIf(last newestManifest) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if u.written == last {
-		u.written = written{}
+		u.written = newestManifest{}
 	}
 }
 

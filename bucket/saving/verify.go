@@ -52,7 +52,7 @@ func (s *Service) readable(ctx context.Context) (*catalog.State, error) {
 	return view, nil
 }
 
-// VerifyKeys finds the faults that the periodic cleanup (the sweep) would find, in one stream or
+// VerifyKeys finds the faults that the sweep would find, in one stream or
 // with 0 in all. It reads only the objects that are known to be corrupt.
 // It records the faults of streams as a sweep does, so that their logs keep what the bucket lacks. Errors: ErrNotHere.
 func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Verification) error {

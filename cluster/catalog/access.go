@@ -17,10 +17,10 @@ func (*CreateVHost) kind() string { return "vhost.create" }
 
 func (c *CreateVHost) apply(e *edit) []Outcome {
 	if r := checkName("virtual host name", c.Name); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	if _, ok := e.vhosts.get(c.Name); ok {
-		return one(refuse(ErrVHostExists, "%q", c.Name))
+		return singleResult(refuse(ErrVHostExists, "%q", c.Name))
 	}
 	e.vhosts = e.vhosts.put(c.Name, &VHost{Name: c.Name, Created: e.at})
 	e.accessChanged()
@@ -28,7 +28,7 @@ func (c *CreateVHost) apply(e *edit) []Outcome {
 		all := SetPermission{VHost: c.Name, User: c.Owner, Configure: ".*", Write: ".*", Read: ".*"}
 		all.apply(e)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // DeleteVHost deletes a virtual host with its streams, super streams, policies and
@@ -43,9 +43,9 @@ func (*DeleteVHost) kind() string { return "vhost.delete" }
 
 func (c *DeleteVHost) apply(e *edit) []Outcome {
 	if v, ok := e.vhosts.get(c.Name); !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.Name))
+		return singleResult(refuse(ErrVHostMissing, "%q", c.Name))
 	} else if v.Metadata.Protected {
-		return one(refuse(ErrUnsafe, "virtual host %q is protected from deletion; millrace vhost unprotect allows it", c.Name))
+		return singleResult(refuse(ErrUnsafe, "virtual host %q is protected from deletion; millrace vhost unprotect allows it", c.Name))
 	}
 	before := e.State // the loops below iterate over the old state
 	for _, x := range within(before.exchanges, c.Name) {
@@ -69,7 +69,7 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	}
 	e.vhosts = e.vhosts.remove(c.Name)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // PutUser creates a user, or replaces its hash and tags.
@@ -85,21 +85,21 @@ func (*PutUser) kind() string { return "user.put" }
 
 func (c *PutUser) apply(e *edit) []Outcome {
 	if r := checkName("user name", c.Name); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	user := User{Name: c.Name, Hash: c.Hash, Tags: e.KeptTags(c.Tags)}
 	if before, ok := e.users.get(c.Name); ok {
 		if c.New {
-			return one(refuse(ErrUserExists, "%q", c.Name))
+			return singleResult(refuse(ErrUserExists, "%q", c.Name))
 		}
 		user.Limits = before.Limits
 	}
 	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(c.Tags)); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.users = e.users.put(c.Name, &user)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // ChangeUser replaces a user's hash, tags or both. A nil field keeps its value.
@@ -113,15 +113,15 @@ func (*ChangeUser) kind() string { return "user.change" }
 
 func (c *ChangeUser) apply(e *edit) []Outcome {
 	if _, ok := e.users.get(c.Name); !ok {
-		return one(refuse(ErrUserMissing, "%q", c.Name))
+		return singleResult(refuse(ErrUserMissing, "%q", c.Name))
 	}
 	_, after := c.user(&e.State)
 	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(after.Tags)); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.users = e.users.put(c.Name, &after)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // KeptTags returns a user's tags as the catalog keeps them: each once, and in the given order.
@@ -157,10 +157,10 @@ func (*DeleteUser) kind() string { return "user.delete" }
 
 func (c *DeleteUser) apply(e *edit) []Outcome {
 	if _, ok := e.users.get(c.Name); !ok {
-		return one(refuse(ErrUserMissing, "%q", c.Name))
+		return singleResult(refuse(ErrUserMissing, "%q", c.Name))
 	}
 	if r := e.refuseLockout(c); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.users = e.users.remove(c.Name)
 	before := e.State
@@ -175,7 +175,7 @@ func (c *DeleteUser) apply(e *edit) []Outcome {
 		}
 	}
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // SetPermission says what a user may do in a virtual host.
@@ -193,16 +193,16 @@ func (*SetPermission) kind() string { return "permission.set" }
 
 func (c *SetPermission) apply(e *edit) []Outcome {
 	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
 	p.FormerWrite = e.formerWrite(p)
 	if r := p.compile(); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.permissions = e.permissions.put(key(c.VHost, c.User), p)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // refuseUnknown refuses a virtual host or a user that does not exist.
@@ -241,9 +241,9 @@ func (*ClearPermission) kind() string { return "permission.clear" }
 // apply also succeeds if the user has no permission there.
 func (c *ClearPermission) apply(e *edit) []Outcome {
 	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.permissions = e.permissions.remove(key(c.VHost, c.User))
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }

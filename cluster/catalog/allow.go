@@ -105,8 +105,7 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 	return nil
 }
 
-// LearnersMax learners (new replicas without a vote) may be catching up on one node at the
-// same time.
+// LearnersMax learners may be catching up on one node at the same time.
 const LearnersMax = 8
 
 // AdmitMoves splits moves into those that can start now and those that must wait. At most

@@ -131,8 +131,8 @@ func (e *edit) nodeChanged(id protocol.NodeID) {
 	e.changes = append(e.changes, Change{Kind: NodeChanged, Node: id})
 }
 
-// one returns the Result of a command that has a single outcome.
-func one(r *Refusal) []Outcome { return []Outcome{{Refusal: r}} }
+// singleResult returns the Result of a command that has a single outcome.
+func singleResult(r *Refusal) []Outcome { return []Outcome{{Refusal: r}} }
 
 // Bounds on the remembered requests. A retry comes within seconds. A later one is still
 // safe, because commands name the state that they expect. A create is the exception: a later
@@ -142,20 +142,20 @@ const (
 	outcomesMax = 65_536
 )
 
-// memory remembers the results of the newest requests, which makes retries idempotent.
-type memory struct {
-	by       tree[string, remembered]
+// recentResults remembers the results of the newest requests, which makes retries idempotent.
+type recentResults struct {
+	by       tree[string, recentResult]
 	order    tree[uint64, string] // request by age; the lowest is forgotten first
 	next     uint64
 	outcomes int // of all remembered results
 }
 
-type remembered struct {
+type recentResult struct {
 	age    uint64
 	result Result
 }
 
-func (m memory) recall(request string) (Result, bool) {
+func (m recentResults) recall(request string) (Result, bool) {
 	if request == "" {
 		return Result{}, false
 	}
@@ -163,11 +163,11 @@ func (m memory) recall(request string) (Result, bool) {
 	return r.result, ok
 }
 
-func (m memory) remember(request string, result Result) memory {
+func (m recentResults) remember(request string, result Result) recentResults {
 	if request == "" {
 		return m
 	}
-	m.by = m.by.put(request, remembered{age: m.next, result: result})
+	m.by = m.by.put(request, recentResult{age: m.next, result: result})
 	m.order = m.order.put(m.next, request)
 	m.outcomes += len(result.Outcomes)
 	m.next++

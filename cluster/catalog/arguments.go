@@ -97,13 +97,13 @@ func ParseArguments(given map[string]string) (Arguments, error) {
 		key   string
 		parse func(key, text string) *Refusal
 	}{
-		{keyMaxLengthBytes, number(&a.MaxLengthBytes, 1, math.MaxInt64)},
+		{keyMaxLengthBytes, integerParser(&a.MaxLengthBytes, 1, math.MaxInt64)},
 		{keyMaxAge, a.parseMaxAge},
-		{keySegmentBytes, number(&a.SegmentBytes, 1, MaxSegmentBytes)},
-		{keyInitialClusterSize, number(&a.InitialClusterSize, 1, math.MaxInt64)},
+		{keySegmentBytes, integerParser(&a.SegmentBytes, 1, MaxSegmentBytes)},
+		{keyInitialClusterSize, integerParser(&a.InitialClusterSize, 1, math.MaxInt64)},
 		{keyLeaderLocator, a.parseLocator},
-		{keyFilterBytes, number(&a.FilterBytes, DefaultFilterBytes, MaxFilterBytes)},
-		{keyInitialOffset, number(&a.InitialOffset, 0, int64(chunk.ContentOffsetMax))},
+		{keyFilterBytes, integerParser(&a.FilterBytes, DefaultFilterBytes, MaxFilterBytes)},
+		{keyInitialOffset, integerParser(&a.InitialOffset, 0, int64(chunk.ContentOffsetMax))},
 	} {
 		text, ok := given[p.key]
 		if !ok {
@@ -196,9 +196,9 @@ func (a Arguments) Locator() Locator {
 	return Balanced
 }
 
-// number returns a parser of an integer within [low, high]. If there is no upper bound, it takes
+// integerParser returns a parser of an integer within [low, high]. If there is no upper bound, it takes
 // any uint64, because clients send the largest one for "no limit".
-func number(n *Number, low, high int64) func(key, text string) *Refusal {
+func integerParser(n *Number, low, high int64) func(key, text string) *Refusal {
 	return func(key, text string) *Refusal {
 		v, err := strconv.ParseInt(text, 10, 64)
 		if unsigned, failure := strconv.ParseUint(text, 10, 64); failure == nil {

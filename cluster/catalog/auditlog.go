@@ -188,9 +188,9 @@ func (*RecordAuditEntry) kind() string { return "deed.record" }
 
 func (c *RecordAuditEntry) apply(*edit) []Outcome {
 	if c.AuditEntry.Class.index() < 0 {
-		return one(refuse(ErrBadArgument, "%q is no class of events", c.AuditEntry.Class))
+		return singleResult(refuse(ErrBadArgument, "%q is no class of events", c.AuditEntry.Class))
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // Bounded returns the audit entry as an event holds it.

@@ -48,16 +48,16 @@ func (a *auditor) auditLifecycle(body Body) bool {
 		}
 	case *DeleteStreams:
 		for _, o := range c.Streams {
-			a.stream(o.Incarnation, a.deletionOf(o.VHost, o.Name), either(c.Unled, "gave up creating stream", "deleted stream"), when(!c.Unled, finality(c.KeepMillis)))
+			a.stream(o.Incarnation, a.deletionOf(o.VHost, o.Name), either(c.OnlyIfNeverLed, "gave up creating stream", "deleted stream"), when(!c.OnlyIfNeverLed, finality(c.KeepMillis)))
 		}
 	case *CreateSuperStream:
-		if x, created := appeared(a.before.SuperStream, a.after.SuperStream, c.VHost, c.Name); created {
+		if x, created := addedExchange(a.before.SuperStream, a.after.SuperStream, c.VHost, c.Name); created {
 			a.add(true, AuditEntry{RoutineEvent, "created super stream", c.VHost, c.Name, streamsText(x.Streams())})
 		}
 	case *DeleteSuperStream:
-		switch x, deleted := appeared(a.after.SuperStream, a.before.SuperStream, c.VHost, c.Name); {
+		switch x, deleted := addedExchange(a.after.SuperStream, a.before.SuperStream, c.VHost, c.Name); {
 		case !deleted:
-		case c.Unled:
+		case c.OnlyIfNeverLed:
 			a.add(true, AuditEntry{RoutineEvent, "gave up creating super stream", c.VHost, c.Name, ""})
 		case c.KeepStreams:
 			a.add(true, AuditEntry{SettingEvent, "deleted super stream", c.VHost, c.Name, "its streams stay"})
@@ -197,10 +197,10 @@ var mirrorActions = map[MirrorStep]string{
 func (a *auditor) auditExchanges(body Body) bool {
 	switch c := body.(type) {
 	case *DeclareExchange:
-		_, created := appeared(a.before.Exchange, a.after.Exchange, c.VHost, c.Name)
+		_, created := addedExchange(a.before.Exchange, a.after.Exchange, c.VHost, c.Name)
 		a.add(created, AuditEntry{RoutineEvent, "created exchange", c.VHost, c.Name, c.Traits.Kind()})
 	case *DeleteExchange:
-		_, deleted := appeared(a.after.Exchange, a.before.Exchange, c.VHost, c.Name)
+		_, deleted := addedExchange(a.after.Exchange, a.before.Exchange, c.VHost, c.Name)
 		a.add(deleted, AuditEntry{SettingEvent, "deleted exchange", c.VHost, c.Name, ""})
 	case *Bind:
 		a.binding(c.VHost, c.Source, c.Binding)
@@ -388,8 +388,8 @@ func differs[T any](find func(*State) (*T, bool), a *auditor) bool {
 	return !bytes.Equal(was, is)
 }
 
-// appeared returns the exchange that the second look-up finds, and whether the first finds none.
-func appeared(first, second func(vhost, name string) (*Exchange, bool), vhost, name string) (*Exchange, bool) {
+// addedExchange returns the exchange that the second look-up finds, and whether the first finds none.
+func addedExchange(first, second func(vhost, name string) (*Exchange, bool), vhost, name string) (*Exchange, bool) {
 	_, was := first(vhost, name)
 	x, is := second(vhost, name)
 	return x, is && !was

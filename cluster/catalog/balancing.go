@@ -31,7 +31,7 @@ func (*OrderBalance) apply(e *edit) []Outcome {
 			e.putStream(s)
 		}
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // EndBalance ends an order to balance. It leaves a later order alone.
@@ -45,5 +45,5 @@ func (c *EndBalance) apply(e *edit) []Outcome {
 	if e.balancing.Order == c.Order {
 		e.balancing.Order = 0
 	}
-	return one(nil)
+	return singleResult(nil)
 }

@@ -42,8 +42,8 @@ type Bucket struct {
 	Streams        string `json:"streams,omitempty"`
 	// Members have reported their settings.
 	Members []BucketMember `json:"members,omitempty"`
-	// Findings are those of the last sweep (the pass that checks and deletes objects), at most
-	// FindingsMax. From Release05 on, those of a stream are in its Stored instead.
+	// Findings are those of the last sweep, at most FindingsMax. From Release05 on, those of a stream are in
+	// its Stored instead.
 	Findings []SweepFinding `json:"findings,omitempty"`
 
 	pattern *regexp.Regexp // Streams, compiled
@@ -138,14 +138,14 @@ func (b *Bucket) Ref() BucketRef { return BucketRef{b.Cluster, b.Version} }
 // changeBucket changes a copy of the record, and stores that unless the change is refused.
 func (e *edit) changeBucket(cluster string, change func(*Bucket) *Refusal) []Outcome {
 	if e.bucket == nil || e.bucket.Cluster != cluster {
-		return one(refuse(ErrStaleVersion, "the cluster no longer saves to folder %q", cluster))
+		return singleResult(refuse(ErrStaleVersion, "the cluster no longer saves to folder %q", cluster))
 	}
 	b := *e.bucket
 	r := change(&b)
 	if r == nil {
 		e.bucket = &b
 	}
-	return one(r)
+	return singleResult(r)
 }
 
 // changeClaims is changeBucket for a command that has looked at the claims.
@@ -169,13 +169,13 @@ func (*StartBucket) kind() string { return "bucket.start" }
 
 func (c *StartBucket) apply(e *edit) []Outcome {
 	if e.bucket.Started() {
-		return one(refuse(ErrUnsafe, "the cluster saves to %s already", e.bucket.URL))
+		return singleResult(refuse(ErrUnsafe, "the cluster saves to %s already", e.bucket.URL))
 	}
 	if c.URL == "" || c.Cluster == "" {
-		return one(refuse(ErrBadArgument, "a bucket needs a URL and a folder"))
+		return singleResult(refuse(ErrBadArgument, "a bucket needs a URL and a folder"))
 	}
 	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, pattern: regexp.MustCompile("")}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // StopBucket turns saving off, and forgets what the bucket holds.
@@ -207,7 +207,7 @@ func (c *StopBucket) apply(e *edit) []Outcome {
 		d.Stream = &s
 		e.putDeleted(&d)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // RecordClaim notes a claim before it is written.

@@ -73,12 +73,12 @@ func (*NoteBucketDamage) kind() string { return "bucket.damage" }
 func (c *NoteBucketDamage) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	if !s.Saved() || s.Stored.Since != c.Since || !s.Stored.Damage().Equal(c.Was) {
-		return one(refuse(ErrStaleVersion, "stream %q has changed since it was compared with the bucket", s.Name))
+		return singleResult(refuse(ErrStaleVersion, "stream %q has changed since it was compared with the bucket", s.Name))
 	}
 	s.Stored.SetDamage(c.Damage)
 	e.putStream(s)
-	return one(nil)
+	return singleResult(nil)
 }

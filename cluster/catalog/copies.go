@@ -78,8 +78,8 @@ func (e *edit) copiesOf(n *NewStream) Copies {
 	return Copies{Wanted: cmp.Or(n.Copies, n.Arguments.Copies())}
 }
 
-// inheritCopies runs when the version rises. Each older stream then wants the replicas that it
-// has, where it has them. So an upgrade copies nothing.
+// inheritCopies records each stream's present replicas as the wanted ones. It runs when the version rises.
+// Each older stream then wants the replicas that it has, where it has them. So an upgrade copies nothing.
 func (e *edit) inheritCopies() {
 	if e.Agreed() < Release03 {
 		return

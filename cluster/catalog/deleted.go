@@ -253,7 +253,7 @@ func (c *ExpireDeleted) apply(e *edit) []Outcome {
 			e.putDeleted(&d)
 		}
 	}
-	return one(first)
+	return singleResult(first)
 }
 
 // LoseCopies records that a node no longer has the files of some deleted streams.
@@ -270,7 +270,7 @@ func (c *LoseCopies) apply(e *edit) []Outcome {
 			e.loseCopy(d, c.Node)
 		}
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // UndeleteStreams brings back all of the given streams, or none. A stream that keeps its
@@ -296,7 +296,7 @@ func (c *UndeleteStreams) apply(e *edit) []Outcome {
 	if r != nil {
 		*e = before
 	}
-	return one(r)
+	return singleResult(r)
 }
 
 func (c *UndeleteStreams) undelete(e *edit) *Refusal {

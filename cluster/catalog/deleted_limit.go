@@ -79,5 +79,5 @@ func (c *ExamineDeleted) apply(e *edit) []Outcome {
 	record(c.Filled, HasMessages)
 	record(c.Empty, NoMessages)
 	e.limitDeleted()
-	return one(nil)
+	return singleResult(nil)
 }

@@ -209,9 +209,9 @@ func (c *DeclareExchange) apply(e *edit) []Outcome {
 		e.putExchange(&Exchange{VHost: c.VHost, Name: c.Name, Created: e.at, Traits: c.Traits})
 	}
 	if err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // DeleteExchange deletes an exchange and all bindings from and to it. Its streams stay.
@@ -239,10 +239,10 @@ func (c *DeleteExchange) Check(s *State) error {
 
 func (c *DeleteExchange) apply(e *edit) []Outcome {
 	if err := c.Check(&e.State); err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
 	e.dropExchange(c.VHost, c.Name)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // Bind adds a binding to an exchange. It succeeds if the binding exists. A stream that is bound
@@ -279,24 +279,24 @@ func (c *Bind) Check(s *State) error {
 
 func (c *Bind) apply(e *edit) []Outcome {
 	if err := c.Check(&e.State); err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
 	old, _ := e.Exchange(c.VHost, c.Source)
 	at, found := slices.BinarySearchFunc(old.Bindings, c.Binding, Binding.compare)
 	switch {
 	case found:
-		return one(nil)
+		return singleResult(nil)
 	case old.IsSuperStream() && !c.Binding.ToExchange:
 		return (&BindPartition{VHost: c.VHost, Name: c.Source, Partition: Partition{Stream: c.Binding.To, Key: c.Binding.Key}}).apply(e)
 	case len(old.Bindings) >= BindingsMax:
-		return one(refuse(ErrLimit, "exchange %q has %d bindings, which is the most", c.Source, BindingsMax))
+		return singleResult(refuse(ErrLimit, "exchange %q has %d bindings, which is the most", c.Source, BindingsMax))
 	case e.bindingsIn(c.VHost) >= VHostBindingsMax:
-		return one(refuse(ErrLimit, "virtual host %q has %d bindings, which is the most", c.VHost, VHostBindingsMax))
+		return singleResult(refuse(ErrLimit, "virtual host %q has %d bindings, which is the most", c.VHost, VHostBindingsMax))
 	}
 	x := *old
 	x.Bindings = slices.Concat(old.Bindings[:at], []Binding{c.Binding}, old.Bindings[at:])
 	e.putExchange(&x)
-	return one(nil)
+	return singleResult(nil)
 }
 
 func (s *State) bindingsIn(vhost string) (count int) {
@@ -319,13 +319,13 @@ func (c *Unbind) apply(e *edit) []Outcome {
 	x, ok := e.Exchange(c.VHost, c.Source)
 	switch {
 	case !ok:
-		return one(MissingExchange(c.VHost, c.Source))
+		return singleResult(MissingExchange(c.VHost, c.Source))
 	case x.IsSuperStream() && !c.Binding.ToExchange:
 		e.unbind(x, func(p Partition) bool { return p.Stream == c.Binding.To && p.Key == c.Binding.Key })
 	case e.dropBindings(x, func(b Binding) bool { return b == c.Binding }):
 		e.dropExchange(c.VHost, c.Source)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // dropBindings removes the bindings that match. It reports whether the caller must delete the

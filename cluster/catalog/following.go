@@ -85,17 +85,17 @@ func (s *Stream) Capped() LimitSet {
 	}
 }
 
-// ReferencesBytesMax bounds Mirror.References.
-const ReferencesBytesMax = 8 << 10
+// ConsumerDigestsBytesMax bounds Mirror.ConsumerDigests.
+const ConsumerDigestsBytesMax = 8 << 10
 
 // FollowSource records what a feed has learned about the source of a mirror. It refuses an ordinary
 // stream, so it can't undo what a promotion has set. A nil field changes nothing.
 type FollowSource struct {
-	Stream     chunk.Incarnation `json:"stream"`
-	Limits     *RetentionChange  `json:"limits,omitempty"`
-	Home       *string           `json:"home,omitempty"`
-	References *string           `json:"references,omitempty"`
-	Timeline   *Timeline         `json:"timeline,omitempty" since:"6"`
+	Stream          chunk.Incarnation `json:"stream"`
+	Limits          *RetentionChange  `json:"limits,omitempty"`
+	Home            *string           `json:"home,omitempty"`
+	ConsumerDigests *string           `json:"references,omitempty"`
+	Timeline        *Timeline         `json:"timeline,omitempty" since:"6"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -103,24 +103,24 @@ func (*FollowSource) kind() string { return "mirror.follow" }
 func (c *FollowSource) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	if !s.Mirrored() {
-		return one(refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost))
+		return singleResult(refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost))
 	}
 	assign(&s.LaterTimeline, c.Timeline)
 	assign(&s.Mirror.Home, c.Home)
-	assign(&s.Mirror.References, c.References)
-	if len(s.Mirror.Home)+len(s.Mirror.References) > ReferencesBytesMax+2*maxNameBytes {
-		return one(refuse(ErrLimit, "the notes on the source of %q are too long", s.Name))
+	assign(&s.Mirror.ConsumerDigests, c.ConsumerDigests)
+	if len(s.Mirror.Home)+len(s.Mirror.ConsumerDigests) > ConsumerDigestsBytesMax+2*maxNameBytes {
+		return singleResult(refuse(ErrLimit, "the notes on the source of %q are too long", s.Name))
 	}
 	if c.Limits != nil {
 		set := SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Change: *c.Limits}
 		if r := set.apply(e)[0].Refusal; r != nil {
-			return one(r)
+			return singleResult(r)
 		}
 		s = s.With(*c.Limits)
 	}
 	e.putStream(s)
-	return one(nil)
+	return singleResult(nil)
 }

@@ -13,12 +13,12 @@ func (*SetGossipKey) kind() string { return "gossip.key" }
 
 func (c *SetGossipKey) apply(e *edit) []Outcome {
 	if len(c.Key) != gossipKeyBytes {
-		return one(refuse(ErrBadArgument, "a gossip key of %d bytes, not %d", len(c.Key), gossipKeyBytes))
+		return singleResult(refuse(ErrBadArgument, "a gossip key of %d bytes, not %d", len(c.Key), gossipKeyBytes))
 	}
 	if len(e.gossipKey) == 0 {
 		e.gossipKey = c.Key
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // GossipKey returns the key that gossip is encrypted with, nil if there is none.

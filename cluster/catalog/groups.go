@@ -211,7 +211,7 @@ func (c *LeaveGroups) apply(e *edit) []Outcome {
 				e.putGroup(g)
 			}
 		}
-		return one(nil)
+		return singleResult(nil)
 	}
 	return e.changeGroups([]GroupChange{{Do: Leave, Group: c.Group, Member: c.Member}})
 }
@@ -239,7 +239,7 @@ func (*ActivateGroup) kind() string { return "group.activate" }
 func (c *ActivateGroup) apply(e *edit) []Outcome {
 	g := e.modifyGroup(c.Group)
 	if g == nil {
-		return one(refuse(ErrGroupMissing, "%q of stream %q", c.Group.Name, c.Group.Stream))
+		return singleResult(refuse(ErrGroupMissing, "%q of stream %q", c.Group.Name, c.Group.Stream))
 	}
 	for i := range g.Members {
 		if g.Members[i].Role == Stopping {
@@ -247,7 +247,7 @@ func (c *ActivateGroup) apply(e *edit) []Outcome {
 		}
 	}
 	e.putGroup(g)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // ReachMembers sets the Reach of all members on a node.
@@ -262,7 +262,7 @@ func (c *ReachMembers) apply(e *edit) []Outcome {
 	switch c.Reach {
 	case Connected, Disconnected, PresumedDown:
 	default:
-		return one(refuse(ErrBadArgument, "reach %q", c.Reach))
+		return singleResult(refuse(ErrBadArgument, "reach %q", c.Reach))
 	}
 	before := e.State
 	for _, old := range before.groups.all() {
@@ -271,7 +271,7 @@ func (c *ReachMembers) apply(e *edit) []Outcome {
 			e.putGroup(g)
 		}
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // reach sets the Reach of a node's members and reports whether any changed. A member that

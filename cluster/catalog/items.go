@@ -154,7 +154,7 @@ func (*MarkItems) kind() string { return "feed.mark" }
 
 func (c *MarkItems) apply(e *edit) []Outcome {
 	if f, ok := e.feeds.get(c.Feed); !ok || !f.All {
-		return one(refuse(ErrFeedMissing, "%q, for a whole cluster", c.Feed))
+		return singleResult(refuse(ErrFeedMissing, "%q, for a whole cluster", c.Feed))
 	}
 	for _, i := range c.Mark {
 		e.copied = e.copied.put(i.key(), i)
@@ -162,5 +162,5 @@ func (c *MarkItems) apply(e *edit) []Outcome {
 	for _, i := range c.Unmark {
 		e.copied = e.copied.remove(i.key())
 	}
-	return one(nil)
+	return singleResult(nil)
 }

@@ -185,5 +185,5 @@ func (c *PinLeader) apply(e *edit) []Outcome {
 		s.Pinned = c.Node
 		e.putStream(s)
 	}
-	return one(r)
+	return singleResult(r)
 }

@@ -74,17 +74,17 @@ func (*LimitVHost) kind() string { return "vhost.limit" }
 func (c *LimitVHost) apply(e *edit) []Outcome {
 	before, ok := e.vhosts.get(c.Name)
 	if !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.Name))
+		return singleResult(refuse(ErrVHostMissing, "%q", c.Name))
 	}
 	after := *before
 	var r *Refusal
 	after.Limits, r = before.Limits.with(c.Limits, VHostLimits)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.vhosts = e.vhosts.put(c.Name, &after)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // LimitUser changes the given limits of a user.
@@ -98,17 +98,17 @@ func (*LimitUser) kind() string { return "user.limit" }
 func (c *LimitUser) apply(e *edit) []Outcome {
 	before, ok := e.users.get(c.Name)
 	if !ok {
-		return one(refuse(ErrUserMissing, "%q", c.Name))
+		return singleResult(refuse(ErrUserMissing, "%q", c.Name))
 	}
 	after := *before
 	var r *Refusal
 	after.Limits, r = before.Limits.with(c.Limits, UserLimits)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.users = e.users.put(c.Name, &after)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // StreamCountIn returns the number of streams of a virtual host.

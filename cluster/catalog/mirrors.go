@@ -55,9 +55,9 @@ type Mirror struct {
 	Since chunk.Timestamp `json:"since"` // never 0
 	// Home is State.Site of the cluster whose ordinary stream it follows, maybe through other mirrors.
 	Home string `json:"home,omitempty" since:"5"`
-	// References holds digests of the consumer names whose offsets the mirror has from its source. Other
+	// ConsumerDigests holds digests of the consumer names whose offsets the mirror has from its source. Other
 	// names belong to its own consumers.
-	References string `json:"references,omitempty" since:"5"`
+	ConsumerDigests string `json:"references,omitempty" since:"5"`
 	// Feed may be empty, or name a feed that is gone. Read it with State.FeedOf.
 	Feed string `json:"feed,omitempty"`
 	Halt Halt   `json:"halt,omitzero"`
@@ -142,25 +142,25 @@ func (*CreateFeed) kind() string { return "feed.create" }
 func (c *CreateFeed) apply(e *edit) []Outcome {
 	f := c.Feed
 	if r := checkName("feed name", f.Name); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	if _, err := f.Matcher(); err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
 	_, exists := e.feeds.get(f.Name)
 	switch _, hosted := e.vhosts.get(f.VHost); {
 	case exists:
-		return one(refuse(ErrFeedExists, "%q", f.Name))
+		return singleResult(refuse(ErrFeedExists, "%q", f.Name))
 	case f.All && f.VHost+f.Match+f.Source.VHost != "":
-		return one(refuse(ErrBadArgument, "a feed of a whole cluster takes no virtual host and no pattern"))
+		return singleResult(refuse(ErrBadArgument, "a feed of a whole cluster takes no virtual host and no pattern"))
 	case f.All && e.WholeFeed() != nil:
-		return one(refuse(ErrFeedExists, "%q follows a whole cluster, and only one feed may", e.WholeFeed().Name))
+		return singleResult(refuse(ErrFeedExists, "%q follows a whole cluster, and only one feed may", e.WholeFeed().Name))
 	case !hosted && !f.All:
-		return one(refuse(ErrVHostMissing, "%q", f.VHost))
+		return singleResult(refuse(ErrVHostMissing, "%q", f.VHost))
 	case len(f.Source.HTTP) == 0:
-		return one(refuse(ErrBadArgument, "a feed needs the URL of its source's HTTP API"))
+		return singleResult(refuse(ErrBadArgument, "a feed needs the URL of its source's HTTP API"))
 	case e.feeds.len() >= FeedsMax:
-		return one(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
+		return singleResult(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
 	}
 	if f.All && c.Adopt {
 		e.adoptItems(c.Caller)
@@ -169,7 +169,7 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 	f.Promoted = nil
 	f.Switch = Switch{}
 	e.feeds = e.feeds.put(f.Name, &f)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
@@ -184,7 +184,7 @@ func (*DeleteFeed) kind() string { return "feed.delete" }
 func (c *DeleteFeed) apply(e *edit) []Outcome {
 	f, ok := e.feeds.get(c.Name)
 	if !ok {
-		return one(refuse(ErrFeedMissing, "%q", c.Name))
+		return singleResult(refuse(ErrFeedMissing, "%q", c.Name))
 	}
 	for _, mirror := range e.MirrorsOf(f) {
 		s := *mirror
@@ -195,12 +195,12 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 	if c.Promoted && f.All {
 		e.forgetItems()
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // withFeed returns what remains of a mirror's state when it gets another feed, or none.
 func (e *edit) withFeed(m Mirror, feed string) Mirror {
-	return Mirror{Since: m.Since, Feed: feed, References: m.References, Switched: m.Switched && e.Agreed() >= Release05}
+	return Mirror{Since: m.Since, Feed: feed, ConsumerDigests: m.ConsumerDigests, Switched: m.Switched && e.Agreed() >= Release05}
 }
 
 func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
@@ -217,7 +217,7 @@ const (
 	MirrorResume MirrorStep = "resume"
 	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
 	MirrorAcceptGap MirrorStep = "accept-gap"
-	// MirrorGaps gives a mirror the offset gaps (holes) of its source.
+	// MirrorGaps gives a mirror the offset gaps of its source.
 	MirrorGaps MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
 	MirrorPromote MirrorStep = "promote"
@@ -248,11 +248,11 @@ func (*ChangeMirror) kind() string { return "mirror.change" }
 func (c *ChangeMirror) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	feed := e.FeedOf(s)
 	if r := c.change(e, s, feed); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	e.putStream(s)
 	if c.Step == MirrorPromote && feed != nil {
@@ -261,7 +261,7 @@ func (c *ChangeMirror) apply(e *edit) []Outcome {
 	if c.Step == MirrorPromote && (feed == nil || feed.All) && e.WholeFeed() == nil {
 		e.forgetItems()
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
@@ -342,7 +342,7 @@ func (*RenameStream) kind() string { return "stream.rename" }
 func (c *RenameStream) apply(e *edit) []Outcome {
 	s, ok := e.streams.get(c.Stream)
 	if !ok || s.Name != c.From {
-		return one(refuse(ErrStreamMissing, "%q", c.From))
+		return singleResult(refuse(ErrStreamMissing, "%q", c.From))
 	}
 	before := *e
 	e.dropStream(s)
@@ -355,7 +355,7 @@ func (c *RenameStream) apply(e *edit) []Outcome {
 	if r != nil {
 		*e = before
 	}
-	return one(r)
+	return singleResult(r)
 }
 
 // mirrorSince returns the Mirror of a new stream.

@@ -22,7 +22,7 @@ func (*PutNode) kind() string { return "node.put" }
 
 func (c *PutNode) apply(e *edit) []Outcome {
 	if r := checkName("node id", string(c.ID)); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	node := Node{
 		ID: c.ID, Disk: c.Disk, Endpoints: c.Endpoints, Rack: c.Rack, Version: c.Version, Joined: e.at,
@@ -30,14 +30,14 @@ func (c *PutNode) apply(e *edit) []Outcome {
 	old, ok := e.nodes.get(c.ID)
 	if ok {
 		if old.Disk != c.Disk && !c.Replace {
-			return one(refuse(ErrNodeExists, "%q is a member with another data directory", c.ID))
+			return singleResult(refuse(ErrNodeExists, "%q is a member with another data directory", c.ID))
 		}
 		node.Joined = old.Joined
 		node.Draining = old.Draining
 		node.Leaving = old.Leaving
 		node.Stopping = old.Stopping
 		if node == *old {
-			return one(nil)
+			return singleResult(nil)
 		}
 	}
 	e.nodes = e.nodes.put(c.ID, &node)
@@ -45,7 +45,7 @@ func (c *PutNode) apply(e *edit) []Outcome {
 	if ok && old.Disk != c.Disk {
 		e.emptied(c.ID)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // emptied makes all replicas of a node non-voting.
@@ -84,10 +84,10 @@ func (*MarkNode) kind() string { return "node.mark" }
 func (c *MarkNode) apply(e *edit) []Outcome {
 	old, ok := e.nodes.get(c.ID)
 	if !ok {
-		return one(refuse(ErrNodeMissing, "%q", c.ID))
+		return singleResult(refuse(ErrNodeMissing, "%q", c.ID))
 	}
 	if c.ForStop && old.Draining && !old.Stopping {
-		return one(nil)
+		return singleResult(nil)
 	}
 	node := *old
 	node.Stopping = c.ForStop && c.Draining
@@ -97,7 +97,7 @@ func (c *MarkNode) apply(e *edit) []Outcome {
 		e.nodes = e.nodes.put(c.ID, &node)
 		e.nodeChanged(c.ID)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // RemoveNode ends a membership. The node must hold no replica any more.
@@ -109,15 +109,15 @@ func (*RemoveNode) kind() string { return "node.remove" }
 
 func (c *RemoveNode) apply(e *edit) []Outcome {
 	if !e.member(c.ID) {
-		return one(refuse(ErrNodeMissing, "%q", c.ID))
+		return singleResult(refuse(ErrNodeMissing, "%q", c.ID))
 	}
 	if l := e.Load(c.ID); l.Replicas > 0 {
-		return one(refuse(ErrNodeInUse, "%q holds %d replicas; let it leave first", c.ID, l.Replicas))
+		return singleResult(refuse(ErrNodeInUse, "%q holds %d replicas; let it leave first", c.ID, l.Replicas))
 	}
 	e.nodes = e.nodes.remove(c.ID)
 	e.dropCopies(c.ID)
 	e.nodeChanged(c.ID)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // Load is what a node carries.
@@ -168,7 +168,7 @@ func (*GiveUpNodes) kind() string { return "nodes.give-up" }
 
 func (c *GiveUpNodes) apply(e *edit) []Outcome {
 	if !e.member(c.Keep) {
-		return one(refuse(ErrNodeMissing, "%q", c.Keep))
+		return singleResult(refuse(ErrNodeMissing, "%q", c.Keep))
 	}
 	before := e.State
 	for old := range before.Streams() {
@@ -194,7 +194,7 @@ func (c *GiveUpNodes) apply(e *edit) []Outcome {
 		}
 	}
 	e.haltAfterRecovery(c.Keep)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // Held returns the streams with a replica on a node, in order.

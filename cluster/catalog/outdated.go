@@ -16,7 +16,7 @@ func (*MarkOutdated) kind() string { return "node.outdated" }
 
 func (c *MarkOutdated) apply(e *edit) []Outcome {
 	if !e.member(c.ID) {
-		return one(refuse(ErrNodeMissing, "%q", c.ID))
+		return singleResult(refuse(ErrNodeMissing, "%q", c.ID))
 	}
 	before := e.State
 	for _, d := range before.deleted.all() {
@@ -35,7 +35,7 @@ func (c *MarkOutdated) apply(e *edit) []Outcome {
 		}
 		e.putStream(s)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // outdateCopy applies MarkOutdated to a node's copy of a deleted stream.

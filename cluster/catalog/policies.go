@@ -253,13 +253,13 @@ func (*ChangePolicies) kind() string { return "policies.change" }
 func (c *ChangePolicies) apply(e *edit) []Outcome {
 	old, ok := e.vhosts.get(c.VHost)
 	if !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.VHost))
+		return singleResult(refuse(ErrVHostMissing, "%q", c.VHost))
 	}
 	vhost := *old
 	var r *Refusal
 	vhost.Policies, r = c.in(old.Policies)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	var changed []*Stream
 	var loweredLimits []string
@@ -275,13 +275,13 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 		}
 	}
 	if len(loweredLimits) > 0 {
-		return one(refuseLoweredLimits(loweredLimits))
+		return singleResult(refuseLoweredLimits(loweredLimits))
 	}
 	e.vhosts = e.vhosts.put(c.VHost, &vhost)
 	for _, s := range changed {
 		e.putStream(s)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 func refuseLoweredLimits(loweredLimits []string) *Refusal {

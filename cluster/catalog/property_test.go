@@ -254,7 +254,7 @@ func sameResult(a, b Result) bool {
 // checkState holds the invariants of a state.
 func checkState(t *testing.T, s *State) {
 	t.Helper()
-	if version := newest(reflect.ValueOf(s.snapshot())); version > s.Agreed() {
+	if version := highestFieldVersion(reflect.ValueOf(s.snapshot())); version > s.Agreed() {
 		t.Fatalf("a field of version %d is set though the cluster uses version %d: %s", version, s.Agreed(), s.Encode())
 	}
 	for _, super := range s.exchanges.all() {
@@ -402,7 +402,7 @@ func subject(c Change) string {
 
 // The memory is bounded by requests and by outcomes, and forgets the oldest.
 func TestMemory_isBounded(t *testing.T) {
-	var m memory
+	var m recentResults
 	for i := range requestsMax + 100 {
 		m = m.remember(fmt.Sprint(i), Result{Outcomes: make([]Outcome, 1)})
 	}

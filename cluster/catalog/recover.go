@@ -85,9 +85,9 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 	return plan
 }
 
-// GapsAfterRecovery returns the offset gaps (holes) with which a stream continues from a copy that ends
-// at next. Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A
-// mirror and a restore need no hole, because they copy the lost messages again.
+// GapsAfterRecovery returns the offset gaps with which a stream continues from a copy that ends at next.
+// Consumers may have read beyond an incomplete copy, so new messages skip those offsets. A mirror and a
+// restore need no gap, because they copy the lost messages again.
 func (s *Stream) GapsAfterRecovery(next chunk.Offset, complete, noGap bool, now chunk.Timestamp) chunk.Holes {
 	switch {
 	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:
@@ -146,10 +146,9 @@ type Recovery struct {
 	Empty bool `json:"empty,omitempty" since:"6"`
 }
 
-// RecoverStreams continues many streams independently. The chosen replica becomes the only voter
-// of a new epoch. The replicas in GivenUp are dropped, and the others become learners. All get a
-// new registration (the number of their entry here), so nothing that an earlier leader has said
-// about them counts.
+// RecoverStreams continues many streams independently. The chosen replica becomes the only voter of a new
+// epoch. The replicas in GivenUp are dropped, and the others become learners. All get a new registration,
+// so nothing that an earlier leader has said about them counts.
 type RecoverStreams struct {
 	Streams []Recovery `json:"streams"`
 }

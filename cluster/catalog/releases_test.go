@@ -117,7 +117,7 @@ func fieldsByPath(t *testing.T) map[string]int {
 			for i := range in.NumField() {
 				f := in.Field(i)
 				name, options, _ := strings.Cut(f.Tag.Get("json"), ",")
-				came := max(version, since(f))
+				came := max(version, taggedVersion(f))
 				switch {
 				case f.Anonymous && name == "":
 					walk(f.Type, path, came)
@@ -127,7 +127,7 @@ func fieldsByPath(t *testing.T) map[string]int {
 				case name == "":
 					name = f.Name
 				}
-				if since(f) > 0 && !strings.Contains(options, "omit") {
+				if taggedVersion(f) > 0 && !strings.Contains(options, "omit") {
 					t.Errorf("%s.%s is written for older nodes too: add omitempty or omitzero", path, name)
 				}
 				all[path+"."+name] = came

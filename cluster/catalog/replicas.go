@@ -276,15 +276,15 @@ func (s *Stream) voterChangeable(c *VoterChange, at int) *Refusal {
 	}
 	if after := slices.Clone(s.Replicas); !c.Voter {
 		after[at].Voter = false
-		if voters, clean := count(after); 2*clean <= voters {
+		if voters, clean := countVoters(after); 2*clean <= voters {
 			return refuse(ErrUnsafe, "without %q stream %q has %d voters of which %d count", c.Node, s.Name, voters, clean)
 		}
 	}
 	return nil
 }
 
-// count returns the number of voters, and the number of voters that are not marked NonVoting.
-func count(replicas []Replica) (voters, clean int) {
+// countVoters returns the number of voters, and the number of voters that are not marked NonVoting.
+func countVoters(replicas []Replica) (voters, clean int) {
 	for _, r := range replicas {
 		if r.Voter {
 			voters++

@@ -9,9 +9,8 @@ type Found struct {
 	// numbers the replica's entry in the catalog, and rises after a loss of data.
 	Remembered   bool
 	Registration protocol.Registration
-	// Forgotten means that the replica's promises (to refuse lower epochs) were lost with a
-	// journal. It requests a new registration itself, because the one in the catalog may predate
-	// the loss.
+	// Forgotten means that the replica's promises were lost with a journal. It requests a new registration
+	// itself, because the one in the catalog may predate the loss.
 	Forgotten bool
 }
 

@@ -49,7 +49,7 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 				continue
 			}
 			if text != "" {
-				r = number(&a.MaxLengthBytes, 1, math.MaxInt64)(key, text)
+				r = integerParser(&a.MaxLengthBytes, 1, math.MaxInt64)(key, text)
 			}
 			c.MaxLengthBytes = &a.MaxLengthBytes.Value
 		case keyMaxAge:
@@ -158,19 +158,19 @@ func (*SetRetention) kind() string { return "stream.retention" }
 
 func (c *SetRetention) apply(e *edit) []Outcome {
 	if old, ok := e.Stream(c.VHost, c.Name); !ok || old.Incarnation != c.Incarnation {
-		return one(refuse(ErrStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+		return singleResult(refuse(ErrStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
 	}
 	stream, r := e.modify(c.Incarnation)
 	if r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	// The proposer should have checked the values, but it may run another release.
 	if n := c.Change.MaxLengthBytes; n != nil && *n < 0 {
-		return one(refuse(ErrBadArgument, "%s is %d, but must be at least 1, or 0 for no bound", keyMaxLengthBytes, *n))
+		return singleResult(refuse(ErrBadArgument, "%s is %d, but must be at least 1, or 0 for no bound", keyMaxLengthBytes, *n))
 	}
 	if age := c.Change.MaxAge; age != nil && *age != "" {
 		if r := new(Arguments).parseMaxAge(keyMaxAge, *age); r != nil {
-			return one(r)
+			return singleResult(r)
 		}
 	}
 	after := stream.With(c.Change)
@@ -180,7 +180,7 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 	if after.Arguments != stream.Arguments || after.setLimits() != stream.setLimits() {
 		e.putStream(after)
 	}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // Agrees tells whether a create with the arguments asks for the stream that is
@@ -221,12 +221,12 @@ func (c *TrimStream) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	switch {
 	case r != nil:
-		return one(r)
+		return singleResult(r)
 	case c.Trim.Before == 0:
-		return one(refuse(ErrBadArgument, "no message lies before offset 0"))
+		return singleResult(refuse(ErrBadArgument, "no message lies before offset 0"))
 	case cmp.Or(cmp.Compare(c.Trim.Newest, s.Trim.Newest), cmp.Compare(c.Trim.Before, s.Trim.Before)) > 0:
 		s.Trim = c.Trim
 		e.putStream(s)
 	}
-	return one(nil)
+	return singleResult(nil)
 }

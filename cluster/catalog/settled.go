@@ -45,14 +45,14 @@ func (c *SettleVoters) apply(e *edit) []Outcome {
 
 // Settles tells whether SettleVoters would accept x.
 func (s *Stream) Settles(x Settlement) bool {
-	voters, _ := count(s.Replicas)
+	voters, _ := countVoters(s.Replicas)
 	return voters%2 == 0 && s.Led() && x.Epoch == s.Epoch && x.Version == s.ConfigVersion
 }
 
 // paired tells whether there are two voters, each of which holds every committed chunk unless it is
 // marked NonVoting (A8).
 func (s *Stream) paired() bool {
-	voters, _ := count(s.Replicas)
+	voters, _ := countVoters(s.Replicas)
 	return s.Settled && voters == 2
 }
 

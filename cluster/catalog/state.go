@@ -36,7 +36,7 @@ type State struct {
 	deleted     tree[chunk.Incarnation, *Deleted]
 	feeds       tree[string, *Feed]
 	copied      tree[string, Item] // by Item.key
-	requests    memory
+	requests    recentResults
 	gossipKey   []byte
 	bucket      *Bucket
 	balancing   Balancing
@@ -158,8 +158,8 @@ type Stream struct {
 	// Set names the retention limits that an operator has set on the stream. Releases before 0.3
 	// did not fill it, so read it with setLimits, which also detects their changes.
 	Set LimitSet `json:"set,omitzero" since:"4"`
-	// Policy and OperatorPolicy are those that govern it. They are kept here, so that an
-	// election's request (a fence) carries them to a node whose catalog lags.
+	// Policy and OperatorPolicy are those that govern it. They are kept here, so that an election's request
+	// carries them to a node whose catalog lags.
 	Policy         Rule `json:"policy,omitzero" since:"4"`
 	OperatorPolicy Rule `json:"operator-policy,omitzero" since:"4"`
 	// Trim is the furthest deletion of old messages that an operator has ordered. Every leader

@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Stored says what the bucket (tiered storage) holds of a stream. It is zero if the stream is not saved.
+// Stored says what the bucket holds of a stream. It is zero if the stream is not saved.
 //
 // Invariants: First ≤ Next. The bucket's parts, the objects with the stream's chunks, have had every
 // offset between them, and Damaged says what they lack now. No log start passes Next.
@@ -46,8 +46,7 @@ func (t Totals) Minus(u Totals) Totals {
 // AtMost returns the lower of each count.
 func (t Totals) AtMost(u Totals) Totals { return t.Minus(t.Minus(u)) }
 
-// SavedRestorePoint describes the last restore point (a consistent backup of the stream) that is
-// known to be in the bucket. "cut" is its stored name.
+// SavedRestorePoint describes the last restore point that is known to be in the bucket. "cut" is its stored name.
 type SavedRestorePoint struct {
 	Epoch       chunk.Epoch     `json:"epoch"`
 	ClockMillis int64           `json:"clock-ms"`
@@ -208,14 +207,14 @@ func (c *ResumeStream) apply(e *edit) []Outcome {
 	s, r := e.modifySaved(c.Stream, c.Epoch)
 	switch {
 	case r != nil:
-		return one(r)
+		return singleResult(r)
 	case s.Stored.First != c.First || s.Stored.Next != c.Next:
-		return one(refuse(ErrStaleVersion, "stream %q has changed since it was compared with the bucket", s.Name))
+		return singleResult(refuse(ErrStaleVersion, "stream %q has changed since it was compared with the bucket", s.Name))
 	case c.Stored.Since <= s.Epoch || c.Stored.First > c.Stored.Next:
-		return one(refuse(ErrBadArgument, "stream %q needs a new epoch, and offsets in order", s.Name))
+		return singleResult(refuse(ErrBadArgument, "stream %q needs a new epoch, and offsets in order", s.Name))
 	}
 	s.beginEpoch(c.Stored.Since)
 	s.Stored = c.Stored
 	e.putStream(s)
-	return one(nil)
+	return singleResult(nil)
 }

@@ -30,8 +30,7 @@ type NewStream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Copies, if set, is the wanted number of replicas in place of the declared one.
 	Copies int `json:"copies,omitempty" since:"4"`
-	// Mirror creates a mirror that is not attached to a source (a feed) yet. It begins at
-	// Origin.FirstOffset.
+	// Mirror creates a mirror that is not attached to a feed yet. It begins at Origin.FirstOffset.
 	Mirror bool `json:"mirror,omitempty" since:"4"`
 	// Stored, if set, is the history that the stream adopts in a take-over. Stored.Since is its first epoch.
 	Stored Stored `json:"stored,omitzero" since:"6"`
@@ -71,19 +70,19 @@ func (*FinishRestore) kind() string { return "stream.restored" }
 func (c *FinishRestore) apply(e *edit) []Outcome {
 	s, r := e.modify(c.Stream)
 	if r != nil || !s.Restoring() {
-		return one(r)
+		return singleResult(r)
 	}
 	if s.Origin.AwaitsOffsets {
 		s.Origin.AwaitsOffsets = false
 		e.putStream(s)
-		return one(nil)
+		return singleResult(nil)
 	}
 	if r := s.setGaps(c.Gaps); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	s.Origin.Finished = max(e.at, 1)
 	e.putStream(s)
-	return one(nil)
+	return singleResult(nil)
 }
 
 func (s *Stream) setGaps(gaps chunk.Holes) *Refusal {
@@ -214,8 +213,8 @@ type OldStream struct {
 // DeleteStreams deletes many streams independently.
 type DeleteStreams struct {
 	Streams []OldStream `json:"streams"`
-	// Unled spares streams that have had a leader, which may have confirmed messages.
-	Unled bool `json:"unled,omitempty" since:"3"`
+	// OnlyIfNeverLed spares streams that have had a leader, which may have confirmed messages.
+	OnlyIfNeverLed bool `json:"unled,omitempty" since:"3"`
 	// KeepMillis is how long the streams can be undeleted. With 0 they go at once.
 	KeepMillis int64 `json:"keep-ms,omitempty" since:"3"`
 }
@@ -235,7 +234,7 @@ func (c *DeleteStreams) apply(e *edit) []Outcome {
 			out[i].Refusal = refuse(ErrUnsafe, "%s", UnfinishedTakeOver)
 			continue
 		}
-		if c.Unled && !stream.NeverLed() {
+		if c.OnlyIfNeverLed && !stream.NeverLed() {
 			out[i].Refusal = refuse(ErrUnsafe, "%q has had a leader", o.Name)
 			continue
 		}

@@ -91,9 +91,9 @@ func TestDeleteStreams_unled(t *testing.T) {
 		{Stream: led.Incarnation, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1}, {Stream: was.Incarnation, Epoch: 1, Node: "n1", Run: 1, ConfigVersion: 1},
 	}})
 	w.ok(&GrantEpochs{Streams: []Grant{{Stream: was.Incarnation, Epoch: 2}}})
-	w.refused(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "led", Incarnation: led.Incarnation}}, Unled: true}, ErrUnsafe)
-	w.refused(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "was-led", Incarnation: was.Incarnation}}, Unled: true}, ErrUnsafe)
-	w.ok(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "new", Incarnation: w.get("new").Incarnation}}, Unled: true})
+	w.refused(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "led", Incarnation: led.Incarnation}}, OnlyIfNeverLed: true}, ErrUnsafe)
+	w.refused(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "was-led", Incarnation: was.Incarnation}}, OnlyIfNeverLed: true}, ErrUnsafe)
+	w.ok(&DeleteStreams{Streams: []OldStream{{VHost: "/", Name: "new", Incarnation: w.get("new").Incarnation}}, OnlyIfNeverLed: true})
 	if n := w.state.StreamCount(); n != 2 {
 		t.Errorf("%d streams are left, want 2", n)
 	}

@@ -107,7 +107,7 @@ func (c *CreateSuperStream) apply(e *edit) []Outcome {
 	if r != nil {
 		*e = before // trees are values: this takes everything back
 	}
-	return one(r)
+	return singleResult(r)
 }
 
 func (c *CreateSuperStream) create(e *edit) *Refusal {
@@ -154,8 +154,8 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 type DeleteSuperStream struct {
 	VHost string `json:"vhost"`
 	Name  string `json:"name"`
-	// Unled deletes the super stream only if none of its partitions ever had a leader.
-	Unled bool `json:"unled,omitempty" since:"3"`
+	// OnlyIfNeverLed deletes the super stream only if none of its partitions ever had a leader.
+	OnlyIfNeverLed bool `json:"unled,omitempty" since:"3"`
 	// KeepStreams leaves the partitions as plain streams.
 	KeepStreams bool `json:"keep-streams,omitempty" since:"3"`
 	// KeepMillis is how long the streams can be undeleted. With 0 they go at once.
@@ -167,11 +167,11 @@ func (*DeleteSuperStream) kind() string { return "superstream.delete" }
 func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 	super, ok := e.SuperStream(c.VHost, c.Name)
 	if !ok {
-		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+		return singleResult(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
 	}
 	for _, p := range super.Partitions {
-		if stream, ok := e.Stream(c.VHost, p.Stream); ok && c.Unled && !stream.NeverLed() {
-			return one(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
+		if stream, ok := e.Stream(c.VHost, p.Stream); ok && c.OnlyIfNeverLed && !stream.NeverLed() {
+			return singleResult(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
 		}
 	}
 	before := e.State
@@ -182,7 +182,7 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 		}
 	}
 	e.keepDropped(&before, c.KeepMillis)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // BindPartition makes an existing stream a partition of a super stream. If the stream
@@ -211,23 +211,23 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 	p := c.Partition
 	old, ok := e.SuperStream(c.VHost, c.Name)
 	if !ok {
-		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+		return singleResult(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
 	}
 	if _, ok := e.Stream(c.VHost, p.Stream); !ok {
-		return one(refuse(ErrStreamMissing, "%q in virtual host %q", p.Stream, c.VHost))
+		return singleResult(refuse(ErrStreamMissing, "%q in virtual host %q", p.Stream, c.VHost))
 	}
 	super := old.numbered()
 	switch at, count := super.Index(p.Stream, p.Key), len(super.Partitions); {
 	case p.Order.Value < 0 || p.Order.Value > math.MaxInt32:
-		return one(refuse(ErrBadArgument, "the partition order is %d, but must be from 0 to %d", p.Order.Value, math.MaxInt32))
+		return singleResult(refuse(ErrBadArgument, "the partition order is %d, but must be from 0 to %d", p.Order.Value, math.MaxInt32))
 	case at >= 0:
 		super.Partitions[at].Order = cmp.Or(p.Order, super.Partitions[at].Order)
 	case len(p.Key) > keyBytesMax:
-		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), keyBytesMax))
+		return singleResult(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed", len(p.Key), keyBytesMax))
 	case c.needs() == Release03 && e.Agreed() < Release03:
-		return one(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed until all nodes run %s", len(p.Key), maxNameBytes, ReleaseOf(Release03)))
+		return singleResult(refuse(ErrBadArgument, "the binding key has %d bytes, but at most %d are allowed until all nodes run %s", len(p.Key), maxNameBytes, ReleaseOf(Release03)))
 	case count >= PartitionsMax:
-		return one(refuse(ErrLimit, "super stream %q has %d partitions, which is the most", c.Name, count))
+		return singleResult(refuse(ErrLimit, "super stream %q has %d partitions, which is the most", c.Name, count))
 	default:
 		var next int64
 		if count > 0 {
@@ -238,7 +238,7 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 	}
 	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
 	e.putExchange(super)
-	return one(nil)
+	return singleResult(nil)
 }
 
 // UnbindPartition takes a partition out of a super stream and keeps its stream. It
@@ -255,10 +255,10 @@ func (*UnbindPartition) kind() string { return "superstream.unbind" }
 func (c *UnbindPartition) apply(e *edit) []Outcome {
 	super, ok := e.SuperStream(c.VHost, c.Name)
 	if !ok {
-		return one(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
+		return singleResult(refuse(ErrSuperStreamMissing, "%q in virtual host %q", c.Name, c.VHost))
 	}
 	e.unbind(super, func(p Partition) bool { return p.Stream == c.Stream && p.Key == c.Key })
-	return one(nil)
+	return singleResult(nil)
 }
 
 // unbindDeleted removes the partitions whose streams no longer exist. Nodes of release

@@ -9,8 +9,7 @@ type Switch struct {
 	Step SwitchStep `json:"step,omitempty"`
 	// Serial counts the steps. It keeps a step of an undone switch out of a later one.
 	Serial uint64 `json:"serial,omitempty"`
-	// ReadOnly names the mirrors whose sources were made read-only (demoted) before the switch. An undo
-	// leaves those alone.
+	// ReadOnly names the mirrors whose sources were made read-only before the switch. An undo leaves those alone.
 	ReadOnly []chunk.Incarnation `json:"read-only,omitempty"`
 }
 
@@ -56,12 +55,12 @@ func (c *StepSwitch) apply(e *edit) []Outcome {
 	old, ok := e.feeds.get(c.Feed)
 	switch {
 	case !ok || old.Created != c.Created:
-		return one(refuse(ErrFeedMissing, "%q", c.Feed))
+		return singleResult(refuse(ErrFeedMissing, "%q", c.Feed))
 	case c.To.Serial != old.Switch.Serial+1 || !c.To.Step.follows(old.Switch.Step):
-		return one(refuse(ErrUnsafe, "another command has changed the switch of feed %q", c.Feed))
+		return singleResult(refuse(ErrUnsafe, "another command has changed the switch of feed %q", c.Feed))
 	}
 	f := *old
 	f.Switch = c.To
 	e.feeds = e.feeds.put(f.Name, &f)
-	return one(nil)
+	return singleResult(nil)
 }

@@ -82,14 +82,14 @@ func (*BeginTakeOver) kind() string { return "bucket.take" }
 
 func (c *BeginTakeOver) apply(e *edit) []Outcome {
 	if err := e.CanTakeOver(c.Cluster); err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
 	switch b := e.bucket; {
 	case c.URL == "" || c.Cluster == "":
-		return one(refuse(ErrBadArgument, "a bucket needs a URL and a folder"))
+		return singleResult(refuse(ErrBadArgument, "a bucket needs a URL and a folder"))
 	case b == nil:
 	case b.TakingOver && b.Halt == "":
-		return one(nil)
+		return singleResult(nil)
 	case b.TakingOver:
 		e.bucket = new(*b)
 		e.bucket.Outages = boundOutages(c.Outages)
@@ -98,7 +98,7 @@ func (c *BeginTakeOver) apply(e *edit) []Outcome {
 		(&StopBucket{Cluster: b.Cluster}).apply(e)
 	}
 	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Claim{Serial: c.Serial + 1}, TakingOver: true, Outages: boundOutages(c.Outages), pattern: regexp.MustCompile("")}
-	return one(nil)
+	return singleResult(nil)
 }
 
 // takingOver reports whether a take-over has begun and not finished.

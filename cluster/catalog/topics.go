@@ -91,14 +91,14 @@ func (*SetTopicPermission) kind() string { return "topic-permission.set" }
 func (c *SetTopicPermission) apply(e *edit) []Outcome {
 	p := c.Permission
 	if r := cmp.Or(e.refuseUnknown(p.VHost, p.User), p.compile()); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	if r := checkName("exchange name", p.Exchange); r != nil && p.Exchange != "" { // RabbitMQ takes the default exchange too
-		return one(r)
+		return singleResult(r)
 	}
 	e.topics = e.topics.put(p.key(), &p)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }
 
 // ClearTopicPermissions lets a user use every key again. It also succeeds if nothing limits the user.
@@ -113,7 +113,7 @@ func (*ClearTopicPermissions) kind() string { return "topic-permission.clear" }
 
 func (c *ClearTopicPermissions) apply(e *edit) []Outcome {
 	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
-		return one(r)
+		return singleResult(r)
 	}
 	for k, p := range within(e.topics, c.VHost, c.User) {
 		if c.Exchange == nil || *c.Exchange == p.Exchange {
@@ -121,5 +121,5 @@ func (c *ClearTopicPermissions) apply(e *edit) []Outcome {
 		}
 	}
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }

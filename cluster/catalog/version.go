@@ -188,7 +188,7 @@ func (c *RaiseVersion) needs() int { return c.To }
 
 func (c *RaiseVersion) apply(e *edit) []Outcome {
 	if common, _ := e.common(); c.To > common { // an older node came meanwhile
-		return one(refuse(ErrOldMember, "not every node has version %s", ReleaseOf(c.To)))
+		return singleResult(refuse(ErrOldMember, "not every node has version %s", ReleaseOf(c.To)))
 	}
 	if !e.KeepsEvents() && c.To >= Release04 {
 		e.record.begin(e.at)
@@ -202,16 +202,16 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	}
 	e.unbindDeleted()
 	e.inheritCopies()
-	return one(nil)
+	return singleResult(nil)
 }
 
-// demanding is a Body that needs a newer version for some values of an old field.
-type demanding interface{ needs() int }
+// versionedBody is a Body that needs a newer version for some values of an old field.
+type versionedBody interface{ needs() int }
 
 // version returns the version that a node must know to carry the command out.
 func (c Command) version() int {
-	version := max(bodies[c.Body.kind()].since, newest(reflect.ValueOf(c.Body)))
-	if d, ok := c.Body.(demanding); ok {
+	version := max(bodies[c.Body.kind()].since, highestFieldVersion(reflect.ValueOf(c.Body)))
+	if d, ok := c.Body.(versionedBody); ok {
 		version = max(version, d.needs())
 	}
 	if c.By != (Actor{}) {
@@ -220,33 +220,33 @@ func (c Command) version() int {
 	return version
 }
 
-// newest returns the highest version among the fields that are set in v, or 0 if none has
+// highestFieldVersion returns the highest version among the fields that are set in v, or 0 if none has
 // a version. A field's tag names its version:
 //
 //	Color string `json:"color,omitempty" since:"3"`
-func newest(v reflect.Value) (version int) {
+func highestFieldVersion(v reflect.Value) (version int) {
 	if !v.IsValid() || !tagged[v.Type()] {
 		return 0
 	}
 	switch v.Kind() {
 	case reflect.Pointer:
-		return newest(v.Elem())
+		return highestFieldVersion(v.Elem())
 	case reflect.Slice, reflect.Array:
 		for i := range v.Len() {
-			version = max(version, newest(v.Index(i)))
+			version = max(version, highestFieldVersion(v.Index(i)))
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
 			if f := v.Field(i); !f.IsZero() {
-				version = max(version, since(v.Type().Field(i)), newest(f))
+				version = max(version, taggedVersion(v.Type().Field(i)), highestFieldVersion(f))
 			}
 		}
 	}
 	return version
 }
 
-// since returns the version that a field's tag names; 0 if it has none.
-func since(f reflect.StructField) int {
+// taggedVersion returns the version that a field's tag names; 0 if it has none.
+func taggedVersion(f reflect.StructField) int {
 	tag, ok := f.Tag.Lookup("since")
 	if !ok {
 		return 0
@@ -274,7 +274,7 @@ func findTags(t reflect.Type) bool {
 	case reflect.Struct:
 		for i := range t.NumField() {
 			if f := t.Field(i); f.IsExported() {
-				found = findTags(f.Type) || since(f) > 0 || found
+				found = findTags(f.Type) || taggedVersion(f) > 0 || found
 			}
 		}
 	}

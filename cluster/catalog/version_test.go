@@ -117,7 +117,7 @@ func TestCommand_version(t *testing.T) {
 		{whole{Size: 9, Parts: []*part{nil, {Name: "a"}}}, 0},
 		{whole{Parts: []*part{{Name: "a"}, {Color: "red"}}}, 3},
 	} {
-		if got := newest(reflect.ValueOf(&row.value)); got != row.want {
+		if got := highestFieldVersion(reflect.ValueOf(&row.value)); got != row.want {
 			t.Errorf("%+v needs version %d, want %d", row.value, got, row.want)
 		}
 	}

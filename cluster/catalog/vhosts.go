@@ -95,14 +95,14 @@ func (*DescribeVHost) kind() string { return "vhost.describe" }
 func (c *DescribeVHost) apply(e *edit) []Outcome {
 	before, ok := e.vhosts.get(c.Name)
 	if !ok {
-		return one(refuse(ErrVHostMissing, "%q", c.Name))
+		return singleResult(refuse(ErrVHostMissing, "%q", c.Name))
 	}
 	if err := c.Change.Check(); err != nil {
-		return one(refusalOf(err))
+		return singleResult(refusalOf(err))
 	}
 	after := *before
 	after.Metadata = c.Change.in(before.Metadata)
 	e.vhosts = e.vhosts.put(c.Name, &after)
 	e.accessChanged()
-	return one(nil)
+	return singleResult(nil)
 }

@@ -28,10 +28,9 @@ type Fencer interface {
 	// Install tells replicas that they lead (A5). An answer is nil if the replica leads the
 	// epoch, and planner.ErrVoid if it never will. Any other error allows a retry.
 	Install(ctx context.Context, node protocol.NodeID, installations []planner.Installation) ([]error, error)
-	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns
-	// nil once the heir, the next leader, holds everything durably. The leader then accepts
-	// nothing until it learns of the next epoch or times out. After an error it continues to
-	// lead.
+	// HandOver makes a leader stop accepting messages and commit all that it has (D4). It returns nil once the
+	// successor holds everything durably. The leader then accepts nothing until it learns of the next epoch or
+	// times out. After an error it continues to lead.
 	HandOver(ctx context.Context, handover planner.Handover) error
 }
 

@@ -17,8 +17,8 @@ import (
 type Resignation struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Epoch  chunk.Epoch       `json:"epoch"`
-	// Heir is set if the leader handed the stream over. That node holds all chunks.
-	Heir protocol.NodeID `json:"heir,omitempty"`
+	// Successor is set if the leader handed the stream over. That node holds all chunks.
+	Successor protocol.NodeID `json:"heir,omitempty"`
 }
 
 // Resignations sends this node's resignations to the active coordinator, in batches.
@@ -42,7 +42,7 @@ func NewResignations(c *Coordinator) *Resignations {
 func (c *Coordinator) resigned(_ context.Context, list []Resignation) error {
 	active := c.post(func(p *planner.Planner, view *catalog.State) {
 		for _, x := range list {
-			p.Resigned(view, x.Stream, x.Epoch, x.Heir)
+			p.Resigned(view, x.Stream, x.Epoch, x.Successor)
 		}
 	})
 	if !active {
@@ -55,7 +55,7 @@ func (c *Coordinator) resigned(_ context.Context, list []Resignation) error {
 func (r *Resignations) Add(x Resignation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if old, ok := r.waiting[x.Stream]; !ok || x.Epoch > old.Epoch || x.Epoch == old.Epoch && x.Heir != "" {
+	if old, ok := r.waiting[x.Stream]; !ok || x.Epoch > old.Epoch || x.Epoch == old.Epoch && x.Successor != "" {
 		r.waiting[x.Stream] = x
 	}
 	r.wake.Notify()

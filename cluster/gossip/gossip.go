@@ -83,7 +83,7 @@ type Gossip struct {
 
 	mu     sync.Mutex // guards all below
 	disks  map[protocol.NodeID]disks.State
-	clocks map[protocol.NodeID]reading
+	clocks map[protocol.NodeID]clockReading
 	// alive has a copy of each living member. The nodes that memberlist's Members returns change
 	// under memberlist's own lock, so only their names are safe to read.
 	alive map[string]*memberlist.Node
@@ -96,7 +96,7 @@ func New(config Config, local Local) *Gossip {
 	}
 	return &Gossip{
 		config: config, local: local, events: make(chan *memberlist.Node, eventsMax),
-		ownChanged: make(chan struct{}, 1), disks: map[protocol.NodeID]disks.State{}, clocks: map[protocol.NodeID]reading{},
+		ownChanged: make(chan struct{}, 1), disks: map[protocol.NodeID]disks.State{}, clocks: map[protocol.NodeID]clockReading{},
 		alive: map[string]*memberlist.Node{},
 	}
 }

@@ -92,7 +92,7 @@ func TestClocks_forgets(t *testing.T) {
 	}
 	g := New(Config{}, Local{View: func() *catalog.State { return view }})
 	now := time.Now()
-	g.clocks = map[protocol.NodeID]reading{"fresh": {now, now}, "stranger": {now, now}, "silent": {now, now.Add(-readingAgeMax - time.Second)}}
+	g.clocks = map[protocol.NodeID]clockReading{"fresh": {now, now}, "stranger": {now, now}, "silent": {now, now.Add(-readingAgeMax - time.Second)}}
 	if got := g.Clocks(); len(got) != 1 || got["fresh"].IsZero() {
 		t.Errorf("clocks: %v", got)
 	}

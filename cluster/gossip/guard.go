@@ -77,20 +77,20 @@ func (g *guard) DialTimeout(addr string, timeout time.Duration) (net.Conn, error
 	if err != nil {
 		return nil, err
 	}
-	return &dialed{conn, context.AfterFunc(g.life, func() { _ = conn.Close() })}, nil
+	return &dialedConn{conn, context.AfterFunc(g.life, func() { _ = conn.Close() })}, nil
 }
 
 func (g *guard) DialAddressTimeout(a memberlist.Address, timeout time.Duration) (net.Conn, error) {
 	return g.DialTimeout(a.Addr, timeout)
 }
 
-// dialed is a connection that is closed when the guard's life ends.
-type dialed struct {
+// dialedConn is a connection that is closed when the guard's life ends.
+type dialedConn struct {
 	net.Conn
 	release func() bool
 }
 
-func (d *dialed) Close() error {
+func (d *dialedConn) Close() error {
 	d.release()
 	return d.Conn.Close()
 }

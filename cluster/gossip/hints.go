@@ -55,8 +55,8 @@ func (g *Gossip) aliveCopies() []*memberlist.Node {
 	return slices.Collect(maps.Values(g.alive))
 }
 
-// reading is another node's wall time, and this node's monotonic time at that moment.
-type reading struct{ wall, at time.Time }
+// clockReading is another node's wall time, and this node's monotonic time at that moment.
+type clockReading struct{ wall, at time.Time }
 
 // Clocks estimates the current time on each member that has answered a ping lately.
 func (g *Gossip) Clocks() map[protocol.NodeID]time.Time {
@@ -136,5 +136,5 @@ func (d delegate) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, 
 	wall := time.UnixMilli(int64(binary.BigEndian.Uint64(payload))).Add(rtt / 2)
 	d.g.mu.Lock()
 	defer d.g.mu.Unlock()
-	d.g.clocks[protocol.NodeID(other.Name)] = reading{wall, time.Now()}
+	d.g.clocks[protocol.NodeID(other.Name)] = clockReading{wall, time.Now()}
 }

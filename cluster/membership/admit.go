@@ -18,11 +18,11 @@ type applicant struct {
 	Cluster string          `json:"cluster,omitempty"` // "" if it has never been a member
 }
 
-// tooOld refuses a node whose release is too old for the cluster. It wraps ErrRemoved, because
+// tooOldError refuses a node whose release is too old for the cluster. It wraps ErrRemoved, because
 // nodes of every release end their start at that error and show its text.
-type tooOld struct{ error }
+type tooOldError struct{ error }
 
-func (tooOld) Unwrap() error { return metaraft.ErrRemoved }
+func (tooOldError) Unwrap() error { return metaraft.ErrRemoved }
 
 // admitHere runs on the leader. It records a node in the catalog; Run then adds it to raft.
 func (m *Members) admitHere(ctx context.Context, a applicant) error {
@@ -33,7 +33,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	put := a.Node
 	id := m.c.Identity.Get()
 	if err := m.c.Raft.View().Admits(put.ID, put.Version); err != nil {
-		return tooOld{err}
+		return tooOldError{err}
 	}
 	founder := put.ID == id.Node && id.Founding // a cluster's first node is in raft before it is in the catalog
 	switch old, ok := m.c.Raft.View().Node(put.ID); {

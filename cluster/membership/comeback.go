@@ -93,9 +93,9 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 	return unsure
 }
 
-// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot
-// RPCs (requests that need no link) also give the others the node's current address. It returns an
-// ErrTwin if another process has the node's name.
+// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot RPCs
+// also give the others the node's current address. It returns an ErrTwin if another process has the node's
+// name.
 func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id := l.Identity.Get()
 	others := l.Addresses.Others(l.Node)
@@ -114,7 +114,7 @@ func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 		case unsure:
 		}
 		answered := slices.Sorted(maps.Keys(records))
-		missing := silent(others, records)
+		missing := silentNodes(others, records)
 		l.Waiting(waitsForNodes(missing))
 		if time.Since(reported) >= reportEvery {
 			reported = time.Now()
@@ -126,8 +126,8 @@ func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	}
 }
 
-// silent returns the nodes that have sent no record.
-func silent(nodes []protocol.NodeID, records map[protocol.NodeID]record) []protocol.NodeID {
+// silentNodes returns the nodes that have sent no record.
+func silentNodes(nodes []protocol.NodeID, records map[protocol.NodeID]record) []protocol.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n protocol.NodeID) bool {
 		_, answered := records[n]
 		return answered

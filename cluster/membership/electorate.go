@@ -17,8 +17,8 @@ const (
 	votersMin = 3
 )
 
-// electorate decides which of raft's servers vote.
-type electorate struct {
+// voterSelector decides which of raft's servers vote.
+type voterSelector struct {
 	view     *catalog.State
 	self     protocol.NodeID
 	voters   []protocol.NodeID
@@ -29,7 +29,7 @@ type electorate struct {
 // next returns the change that brings the voters closer to the wanted ones. A voter that has
 // been gone for too long goes first, which never costs a majority. A live one goes last, when
 // its successor votes.
-func (e *electorate) next() voterChange {
+func (e *voterSelector) next() voterChange {
 	if i := slices.IndexFunc(e.voters, e.isLost); i >= 0 && len(e.voters) > votersMin {
 		return voterChange{demote, e.voters[i]}
 	}
@@ -52,13 +52,15 @@ func (e *electorate) next() voterChange {
 
 // current tells whether all members run a release that moves votes. An older leader would move
 // them back.
-func (e *electorate) current() bool { return e.view.Agreed() >= catalog.Release03 }
+func (e *voterSelector) current() bool { return e.view.Agreed() >= catalog.Release03 }
 
-func (e *electorate) isLost(id protocol.NodeID) bool { return e.current() && !e.up(id) && e.lost(id) }
+func (e *voterSelector) isLost(id protocol.NodeID) bool {
+	return e.current() && !e.up(id) && e.lost(id)
+}
 
 // wanted chooses up to votersMax nodes, taking the racks in turn and present voters first. It
 // chooses fewer if only that lets a majority survive the loss of any rack.
-func (e *electorate) wanted() []protocol.NodeID {
+func (e *voterSelector) wanted() []protocol.NodeID {
 	pool := e.eligible()
 	var chosen []protocol.NodeID
 	inRack := map[string]int{}
@@ -82,7 +84,7 @@ func (e *electorate) wanted() []protocol.NodeID {
 }
 
 // eligible returns the members that may keep a vote or get one.
-func (e *electorate) eligible() (nodes []*catalog.Node) {
+func (e *voterSelector) eligible() (nodes []*catalog.Node) {
 	for n := range e.view.Nodes() {
 		keeps := slices.Contains(e.voters, n.ID) && !e.isLost(n.ID)
 		if keeps || slices.Contains(e.servers, n.ID) && e.up(n.ID) && !n.Leaving {
@@ -94,7 +96,7 @@ func (e *electorate) eligible() (nodes []*catalog.Node) {
 
 // claim ranks nodes for a vote when their racks have equally many: this node first, then
 // voters that are up, then voters that are down, then non-voters. Lower is better.
-func (e *electorate) claim(id protocol.NodeID) int {
+func (e *voterSelector) claim(id protocol.NodeID) int {
 	switch {
 	case id == e.self:
 		return 0

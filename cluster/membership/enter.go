@@ -80,7 +80,7 @@ func (l *Local) Register(ctx context.Context) error {
 		var err error
 		if l.Network == nil || l.Raft.Leads() {
 			err = l.members.admitHere(ctx, me)
-			if err == nil || final(err) && l.Raft.Leads() || l.Network == nil && !metaraft.IsRetriable(err) {
+			if err == nil || isPermanent(err) && l.Raft.Leads() || l.Network == nil && !metaraft.IsRetriable(err) {
 				return err
 			}
 		} else {
@@ -88,7 +88,7 @@ func (l *Local) Register(ctx context.Context) error {
 			if index, err = l.askToEnter(ctx, &me.Node); err == nil {
 				return l.Raft.AwaitApplied(ctx, index)
 			}
-			if rejected(err) {
+			if isRejection(err) {
 				return err
 			}
 		}
@@ -101,9 +101,11 @@ func (l *Local) Register(ctx context.Context) error {
 	}
 }
 
-// rejected tells whether this node's own cluster has refused it for good. A node of another
+// isRejection tells whether this node's own cluster has refused it for good. A node of another
 // cluster may have taken over a known address, and its refusal does not count.
-func rejected(err error) bool { return final(err) && !errors.Is(err, metaraft.ErrOtherCluster) }
+func isRejection(err error) bool {
+	return isPermanent(err) && !errors.Is(err, metaraft.ErrOtherCluster)
+}
 
 // askToEnter keeps sending one-shot RPCs to all known addresses until this node is admitted, and returns a log
 // index that shows the admission. It gives up after enterRound, or when this node becomes leader.
@@ -135,7 +137,7 @@ func (l *Local) askToEnter(ctx context.Context, self *catalog.PutNode) (uint64, 
 	for tick := time.Tick(enterPause); ; {
 		select {
 		case a := <-answers:
-			if a.err == nil || rejected(a.err) {
+			if a.err == nil || isRejection(a.err) {
 				return a.index, a.err
 			}
 			last = a.err

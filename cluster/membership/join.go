@@ -101,7 +101,7 @@ func (s *search) round(ctx context.Context) (done bool, err error) {
 		return false, err
 	}
 	for _, m := range members {
-		if err = s.joinAt(ctx, m.Address); err == nil || final(err) {
+		if err = s.joinAt(ctx, m.Address); err == nil || isPermanent(err) {
 			return err == nil, err
 		}
 	}
@@ -128,7 +128,7 @@ func (s *search) findMembers(ctx context.Context) (members []introduction, refus
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case final(err):
+			case isPermanent(err):
 				refused = err
 			case err != nil:
 				s.failures[addr] = err

@@ -65,8 +65,7 @@ type Local struct {
 	noted, linked metaraft.Signal
 }
 
-// New makes both sides of membership. Local answers one-shot RPCs (requests that need no
-// membership) at once, before raft is open.
+// New makes both sides of membership. Local answers one-shot RPCs at once, before raft is open.
 func New(config Config) (*Local, *Members) {
 	p := &peers{Config: &config, boot: identity.NewID()}
 	l := &Local{Config: &config, peers: p, members: newMembers(&config, p), noted: metaraft.NewSignal(), linked: metaraft.NewSignal()}

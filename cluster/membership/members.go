@@ -99,9 +99,9 @@ func (m *Members) Removed() bool {
 	return !member || m.peers.forgotten.Load()
 }
 
-// NoMajority returns "" if a majority of raft's voters is up. Otherwise it names the missing ones,
-// and no stream can get a leader. On a node that was removed from the cluster it always returns "".
-// NoMajority never waits for raft, the disk or another node.
+// NoMajority explains why the metadata has no majority, or returns "". It returns "" if a majority of raft's
+// voters is up. Otherwise it names the missing ones, and no stream can get a leader. On a node that was
+// removed from the cluster it always returns "". NoMajority never waits for raft, the disk or another node.
 func (m *Members) NoMajority() string {
 	if m.c.Network == nil || !m.peers.entered.Load() || m.Removed() {
 		return ""
@@ -150,7 +150,7 @@ func (m *Members) Meet(ctx context.Context, addr string) (protocol.NodeID, error
 	}
 	r, err := m.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
 	switch cluster := m.c.Identity.Get().Cluster; {
-	case final(err):
+	case isPermanent(err):
 		return "", err
 	case err != nil:
 		return "", fmt.Errorf("%w: %s: %w", metaraft.ErrUnavailable, addr, err)

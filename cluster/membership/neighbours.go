@@ -10,8 +10,7 @@ import (
 )
 
 const (
-	// neighbourAgeMax is how long a node counts as present after a one-shot RPC (a request that
-	// needs no membership) or a response.
+	// neighbourAgeMax is how long a node counts as present after a one-shot RPC or a response.
 	neighbourAgeMax = 3 * time.Second
 	// heardAgeMax is how long a second-hand address, one that a third node has passed on, is
 	// kept. Every response repeats the live ones, and every one-shot RPC to a dead one delays a

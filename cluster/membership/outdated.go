@@ -92,7 +92,7 @@ func (l *Local) awaitMark(ctx context.Context) error {
 			return nil
 		}
 		why := "its data directory is an old copy, so it waits for the other nodes to form a quorum"
-		if missing := silent(others, records); len(missing) > 0 {
+		if missing := silentNodes(others, records); len(missing) > 0 {
 			why += fmt.Sprintf("; missing: %s; if they are lost for good, create the file %s to give up what only they have", commaList(missing), accept)
 		}
 		l.Waiting(why)

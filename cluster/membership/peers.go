@@ -144,8 +144,8 @@ func (p *peers) oneShotRPC(ctx context.Context, addr string, q question) (respon
 	return r, nil
 }
 
-// final tells whether a refusal is permanent.
-func final(err error) bool {
+// isPermanent tells whether a refusal is permanent.
+func isPermanent(err error) bool {
 	return errors.Is(err, metaraft.ErrTwin) || errors.Is(err, metaraft.ErrOtherCluster) || errors.Is(err, metaraft.ErrRemoved)
 }
 

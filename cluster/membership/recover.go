@@ -57,10 +57,10 @@ func PlanRecovery(dir string) (_ Recovery, err error) {
 	return r, nil
 }
 
-// Recover makes a stopped node the only member of its cluster, after a majority of the voters was
-// lost for good. Every entry in its log counts as committed. At the next start the catalog drops
-// the other nodes, and every stream without a replica on this one. The other nodes must never
-// return with their old data. holes replaces the offset gaps of some streams.
+// Recover makes a stopped node the only member of its cluster, after a majority of the voters was lost for
+// good. Every entry in its log counts as committed. At the next start the catalog drops the other nodes,
+// and every stream without a replica on this one. The other nodes must never return with their old data.
+// gaps replaces the offset gaps of some streams.
 func Recover(dir string, gaps map[chunk.Incarnation]chunk.Holes) (err error) {
 	id, store, err := openForRecovery(dir)
 	if err != nil {

@@ -102,7 +102,7 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 		ids = append(ids, protocol.NodeID(s.ID))
 	}
 	there := func(id protocol.NodeID) bool { return id == self || up(id) }
-	heir := func() (protocol.NodeID, bool) {
+	successor := func() (protocol.NodeID, bool) {
 		for n := range view.Nodes() {
 			if s, ok := in[n.ID]; ok && s == raft.Voter && n.ID != self && up(n.ID) && !n.Draining {
 				return n.ID, true
@@ -116,7 +116,7 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 			continue
 		}
 		if id == self {
-			if to, ok := heir(); ok {
+			if to, ok := successor(); ok {
 				return voterChange{yield, to}
 			}
 			continue
@@ -131,12 +131,12 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 			return voterChange{admit, n.ID}
 		}
 	}
-	e := electorate{view: view, self: self, voters: votersOf(servers), servers: ids, up: there, lost: lost}
+	e := voterSelector{view: view, self: self, voters: votersOf(servers), servers: ids, up: there, lost: lost}
 	if change := e.next(); change.kind != keep {
 		return change
 	}
 	if me, ok := view.Node(self); ok && me.Draining {
-		if to, ok := heir(); ok {
+		if to, ok := successor(); ok {
 			return voterChange{yield, to}
 		}
 	}

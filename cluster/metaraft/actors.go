@@ -12,9 +12,8 @@ import (
 
 // This file takes a user's name to the leader, and gets users' changes into the node's log.
 
-// onBehalf is the request of MethodOnBehalf: another request, with the user who makes it
-// (the actor).
-type onBehalf struct {
+// onBehalfRequest is the request of MethodOnBehalf: another request, with the user who makes it.
+type onBehalfRequest struct {
 	By      catalog.Actor   `json:"by"`
 	Method  uint16          `json:"method"`
 	Request json.RawMessage `json:"request"`
@@ -28,16 +27,16 @@ func (r *Raft) actorOf(ctx context.Context) (by catalog.Actor, named bool) {
 	return by, by != catalog.Actor{}
 }
 
-// encodeRequest wraps a user's request in an onBehalf. The commands of a proposal name the user already.
+// encodeRequest wraps a user's request in an onBehalfRequest. The commands of a proposal name the user already.
 func (r *Raft) encodeRequest(ctx context.Context, method uint16, q any) (uint16, []byte) {
 	if by, named := r.actorOf(ctx); named && method != MethodPropose {
-		return MethodOnBehalf, Encode(onBehalf{by, method, Encode(q)})
+		return MethodOnBehalf, Encode(onBehalfRequest{by, method, Encode(q)})
 	}
 	return method, Encode(q)
 }
 
 func (r *Raft) serveOnBehalf(ctx context.Context, body []byte) (any, error) {
-	var q onBehalf
+	var q onBehalfRequest
 	if err := json.Unmarshal(body, &q); err != nil {
 		return nil, fmt.Errorf("request can't be read: %w", err)
 	}

@@ -6,9 +6,9 @@ import "sync"
 // on a sync.Cond, because a goroutine that waits for a sync.RWMutex stops the clock of
 // testing/synctest, and the holder would then wait for ever. A waiting writer keeps new readers out.
 type useLock struct {
-	changed *sync.Cond // its lock guards the fields below
-	readers int
-	writer  bool // a writer holds the lock, or waits for the readers to leave
+	changed   *sync.Cond // its lock guards the fields below
+	readers   int
+	hasWriter bool // a writer holds the lock, or waits for the readers to leave
 }
 
 func newUseLock() *useLock { return &useLock{changed: sync.NewCond(new(sync.Mutex))} }
@@ -16,7 +16,7 @@ func newUseLock() *useLock { return &useLock{changed: sync.NewCond(new(sync.Mute
 func (l *useLock) RLock() {
 	l.changed.L.Lock()
 	defer l.changed.L.Unlock()
-	for l.writer {
+	for l.hasWriter {
 		l.changed.Wait()
 	}
 	l.readers++
@@ -34,10 +34,10 @@ func (l *useLock) RUnlock() {
 func (l *useLock) Lock() {
 	l.changed.L.Lock()
 	defer l.changed.L.Unlock()
-	for l.writer {
+	for l.hasWriter {
 		l.changed.Wait()
 	}
-	l.writer = true
+	l.hasWriter = true
 	for l.readers > 0 {
 		l.changed.Wait()
 	}
@@ -46,6 +46,6 @@ func (l *useLock) Lock() {
 func (l *useLock) Unlock() {
 	l.changed.L.Lock()
 	defer l.changed.L.Unlock()
-	l.writer = false
+	l.hasWriter = false
 	l.changed.Broadcast()
 }

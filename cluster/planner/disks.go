@@ -28,9 +28,9 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 	if len(spacious) < s.Configuration().Quorum() {
 		return false
 	}
-	heirs := slices.DeleteFunc(spacious, func(id protocol.NodeID) bool { return d.draining(id) != 0 || !s.MayLead(id) })
+	successors := slices.DeleteFunc(spacious, func(id protocol.NodeID) bool { return d.draining(id) != 0 || !s.MayLead(id) })
 	switch {
-	case len(heirs) == 0:
+	case len(successors) == 0:
 		return false
 	case d.elections.HandingOver(s):
 	case p.retry > d.now:
@@ -39,7 +39,7 @@ func (d *decider) relieve(s *catalog.Stream, p *election) bool {
 		d.wake(s, d.now+deferral)
 	default:
 		// A handover fails if its target lags, so each attempt takes the next candidate.
-		d.steps.Handovers = append(d.steps.Handovers, d.elections.BeginHandover(s, heirs[p.reliefs%len(heirs)]))
+		d.steps.Handovers = append(d.steps.Handovers, d.elections.BeginHandover(s, successors[p.reliefs%len(successors)]))
 		p.reliefs++
 	}
 	return true

@@ -34,7 +34,7 @@ func TestNextSteps_fullLeaderStays(t *testing.T) {
 	}
 }
 
-// A pin does not hold the leader, and an heir that fails is not asked for ever.
+// A pin does not hold the leader, and a successor that fails is not asked for ever.
 func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
 	g := fullLeader(t, catalog.Release03)
 	s := g.get("s")

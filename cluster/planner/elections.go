@@ -74,18 +74,17 @@ type election struct {
 	// stored offsets.
 	inheritance protocol.Inheritance
 
-	installing bool // the leader is being told
-	installed  bool // the leader said that it leads
-	over       bool // the leader said that it does not, or no longer
+	installing     bool // the leader is being told
+	installed      bool // the leader said that it leads
+	leaderResigned bool // the leader said that it does not, or no longer
 	// passed is the handover that ended this epoch, and before is the one that ended the
 	// previous epoch (rule D4 in replication/PROTOCOL.md). Each is zero if there was none.
 	passed, before succession
 }
 
-// succession is a finished handover. All chunks of the old leader are committed and durable
-// at its successor (the heir), and the old leader accepts no more messages. So no third
-// replica holds more than these two. Only the old leader has the offsets that were stored
-// since.
+// succession is a finished handover. All chunks of the old leader are committed and durable at its
+// successor, and the old leader accepts no more messages. So no third replica holds more than these two.
+// Only the old leader has the offsets that were stored since.
 type succession struct{ from, to protocol.NodeID }
 
 type refusal struct {
@@ -175,7 +174,7 @@ func (g *Elections) Installed(i chunk.Incarnation, e chunk.Epoch) {
 // IsInstalled says whether the leader of an epoch is known to lead.
 func (g *Elections) IsInstalled(i chunk.Incarnation, e chunk.Epoch) bool {
 	p := g.at(i, e)
-	return p != nil && p.installed && !p.over
+	return p != nil && p.installed && !p.leaderResigned
 }
 
 // InstallFailed notes that a leader could not be told.
@@ -193,7 +192,7 @@ func (g *Elections) Over(s *catalog.Stream, e chunk.Epoch) {
 		p := g.of(s)
 		p.installing = false
 		p.installed = false
-		p.over = true
+		p.leaderResigned = true
 	}
 }
 
@@ -213,9 +212,9 @@ func (g *Elections) Restarted(s *catalog.State, node protocol.NodeID) []chunk.In
 }
 
 // BeginHandover records that a stream's leader is asked to hand over, and returns the request.
-func (g *Elections) BeginHandover(s *catalog.Stream, heir protocol.NodeID) Handover {
+func (g *Elections) BeginHandover(s *catalog.Stream, successor protocol.NodeID) Handover {
 	g.handing[s.Incarnation] = s.Epoch
-	return Handover{s.Incarnation, s.Epoch, s.Leader.Node, heir}
+	return Handover{s.Incarnation, s.Epoch, s.Leader.Node, successor}
 }
 
 // HandingOver tells whether such a request is still unanswered.
@@ -224,13 +223,13 @@ func (g *Elections) HandingOver(s *catalog.Stream) bool {
 	return asked
 }
 
-// HandedOver notes that the leader has stopped for good, with everything
-// committed and durable at the heir (D4).
-func (g *Elections) HandedOver(s *catalog.Stream, e chunk.Epoch, heir protocol.NodeID) {
+// HandedOver notes that the leader has stopped for good, with everything committed and durable at the
+// successor (D4).
+func (g *Elections) HandedOver(s *catalog.Stream, e chunk.Epoch, successor protocol.NodeID) {
 	delete(g.handing, s.Incarnation)
 	g.Over(s, e)
 	if s.Epoch == e {
-		g.of(s).passed = succession{s.Leader.Node, heir}
+		g.of(s).passed = succession{s.Leader.Node, successor}
 	}
 }
 
@@ -255,9 +254,8 @@ func (p *election) later(now protocol.Tick) {
 	p.retry = now + p.pause
 }
 
-// decided tells whether more reports could not change the winner. That holds once all
-// fenced voters have answered, or once both sides of a handover have answered and the heir
-// wins.
+// decided tells whether more reports could not change the winner. That holds once all fenced voters have
+// answered, or once both sides of a handover have answered and the successor wins.
 func (p *election) decided(winner protocol.NodeID) bool {
 	return len(p.asked) == 0 || p.before.to == winner && p.reported(p.before.from)
 }

@@ -25,7 +25,7 @@ func BalanceLeaders(s *catalog.State, up func(protocol.NodeID) bool) []catalog.T
 	for moved := true; moved; {
 		moved = false
 		for i, stream := range streams {
-			to := least(stream, at[i], leaders, fit)
+			to := bestTarget(stream, at[i], leaders, fit)
 			if to == at[i] || fit[at[i]] && leaders.Gain(stream, at[i], to) <= 0 {
 				continue
 			}
@@ -43,9 +43,9 @@ func BalanceLeaders(s *catalog.State, up func(protocol.NodeID) bool) []catalog.T
 	return transfers
 }
 
-// least returns the eligible node to which a move evens out the leader counts most, or at if
+// bestTarget returns the eligible node to which a move evens out the leader counts most, or at if
 // there is none.
-func least(s *catalog.Stream, at protocol.NodeID, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
+func bestTarget(s *catalog.Stream, at protocol.NodeID, leaders catalog.LeaderCounts, fit map[protocol.NodeID]bool) protocol.NodeID {
 	best := at
 	for _, r := range s.Replicas {
 		if !fit[r.Node] || !s.MayLead(r.Node) || r.Node == at {

@@ -115,10 +115,10 @@ func (p *Planner) Restarted(view *catalog.State, node protocol.NodeID) {
 }
 
 // Resigned records that the leader of an epoch has stopped leading. If it handed the stream over,
-// heir is the node that holds all its chunks; otherwise heir is "".
-func (p *Planner) Resigned(view *catalog.State, stream chunk.Incarnation, epoch chunk.Epoch, heir protocol.NodeID) {
-	if s, ok := view.Incarnation(stream); ok && heir != "" {
-		p.elections.HandedOver(s, epoch, heir)
+// successor is the node that holds all its chunks; otherwise successor is "".
+func (p *Planner) Resigned(view *catalog.State, stream chunk.Incarnation, epoch chunk.Epoch, successor protocol.NodeID) {
+	if s, ok := view.Incarnation(stream); ok && successor != "" {
+		p.elections.HandedOver(s, epoch, successor)
 	} else if ok {
 		p.elections.Over(s, epoch)
 	}

@@ -44,9 +44,8 @@ func NewProposals(node protocol.NodeID) *Proposals {
 	return &Proposals{node: node, waiting: make(map[proposalKey]protocol.Proposal), settled: make(map[chunk.Incarnation]settlement)}
 }
 
-// Add queues a new or a retried proposal. A retried one may be outdated, so the settled
-// configuration only moves forward, and so does the registration (the number of a replica's
-// entry in the catalog) that is to be replaced.
+// Add queues a new or a retried proposal. A retried one may be outdated, so the settled configuration only
+// moves forward, and so does the registration that is to be replaced.
 func (w *Proposals) Add(stream chunk.Incarnation, p protocol.Proposal) {
 	at := w.settled[stream]
 	if p.Kind == protocol.ProposeSettled && (p.Epoch > at.epoch || p.Epoch == at.epoch && p.Config > at.version) {

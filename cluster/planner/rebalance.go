@@ -34,16 +34,16 @@ type RebalanceOptions struct {
 // rebalancer adds the moves that RebalanceOptions allow to the steps of one call of Reconcile.
 type rebalancer struct {
 	*reconciler
-	*scale
+	*nodeLoads
 	measure func(*load) float64
 	nodes   []*load // the nodes that have been measured, from light to heavy by measure
-	offers  map[*load][]offer
+	offers  map[*load][]movableReplica
 	changed map[*catalog.Stream]bool // the streams that get no further move
 	barred  map[route]bool
 }
 
-// offer is a replica that may move.
-type offer struct {
+// movableReplica is a replica that may move.
+type movableReplica struct {
 	stream *catalog.Stream
 	on     []*load // the nodes of all its replicas
 	bytes  float64
@@ -51,7 +51,7 @@ type offer struct {
 }
 
 // keepsRacks tells whether a move lets no more of the stream's replicas share a rack.
-func (o *offer) keepsRacks(from, to *load) bool {
+func (o *movableReplica) keepsRacks(from, to *load) bool {
 	more := 0
 	for _, n := range o.on {
 		switch {
@@ -129,7 +129,7 @@ func (r *reconciler) removing() bool {
 }
 
 func newRebalancer(r *reconciler) *rebalancer {
-	e := &rebalancer{reconciler: r, scale: r.weigh(), offers: map[*load][]offer{}, changed: map[*catalog.Stream]bool{}, barred: map[route]bool{}}
+	e := &rebalancer{reconciler: r, nodeLoads: r.weigh(), offers: map[*load][]movableReplica{}, changed: map[*catalog.Stream]bool{}, barred: map[route]bool{}}
 	for _, a := range r.steps.Added {
 		s, _ := r.state.Incarnation(a.Stream)
 		e.changed[s] = true
@@ -164,7 +164,7 @@ func (e *rebalancer) offer(s *catalog.Stream) {
 	}
 	for _, n := range on {
 		if n.ID != s.Pinned && n.ID != s.Target {
-			e.offers[n] = append(e.offers[n], offer{s, on, size.bytes, n.ID == s.Leader.Node})
+			e.offers[n] = append(e.offers[n], movableReplica{s, on, size.bytes, n.ID == s.Leader.Node})
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (e *rebalancer) relieve(from *load) bool {
 	}
 	limit := min(from.fill()-(fillHigh-fillPreferredMax), 1)
 	for _, to := range e.nodes {
-		if e.moveBest(from, to, func(o offer) float64 {
+		if e.moveBest(from, to, func(o movableReplica) float64 {
 			if to.fillWith(o.bytes) > limit {
 				return 0
 			}
@@ -218,7 +218,7 @@ func (e *rebalancer) spreader(allowed func(from, to *load, x excess) bool) func(
 			if !allowed(from, to, excess) {
 				continue
 			}
-			if e.moveBest(from, to, func(o offer) float64 {
+			if e.moveBest(from, to, func(o movableReplica) float64 {
 				switch gain := e.gain(from, to, excess, o.bytes); {
 				case to.fillWith(o.bytes) > fillPreferredMax:
 					return 0
@@ -258,7 +258,7 @@ func (e *rebalancer) acrossTheMean(measure func(*load) float64) func(from, to *l
 
 // moveBest moves the replica to which rate gives the highest score, and tells whether it
 // rated any above 0.
-func (e *rebalancer) moveBest(from, to *load, rate func(offer) float64) bool {
+func (e *rebalancer) moveBest(from, to *load, rate func(movableReplica) float64) bool {
 	if from == to || e.eligibility[to.ID] != NodeReady || to.Draining || e.busy(e.filling[to.ID]) || !e.opens(from, to) {
 		return false
 	}
@@ -285,13 +285,13 @@ func (e *rebalancer) opens(from, to *load) bool {
 	way := route{from, to.Rack}
 	barred, known := e.barred[way]
 	if !known {
-		barred = !slices.ContainsFunc(e.offers[from], func(o offer) bool { return o.keepsRacks(from, to) })
+		barred = !slices.ContainsFunc(e.offers[from], func(o movableReplica) bool { return o.keepsRacks(from, to) })
 		e.barred[way] = barred
 	}
 	return !barred
 }
 
-func (e *rebalancer) busy(c copies) bool {
+func (e *rebalancer) busy(c copiesInProgress) bool {
 	return e.paced && (c.count >= movesMax || c.bytes >= moveBytesMax)
 }
 

@@ -567,7 +567,7 @@ func TestRebalance_anOrderWaitsForAllNodes(t *testing.T) {
 			f.reconciler.SeeDisks(map[protocol.NodeID]disks.State{"n4": map[bool]disks.State{true: disks.Slow}[on]})
 		},
 		"resting": func(f *fleet, on bool) {
-			f.reconciler.nodes = map[protocol.NodeID]spell{"n4": {up: true, rest: rest{until: map[bool]protocol.Tick{true: restMost}[on]}}}
+			f.reconciler.nodes = map[protocol.NodeID]livenessPeriod{"n4": {up: true, rest: copyBackoff{until: map[bool]protocol.Tick{true: restMost}[on]}}}
 		},
 	} {
 		f := newFleet(t, racks(4, "")...)

@@ -97,24 +97,26 @@ type reconciler struct {
 	paced       bool                       // false in a plan of all moves
 	steps       Steps
 
-	copying          int                        // learners (new replicas without a vote) that are catching up
-	filling, feeding map[protocol.NodeID]copies // those learners, by their own node and by their leader's node
-	weighed          *scale                     // read it with weigh
+	copying          int                                  // learners that are catching up
+	filling, feeding map[protocol.NodeID]copiesInProgress // those learners, by their own node and by their leader's node
+	weighed          *nodeLoads                           // read it with weigh
 }
 
-// copies sums up the learners that are being filled.
-type copies struct {
+// copiesInProgress sums up the learners that are being filled.
+type copiesInProgress struct {
 	count int
 	bytes float64
 }
 
-func (c copies) with(bytes float64) copies { return copies{c.count + 1, c.bytes + bytes} }
+func (c copiesInProgress) with(bytes float64) copiesInProgress {
+	return copiesInProgress{c.count + 1, c.bytes + bytes}
+}
 
 func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, rebalance RebalanceOptions) *reconciler {
 	r := &reconciler{
 		state: s, eligibility: eligibility, lookup: lookup, nodes: map[protocol.NodeID]*catalog.Node{},
 		rebalance: rebalance, spares: func(s *catalog.Stream) bool { return s.Copies.Placed }, paced: true,
-		filling: map[protocol.NodeID]copies{}, feeding: map[protocol.NodeID]copies{},
+		filling: map[protocol.NodeID]copiesInProgress{}, feeding: map[protocol.NodeID]copiesInProgress{},
 	}
 	for n := range s.Nodes() {
 		r.nodes[n.ID] = n
@@ -140,7 +142,7 @@ func (r *reconciler) mismatches() (mismatches []mismatch) {
 }
 
 // weigh returns the loads of the nodes, with the steps so far. Most calls need none.
-func (r *reconciler) weigh() *scale {
+func (r *reconciler) weigh() *nodeLoads {
 	if r.weighed == nil {
 		r.weighed = newScale(r.state, r.rebalance.Sizes)
 	}

@@ -43,7 +43,7 @@ type Reconciler struct {
 	// earlier, which tells rebalancing which streams are old enough to move.
 	earlier, recent *catalog.State
 	recentAt        protocol.Tick
-	nodes           map[protocol.NodeID]spell
+	nodes           map[protocol.NodeID]livenessPeriod
 	disks           map[protocol.NodeID]disks.State
 	// idle, eligibility and rebalance are the inputs of the last call, if it found nothing to do.
 	idle        *catalog.State
@@ -66,41 +66,41 @@ func (b Balancing) Automatic(view *catalog.State) bool {
 	return view.Agreed() >= catalog.Release04 && (b.On || b.ByDefault && view.Balancing().ByDefault)
 }
 
-// spell is a time in which a node has been up, or down, without a break.
-type spell struct {
+// livenessPeriod is a time in which a node has been up, or down, without a break.
+type livenessPeriod struct {
 	up    bool
 	since protocol.Tick
-	rest  rest // the node's backoff, which outlasts the spell
+	rest  copyBackoff // the node's backoff, which outlasts the spell
 }
 
-// rest is a time in which a node gets no copy, because its disk became full during one.
-type rest struct {
+// copyBackoff is a time in which a node gets no copy, because its disk became full during one.
+type copyBackoff struct {
 	length, until protocol.Tick
 	retrying      bool // copies run again, and have had enough free space so far
 }
 
 // after returns the rest of a node that is seen in the given state.
-func (r rest) after(hasFreeSpace, copying bool, now protocol.Tick) rest {
+func (r copyBackoff) after(hasFreeSpace, copying bool, now protocol.Tick) copyBackoff {
 	switch {
 	case copying && !hasFreeSpace:
 		return r.renewed(now)
 	case copying && now >= r.until:
 		r.retrying = true
 	case r.retrying && hasFreeSpace: // the copies did fit
-		return rest{}
+		return copyBackoff{}
 	}
 	return r
 }
 
 // renewed returns the rest of a node whose disk is too full for its copies now.
-func (r rest) renewed(now protocol.Tick) rest {
+func (r copyBackoff) renewed(now protocol.Tick) copyBackoff {
 	switch {
 	case r.length == 0 || now >= r.until+restMost:
 		r.length = restFirst
 	case now >= r.until:
 		r.length = min(restGrowth*r.length, restMost)
 	}
-	return rest{length: r.length, until: now + r.length}
+	return copyBackoff{length: r.length, until: now + r.length}
 }
 
 // SeeDisks notes the state of all disks. A node that is missing from states has a sound one.
@@ -116,7 +116,7 @@ func (r *Reconciler) Rest(node protocol.NodeID, now protocol.Tick) protocol.Tick
 
 // Next returns the changes of replicas that should start now. The caller proposes their Commands.
 func (r *Reconciler) Next(view *catalog.State, up func(protocol.NodeID) bool, now protocol.Tick) Steps {
-	nodes := map[protocol.NodeID]spell{}
+	nodes := map[protocol.NodeID]livenessPeriod{}
 	eligibility := map[protocol.NodeID]Eligibility{}
 	for n := range view.Nodes() {
 		s, known := r.nodes[n.ID]
@@ -200,7 +200,7 @@ func (r *Reconciler) doneOrder(view *catalog.State) uint64 {
 	return order
 }
 
-func (r *Reconciler) eligibilityOf(s spell, disk disks.State, now protocol.Tick) Eligibility {
+func (r *Reconciler) eligibilityOf(s livenessPeriod, disk disks.State, now protocol.Tick) Eligibility {
 	switch eligibility := eligibilityNow(s.up, disk); {
 	case !s.up && r.ReplaceAfter > 0 && now >= s.since+r.ReplaceAfter:
 		return NodeLost

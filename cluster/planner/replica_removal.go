@@ -10,7 +10,7 @@ import (
 )
 
 // move replaces the replicas on leaving nodes, and removes the replicas that are marked as
-// leaving and have no vote (learners).
+// leaving and have no vote.
 func (d *decider) move(s *catalog.Stream) {
 	stay := 0 // replicas that neither leave nor are on a node that does
 	for _, r := range s.Replicas {
@@ -90,18 +90,18 @@ func (d *decider) place(s *catalog.Stream) (to protocol.NodeID, ok bool) {
 	return d.scale.cheapest(s, free), true
 }
 
-// taker is a node that may get the replicas of leaving nodes.
-type taker struct {
+// targetNode is a node that may get the replicas of leaving nodes.
+type targetNode struct {
 	*catalog.Node
 	diskRank, learners int
 }
 
 // takers lists these nodes once for all streams of a call.
-func (d *decider) takers() []taker {
+func (d *decider) takers() []targetNode {
 	if d.known == nil {
 		for n := range d.state.Nodes() {
 			if !n.Draining && d.elections.Present(n.ID) == Up {
-				d.known = append(d.known, taker{n, diskRank(d.elections.Disk(n.ID)), d.state.Load(n.ID).Learners})
+				d.known = append(d.known, targetNode{n, diskRank(d.elections.Disk(n.ID)), d.state.Load(n.ID).Learners})
 			}
 		}
 	}

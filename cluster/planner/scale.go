@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// A scale weighs the nodes by two things: how full their disks are, and how many replicas they
+// nodeLoads weighs the nodes by two things: how full their disks are, and how many replicas they
 // hold. Bytes alone would leave empty streams wherever they began, and counts alone fill one disk
 // beside an empty one. Two separate rules would undo each other's moves. So there is one measure
 // of unevenness, the sum over all nodes of
@@ -45,16 +45,16 @@ func (n *load) fillWith(bytes float64) float64 {
 	return space{n.capacity, n.bytes + n.outgoing + bytes}.fill()
 }
 
-// scale holds the loads of all nodes during one decision.
-type scale struct {
+// nodeLoads holds the loads of all nodes during one decision.
+type nodeLoads struct {
 	sizes                  *Sizes
 	loads                  map[protocol.NodeID]*load
 	meanFill, meanReplicas float64
 	perByte, perReplica    float64
 }
 
-func newScale(state *catalog.State, sizes *Sizes) *scale {
-	k := &scale{sizes: sizes, loads: map[protocol.NodeID]*load{}}
+func newScale(state *catalog.State, sizes *Sizes) *nodeLoads {
+	k := &nodeLoads{sizes: sizes, loads: map[protocol.NodeID]*load{}}
 	capacity := meanCapacity(state, sizes)
 	for n := range state.Nodes() {
 		k.loads[n.ID] = &load{Node: n, space: space{capacity: capacity}}
@@ -97,15 +97,15 @@ func meanCapacity(state *catalog.State, sizes *Sizes) float64 {
 	return max(sum/max(nodes, 1), 1)
 }
 
-func (k *scale) size(s *catalog.Stream) float64 { return k.sizes.stream(s.Incarnation).bytes }
+func (k *nodeLoads) size(s *catalog.Stream) float64 { return k.sizes.stream(s.Incarnation).bytes }
 
 // weight orders nodes from light to heavy. It is about 1 for an average node.
-func (k *scale) weight(n *load) float64 {
+func (k *nodeLoads) weight(n *load) float64 {
 	return n.fill()/k.meanFill + countWeight*n.replicas/k.meanReplicas
 }
 
 // shift counts a stream's replica on node to, in place of the one on from. Either may be "".
-func (k *scale) shift(s *catalog.Stream, from, to protocol.NodeID) {
+func (k *nodeLoads) shift(s *catalog.Stream, from, to protocol.NodeID) {
 	size := k.size(s)
 	if n := k.loads[from]; n != nil {
 		n.bytes -= size
@@ -119,13 +119,13 @@ func (k *scale) shift(s *catalog.Stream, from, to protocol.NodeID) {
 }
 
 // cost is half of what another replica of so many bytes adds to the unevenness, less a constant.
-func (k *scale) cost(n *load, bytes float64) float64 {
+func (k *nodeLoads) cost(n *load, bytes float64) float64 {
 	return k.perByte*bytes*space{n.capacity, n.bytes + bytes/2}.fill() + k.perReplica*n.replicas
 }
 
 // cheapest returns the node on which another replica of a stream adds least to the
 // unevenness. Nodes that it would fill beyond fillHigh come last.
-func (k *scale) cheapest(s *catalog.Stream, nodes []*catalog.Node) protocol.NodeID {
+func (k *nodeLoads) cheapest(s *catalog.Stream, nodes []*catalog.Node) protocol.NodeID {
 	size := k.size(s)
 	return slices.MinFunc(nodes, func(x, y *catalog.Node) int {
 		a := k.loads[x.ID]
@@ -152,7 +152,7 @@ func excessOf(from, to *load) excess {
 // gain rates the move of a replica of so many bytes. It is less than half of what the move takes
 // off the unevenness: the tolerance is left out, and the replica counts half as large again. So
 // a stream must change by much before it moves back.
-func (k *scale) gain(from, to *load, e excess, bytes float64) float64 {
+func (k *nodeLoads) gain(from, to *load, e excess, bytes float64) float64 {
 	step := bytes/max(from.capacity, 1) + bytes/max(to.capacity, 1)
 	return k.perByte*bytes*(e.fill-0.75*step) + k.perReplica*e.replicas
 }

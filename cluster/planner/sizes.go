@@ -7,8 +7,8 @@ import (
 
 // Usage is what one node reports about its disk.
 type Usage struct {
-	// FreeSpace is the number of bytes that the disk can take before it is too full for more replicas
-	// (tight). It is negative beyond that point. "room" is its name on the wire.
+	// FreeSpace is the number of bytes that the disk can take before it is too full for more replicas. It is
+	// negative beyond that point. "room" is its name on the wire.
 	FreeSpace int64 `json:"room"`
 	// Replicas lists the replicas that run on the node.
 	Replicas []Size `json:"replicas"`

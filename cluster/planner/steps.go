@@ -131,16 +131,16 @@ type decider struct {
 	// learners counts the learners that this call adds, by node.
 	learners map[protocol.NodeID]int
 	// These are set when the first replica needs a place.
-	known []taker
-	scale *scale
+	known []targetNode
+	scale *nodeLoads
 }
 
 // led handles a stream whose newest epoch has a leader.
 func (d *decider) led(s *catalog.Stream) {
 	p := d.elections.of(s)
 	switch {
-	case p.over, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
-		d.steps.Grants = append(d.steps.Grants, catalog.Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.heir(s)})
+	case p.leaderResigned, d.elections.Present(s.Leader.Node) == Gone && d.majorityUp(s):
+		d.steps.Grants = append(d.steps.Grants, catalog.Grant{Stream: s.Incarnation, Epoch: s.Epoch + 1, Prefer: p.passed.successor(s)})
 	case p.installed:
 		d.clearLeader(s)
 		if !d.relieve(s, p) {
@@ -168,10 +168,10 @@ func (d *decider) clearLeader(s *catalog.Stream) {
 	}
 }
 
-// heir returns the node that the election after h should prefer, or "". If this coordinator has
+// successor returns the node that the election after h should prefer, or "". If this coordinator has
 // seen no handover, it prefers the target of an operator's pending transfer. Every election clears
 // that request, so it would otherwise be lost.
-func (h succession) heir(s *catalog.Stream) protocol.NodeID {
+func (h succession) successor(s *catalog.Stream) protocol.NodeID {
 	if h.to == "" && s.MayLead(s.Target) {
 		return s.Target
 	}
@@ -208,7 +208,7 @@ func (p *election) deadline(s *catalog.Stream) protocol.Tick {
 	switch {
 	case s.Epoch == 1 && slices.Contains(p.asked, s.Preferred):
 		return p.since + placeTimeout
-	case slices.Contains(p.asked, p.before.heir(s)):
+	case slices.Contains(p.asked, p.before.successor(s)):
 		return max(p.began+moveTargetTimeout, p.since+fenceTimeout)
 	}
 	return p.since + fenceTimeout

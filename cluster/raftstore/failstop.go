@@ -34,9 +34,8 @@ type FailStop struct {
 	// the first write.
 	Timed func(write func() error) error
 
-	broken atomic.Bool
-	// alone: there is no other voter. waits: a write waits for space.
-	alone, waits atomic.Bool
+	broken                     atomic.Bool
+	isOnlyVoter, waitsForSpace atomic.Bool
 
 	closing chan struct{} // closed by Release
 	once    sync.Once
@@ -61,7 +60,7 @@ func (l *FailStop) guard(what string, write func() error) error {
 		write = func() error { return l.Timed(untimed) }
 	}
 	err := write()
-	if l.alone.Load() && noSpace(err) {
+	if l.isOnlyVoter.Load() && noSpace(err) {
 		l.log.Error("disk full: the metadata waits for space", "error", err)
 		if err = l.await(write); err == nil {
 			l.log.Info("the metadata has space again")
@@ -82,8 +81,8 @@ func (l *FailStop) guard(what string, write func() error) error {
 
 // await tries a write again until it does not fail for want of space.
 func (l *FailStop) await(write func() error) error {
-	l.waits.Store(true)
-	defer l.waits.Store(false)
+	l.waitsForSpace.Store(true)
+	defer l.waitsForSpace.Store(false)
 	tick := time.NewTicker(spacePause)
 	defer tick.Stop()
 	for {
@@ -106,17 +105,17 @@ var (
 )
 
 // SetAlone records whether this node is the only voter.
-func (l *FailStop) SetAlone(alone bool) { l.alone.Store(alone) }
+func (l *FailStop) SetAlone(alone bool) { l.isOnlyVoter.Store(alone) }
 
 // Alone tells whether there is no other voter.
-func (l *FailStop) Alone() bool { return l.alone.Load() }
+func (l *FailStop) Alone() bool { return l.isOnlyVoter.Load() }
 
 // Broken tells whether a write has failed.
 func (l *FailStop) Broken() bool { return l.broken.Load() }
 
 // Waits returns an error while a write is waiting for space.
 func (l *FailStop) Waits() error {
-	if l.waits.Load() {
+	if l.waitsForSpace.Load() {
 		return errFull
 	}
 	return nil

@@ -169,7 +169,7 @@ func (l *recentLog) empty(use bool) error {
 
 func (l *recentLog) StoreLog(entry *raft.Log) error { return l.StoreLogs([]*raft.Log{entry}) }
 
-// StoreLogs may be repeated after it has failed for lack of space.
+// StoreLogs appends entries durably. It may be repeated after it has failed for lack of space.
 func (l *recentLog) StoreLogs(entries []*raft.Log) error {
 	l.writing.Lock()
 	defer l.writing.Unlock()

@@ -10,11 +10,11 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
-// In some seeds a copier leaves holes in the offsets. Each node then raises its format at a time of its
+// In some seeds a copier leaves gaps in the offsets. Each node then raises its format at a time of its
 // own, so a follower may get a chunk of version 2 first.
 const extendedEvery = 3
 
-// noMessage stands in the ghost for an offset in a hole.
+// noMessage stands in the ghost for an offset in an offset gap.
 const noMessage = math.MaxUint64
 
 func (w *World) drawExtended() {
@@ -55,8 +55,8 @@ func (fl *faults) loseManifestOne() {
 	}
 }
 
-// copier appends chunks after holes, as an import does. The stream counts as being restored only
-// for that moment, so the holes meet publishers, stored offsets, retention and all faults.
+// copier appends chunks after gaps, as an import does. The stream counts as being restored only for that
+// moment, so the gaps meet publishers, stored offsets, retention and all faults.
 type copier struct {
 	w      *World
 	stream *stream

@@ -33,7 +33,7 @@
 // what the leader's dry run names, and nothing else may go (previews.go). In all seeds, a replica
 // may go only if a majority of the rest has its committed chunks (removals.go).
 //
-// Some seeds have holes in the offsets, and nodes that lose a MANIFEST (copier.go).
+// Some seeds have gaps in the offsets, and nodes that lose a MANIFEST (copier.go).
 //
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must
 // agree. The decisions of the coordinator and of package hosting are the product's own too.

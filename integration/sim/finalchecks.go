@@ -192,7 +192,7 @@ func (ck *checker) checkCounts(n *node, s *stream, log *segstore.Log) {
 		}
 		want := want
 		if _, err := log.GapOffsets(o, log.Next()); errors.Is(err, segstore.ErrDamaged) && ck.w.faults.corruptible == n {
-			want = uint64(log.Next() - o) // holes then count as messages
+			want = uint64(log.Next() - o) // gaps then count as messages
 		}
 		if got := r.Count(o, log.Next()); got != want {
 			ck.w.violate("I4", "%s counts %d messages of %s from offset %d on, and %d are committed", n.id, got, s, o, want)

@@ -48,7 +48,7 @@ type options struct {
 
 	bookmarks bool // clients store offsets through any node
 	onlyMoves bool // leaders change only by plan
-	extended  bool // nodes raise their format late, and a copier leaves holes
+	extended  bool // nodes raise their format late, and a copier leaves gaps
 
 	bodyMax     int
 	batchMax    int // records of a sub-batch; 0: there are none

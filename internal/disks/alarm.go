@@ -28,16 +28,16 @@ func (r AlarmRule) Limits(total uint64) Limits {
 	if r.FreeMin == r.FreeMinDefault && total > 0 {
 		alarm = min(alarm, total/4)
 	}
-	alarm = max(alarm, share(total, r.FreeMinPercent))
+	alarm = max(alarm, percentOf(total, r.FreeMinPercent))
 	return Limits{
-		Low:   max(share(alarm, r.LowPercent), alarm),
+		Low:   max(percentOf(alarm, r.LowPercent), alarm),
 		Alarm: alarm,
-		Floor: min(share(alarm, r.FloorPercent), alarm),
+		Floor: min(percentOf(alarm, r.FloorPercent), alarm),
 	}
 }
 
-// share is percent of n; it does not overflow.
-func share(n uint64, percent int) uint64 {
+// percentOf is percent of n; it does not overflow.
+func percentOf(n uint64, percent int) uint64 {
 	p := uint64(max(percent, 0))
 	return n/100*p + n%100*p/100
 }

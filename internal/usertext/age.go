@@ -23,15 +23,15 @@ var protocolAge = regexp.MustCompile(`^(0*[1-9]\d*)([YMDhms])$`)
 func MaxAge(text string) (string, bool) {
 	if m := protocolAge.FindStringSubmatch(text); m != nil {
 		n, err := strconv.ParseInt(m[1], 10, 64)
-		return text, err == nil && n <= math.MaxInt64/span(m[2]).Milliseconds()
+		return text, err == nil && n <= math.MaxInt64/unitDuration(m[2]).Milliseconds()
 	}
 	age, ok := Age(text)
 	if !ok {
 		return "", false
 	}
 	for _, unit := range []string{"D", "h", "m", "s"} {
-		if age%span(unit) == 0 {
-			return strconv.FormatInt(int64(age/span(unit)), 10) + unit, true
+		if age%unitDuration(unit) == 0 {
+			return strconv.FormatInt(int64(age/unitDuration(unit)), 10) + unit, true
 		}
 	}
 	return "", false

@@ -23,8 +23,8 @@ var spans = map[string]time.Duration{
 	"month": 30 * day, "y": 365 * day, "year": 365 * day,
 }
 
-// span is the length of a unit; 0 if there is none of that name.
-func span(unit string) time.Duration {
+// unitDuration is the length of a unit; 0 if there is none of that name.
+func unitDuration(unit string) time.Duration {
 	if unit == "M" {
 		return spans["month"]
 	}
@@ -59,8 +59,8 @@ func Duration(text string) (d time.Duration, ok bool) {
 		if alone && unit == "" && rest == "" {
 			unit = "s"
 		}
-		part, ok := n.times(uint64(span(unit)))
-		if !ok || span(unit) == 0 || part > math.MaxInt64-int64(d) {
+		part, ok := n.times(uint64(unitDuration(unit)))
+		if !ok || unitDuration(unit) == 0 || part > math.MaxInt64-int64(d) {
 			return 0, false
 		}
 		d += time.Duration(part)

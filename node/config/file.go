@@ -100,7 +100,7 @@ func (f *tomlFile) take(key string, value *unstable.Node) error {
 	if before, twice := f.values[key]; twice {
 		return fmt.Errorf("%s: %s is set already (%s)", f.place(), key, before.place)
 	}
-	g := given{source: "file " + f.path, place: f.place()}
+	g := givenValue{source: "file " + f.path, place: f.place()}
 	if value.Kind != unstable.Array {
 		g.texts = []string{string(value.Data)}
 		f.values[key] = g

@@ -74,7 +74,7 @@ func readFlags(flags *pflag.FlagSet) source {
 		if value, ok := f.Value.(*Flag); ok {
 			if s, ok := byFlag[f.Name]; ok {
 				by := "flag --" + f.Name
-				typed[s.key] = given{texts: value.typed, source: by, place: by}
+				typed[s.key] = givenValue{texts: value.typed, source: by, place: by}
 			}
 		}
 	})

@@ -35,7 +35,7 @@ func (l *layers) readImage(environ []string) (image Image) {
 		case name == ImageVariable:
 			kind = value
 		case rabbitKeys[name] != "":
-			rabbit[rabbitKeys[name]] = given{texts: []string{value}, source: "variable " + name, place: "variable " + name}
+			rabbit[rabbitKeys[name]] = givenValue{texts: []string{value}, source: "variable " + name, place: "variable " + name}
 		case strings.HasPrefix(name, "RABBITMQ_"):
 			image.Ignored = append(image.Ignored, name)
 		}
@@ -54,7 +54,7 @@ func (l *layers) readImage(environ []string) (image Image) {
 		image.LacksPassword = hasUser
 		delete(rabbit, "bootstrap.admin_user")
 	case !hasUser: // as in RabbitMQ
-		rabbit["bootstrap.admin_user"] = given{texts: []string{"guest"}, source: pass.source, place: pass.place}
+		rabbit["bootstrap.admin_user"] = givenValue{texts: []string{"guest"}, source: pass.source, place: pass.place}
 	}
 	l[byRabbitMQ] = rabbit
 	if image.Development && l.replacesGuest(image) {

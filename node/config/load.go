@@ -30,8 +30,8 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 	return c, l.located(c.Validate())
 }
 
-// given is what one source says about a setting.
-type given struct {
+// givenValue is what one source says about a setting.
+type givenValue struct {
 	texts  []string
 	list   bool   // the texts are list items, not typed values
 	source string // "flag --join"
@@ -39,7 +39,7 @@ type given struct {
 }
 
 // A source maps the keys of settings to what it says about them.
-type source map[string]given
+type source map[string]givenValue
 
 // layers are the sources; an earlier one beats the later ones.
 type layers [5]source
@@ -67,13 +67,13 @@ func read(path string, environ []string, flags *pflag.FlagSet) (layers, error) {
 
 // of returns the value that applies to a setting, if any source sets it. Only texts and
 // lists can be empty, so an empty number counts as not set.
-func (l layers) of(s setting) (g given, ok bool) {
+func (l layers) of(s setting) (g givenValue, ok bool) {
 	for _, source := range l {
 		if g, ok := source[s.key]; ok && (s.textual() || strings.TrimSpace(strings.Join(g.texts, "")) != "") {
 			return g, true
 		}
 	}
-	return given{source: sourceDefault}, false
+	return givenValue{source: sourceDefault}, false
 }
 
 // over lays the sources over defaults.
@@ -151,7 +151,7 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 		switch {
 		case ok && !empty:
 			by := "variable " + name
-			into[s.key] = given{texts: []string{s.unquoted(value)}, source: by, place: by}
+			into[s.key] = givenValue{texts: []string{s.unquoted(value)}, source: by, place: by}
 		case !ok && strings.Contains(name, "__"):
 			known := func(s setting) string { return s.variable(prefix) }
 			unknown.add(func() error {

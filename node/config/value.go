@@ -11,7 +11,7 @@ import (
 
 // put reads what a source gives into the setting's field. The spellings are the
 // same for the file, the environment and flags.
-func (s setting) put(g given) error {
+func (s setting) put(g givenValue) error {
 	text := strings.Join(g.texts, ", ")
 	ok := !g.list
 	switch field := s.field.(type) {
@@ -77,7 +77,7 @@ func whole[N int | int64 | uint32](field *N, read func(string) (int64, bool), te
 
 // items splits a list. The word none is the empty list, because an empty variable counts as
 // not set.
-func items(g given) []string {
+func items(g givenValue) []string {
 	list := []string{}
 	for _, text := range g.texts {
 		if g.list {

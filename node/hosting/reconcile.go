@@ -89,9 +89,8 @@ func (h *Host) startOrRetry(s *catalog.Stream) {
 	}
 }
 
-// startFenced starts the replica that a fence (an election's request) asks for. It reads the
-// stream's state under the claim, so that a replica never gets an older state after a newer one
-// (rule D1 in replication/PROTOCOL.md).
+// startFenced starts the replica that a fence asks for. It reads the stream's state under the claim, so
+// that a replica never gets an older state after a newer one (rule D1 in replication/PROTOCOL.md).
 func (h *Host) startFenced(carried *catalog.Stream) error {
 	h.queue.claim(carried.Incarnation)
 	defer h.queue.release(carried.Incarnation)

@@ -14,8 +14,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Comparer compares the digests (running hashes over the messages) of this node's followers
-// with those of their leaders. The zero value is ready to Run.
+// Comparer compares the digests of this node's followers with those of their leaders. The zero value is
+// ready to Run.
 type Comparer struct {
 	config              RepairConfig
 	compared, differing atomic.Uint64

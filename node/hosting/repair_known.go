@@ -17,9 +17,8 @@ type Damage struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Offset chunk.Offset      `json:"offset"` // at which consumers stop
 	First  chunk.Offset      `json:"first_offset"`
-	// Resume is the first offset that stays if an operator's trim deletes all the damage. It is
-	// 0 while the newest retention unit (run of segments) is damaged, because a trim keeps that
-	// one.
+	// Resume is the first offset that stays if an operator's trim deletes all the damage. It is 0 while the
+	// newest retention unit is damaged, because a trim keeps that one.
 	Resume chunk.Offset `json:"resume_offset,omitempty"`
 }
 

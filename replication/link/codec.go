@@ -17,8 +17,8 @@ import (
 //	+--------+----+----+--------+--------+---------+--- - - -+- - - - -+
 //	         |<------------- length bytes ------------------>|
 //
-// appendFrame appends the length and fields of f. It returns ErrTooLarge if a gap (the
-// description of chunks that compaction has dropped) or the payload exceeds its bound.
+// appendFrame appends the length and fields of f. It returns ErrTooLarge if a compacted range or the
+// payload exceeds its bound.
 func appendFrame(dst []byte, f *Frame) ([]byte, error) {
 	be := binary.BigEndian
 	m := &f.Message

@@ -13,17 +13,17 @@ import (
 // conn is one connection of a bundle, the set of connections to one node, with one reader,
 // one writer and the writer's queue.
 type conn struct {
-	b       *bundle
-	from    *peerConn // used to close the connection and to read its version
-	net     net.Conn  // from's underlying connection
-	cork    *cork     // the buffer below TLS, or nil
-	plain   bool      // no TLS, so one system call can write many buffers
-	serves  bool      // carries requests, not streams
-	in      input
-	reader  *bufio.Reader
-	heard   atomic.Int64 // when bytes last arrived, in Unix nanoseconds
-	written atomic.Bool  // something was written since the last tick
-	wake    chan struct{}
+	b               *bundle
+	from            *peerConn // used to close the connection and to read its version
+	net             net.Conn  // from's underlying connection
+	cork            *cork     // the buffer below TLS, or nil
+	plain           bool      // no TLS, so one system call can write many buffers
+	carriesRequests bool      // carries requests, not streams
+	in              input
+	reader          *bufio.Reader
+	heard           atomic.Int64 // when bytes last arrived, in Unix nanoseconds
+	written         atomic.Bool  // something was written since the last tick
+	wake            chan struct{}
 
 	mu      sync.Mutex // guards the fields below
 	closed  bool
@@ -34,14 +34,14 @@ type conn struct {
 	// set, and is made by the first of them.
 	later *time.Timer
 	waits bool
-	asks  asks
+	asks  openRequests
 }
 
 const readerBytes = 64 << 10
 
 func newConn(b *bundle, c *peerConn, serves bool) *conn {
 	config := &b.peer.links.config
-	n := &conn{b: b, from: c, net: c.Conn, cork: c.cork, plain: c.cork == nil, serves: serves, wake: make(chan struct{}, 1)}
+	n := &conn{b: b, from: c, net: c.Conn, cork: c.cork, plain: c.cork == nil, carriesRequests: serves, wake: make(chan struct{}, 1)}
 	n.in = input{conn: n, timeout: config.HeartbeatTimeout}
 	n.reader = bufio.NewReaderSize(&n.in, readerBytes)
 	n.heard.Store(time.Now().UnixNano())

@@ -43,8 +43,8 @@ func (c *cursor) start() protocol.LogStart {
 
 const lineBytes, markBytes = 24, 9
 
-// compactedRange reads a protocol.Gap, which describes chunks that compaction has dropped. It must be
-// the last field. It checks the counts against the remaining bytes before it allocates.
+// compactedRange reads a protocol.CompactedRange. It
+// must be the last field. It checks the counts against the remaining bytes before it allocates.
 func (c *cursor) compactedRange() *protocol.CompactedRange {
 	lines := uint64(c.U32())
 	segments := uint64(c.U32())

@@ -27,8 +27,8 @@ import (
 // proof is invalid. A downgrade fails too: a dialer omits TLS only towards loopback, and an
 // acceptor allows that only from loopback.
 
-// near reports whether a connection stays on this machine.
-func near(conn net.Conn) bool {
+// isSameMachine reports whether a connection stays on this machine.
+func isSameMachine(conn net.Conn) bool {
 	return loopback(conn.LocalAddr()) && loopback(conn.RemoteAddr())
 }
 

@@ -51,11 +51,11 @@ func TestForm_near(t *testing.T) {
 		{"169.254.1.1:1", "169.254.1.1:2", false},
 		{"0.0.0.0:1", "0.0.0.0:2", false},
 	} {
-		if got := near(between(t, r.local, r.remote)); got != r.want {
+		if got := isSameMachine(between(t, r.local, r.remote)); got != r.want {
 			t.Errorf("%s to %s: %v", r.local, r.remote, got)
 		}
 	}
-	if one, two := net.Pipe(); near(one) || near(two) {
+	if one, two := net.Pipe(); isSameMachine(one) || isSameMachine(two) {
 		t.Error("no addresses pass for loopback")
 	}
 }
@@ -83,7 +83,7 @@ func between(t *testing.T, local, remote string) net.Conn {
 // addresses, for speed.
 func TestForm_whatGoesOverTheWire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for _, f := range []form{{"here", near}, {"elsewhere", far}} {
+		for _, f := range []form{{"here", isSameMachine}, {"elsewhere", far}} {
 			w := newTown(t)
 			change := func(c *MuxConfig, _ *Config) { c.near = f.near }
 			a, b := w.host(t, "a", withSecret(1), change), w.host(t, "b", withSecret(1), change)
@@ -118,7 +118,7 @@ func TestForm_plainFromElsewhere(t *testing.T) {
 				h.to = ""
 			}
 			there, _ := w.address("b")
-			_, err := dialer(w, "a", 1, near).dialAt(t.Context(), there, h, func() {})
+			_, err := dialer(w, "a", 1, isSameMachine).dialAt(t.Context(), there, h, func() {})
 			if !errors.Is(err, ErrPlain) || !strings.Contains(err.Error(), "TLS is needed") {
 				t.Errorf("%c: the dialer is told %v", purpose, err)
 			}
@@ -215,7 +215,7 @@ func (r *relay) between(in net.Conn) {
 // The acceptor refuses a relayed handshake, whether the relay uses TLS on both sides or on
 // only one.
 func TestForm_betweenTwoNodes(t *testing.T) {
-	here := form{"plain", near}
+	here := form{"plain", isSameMachine}
 	there := form{"TLS", far}
 	for _, r := range []struct {
 		dialer, acceptor form

@@ -120,13 +120,12 @@ var flagsOf = [256]byte{kindChunk: flagFirst | flagCompacted, kindPending: flagF
 // Bounds of a frame, in bytes.
 const (
 	lengthBytes = 4
-	// fieldsMax leaves space for a protocol.Gap (chunks that compaction has dropped) with 40,000
-	// epochs or 100,000 segments.
+	// fieldsMax leaves space for a protocol.CompactedRange with 40,000 epochs or 100,000 segments.
 	fieldsMax = 1 << 20
 	// pendingMax is twice what package replication puts into one frame.
 	pendingMax = 2 << 20
 	// bodyMax holds the largest frame of a client that is forwarded.
 	bodyMax = 17 << 20
-	// headerSpace holds length and fields of every frame without a gap.
+	// headerSpace holds length and fields of every frame without a compacted range.
 	headerSpace = 96
 )

@@ -48,10 +48,9 @@ const (
 //	|LRJ| MRL |length|min |max |slot|slots bundle| nonce  |  n cluster | n from | n to |
 //	+---+-----+------+----+----+----+----+-------+--------+------+--------+----+----+
 //
-// The length counts the bytes after it. slot is this connection's index among the connections
-// between the two nodes (a bundle). bundle is 0 on the first connection, and the others repeat
-// the number from the acceptor's last answer, the welcome. In a one-shot RPC, to is empty and
-// cluster may be.
+// The length counts the bytes after it. slot is this connection's index among the connections between the
+// two nodes, which form a bundle. bundle is 0 on the first connection, and the others repeat the number from the acceptor's
+// last answer, the welcome. In a one-shot RPC, to is empty and cluster may be.
 type hello struct {
 	purpose     Purpose
 	min, max    byte // versions

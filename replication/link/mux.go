@@ -16,8 +16,8 @@ import (
 type MuxConfig struct {
 	// Listener is the port between nodes; the mux closes it.
 	Listener net.Listener
-	// Cluster is the id of the node's cluster. It may be empty until Belong sets it. Meanwhile only
-	// one-shot RPCs (single questions that need no membership, such as a join) are accepted.
+	// Cluster is the id of the node's cluster. It may be empty until Belong sets it. Meanwhile only one-shot
+	// RPCs are accepted.
 	Cluster  string
 	Node     protocol.NodeID
 	Security Security
@@ -52,7 +52,7 @@ func (c *MuxConfig) setDefaults() {
 	def(&c.Handshakes, 256)
 	def(&c.HandshakesPerAddress, 16)
 	if c.near == nil {
-		c.near = near
+		c.near = isSameMachine
 	}
 	if c.Resolve == nil {
 		c.Resolve = net.DefaultResolver.LookupHost

@@ -106,7 +106,7 @@ func TestMux_whoIsThere(t *testing.T) {
 		{"both, and only a certificate comes", &both, identity(t, ca, "c1", "a"), "a", "c1", ErrUnproven},
 	}
 	for i, r := range slices.Concat(rows, rows) {
-		form := form{"here", near}
+		form := form{"here", isSameMachine}
 		if i >= len(rows) {
 			form.name = "elsewhere"
 			form.near = far
@@ -246,9 +246,9 @@ func TestMux_recordedHandshakeIsRefused(t *testing.T) {
 		near    func(net.Conn) bool
 		want    error
 	}{
-		"secret":           {shared, near, ErrUnproven},
+		"secret":           {shared, isSameMachine, ErrUnproven},
 		"secret, with TLS": {shared, far, errAny},
-		"certificates":     {func(n protocol.NodeID) Security { return identity(t, ca, "c1", n) }, near, errAny},
+		"certificates":     {func(n protocol.NodeID) Security { return identity(t, ca, "c1", n) }, isSameMachine, errAny},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -524,7 +524,7 @@ func TestLinks_overTCP(t *testing.T) {
 	ca := authority(t, "c1")
 	t.Run("certificates", func(t *testing.T) { linksOverTCP(t, identity(t, ca, "c1", "a"), identity(t, ca, "c1", "b"), far) })
 	t.Run("secret", func(t *testing.T) { linksOverTCP(t, withSecret(1), withSecret(1), far) })
-	t.Run("secret without TLS", func(t *testing.T) { linksOverTCP(t, withSecret(1), withSecret(1), near) })
+	t.Run("secret without TLS", func(t *testing.T) { linksOverTCP(t, withSecret(1), withSecret(1), isSameMachine) })
 }
 
 func linksOverTCP(t *testing.T, as, bs Security, near func(net.Conn) bool) {

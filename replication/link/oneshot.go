@@ -34,7 +34,7 @@ const (
 // OneShotRPC asks the node at an address and returns its answer.
 func (m *Mux) OneShotRPC(ctx context.Context, addr string, question []byte) ([]byte, error) {
 	if len(question) > oneShotBytesMax {
-		return nil, fmt.Errorf("knock of %d bytes: %w", len(question), ErrTooLarge)
+		return nil, fmt.Errorf("one-shot RPC of %d bytes: %w", len(question), ErrTooLarge)
 	}
 	c, err := m.dialAt(ctx, addr, hello{purpose: PurposeOneShot, slots: 1}, func() {})
 	if err != nil {
@@ -47,11 +47,11 @@ func (m *Mux) OneShotRPC(ctx context.Context, addr string, question []byte) ([]b
 		return nil, err
 	}
 	if err := writeText(c, question); err != nil {
-		return nil, fmt.Errorf("knock at %s: %w", addr, err)
+		return nil, fmt.Errorf("one-shot RPC to %s: %w", addr, err)
 	}
 	answer, err := readText(c)
 	if err != nil {
-		return nil, fmt.Errorf("knock at %s: %w", addr, err)
+		return nil, fmt.Errorf("one-shot RPC to %s: %w", addr, err)
 	}
 	return answer, nil
 }

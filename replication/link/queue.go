@@ -13,22 +13,22 @@ import (
 //	line B  chunk chunk commit   ─▶ bulk   ─┼─▶ batch ─▶ writer
 //	line C  chunk (no credit)       waits   ┘
 //
-// A line is in the urgent ring if its first item costs nothing, in the bulk ring
+// A stream's queue is in the urgent ring if its first item costs nothing, in the bulk ring
 // if that is a chunk and the line has credit, else in none.
 type queue struct {
 	window              int
 	lineBytes, lineSize int // bounds of a line
 	bytesMax            int
-	lines               map[chunk.Incarnation]*line
-	free                []*line
-	plain               line // requests and responses
-	urgent, bulk        ring.Queue[*line]
-	bytes               int     // in all lines and in the batch being written
-	down                []*line // dropped lines, whose streams may send again when the queue is half empty
+	lines               map[chunk.Incarnation]*streamQueue
+	free                []*streamQueue
+	plain               streamQueue // requests and responses
+	urgent, bulk        ring.Queue[*streamQueue]
+	bytes               int            // in all lines and in the batch being written
+	down                []*streamQueue // dropped lines, whose streams may send again when the queue is half empty
 }
 
-// line is one stream's items, in order.
-type line struct {
+// streamQueue is one stream's items, in order.
+type streamQueue struct {
 	stream chunk.Incarnation
 	items  ring.Queue[item]
 	bytes  int
@@ -57,7 +57,7 @@ func (q *queue) init(c *Config) {
 	q.bytesMax = c.QueueBytes
 	q.lineBytes = c.StreamQueueBytes
 	q.lineSize = c.StreamQueueFrames
-	q.lines = map[chunk.Incarnation]*line{}
+	q.lines = map[chunk.Incarnation]*streamQueue{}
 }
 
 // push queues a frame; false if its stream had to be dropped.
@@ -97,7 +97,7 @@ func (q *queue) push(f *Frame) bool {
 	return true
 }
 
-func (q *queue) line(s chunk.Incarnation) *line {
+func (q *queue) line(s chunk.Incarnation) *streamQueue {
 	l := q.lines[s]
 	if l != nil {
 		return l
@@ -106,7 +106,7 @@ func (q *queue) line(s chunk.Incarnation) *line {
 		l = q.free[n-1]
 		q.free = q.free[:n-1]
 	} else {
-		l = &line{}
+		l = &streamQueue{}
 	}
 	l.stream = s
 	l.credit = q.window
@@ -129,7 +129,7 @@ func (q *queue) pushPlain(c *control, body []byte, held Held) {
 }
 
 // place puts a line into the ring that its first item belongs to.
-func (q *queue) place(l *line) {
+func (q *queue) place(l *streamQueue) {
 	if l.ready || l.items.Len() == 0 {
 		return
 	}
@@ -210,7 +210,7 @@ func (q *queue) credited(s chunk.Incarnation, n int) bool {
 }
 
 // retire forgets a line that is empty and has all its credit.
-func (q *queue) retire(l *line) {
+func (q *queue) retire(l *streamQueue) {
 	if l == &q.plain || l.items.Len() > 0 || l.down || l.credit != q.window {
 		return
 	}
@@ -223,13 +223,13 @@ func (q *queue) retire(l *line) {
 	}
 }
 
-func (q *queue) dropLine(l *line) {
+func (q *queue) dropLine(l *streamQueue) {
 	l.down = true
 	q.down = append(q.down, l)
 	q.clear(l)
 }
 
-func (q *queue) clear(l *line) {
+func (q *queue) clear(l *streamQueue) {
 	for l.items.Len() > 0 {
 		it := l.items.Pop()
 		q.bytes -= it.bytes()
@@ -239,8 +239,8 @@ func (q *queue) clear(l *line) {
 	}
 	l.bytes = 0
 	if l.ready {
-		q.urgent.DeleteFunc(func(o *line) bool { return o == l })
-		q.bulk.DeleteFunc(func(o *line) bool { return o == l })
+		q.urgent.DeleteFunc(func(o *streamQueue) bool { return o == l })
+		q.bulk.DeleteFunc(func(o *streamQueue) bool { return o == l })
 		l.ready = false
 	}
 }
@@ -251,7 +251,7 @@ func (q *queue) drop() {
 		q.clear(l)
 	}
 	q.clear(&q.plain)
-	q.lines = map[chunk.Incarnation]*line{}
+	q.lines = map[chunk.Incarnation]*streamQueue{}
 	q.free = nil
 	q.down = nil
 }

@@ -80,7 +80,7 @@ func (c *conn) take(fields []byte, skip int, f *Frame) error {
 		}
 		return c.handleControl(&ctl)
 	}
-	if c.serves {
+	if c.carriesRequests {
 		return fmt.Errorf("a message among requests: %w", ErrFrame)
 	}
 	sizes, err := decodeFrame(fields, f)
@@ -167,7 +167,7 @@ func (c *conn) handleControl(ctl *control) error {
 	switch {
 	case ctl.kind == kindHeartbeat:
 		return nil
-	case ctl.kind == kindCredit && !c.serves:
+	case ctl.kind == kindCredit && !c.carriesRequests:
 		c.mu.Lock()
 		ok := c.queue.credited(ctl.stream, int(ctl.bytes))
 		c.mu.Unlock()
@@ -176,9 +176,9 @@ func (c *conn) handleControl(ctl *control) error {
 		}
 		c.poke()
 		return nil
-	case ctl.kind == kindRequest && c.serves:
+	case ctl.kind == kindRequest && c.carriesRequests:
 		return c.asked(ctl)
-	case ctl.kind == kindResponse && c.serves:
+	case ctl.kind == kindResponse && c.carriesRequests:
 		return c.answered(ctl)
 	}
 	return fmt.Errorf("kind %#02x on this connection: %w", ctl.kind, ErrFrame)

@@ -61,28 +61,28 @@ func (r *Request) ReplyHeld(status uint16, body []byte, held Held) {
 	c.poke()
 }
 
-// asks are the requests of both directions that wait for an answer.
-type asks struct {
+// openRequests are the requests of both directions that wait for an answer.
+type openRequests struct {
 	last     uint64
-	waiting  map[uint64]*ask     // sent by this node
-	bytes    int                 // the size of their bodies
-	serving  map[uint64]*Request // sent by the peer
-	served   int                 // bytes of their bodies
-	capacity chan struct{}       // closed and replaced whenever an answer arrives
+	waiting  map[uint64]*openRequest // sent by this node
+	bytes    int                     // the size of their bodies
+	serving  map[uint64]*Request     // sent by the peer
+	served   int                     // bytes of their bodies
+	capacity chan struct{}           // closed and replaced whenever an answer arrives
 	// receiving is set while an answer's body is read, and receivedAt is when the last body was complete.
 	receiving  bool
 	receivedAt time.Time
 }
 
-type ask struct {
+type openRequest struct {
 	done     func(Response, error) // nil after the request has timed out
 	bytes    int
 	deadline time.Time
 	into     []byte // takes an answer that fits; may be nil
 }
 
-func (a *asks) init() {
-	a.waiting = map[uint64]*ask{}
+func (a *openRequests) init() {
+	a.waiting = map[uint64]*openRequest{}
 	a.serving = map[uint64]*Request{}
 	a.capacity = make(chan struct{})
 }
@@ -131,7 +131,7 @@ func (l *Links) ask(to protocol.NodeID, method uint16, body, into []byte, deadli
 		return a.capacity, ErrBacklog
 	}
 	a.last++
-	a.waiting[a.last] = &ask{done, len(body), deadline, into}
+	a.waiting[a.last] = &openRequest{done, len(body), deadline, into}
 	a.bytes += len(body)
 	ctl := control{kind: kindRequest, id: a.last, method: method, timeout: uint32(min(left, 1<<31)), body: len(body)}
 	c.queue.pushPlain(&ctl, body, nil)
@@ -293,7 +293,7 @@ func (c *conn) expire(now time.Time) {
 func (c *conn) failAsks(err error) {
 	c.mu.Lock()
 	waiting := c.asks.waiting
-	c.asks.waiting = map[uint64]*ask{}
+	c.asks.waiting = map[uint64]*openRequest{}
 	c.asks.serving = map[uint64]*Request{}
 	close(c.asks.capacity)
 	c.asks.capacity = make(chan struct{})

@@ -64,7 +64,7 @@ func (c *conn) tick() {
 		c.control = appendControl(c.control, &control{kind: kindHeartbeat})
 	}
 	c.mu.Unlock()
-	if c.serves {
+	if c.carriesRequests {
 		c.expire(time.Now())
 	}
 }

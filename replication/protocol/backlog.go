@@ -18,8 +18,8 @@ type mark struct {
 	bytes uint32
 }
 
-// push adds a chunk. After a gap (chunks that the leader has compacted away) it starts over,
-// because everything up to a gap is committed.
+// push adds a chunk. After a compacted range it starts over, because everything up to a compacted range is
+// committed.
 func (b *backlog) push(c *Chunk) {
 	if b.marks.Len() == 0 || c.LSN != b.first+chunk.LSN(b.marks.Len()) {
 		b.marks.Clear()

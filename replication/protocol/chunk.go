@@ -33,7 +33,7 @@ func (c *Chunk) Tail() chunk.Tail { return chunk.Tail{Epoch: c.Epoch, LSN: c.LSN
 func (c *Chunk) has(f chunk.Flags) bool { return c.Flags&f == f }
 
 // CompactedRange stands for chunks that compaction dropped between two that are sent (rule C5 in
-// replication/PROTOCOL.md). The LSNs of the gap end just below the chunk it comes with.
+// replication/PROTOCOL.md). The LSNs of the compacted range end just below the chunk it comes with.
 type CompactedRange struct {
 	Lines    []EpochLine   // epochs that begin inside, the chunk's own included
 	Segments []SegmentMark // segments that begin inside

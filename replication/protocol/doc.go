@@ -55,10 +55,10 @@
 // run id (A5). The journal, retention and compaction may rely only on Persistable. The
 // driver steps InClosed when it closes or removes the replica.
 //
-// Links. After OutConnect the driver steps InConnected if the link is up, and again
-// whenever it comes back. It steps InDisconnected when the link breaks. OutRead asks for
-// chunks that a follower lacks. The driver steps InRead for each, with the segment
-// boundaries of any gap before it, and then InReadEnd.
+// Links. After OutConnect the driver steps InConnected if the link is up, and again whenever it comes
+// back. It steps InDisconnected when the link breaks. OutRead asks for chunks that a follower lacks. The
+// driver steps InRead for each, with the segment boundaries of any compacted range before it, and then
+// InReadEnd.
 //
 // Pending offsets (F5). Package tracking versions, merges and drops them, and the
 // protocol decides when they are sent. InStored announces new ones to the leader. The

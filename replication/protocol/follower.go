@@ -111,9 +111,8 @@ func (l *local) refusal(to NodeID, m *Message, why Reason) Output {
 		Kind: MsgRefuse, Epoch: m.Epoch, Session: m.Session, Reason: why, Promised: l.journal.Promise}}
 }
 
-// promised sends the welcome, its answer to hello, once the journal is synced and no earlier
-// session's truncation is running. It sends another whenever the registration (the number of
-// its entry in the metadata) or the non-voting state changes.
+// promised sends the welcome, its answer to hello, once the journal is synced and no earlier session's
+// truncation is running. It sends another whenever the registration or the non-voting state changes.
 func (f *Follower) promised(out []Output) []Output {
 	if f.phase == followIdle || f.busy || f.synced != f.journal {
 		return out
@@ -214,8 +213,8 @@ func (f *Follower) continues(m *Message, afterCompacted bool) bool {
 	return c.Epoch >= f.table.Last() && c.Epoch <= m.Epoch
 }
 
-// skip crosses a gap: chunks that the leader has compacted away. The missing chunks must be
-// committed, and the message carries their epoch table entries and segment boundaries (C5).
+// skip crosses a compacted range. The missing chunks must be committed, and the message carries their
+// epoch table entries and segment boundaries (C5).
 func (f *Follower) skip(m *Message, out []Output) []Output {
 	end := m.Chunk.LSN - 1
 	if m.Commit < end {
@@ -226,7 +225,7 @@ func (f *Follower) skip(m *Message, out []Output) []Output {
 		f.table.add(l)
 	}
 	f.backlog.release(f.tail)
-	f.commitOffset = f.next // a gap holds no records
+	f.commitOffset = f.next // a compacted range holds no records
 	return append(out, Output{Kind: OutSkipCompacted, LSN: end, Chunk: m.Chunk, Compacted: m.Compacted})
 }
 
@@ -252,8 +251,7 @@ func (f *Follower) ack(out []Output) []Output {
 	return f.post(Message{Kind: MsgAck, LSN: f.reach()}, out)
 }
 
-// hold asks the driver to keep the leader's pending offsets (stored, but not in the log yet)
-// in memory (F5).
+// hold asks the driver to keep the leader's pending offsets in memory (F5).
 func (f *Follower) hold(m *Message, out []Output) []Output {
 	if f.phase != followStreaming {
 		return out

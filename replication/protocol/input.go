@@ -18,9 +18,8 @@ const (
 	InAssign
 	// InConfig brings the newest Config, to leader and followers alike.
 	InConfig
-	// InRegistered offers the Registration (the number of the new entry in the metadata) of a
-	// non-voting replica, with the stream's Epoch (D1). It comes before the InConfig that shows it,
-	// and may be repeated.
+	// InRegistered offers the Registration of a non-voting replica, with the stream's Epoch (D1). It comes
+	// before the InConfig that shows it, and may be repeated.
 	InRegistered
 	// InTransfer asks the leader to hand over to Peer. If Peer is empty, the leader
 	// chooses.

@@ -10,11 +10,11 @@ import (
 // All its inputs go through Replica.Step.
 type Leader struct {
 	*local
-	epoch   chunk.Epoch
-	adopted Configuration // the configuration that defines majorities (D3)
-	me      Member        // the leader's own entry in adopted
-	member  bool          // adopted still has that entry
-	peers   []Progress
+	epoch    chunk.Epoch
+	adopted  Configuration // the configuration that defines majorities (D3)
+	me       Member        // the leader's own entry in adopted
+	isMember bool          // adopted still has that entry
+	peers    []Progress
 	// sessions numbers the sessions with all peers in this epoch, so that a peer that is
 	// removed and added again never sees a number twice.
 	sessions SessionID
@@ -169,10 +169,10 @@ func (l *Leader) counts(m Member, nonVoting bool, r Registration) bool {
 // countsItself reports whether the leader's own log counts towards the quorum. An elected sole
 // voter always counts, even if the metadata still lists it as non-voting.
 func (l *Leader) countsItself() bool {
-	if l.member && !l.me.Learner && l.adopted.Voters() == 1 {
+	if l.isMember && !l.me.Learner && l.adopted.Voters() == 1 {
 		return true
 	}
-	return l.member && l.counts(l.me, l.journal.NonVoting, l.journal.Registration)
+	return l.isMember && l.counts(l.me, l.journal.NonVoting, l.journal.Registration)
 }
 
 // post sends a message of p's session.

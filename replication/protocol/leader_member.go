@@ -14,7 +14,7 @@ func (l *Leader) adopt(now Tick, c Configuration, out []Output) []Output {
 	}
 	l.adopted = c
 	l.settled = false
-	l.me, l.member = c.Find(l.self)
+	l.me, l.isMember = c.Find(l.self)
 	l.count.Quorum = c.Quorum()
 	l.peers = slices.DeleteFunc(l.peers, func(p Progress) bool {
 		_, ok := c.Find(p.Member.Node)
@@ -43,7 +43,7 @@ func (l *Leader) proposeChanges(now Tick, out []Output) []Output {
 	if !l.settled && l.ready && l.count.Held() >= l.commit {
 		l.settled = true
 		out = append(out, l.proposal(ProposeSettled, Member{Node: l.self}))
-		if !l.member || l.me.Learner {
+		if !l.isMember || l.me.Learner {
 			out = l.leave(now, out)
 		}
 	}
@@ -147,7 +147,7 @@ func (l *Leader) flushed(now Tick, out []Output) []Output {
 func (l *Leader) advanceHandover(now Tick, out []Output) []Output {
 	t := &l.transfer
 	if !t.on {
-		if l.settled && (!l.member || l.me.Learner) {
+		if l.settled && (!l.isMember || l.me.Learner) {
 			return l.leave(now, out)
 		}
 		return out

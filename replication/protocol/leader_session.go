@@ -146,8 +146,7 @@ func (l *Leader) windowFull(p *Progress) bool {
 	return p.flight.full(l.windowBytes(p), l.limits.WindowChunks)
 }
 
-// read sends one chunk that was read. LSNs missing before it were compacted away, and make a
-// gap.
+// read sends one chunk that was read. LSNs missing before it were compacted away, and make a compacted range.
 func (l *Leader) read(now Tick, in *Input, out []Output) []Output {
 	p := l.peer(in.Peer)
 	c := &in.Chunk
@@ -179,8 +178,7 @@ func (l *Leader) readEnd(now Tick, in *Input, out []Output) []Output {
 	return l.pump(p, now, out)
 }
 
-// send sends one chunk. The first of a session and each after a gap names the
-// chunk before it (B2).
+// send sends one chunk. The first of a session and each after a compacted range names the chunk before it (B2).
 func (l *Leader) send(p *Progress, c *Chunk, compacted *CompactedRange, now Tick, out []Output) []Output {
 	out = append(out, Output{Kind: OutSend, Peer: p.Member.Node, LSN: c.LSN})
 	m := &out[len(out)-1].Message

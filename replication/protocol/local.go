@@ -73,8 +73,7 @@ type local struct {
 	limits Limits
 
 	// journal applies at once, and synced is what a restart would find. Invariant I2 of
-	// integration/INVARIANTS.md: no message relies on a promise (to refuse lower epochs) before
-	// it is in synced.
+	// integration/INVARIANTS.md: no message relies on a promise before it is in synced.
 	journal   Journal
 	synced    Journal
 	persistID uint64

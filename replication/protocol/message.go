@@ -17,12 +17,11 @@ const (
 	// MsgFound answers MsgFind: Tail is the leader's largest epoch at or below
 	// the one asked for and its last LSN; Start is where its log begins.
 	MsgFound
-	// MsgChunk carries Chunk and Commit, with the chunk's bytes as payload. A session's
-	// first chunk, and one after a Gap, also sets First and names the previous chunk in
-	// Tail.
+	// MsgChunk carries Chunk and Commit, with the chunk's bytes as payload. A session's first chunk, and one
+	// after a CompactedRange, also sets First and names the previous chunk in Tail.
 	MsgChunk
-	// MsgPending carries, as payload, the leader's pending offsets (stored, but not in the log
-	// yet) with a version above ID. If First is set, they replace all that the follower holds.
+	// MsgPending carries, as payload, the leader's pending offsets with a version above ID. If First is set,
+	// they replace all that the follower holds.
 	MsgPending
 	// MsgCommit moves commit and log start: Commit, Start.LSN.
 	MsgCommit

@@ -24,9 +24,8 @@ const (
 
 	// Changes of role.
 
-	// OutLead: this replica leads Epoch. Append its first chunk, the barrier, at LSN. That is a
-	// delta with the flag epoch-start. It holds the pending offsets (stored, but not in the log
-	// yet) from the election, if any.
+	// OutLead: this replica leads Epoch. Append its first chunk, the barrier, at LSN. That is a delta with the
+	// flag epoch-start. It holds the pending offsets from the election, if any.
 	OutLead
 	// OutReady: the barrier of Epoch is committed.
 	OutReady
@@ -40,7 +39,7 @@ const (
 
 	// OutPersist: sync Journal to the node journal, then InPersisted ID.
 	OutPersist
-	// OutSkipCompacted: skip the LSNs up to Chunk.LSN − 1 before the next write. Gap lists the epochs
+	// OutSkipCompacted: skip the LSNs up to Chunk.LSN − 1 before the next write. Compacted lists the epochs
 	// and segments that begin among them.
 	OutSkipCompacted
 	// OutWrite: append Chunk.
@@ -184,7 +183,7 @@ const (
 	ReasonTwoLeaders           // two leaders in one epoch (I1)
 	ReasonTruncateCommitted    // a truncation would truncate committed chunks (B6)
 	ReasonResetCommitted       // a reset would drop committed chunks (C4)
-	ReasonCompactedUncommitted // a gap ends above the commit (C5)
+	ReasonCompactedUncommitted // a compacted range ends above the commit (C5)
 	ReasonTrackingUnknown      // the winner's stored offsets and sequences are incomplete (A6)
 	ReasonStorage              // a write or sync failed
 )

@@ -44,7 +44,7 @@ type Progress struct {
 	commitSent chunk.LSN
 	commitAt   Tick // when a chunk or a commit was last sent
 	startSent  chunk.LSN
-	pendingAt  Tick   // when pending offsets (stored, but not in the log yet) were last sent
+	pendingAt  Tick   // when pending offsets were last sent
 	pendingSet bool   // this session has had the full set
 	pendingTo  uint64 // the version of the newest pending offset that was sent
 
@@ -62,9 +62,9 @@ func (p *Progress) Session() SessionID { return p.session }
 // Streaming reports whether the search is done.
 func (p *Progress) Streaming() bool { return p.phase == phaseStreaming }
 
-// established reports whether chunks flow to the replica that the configuration names. A session
-// under an older registration (the number of the replica's entry in the metadata) does not count.
-// That replica may have been replaced by an empty one, which needs a new session (D1).
+// established reports whether chunks flow to the replica that the configuration names. A session under an
+// older registration does not count. That replica may have been replaced by an empty one, which needs a
+// new session (D1).
 func (p *Progress) established() bool {
 	return p.Streaming() && p.registration >= p.Member.Registration
 }
@@ -74,11 +74,11 @@ func (p *Progress) Acked() chunk.LSN { return p.acked }
 
 // flight is the window of chunks sent and not acked.
 type flight struct {
-	chunks ring.Queue[sent]
+	chunks ring.Queue[sentChunk]
 	bytes  int64
 }
 
-type sent struct {
+type sentChunk struct {
 	lsn   chunk.LSN
 	bytes uint32
 }
@@ -94,7 +94,7 @@ func (f *flight) full(bytesMax int64, chunksMax int) bool {
 }
 
 func (f *flight) add(n chunk.LSN, bytes uint32) {
-	f.chunks.Push(sent{n, bytes})
+	f.chunks.Push(sentChunk{n, bytes})
 	f.bytes += int64(bytes)
 }
 

@@ -10,8 +10,7 @@ import (
 type Role uint8
 
 const (
-	// Following: the replica copies the leader of its promised epoch (the lowest that it
-	// accepts), if there is one.
+	// Following: the replica copies the leader of its promised epoch, if there is one.
 	Following Role = iota
 	// Leading: it appends.
 	Leading
@@ -32,9 +31,8 @@ type Replica struct {
 
 	fence    fence
 	reported Report // this run's last report; Epoch is 0 if none is valid
-	// spent is the highest registration (number of its entry in the metadata) that the replica
-	// may have had before it lost data. The journal does not keep it, so a new run takes it from
-	// its first configuration.
+	// spent is the highest registration that the replica may have had before it lost data. The journal does
+	// not keep it, so a new run takes it from its first configuration.
 	spent Registration
 }
 

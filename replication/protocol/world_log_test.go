@@ -125,7 +125,7 @@ func (d *disk) epochAt(n chunk.LSN) chunk.Epoch {
 	return t.At(n)
 }
 
-// put writes a chunk beyond the tail; LSNs between become holes.
+// put writes a chunk beyond the tail; LSNs between become a compacted range.
 func (d *disk) put(e entry) {
 	for d.tail()+1 < e.c.LSN {
 		d.log = append(d.log, entry{gap: true})

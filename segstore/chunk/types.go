@@ -7,8 +7,8 @@ import (
 )
 
 // Offset numbers one record of a stream. Chunks without messages take no offset, so Next −
-// First is the number of records, less the offset gaps of a stream that was copied from
-// another broker.
+// First is the number of records, less the offset gaps. A stream has gaps if it was copied from
+// RabbitMQ, or has skipped offsets after a forced promotion, a recovery or a restore.
 type Offset uint64
 
 // LSN numbers one chunk of a log, of whatever type; the first is 1, and 0

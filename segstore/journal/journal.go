@@ -42,8 +42,8 @@ type Journal struct {
 	states map[chunk.Incarnation]StreamState
 	file   *file
 	size   int64 // bytes of good records in the file
-	// made means that no journal existed when the store was opened.
-	made bool
+	// isNew means that no journal existed when the store was opened.
+	isNew bool
 	// suspect: a write or sync of the file has failed.
 	suspect bool
 	closed  bool
@@ -84,9 +84,9 @@ type Options struct {
 	Prepare func(Format) error
 }
 
-// Open reads the node's journal, and moves a damaged one to quarantine. If the journal is damaged
-// or missing, the replicas' promises (the lowest epochs that they accept) are unknown. Open then
-// creates a journal that marks every stream as non-voting, and Lost returns the reason.
+// Open reads the node's journal, and moves a damaged one to quarantine. If the journal is damaged or
+// missing, the replicas' promises are unknown. Open then creates a journal that marks every stream as
+// non-voting, and Lost returns the reason.
 func Open(o Options) (*Journal, error) {
 	fsys := o.FS
 	streams := o.Streams
@@ -154,7 +154,7 @@ func (j *Journal) create(streams iter.Seq[chunk.Incarnation], lost error) error 
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	j.id = chunk.Incarnation(binary.BigEndian.Uint64(id[:]))
-	j.made = true
+	j.isNew = true
 	j.states = make(map[chunk.Incarnation]StreamState)
 	for inc := range streams {
 		j.states[inc] = StreamState{NonVoting: NonVotingJournalLost}
@@ -168,7 +168,7 @@ func (j *Journal) Lost() error { return j.lost }
 
 // Made reports whether Open had to create the journal. A node that was a member before has
 // then lost its promises, even for streams without files here.
-func (j *Journal) Made() bool { return j.made }
+func (j *Journal) Made() bool { return j.isNew }
 
 // State returns a stream's state, including changes that are not durable yet.
 func (j *Journal) State(inc chunk.Incarnation) (StreamState, bool) {
@@ -191,8 +191,7 @@ func (j *Journal) Promise(inc chunk.Incarnation, epoch chunk.Epoch, done func(er
 	j.Change(inc, func(s *StreamState) { s.Promise = max(s.Promise, epoch) }, done)
 }
 
-// Progress remembers the durable mark (the highest synced LSN) and the known commit. Neither
-// goes down.
+// Progress remembers the durable mark and the known commit. Neither goes down.
 func (j *Journal) Progress(inc chunk.Incarnation, mark, commit chunk.LSN, done func(error)) {
 	j.Change(inc, progress(mark, commit), done)
 }

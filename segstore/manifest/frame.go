@@ -33,7 +33,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 //	| length   | CRC-32C  | body             |
 //	+----------+----------+------------------+
 //
-// The CRC starts from the stream's id (its incarnation) and covers body, then length.
+// The CRC starts from the stream's id and covers body, then length.
 func AppendFrame(dst []byte, inc chunk.Incarnation, body []byte) []byte {
 	var h [frameHeaderLength]byte
 	binary.BigEndian.PutUint32(h[0:], uint32(len(body)))

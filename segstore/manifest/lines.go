@@ -21,10 +21,10 @@ func CountLines(lines []EpochLine, lsn chunk.LSN) int {
 	return sort.Search(len(lines), func(i int) bool { return lines[i].LSN > lsn })
 }
 
-// EstimateLine completes a table that may have lost the lines of a gap: chunks that the leader had
-// compacted away before this replica got them. The gap runs from the LSN after+1 to end.LSN, and
-// lies at offset. If the table has an epoch below end.Epoch there, the result begins end.Epoch as
-// early in the gap as the known lines allow.
+// EstimateLine completes a table that may have lost the lines of a compacted range: chunks that the leader
+// had compacted away before this replica got them. The compacted range runs from the LSN after+1 to
+// end.LSN, and lies at offset. If the table has an epoch below end.Epoch there, the result begins
+// end.Epoch as early in the compacted range as the known lines allow.
 //
 // The estimate must not be late. A late line extends the previous epoch, so a follower would
 // keep uncommitted chunks of that epoch and take them for committed (rule C2 in

@@ -21,15 +21,14 @@ const (
 	// KindStart: the log starts here; above the tail it drops the whole log (rule C4 in
 	// replication/PROTOCOL.md).
 	KindStart Kind = 4
-	// KindLine: an entry of the epoch table (a line) that no sealed segment's summary holds.
+	// KindLine: an entry of the epoch table that no sealed segment's summary holds.
 	KindLine Kind = 5
 	// KindTruncate: everything above LSN goes (C3); open until KindTruncateDone.
 	KindTruncate Kind = 6
 	// KindTruncateDone: the files agree with the last KindTruncate.
 	KindTruncateDone Kind = 7
-	// KindUnit: the next segment, at LSN, begins a retention unit (a run of segments that are
-	// deleted together). A chunk's flag usually says so, but the leader has compacted that chunk
-	// away (C5).
+	// KindUnit: the next segment, at LSN, begins a retention unit. A chunk's flag usually says so, but the
+	// leader has compacted that chunk away (C5).
 	KindUnit Kind = 8
 )
 

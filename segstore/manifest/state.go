@@ -245,8 +245,8 @@ func (s *State) Records() []Record {
 	}
 	for i := range s.Segments {
 		emit(s.Segments[i].FirstLSN)
-		// Lines must ascend. If an epoch began in a gap before the summary's last line, all
-		// the segment's earlier lines must therefore precede the summary.
+		// Lines must ascend. If an epoch began in a compacted range before the summary's last line, all the
+		// segment's earlier lines must therefore precede the summary.
 		if own := s.Segments[i].Lines; len(own) > 0 {
 			if earlier := takeBelow(own[len(own)-1].LSN); slices.ContainsFunc(earlier, needsRecord) {
 				for _, l := range earlier {

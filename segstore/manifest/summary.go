@@ -45,8 +45,7 @@ func (n Name) String() string { return fmt.Sprintf("%020d.%d", uint64(n.FirstLSN
 type Summary struct {
 	Incarnation chunk.Incarnation
 	Generation  uint32
-	// UnitStart: a retention unit (a run of segments that are deleted together) begins with this
-	// segment.
+	// UnitStart: a retention unit begins with this segment.
 	UnitStart bool
 
 	// FirstLSN and LastLSN bound the chunks that were written to the segment; compaction may
@@ -57,8 +56,7 @@ type Summary struct {
 	// Lines are those of the epochs that begin in this segment, ascending.
 	Lines []EpochLine
 
-	// A hole (an offset gap) belongs to the segment of the chunk after it, so BaseOffset may lie
-	// in one.
+	// An offset gap belongs to the segment of the chunk after it, so BaseOffset may lie in one.
 	BaseOffset, NextOffset    chunk.Offset
 	DigestBefore, DigestAfter chunk.Digest
 	// FirstTimestamp and LastTimestamp are those of user chunks; 0 without any.
@@ -67,7 +65,7 @@ type Summary struct {
 	UserChunks, Entries, Records uint64
 	GapOffsets                   uint64 // offsets without a record
 	UserBytes                    int64  // client headers and data of user chunks
-	TrailerBytes, FilterBytes    int64  // of user chunks; the size of a hole counts as filter
+	TrailerBytes, FilterBytes    int64  // of user chunks; the size of an offset gap counts as filter
 	DeltaChunks, SnapshotChunks  uint64
 	DeltaBytes, SnapshotBytes    int64 // whole chunks
 	SequenceBytes                SequenceBytes
@@ -179,8 +177,8 @@ func (s *Summary) Tail() chunk.Tail { return chunk.Tail{Epoch: s.LastEpoch, LSN:
 // Chunks counts the chunks that are in the file.
 func (s *Summary) Chunks() uint64 { return s.UserChunks + s.DeltaChunks + s.SnapshotChunks }
 
-// ControlBytes returns the bytes that count towards a roll for compaction's sake: deltas
-// (changed stored offsets) and barriers (each leader's first chunk), never the snapshot.
+// ControlBytes returns the bytes that count towards a roll for compaction's sake: deltas and barriers,
+// never the snapshot.
 func (s *Summary) ControlBytes() int64 { return s.DeltaBytes }
 
 // TrackingBytes returns what stored offsets take: trailers, deltas with barriers,

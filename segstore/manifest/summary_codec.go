@@ -10,8 +10,8 @@ import (
 const (
 	summaryFixedLength = 264
 	lineLength         = 24
-	// linesMax bounds the epoch table entries (lines) of a summary; more elections than that
-	// within one segment would need it to roll.
+	// linesMax bounds the epoch table entries of a summary; more elections than that within one segment would
+	// need it to roll.
 	linesMax = 1 << 16
 
 	summaryUnitStart = 1 << 0

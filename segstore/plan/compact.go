@@ -82,20 +82,20 @@ func Compact(in *CompactInput) Compaction {
 	if from, to := nextRun(in, n, without); from < to {
 		c := Compaction{Kind: CompactMerge, From: from, To: to}
 		for i := from; i < to; i++ {
-			c.KeptBytes += kept(&in.Segments[i])
+			c.KeptBytes += keptBytes(&in.Segments[i])
 		}
 		return c
 	}
-	return Compaction{Until: until, Spare: spare(in, n)}
+	return Compaction{Until: until, Spare: growthUntilUrgent(in, n)}
 }
 
-// spare returns how much tracking may grow before compaction becomes urgent, or 0 if growth
+// growthUntilUrgent returns how much tracking may grow before compaction becomes urgent, or 0 if growth
 // changes nothing.
-func spare(in *CompactInput, n int) int64 {
+func growthUntilUrgent(in *CompactInput, n int) int64 {
 	if TrackingBytes(in.Segments[:n]) == 0 {
 		return 0
 	}
-	return max(aim(in.Segments)/boundQuarters*pressingQuarters+1-TrackingBytes(in.Segments), 0)
+	return max(targetBound(in.Segments)/boundQuarters*pressingQuarters+1-TrackingBytes(in.Segments), 0)
 }
 
 // Droppable returns how many bytes compaction could drop now, whether it is
@@ -136,8 +136,8 @@ func TrackingBound(segments []manifest.Summary) int64 {
 	return bound(user, largest)
 }
 
-// aim is the bound that compaction works towards. It uses the newest complete snapshot.
-func aim(segments []manifest.Summary) int64 {
+// targetBound is the bound that compaction works towards. It uses the newest complete snapshot.
+func targetBound(segments []manifest.Summary) int64 {
 	var user, newest int64
 	for i := range segments {
 		user += segments[i].UserBytes
@@ -161,8 +161,8 @@ func snapshotOf(s *manifest.Summary) int64 {
 	return s.SnapshotBytes - s.SequenceBytes.Snapshot
 }
 
-// pressing tells whether tracking is so near to a bound that work is due.
-func pressing(tracking, bound int64) bool { return tracking > bound/boundQuarters*pressingQuarters }
+// isNearBound tells whether tracking is so near to a bound that work is due.
+func isNearBound(tracking, bound int64) bool { return tracking > bound/boundQuarters*pressingQuarters }
 
 // HeldTracking returns the bytes of stored offsets from the second newest complete snapshot
 // on. Compaction can't drop them before another snapshot is written. It also returns the
@@ -215,39 +215,39 @@ func (in *CompactInput) hasFreeSpace(kept int64) bool {
 	return uint64(kept)*freeForEachKeptMin <= in.FreeBytes
 }
 
-// kept returns the bytes of a segment that stay: user chunks without trailers.
-func kept(s *manifest.Summary) int64 {
+// keptBytes returns the bytes of a segment that stay: user chunks without trailers.
+func keptBytes(s *manifest.Summary) int64 {
 	return chunk.StorageHeaderLength*int64(s.UserChunks) + s.UserBytes + s.FilterBytes
 }
 
-func droppable(s *manifest.Summary) int64 { return s.Size - kept(s) }
+func droppable(s *manifest.Summary) int64 { return s.Size - keptBytes(s) }
 
 func without(s *manifest.Summary) bool { return droppable(s) == 0 }
 
 // bestDrop returns the segment whose tracking should go next. Among those worth the work, it
 // frees the most for each copied byte.
 func bestDrop(in *CompactInput, n int) (best Compaction) {
-	pressed := pressing(TrackingBytes(in.Segments), aim(in.Segments))
+	pressed := isNearBound(TrackingBytes(in.Segments), targetBound(in.Segments))
 	// Tracking in the way of a merge goes too.
 	from, to := nextRun(in, n, func(s *manifest.Summary) bool { return true })
 	for i := range n {
 		s := &in.Segments[i]
 		drop := droppable(s)
-		keep := kept(s)
+		keep := keptBytes(s)
 		if drop == 0 || !in.readable(i) || !in.hasFreeSpace(keep) {
 			continue
 		}
 		worth := 2*drop >= s.Size || drop >= dropBytesMin ||
 			pressed && s.TrackingBytes() > 0 || from <= i && i < to
-		if worth && (best.Kind == CompactNone || denser(drop, keep, best.DroppedBytes, best.KeptBytes)) {
+		if worth && (best.Kind == CompactNone || freesMorePerByte(drop, keep, best.DroppedBytes, best.KeptBytes)) {
 			best = Compaction{Kind: CompactDrop, From: i, To: i + 1, KeptBytes: keep, DroppedBytes: drop}
 		}
 	}
 	return best
 }
 
-// denser reports whether the first job frees more for each byte that it copies.
-func denser(drop, keep, otherDrop, otherKeep int64) bool {
+// freesMorePerByte reports whether the first job frees more for each byte that it copies.
+func freesMorePerByte(drop, keep, otherDrop, otherKeep int64) bool {
 	hi, lo := bits.Mul64(uint64(drop), uint64(otherKeep)+1)
 	otherHi, otherLo := bits.Mul64(uint64(otherDrop), uint64(keep)+1)
 	return hi > otherHi || hi == otherHi && lo > otherLo
@@ -269,7 +269,7 @@ func nextRun(in *CompactInput, n int, fit func(*manifest.Summary) bool) (from, t
 			s := &in.Segments[i]
 			user += s.UserBytes
 			most = max(most, s.UserBytes)
-			keep += kept(s)
+			keep += keptBytes(s)
 			lines += len(s.Lines)
 			if i > from && s.UnitStart || !in.readable(i) || !fit(s) || user > in.SegmentBytes || lines > mergeLinesMax || !in.hasFreeSpace(keep) {
 				break

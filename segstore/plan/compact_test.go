@@ -91,7 +91,7 @@ func (in *CompactInput) carryOut(c Compaction) {
 			by.DroppedLSN = s.LastLSN
 		}
 	}
-	by.Size = kept(&by)
+	by.Size = keptBytes(&by)
 	in.Segments = slices.Replace(slices.Clone(in.Segments), c.From, c.To, by)
 }
 
@@ -218,7 +218,7 @@ func TestCompact_anyLog(t *testing.T) {
 		if in.FreeBytes > 1<<39 && len(in.Unreadable) == 0 {
 			n, _ := compactable(in)
 			left := Droppable(in)
-			if pressing(TrackingBytes(in.Segments), aim(in.Segments)) && trackingOf(in.Segments[:n]) > 0 {
+			if isNearBound(TrackingBytes(in.Segments), targetBound(in.Segments)) && trackingOf(in.Segments[:n]) > 0 {
 				t.Fatalf("seed %d: %d bytes of tracking press, and %d could go", seed, TrackingBytes(in.Segments), left)
 			}
 		}

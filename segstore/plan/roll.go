@@ -13,9 +13,8 @@ const (
 	RollSize
 	// RollAge: the unit's first user chunk is old enough.
 	RollAge
-	// RollControl: tracking (stored offsets and sequences) has piled up where compaction can't
-	// drop it, or the active segment is damaged. Only a new segment changes that. It begins no
-	// unit.
+	// RollControl: tracking has piled up where compaction can't drop it, or the active segment is damaged.
+	// Only a new segment changes that. It begins no unit.
 	RollControl
 	// RollDamage: the unit is damaged, and no other replica can repair it. An operator's trim can
 	// delete it only once another has begun. Roll never returns this, because it does not know the
@@ -63,8 +62,7 @@ type RollInput struct {
 	Now       chunk.Timestamp
 	// MaxAge is the stream's age limit in milliseconds; 0 = none.
 	MaxAge int64
-	// ControlBytes are those of deltas and barriers (each leader's first chunk) in the active
-	// segment, UserBytes those of its user chunks.
+	// ControlBytes are those of deltas and barriers in the active segment, UserBytes those of its user chunks.
 	ControlBytes, UserBytes int64
 	// SnapshotBytes is what the newest snapshot took, or the next one may take.
 	SnapshotBytes   int64
@@ -87,7 +85,7 @@ func Roll(in *RollInput) RollKind {
 		return RollSize
 	case in.Appending != AppendingDelta && in.UnitUsed && in.MaxAge > 0 && int64(in.Now-in.UnitFirst) > in.MaxAge/4:
 		return RollAge
-	case in.Holds && in.Appending != AppendingNothing && (in.controlHeavy() || pressing(in.HeldBytes, in.HeldBound)):
+	case in.Holds && in.Appending != AppendingNothing && (in.controlHeavy() || isNearBound(in.HeldBytes, in.HeldBound)):
 		return RollControl
 	case in.Holds && in.Damaged:
 		return RollControl

@@ -62,10 +62,10 @@ type Timekeeper struct {
 	settled bool  // a majority has agreed on the time, now or at some moment before
 
 	// At the monotonic time at, the median clock showed most, and the kept time was time.
-	at         int64
-	most, time chunk.Timestamp
-	asked      bool // a majority of the clocks was known then
-	lone       bool // there are no other members
+	at           int64
+	most, time   chunk.Timestamp
+	asked        bool // a majority of the clocks was known then
+	isOnlyMember bool // there are no other members
 
 	// newest is the timestamp of the newest record that was found on disk.
 	newest chunk.Timestamp
@@ -85,7 +85,7 @@ type Timekeeper struct {
 
 	jumped   suspicion // the median clock is far ahead of the kept time
 	outvoted suspicion // a majority of all members keeps another time
-	laggards laggards
+	laggards laggingTimelines
 }
 
 // A suspicion is something that the readings show, but that newer ones must confirm.
@@ -148,7 +148,7 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	}
 	monotonic = max(monotonic, k.at)
 	asked := c.majority()
-	k.lone = c.Members == 1
+	k.isOnlyMember = c.Members == 1
 	if !k.settled {
 		change = k.settle(wall, monotonic, &c)
 		if !k.settled {
@@ -297,11 +297,11 @@ func (k *Timekeeper) Told(wall chunk.Timestamp, monotonic int64) OtherClock {
 // than age below it. It returns false while the time is unknown or outvoted, and then
 // nothing expires.
 func (k *Timekeeper) ForAge(age, monotonic int64) (chunk.Timestamp, bool) {
-	if !k.settled || k.outvoted.holds || k.lone && k.newest > 0 && monotonic-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
+	if !k.settled || k.outvoted.holds || k.isOnlyMember && k.newest > 0 && monotonic-k.since < LoneWait && k.Now(k.since) > k.newest+LoneJump {
 		return 0, false
 	}
 	slack := int64(ClockSlack)
-	if k.lone {
+	if k.isOnlyMember {
 		slack = 0 // no other node has written timestamps by a clock of its own
 	}
 	return k.before(monotonic, age+slack) + chunk.Timestamp(age), true

@@ -5,8 +5,8 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
-// This file applies a policy to the messages that have left a log for a bucket (tiered storage). They
-// are deleted in whole parts. A part is one object in the bucket, with a run of chunks.
+// This file applies a policy to the messages that have left a log for a bucket. They are deleted in whole
+// parts. A part is one object in the bucket, with a run of chunks.
 //
 //	stream   First                   Last
 //	           ├───────── Past ────────┼────────── log ──────────▶
@@ -64,7 +64,7 @@ type Past struct {
 	Now    chunk.Timestamp
 }
 
-// PastOf describes the messages before a log, without a policy. holes counts their offsets without a message.
+// PastOf describes the messages before a log, without a policy. gapOffsets counts their offsets without a message.
 func PastOf(saved *Saved, start chunk.Offset, gapOffsets uint64, segments []manifest.Summary) *Past {
 	p := &Past{First: saved.First, Last: Mark{Offset: start}}
 	var local, unsaved uint64

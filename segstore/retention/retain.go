@@ -18,8 +18,7 @@ type Policy struct {
 	Trim Trim
 	// Source, if set, spares the messages that the source of a mirror still has.
 	Source *Source
-	// Floor is set if the stream is saved to a bucket (tiered storage). The log start does not
-	// pass it.
+	// Floor is set if the stream is saved to a bucket. The log start does not pass it.
 	Floor *chunk.Offset
 	// Local means that the removed messages stay in the bucket, so an oversized unit need not wait.
 	Local bool
@@ -84,7 +83,7 @@ type RetainInput struct {
 // do.
 func Retain(in *RetainInput) int {
 	starts := unitStarts(in.Segments)
-	keep, _ := wanted(in, starts)
+	keep, _ := firstKeptUnit(in, starts)
 	for keep > 0 && (!MayStart(in, starts[keep]) || aboveFloor(in, starts[keep])) {
 		keep--
 	}
@@ -103,12 +102,12 @@ func Expired(in RetainInput) chunk.Offset {
 	return 0
 }
 
-// wanted returns the first unit that the policy keeps, ignoring MayStart, and why the
+// firstKeptUnit returns the first unit that the policy keeps, ignoring MayStart, and why the
 // earlier ones should go.
-func wanted(in *RetainInput, starts []int) (keep int, why Decision) {
+func firstKeptUnit(in *RetainInput, starts []int) (keep int, why Decision) {
 	keep, why = withinLimits(in, starts)
 	if in.Policy.Source != nil {
-		keep = min(keep, unspared(in, starts))
+		keep = min(keep, deletableUnits(in, starts))
 	}
 	if n := trimmed(in, starts); n > keep {
 		return n, Trimmed
@@ -120,8 +119,8 @@ func aboveFloor(in *RetainInput, segment int) bool {
 	return in.Policy.Floor != nil && in.Segments[segment].BaseOffset > *in.Policy.Floor
 }
 
-// unspared returns the number of units that a mirror may delete.
-func unspared(in *RetainInput, starts []int) int {
+// deletableUnits returns the number of units that a mirror may delete.
+func deletableUnits(in *RetainInput, starts []int) int {
 	source := in.Policy.Source
 	caps := *in
 	if !source.BytesCap {
@@ -206,10 +205,10 @@ func expired(in *RetainInput, starts []int, unit int) bool {
 // replication/PROTOCOL.md): everything before is sealed and committed, and a complete
 // snapshot of the stored offsets and sequences lies at or after it, at or below the commit
 // and the durable tail.
-func MayStart(in *RetainInput, segment int) bool { return holds(in, segment) == HoldNone }
+func MayStart(in *RetainInput, segment int) bool { return holdReason(in, segment) == HoldNone }
 
-// holds returns the reason why the log can't start at a segment.
-func holds(in *RetainInput, segment int) Hold {
+// holdReason returns the reason why the log can't start at a segment.
+func holdReason(in *RetainInput, segment int) Hold {
 	if segment == 0 {
 		return HoldNone
 	}

@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A timeline is a node's cluster time at a reading of this node's monotonic clock, and the
-// clock changes (shifts) that led to it.
+// A timeline is a node's cluster time at a reading of this node's monotonic clock, and the clock changes
+// that led to it.
 type timeline struct {
 	monotonic int64
 	time      chunk.Timestamp
@@ -42,15 +42,15 @@ func (t timeline) covers(o timeline) bool {
 	return t.monotonic >= o.monotonic && t.at(o.monotonic) <= o.time+ClockSlack
 }
 
-// laggards are the timelines of nodes that were seen with an earlier time than this node's.
+// laggingTimelines are the timelines of nodes that were seen with an earlier time than this node's.
 // Messages that such a node stamped look older than they are.
-type laggards []timeline
+type laggingTimelines []timeline
 
 // laggardsMax bounds the timelines. Each jump of the clocks adds about one. Losing the oldest does
 // little harm: it only keeps the messages from the seconds around its jump from expiring early.
 const laggardsMax = shiftsMax
 
-func (l *laggards) add(t timeline) {
+func (l *laggingTimelines) add(t timeline) {
 	if slices.ContainsFunc(*l, func(o timeline) bool { return o.covers(t) }) {
 		return
 	}
@@ -61,7 +61,7 @@ func (l *laggards) add(t timeline) {
 }
 
 // earliest returns the earliest time that any node kept at a moment, if this node kept own.
-func (l laggards) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
+func (l laggingTimelines) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
 	for _, t := range l {
 		if monotonic < t.monotonic {
 			own = min(own, t.at(monotonic))

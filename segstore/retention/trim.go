@@ -17,9 +17,8 @@ type Trim struct {
 	Newest chunk.Timestamp // of the last message that goes
 }
 
-// TrimUnits returns the Trim that deletes as many retention units (runs of segments) as
-// possible, and their number. It keeps the newest unit, and every message from the given
-// offset or time on.
+// TrimUnits returns the Trim that deletes as many retention units as possible, and their number. It keeps
+// the newest unit, and every message from the given offset or time on.
 func TrimUnits(units []Unit, offset chunk.Offset, time chunk.Timestamp) (trim Trim, n int) {
 	for i := range len(units) - 1 {
 		u := &units[i]

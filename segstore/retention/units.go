@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// Decision is whether retention deletes a unit (a run of segments), and why.
+// Decision is whether retention deletes a unit, and why.
 type Decision uint8
 
 // The decisions.
@@ -96,7 +96,7 @@ func Units(in *RetainInput) []Unit {
 	units := sumUp(in)
 	rolled := afterRoll(in, units)
 	starts := unitStarts(rolled.Segments)
-	keep, why := wanted(rolled, starts)
+	keep, why := firstKeptUnit(rolled, starts)
 	gone := Retain(in)
 	var rest int64 // the bytes of a unit and all newer ones
 	for i := range units {
@@ -119,7 +119,7 @@ func Units(in *RetainInput) []Unit {
 			u.Hold = HoldOpen
 		default:
 			u.Verdict = why
-			u.Hold = holds(in, starts[keep])
+			u.Hold = holdReason(in, starts[keep])
 			if u.Hold == HoldNone && aboveFloor(in, starts[keep]) {
 				u.Hold = HoldFloor
 			}

@@ -122,8 +122,8 @@ var errBadIndex = errors.New("segstore: bad index file")
 //	| magic  | count  | CRC-32C|   0    | entry 0 | …
 //	+--------+--------+--------+--------+---------+-- -
 //
-// An entry is base offset, LSN, timestamp, position and in version 2 holes, u64 each. The CRC
-// starts from the incarnation and covers the entries.
+// An entry is base offset, LSN, timestamp, position and in version 2 gap offsets, u64 each. The CRC starts from
+// the incarnation and covers the entries.
 func EncodeIndex(inc chunk.Incarnation, x Index) []byte {
 	be := binary.BigEndian
 	withGaps := hasGaps(x)

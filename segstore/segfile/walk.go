@@ -17,15 +17,14 @@ const walkWindow = 256 << 10
 // many small chunks, little to waste before a big one.
 const headWindow = 64 << 10
 
-// Walker steps through the chunks of a file, reading few and big pieces. Each chunk's head
-// (all before its data) is checked by its CRC; data only if asked for. It does not check
-// that the chunks continue each other.
+// Walker steps through the chunks of a file, reading few and big pieces. Each chunk's head is checked by
+// its CRC; data only if asked for. It does not check that the chunks continue each other.
 type Walker struct {
 	file io.ReaderAt
 	inc  chunk.Incarnation
 	// Position is where the next chunk starts, limit where the chunks end.
 	Position, limit int64
-	data            bool // read and check the data sections too
+	checksData      bool // read and check the data sections too
 
 	window   []byte // bytes of the file from windowAt on
 	windowAt int64
@@ -35,7 +34,7 @@ type Walker struct {
 // NewWalker returns a Walker over [from, limit). With data set, it verifies data sections
 // too.
 func NewWalker(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data bool) *Walker {
-	return &Walker{file: file, inc: inc, Position: from, limit: limit, data: data}
+	return &Walker{file: file, inc: inc, Position: from, limit: limit, checksData: data}
 }
 
 // Next returns the next chunk and where it starts; head and data alias the
@@ -57,7 +56,7 @@ func (w *Walker) Next() (h chunk.Header, head, data []byte, at int64, err error)
 		return h, nil, nil, at, err
 	}
 	length := headLength
-	if w.data {
+	if w.checksData {
 		length += dataLength
 	}
 	if b, err = w.need(length); err != nil {
@@ -70,7 +69,7 @@ func (w *Walker) Next() (h chunk.Header, head, data []byte, at int64, err error)
 	if w.limit-at < int64(h.Length()) {
 		return h, nil, nil, at, fmt.Errorf("%w: %d of %d bytes of chunk %d", chunk.ErrShort, w.limit-at, h.Length(), h.LSN)
 	}
-	if w.data {
+	if w.checksData {
 		data = b[headLength:length]
 		if err := h.VerifyData(data); err != nil {
 			return h, nil, nil, at, err
@@ -91,7 +90,7 @@ func (w *Walker) need(n int) ([]byte, error) {
 		return w.window[skip:], nil
 	}
 	want := headWindow
-	if w.data {
+	if w.checksData {
 		want = walkWindow
 	}
 	want = int(min(int64(max(n, want)), w.limit-w.Position))

@@ -1,7 +1,7 @@
 // Package amqp091 encodes and decodes the frames of AMQP 0-9-1, in RabbitMQ's dialect.
 //
-// It knows the bytes and nothing of their meaning: package broker has the sessions, and package
-// amqp has the encoding of messages inside a stream. Start with Frame, Method and Table.
+// It knows the bytes and nothing of their meaning: package broker/amqp has the sessions, and
+// wire/amqp has the encoding of messages inside a stream. Start with Frame, Method and Table.
 //
 // After the protocol header, both sides send frames:
 //

@@ -194,12 +194,12 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 	}
 	g.mu.Lock()
 	switch {
-	case !c.over:
+	case !c.finished:
 		if g.scheduler.leave(c) {
 			here.refund(id) // it was never checked
 		}
 		return fmt.Errorf("%w: %w", ErrLate, ctx.Err())
-	case !c.right:
+	case !c.passwordMatches:
 		return ErrWrong
 	}
 	g.trustLocked(at, time.Now())

@@ -40,16 +40,16 @@ type source struct {
 
 // check is one password verification, shared by all clients that wait for it.
 type check struct {
-	at       attempt
-	stored   string
-	password []byte // its own copy
-	from     *source
-	here     *pair // counts this guess; nil for loopback
-	asked    int   // clients that wait for it
-	running  bool
-	over     bool // finished; right holds the result
-	right    bool
-	done     chan struct{} // closed once it is over
+	at              attempt
+	stored          string
+	password        []byte // its own copy
+	from            *source
+	here            *pair // counts this guess; nil for loopback
+	asked           int   // clients that wait for it
+	running         bool
+	finished        bool // passwordMatches holds the result
+	passwordMatches bool
+	done            chan struct{} // closed once it is over
 }
 
 // ask queues a check, or joins an identical one. It returns nil if the queue is full.
@@ -120,8 +120,8 @@ func (t *scheduler) end(c *check, right bool, now time.Time) {
 		c.from.wrong++
 		c.from.rest = now.Add(slowedPause)
 	}
-	c.over = true
-	c.right = right
+	c.finished = true
+	c.passwordMatches = right
 	delete(t.checks, c.at)
 	close(c.done)
 	if c.from.idle(now) {

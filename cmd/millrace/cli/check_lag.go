@@ -20,7 +20,7 @@ type lagLimits struct {
 
 func checkLag(t *terminal.Terminal) *cobra.Command {
 	var limits lagLimits
-	var reference, stream, warningAge, criticalAge string
+	var consumerName, stream, warningAge, criticalAge string
 	return newCheck(t, "lag", "is any consumer too far behind?",
 		`Checks every consumer that consumer lag lists, connected or not. It reports
 the consumers whose lag reaches a threshold, in messages or in age. Unless something
@@ -39,7 +39,7 @@ offset nor a subscription, all messages count as unread.`,
 			cmd.Flags().Uint64Var(&limits.critical, "critical", 0, "lag in messages that is critical; 0 = never")
 			cmd.Flags().StringVar(&warningAge, "warning-age", "", "age of the first unread message that gives a warning, such as 5m or 2h")
 			cmd.Flags().StringVar(&criticalAge, "critical-age", "", "age of the first unread message that is critical")
-			cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
+			cmd.Flags().StringVar(&consumerName, "group", "", "only this consumer name")
 			cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 		},
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
@@ -60,19 +60,19 @@ offset nor a subscription, all messages count as unread.`,
 			for _, name := range leaderless {
 				f.because(checkUnknown, "%s has no leader to ask", name)
 			}
-			judgeLag(f, list, reference, limits)
+			judgeLag(f, list, consumerName, limits)
 			return nil
 		})
 }
 
-func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimits) {
+func judgeLag(f *checkResult, list []readerLag, consumerName string, limits lagLimits) {
 	most := uint64(0)
 	oldest := time.Duration(0)
 	ageless := 0
 	var expired uint64
 	consumers := map[[3]string]bool{} // a consumer of a super stream counts once
 	for _, l := range list {
-		if reference != "" && l.Name != reference {
+		if consumerName != "" && l.Name != consumerName {
 			continue
 		}
 		consumers[[3]string{l.VHost, cmp.Or(l.SuperStream, l.Stream), l.Name}] = true
@@ -109,8 +109,8 @@ func judgeLag(f *checkResult, list []readerLag, reference string, limits lagLimi
 		}
 	}
 	seen := len(consumers)
-	if seen == 0 && reference != "" {
-		f.because(checkUnknown, "found no stored offset of %s", reference)
+	if seen == 0 && consumerName != "" {
+		f.because(checkUnknown, "found no stored offset of %s", consumerName)
 	} else if seen == 0 {
 		f.because(checkUnknown, "found no stored offset")
 	}

@@ -102,7 +102,7 @@ func argumentLister(cmd *cobra.Command, word string) lister {
 		return feedNames
 	}
 	return map[string]lister{
-		"CONSUMER": referenceNames, "FROM": referenceNames, "TO": referenceNames, "USER": userNames, "VHOST": vhostNames,
+		"CONSUMER": trackedNames, "FROM": trackedNames, "TO": trackedNames, "USER": userNames, "VHOST": vhostNames,
 		"ID": connectionNames, "TAG": fixed(admin.Tags...), "LIMIT": fixed(limitNames[group]...),
 	}[word]
 }
@@ -136,7 +136,7 @@ func flagLister(cmd *cobra.Command, name string) lister {
 	}
 	return map[string]lister{
 		"vhost": vhostNames, "into-vhost": vhostNames, "node": nodeNames, "of": userNames, "profile": profileNames,
-		"group": consumerNames, "name": referenceNames, "skip-stream": streamNames, "tags": fixed(admin.Tags...),
+		"group": consumerNames, "name": trackedNames, "skip-stream": streamNames, "tags": fixed(admin.Tags...),
 		"kind": fixed("offset", "writer"), "offset": fixed("first", "last", "next"), "routing": fixed(routing.Hash, routing.Key),
 		"log-level": fixed("trace", "debug", "info", "warn", "error", "off"), "log-format": fixed("text", "json"),
 	}[name]

@@ -24,7 +24,7 @@ func consumerCommand(t *terminal.Terminal) *cobra.Command {
 
 func consumerList(t *terminal.Terminal) *cobra.Command {
 	var c clientFlags
-	var stream, reference string
+	var stream, consumerName string
 	var over uint64
 	cmd := &cobra.Command{
 		Use: "list", Short: "list the consumers that are connected, on all nodes", Args: command.Arguments(0, 0),
@@ -40,7 +40,7 @@ consumer has yet to acknowledge. Exits with 8 if a node does not answer.`,
 	}
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
-	cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
+	cmd.Flags().StringVar(&consumerName, "group", "", "only this consumer name")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		selected, err := c.streamFilter(cmd.Context(), stream)
@@ -52,7 +52,7 @@ consumer has yet to acknowledge. Exits with 8 if a node does not answer.`,
 			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")),
 			output.Right("OLDEST UNACKED"), output.Right("SKIPPED"), output.Left("FILTER"))
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
-			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || reference != "" && k.Reference != reference ||
+			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || consumerName != "" && k.Reference != consumerName ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				return nil
 			}

@@ -27,7 +27,7 @@ type readerLag struct {
 
 func consumerLag(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
-	var reference, stream string
+	var consumerName, stream string
 	var over uint64
 	var sum bool
 	cmd := &cobra.Command{
@@ -48,7 +48,7 @@ unstored where it has no offset. Unless it is subscribed there, all messages cou
 	}
 	q.addFlags(cmd, t)
 	command.AnyVHost(cmd)
-	cmd.Flags().StringVar(&reference, "group", "", "only this consumer name")
+	cmd.Flags().StringVar(&consumerName, "group", "", "only this consumer name")
 	cmd.Flags().StringVar(&stream, "stream", "", "only this stream or super stream")
 	cmd.Flags().BoolVar(&sum, "sum", false, "add up the partitions of each super stream")
 	cmd.Flags().Uint64Var(&over, "lag-over", 0, "only consumers that lag by more than this many messages")
@@ -65,7 +65,7 @@ unstored where it has no offset. Unless it is subscribed there, all messages cou
 			list = sumPartitions(list)
 		}
 		list = slices.DeleteFunc(list, func(l readerLag) bool {
-			return reference != "" && l.Name != reference || over > 0 && *l.Lag <= over
+			return consumerName != "" && l.Name != consumerName || over > 0 && *l.Lag <= over
 		})
 		if err := q.printLags(list); err != nil || len(leaderless) == 0 {
 			return err
@@ -160,7 +160,7 @@ func (q *apiCall) printLags(list []readerLag) error {
 	out := output.NewListing(output.Left("CONSUMER").Formerly("REFERENCE"), output.Left("STREAM"), output.Right("LAG").Named("lag_messages"), output.Right("BEHIND").Named("lag_ms"),
 		output.Right("STORED").Named("value"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("VHOST")), expiredColumn)
 	for _, l := range list {
-		out.Add(l, l.Name, l.Stream, output.CountCell(*l.Lag), behind(l.LagMS), storedValue(&l.TrackingEntry), lastStore(&l.TrackingEntry), referenceState(&l.TrackingEntry), l.VHost, expiredCell(&l.TrackingEntry))
+		out.Add(l, l.Name, l.Stream, output.CountCell(*l.Lag), lagAgeCell(l.LagMS), storedValue(&l.TrackingEntry), lastStore(&l.TrackingEntry), trackingState(&l.TrackingEntry), l.VHost, expiredCell(&l.TrackingEntry))
 	}
 	return q.print(out)
 }

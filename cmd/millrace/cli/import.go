@@ -149,15 +149,15 @@ func incomplete(report *definitions.Report) error {
 	return nil
 }
 
-// imported counts what user import did.
-type imported struct {
+// importCounts counts what user import did.
+type importCounts struct {
 	VHosts      int `json:"vhosts"`
 	Users       int `json:"users"`
 	Permissions int `json:"permissions"`
 	Present     int `json:"present"` // virtual hosts and users that already existed
 }
 
-func (n *imported) count(e *definitions.Entry) {
+func (n *importCounts) count(e *definitions.Entry) {
 	switch {
 	case e.Outcome == definitions.Skipped, e.Outcome == definitions.Ignored:
 	case e.Kind == "permission", e.Kind == definitions.TopicPermissionKind:

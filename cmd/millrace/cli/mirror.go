@@ -412,7 +412,7 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 	for _, m := range report.Mirrors {
 		lag := output.TextCell(output.None)
 		state := string(m.State)
-		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.LevelAt.IsZero() {
+		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.CaughtUpAt.IsZero() {
 			lag = output.DurationCell(d.Milliseconds(), output.Period(d))
 		}
 		if m.Stuck {

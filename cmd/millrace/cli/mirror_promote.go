@@ -270,8 +270,8 @@ func adviseSwitch(err error, feed string) error {
 	return problem.Suggest(again+"    finishes it", again+" --undo    opens the source again")
 }
 
-// reverseCommand returns the command that creates the feed (the mirroring link) in the other
-// direction. If this feed used TLS and addr does not, the address is left for the operator to fill in.
+// reverseCommand returns the command that creates the feed in the other direction. If this feed used TLS
+// and addr does not, the address is left for the operator to fill in.
 func reverseCommand(f *mirror.Feed, addr string) string {
 	if u, err := url.Parse(addr); err == nil {
 		u.User = url.User(f.FromUser)

@@ -60,9 +60,8 @@ func profileNames(l *lookup) []string {
 	return append(slices.Collect(maps.Keys(f.Profiles)), noProfile)
 }
 
-// referenceNames lists the references (consumer and publisher names) of the stream or super stream
-// in the first argument.
-func referenceNames(l *lookup) []string {
+// trackedNames lists the consumer and publisher names of the stream or super stream in the first argument.
+func trackedNames(l *lookup) []string {
 	if len(l.args) == 0 {
 		return nil
 	}

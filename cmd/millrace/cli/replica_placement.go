@@ -65,8 +65,8 @@ func replicaOn(list []admin.Replica, node string) (admin.Replica, bool) {
 	return list[at], true
 }
 
-// counting is the --wait condition that the node's replica is a voter.
-func counting(node string) func([]admin.Replica) (bool, string) {
+// untilVoter is the --wait condition that the node's replica is a voter.
+func untilVoter(node string) func([]admin.Replica) (bool, string) {
 	return func(list []admin.Replica) (bool, string) {
 		r, _ := replicaOn(list, node)
 		behind := ""
@@ -77,8 +77,8 @@ func counting(node string) func([]admin.Replica) (bool, string) {
 	}
 }
 
-// gone is the --wait condition that the node has no replica.
-func gone(node string) func([]admin.Replica) (bool, string) {
+// untilRemoved is the --wait condition that the node has no replica.
+func untilRemoved(node string) func([]admin.Replica) (bool, string) {
 	return func(list []admin.Replica) (bool, string) {
 		r, there := replicaOn(list, node)
 		return !there, fmt.Sprintf("the replica on %s is still there (%s)", node, r.State)
@@ -98,7 +98,7 @@ stream's replication factor rises with it, unless the replica was missing.`,
 	c.addFlags(cmd, t)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c.added = args[1]
-		return c.do(cmd, t, "PUT", args[0], "/"+url.PathEscape(args[1]), counting(args[1]))
+		return c.do(cmd, t, "PUT", args[0], "/"+url.PathEscape(args[1]), untilVoter(args[1]))
 	}
 	return cmd
 }
@@ -124,7 +124,7 @@ caught up cancels the move: the old replica stays.`,
 				return err
 			}
 		}
-		return c.do(cmd, t, "DELETE", args[0], "/"+url.PathEscape(args[1]), gone(args[1]))
+		return c.do(cmd, t, "DELETE", args[0], "/"+url.PathEscape(args[1]), untilRemoved(args[1]))
 	}
 	return cmd
 }
@@ -143,10 +143,10 @@ refuses (exit 7) if too few healthy replicas would remain.`,
 		c.added = args[2]
 		path := "/" + url.PathEscape(args[2]) + "?instead=" + url.QueryEscape(args[1])
 		return c.do(cmd, t, "PUT", args[0], path, func(list []admin.Replica) (bool, string) {
-			if ok, missing := counting(args[2])(list); !ok {
+			if ok, missing := untilVoter(args[2])(list); !ok {
 				return false, missing
 			}
-			return gone(args[1])(list)
+			return untilRemoved(args[1])(list)
 		})
 	}
 	return cmd

@@ -75,7 +75,7 @@ If just two nodes run then and their clocks disagree, nothing is deleted by age.
 			return terminal.Usage("--set needs no --run").Because("retention applies as soon as it is set").Suggest("--set … --dry-run   to see first what would be deleted")
 		}
 		c := retentionCall{vhostCall: &q, limits: limits, mode: retentionMode{run: run, set: len(set) > 0 && !dry, dry: dry}}
-		c.asks = c.mode.set && !yes && t.InTTY
+		c.needsConfirmation = c.mode.set && !yes && t.InTTY
 		ctx := cmd.Context()
 		name := args[0]
 		return q.orSuper(ctx, name, c.onStream(ctx, name), func(super *admin.SuperStream) error { return c.onSuper(ctx, super) })
@@ -86,9 +86,9 @@ If just two nodes run then and their clocks disagree, nothing is deleted by age.
 // A retentionCall is one run of stream retention.
 type retentionCall struct {
 	*vhostCall
-	limits map[string]string
-	mode   retentionMode
-	asks   bool // the user must confirm limits that delete messages
+	limits            map[string]string
+	mode              retentionMode
+	needsConfirmation bool // the user must confirm limits that delete messages
 }
 
 func (c *retentionCall) send(ctx context.Context, stream string, mode retentionMode) (r admin.Retention, err error) {
@@ -116,7 +116,7 @@ func (c *retentionCall) onStream(ctx context.Context, name string) error {
 
 // confirm asks the user once, unless dry runs show that the limits delete nothing in the streams.
 func (c *retentionCall) confirm(ctx context.Context, name string, streams ...admin.Stream) error {
-	if !c.asks {
+	if !c.needsConfirmation {
 		return nil
 	}
 	var warnings []string
@@ -128,7 +128,7 @@ func (c *retentionCall) confirm(ctx context.Context, name string, streams ...adm
 			effect = "its leader can't tell what would be deleted"
 		case err != nil:
 			return err
-		case r.Goes.Messages == 0 && reservation(&r) == "":
+		case r.Goes.Messages == 0 && furtherDeletionsNote(&r) == "":
 			continue
 		}
 		warnings = append(warnings, terminal.Sprintf("New retention for %s: ", s.Name)+effect+".")
@@ -204,7 +204,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 	for i := range r.Units {
 		u := &r.Units[i]
 		units.Add(u, output.CountCell(u.FirstOffset), output.CountCell(u.NextOffset), output.CountCell(u.Messages), output.SizeCell(u.UserBytes), output.SizeCell(u.DiskBytes), strconv.Itoa(u.Segments),
-			momentOf(u.LastTime), fate(u, mode))
+			momentOf(u.LastTime), unitOutcomeText(u, mode))
 	}
 	switch format {
 	case "table":
@@ -285,8 +285,8 @@ func momentOf(t *time.Time) output.Cell {
 	return output.TimeCell(t.UnixMilli())
 }
 
-// fate says whether retention deletes a unit (a run of segments that go together), and why.
-func fate(u *admin.Unit, mode retentionMode) string {
+// unitOutcomeText says whether retention deletes a unit, and why.
+func unitOutcomeText(u *admin.Unit, mode retentionMode) string {
 	why := map[string]string{"size": "over max-bytes", "age": "over max-age", "trim": "trimmed"}[u.Verdict]
 	switch {
 	case u.HeldBy != "" && u.Goes:
@@ -322,15 +322,15 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 	case mode.dry:
 		text = "would delete: " + goingText(r.Goes)
 	}
-	if more := reservation(r); more != "" {
+	if more := furtherDeletionsNote(r); more != "" {
 		text += "; " + more
 	}
 	return text
 }
 
-// reservation returns a note on what the limits may delete in addition to the reported messages, or "" if there is
+// furtherDeletionsNote returns a note on what the limits may delete in addition to the reported messages, or "" if there is
 // nothing more.
-func reservation(r *admin.Retention) string {
+func furtherDeletionsNote(r *admin.Retention) string {
 	beyond := func(u admin.Unit) bool { return !u.Goes && u.Verdict != "stays" }
 	switch {
 	case !r.Leads:

@@ -44,9 +44,9 @@ STREAM may be a super stream. The command then applies to all of its partitions.
 	return g
 }
 
-// referencePath is the API's path of a reference: the name under which a consumer's offset or a
+// trackingEntryPath is the API's path of a reference: the name under which a consumer's offset or a
 // publisher's sequence is stored.
-func (q *vhostCall) referencePath(stream, reference, kind string) string {
+func (q *vhostCall) trackingEntryPath(stream, reference, kind string) string {
 	path := remote.StreamPath(q.vhost, stream) + "/tracking/" + url.PathEscape(reference)
 	if kind != "" {
 		path += "?kind=" + kind
@@ -86,20 +86,20 @@ messages, and ahead if it is beyond the stream's end.`,
 		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {
 			return err
 		}
-		return q.printReferences(list)
+		return q.printTrackingEntries(list)
 	}
 	return cmd
 }
 
-func (q *apiCall) printReferences(list []admin.TrackingEntry) error {
+func (q *apiCall) printTrackingEntries(list []admin.TrackingEntry) error {
 	rows := make([]readerLag, len(list))
 	for i, r := range list {
 		rows[i].TrackingEntry = r
 	}
-	return q.printReferenceRows(rows, false)
+	return q.printTrackingRows(rows, false)
 }
 
-func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
+func (q *apiCall) printTrackingRows(list []readerLag, withStream bool) error {
 	out := output.NewListing(output.Left("NAME").Formerly("REFERENCE"), output.Left("KIND"), output.Right("VALUE"), output.Right("LAG").Named("lag_messages"),
 		output.Right("BEHIND").Named("lag_ms"), output.Right("UPDATED").Named("age_ms"), output.Left("STATE"), output.Wide(output.Left("LAST UPDATE")), output.Wide(output.Right("LSN")), output.Wide(output.Right("SESSIONS")), expiredColumn)
 	if withStream {
@@ -113,7 +113,7 @@ func (q *apiCall) printReferenceRows(list []readerLag, withStream bool) error {
 			lsn = output.CountCell(r.LSN)
 			sessions = strconv.Itoa(r.Sessions)
 		}
-		cells := []any{r.Name, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), behind(r.LagMS), lastStore(&r), referenceState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
+		cells := []any{r.Name, r.Kind, storedValue(&r), output.OptionalCell(r.Lag, output.CountCell), lagAgeCell(r.LagMS), lastStore(&r), trackingState(&r), momentOf(r.Updated), lsn, sessions, expiredCell(&r)}
 		if withStream {
 			out.Add(l, slices.Insert(cells, 1, any(l.Stream))...)
 		} else {
@@ -151,15 +151,15 @@ func ago(ms int64) output.Cell {
 	return output.DurationCell(ms, output.Period(time.Duration(ms)*time.Millisecond)+" ago")
 }
 
-// behind is the age of the first message that was not read.
-func behind(ms *int64) output.Cell {
+// lagAgeCell is the age of the first message that was not read.
+func lagAgeCell(ms *int64) output.Cell {
 	if ms == nil {
 		return output.TextCell(output.None)
 	}
 	return output.DurationCell(*ms, output.Period(time.Duration(*ms)*time.Millisecond))
 }
 
-func referenceState(r *admin.TrackingEntry) string {
+func trackingState(r *admin.TrackingEntry) string {
 	words := []string{r.State}
 	if r.Stale {
 		words = append(words, "stale")
@@ -194,11 +194,11 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 			return q.showSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
 		var r admin.TrackingEntry
-		if err := q.Call(cmd.Context(), "GET", q.referencePath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
+		if err := q.Call(cmd.Context(), "GET", q.trackingEntryPath(args[0], args[1], url.QueryEscape(kind)), nil, &r); err != nil {
 			return err
 		}
 		return output.PrintOne(t.Out, q.format, r, func(w io.Writer) error {
-			return q.printReferences([]admin.TrackingEntry{r})
+			return q.printTrackingEntries([]admin.TrackingEntry{r})
 		})
 	}
 	return cmd
@@ -241,7 +241,7 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 		if super != nil {
 			return c.setSuper(cmd.Context(), super, args[1], body)
 		}
-		path := c.referencePath(args[0], args[1], "")
+		path := c.trackingEntryPath(args[0], args[1], "")
 		if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
 			return err
 		}
@@ -430,7 +430,7 @@ must not be connected.`,
 		if super != nil {
 			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])
 		}
-		path := c.referencePath(args[0], args[1], url.QueryEscape(kind))
+		path := c.trackingEntryPath(args[0], args[1], url.QueryEscape(kind))
 		var r admin.TrackingEntry
 		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
 			return err
@@ -504,7 +504,7 @@ func trackingExpire(t *terminal.Terminal) *cobra.Command {
 		if c.format == "table" || c.format == "wide" {
 			fmt.Fprintf(t.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(list), "consumer"))
 		}
-		return c.printReferences(list)
+		return c.printTrackingEntries(list)
 	}
 	return cmd
 }

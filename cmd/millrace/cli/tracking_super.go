@@ -19,9 +19,9 @@ import (
 // This file has the tracking commands, which show and change stored offsets, for super streams. Each
 // reads all partitions before it changes any, so a partition without a leader stops it in time.
 
-// superReferences lists the references (consumer and publisher names) of all partitions. An empty
-// kind matches all. If a name is given, it lists only that reference, which must exist.
-func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
+// superTrackingEntries lists the consumer and publisher names of all partitions. An empty kind matches
+// all. If a name is given, it lists only that reference, which must exist.
+func (q *vhostCall) superTrackingEntries(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
 	for _, p := range partitionsOf(super) {
 		var references []admin.TrackingEntry
 		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking?kind="+url.QueryEscape(kind), nil, &references); err != nil {
@@ -41,7 +41,7 @@ func (q *vhostCall) superReferences(ctx context.Context, super *admin.SuperStrea
 
 // showSuper prints a row for each reference and partition. Tables end with each consumer's sum.
 func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kind string, name ...string) error {
-	list, err := q.superReferences(ctx, super, kind, name...)
+	list, err := q.superTrackingEntries(ctx, super, kind, name...)
 	if err != nil {
 		return err
 	}
@@ -52,7 +52,7 @@ func (q *vhostCall) showSuper(ctx context.Context, super *admin.SuperStream, kin
 	if q.format == "table" || q.format == "wide" {
 		list = append(list, sumPartitions(slices.DeleteFunc(slices.Clone(list), func(l readerLag) bool { return l.Kind != admin.KindOffset }))...)
 	}
-	return q.printReferenceRows(list, true)
+	return q.printTrackingRows(list, true)
 }
 
 // A partitionMove is a set or copy in one partition.
@@ -72,7 +72,7 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 	newName := true
 	err := c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
 		to.DryRun = dry
-		err = c.change(ctx, "PUT", c.referencePath(p.Name, reference, ""), to, &m)
+		err = c.change(ctx, "PUT", c.trackingEntryPath(p.Name, reference, ""), to, &m)
 		if errors.Is(err, remote.ErrStreamEmpty) {
 			m, err = c.removeOffset(ctx, p, reference, dry)
 		}
@@ -86,7 +86,7 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 }
 
 func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream, from, to string) error {
-	source, err := c.superReferences(ctx, super, admin.KindOffset, from)
+	source, err := c.superTrackingEntries(ctx, super, admin.KindOffset, from)
 	if err != nil {
 		return err
 	}
@@ -102,7 +102,7 @@ func (c *confirmedCall) copySuper(ctx context.Context, super *admin.SuperStream,
 // removeOffset removes the consumer's offset in a partition for which a set or copy has no offset to store.
 func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, reference string, dry bool) (offsetMove, error) {
 	m := offsetMove{MovedOffset: admin.MovedOffset{Name: reference, Removed: true, DryRun: dry}, deleted: true}
-	path := c.referencePath(p.Name, reference, "")
+	path := c.trackingEntryPath(p.Name, reference, "")
 	var r admin.TrackingEntry
 	err := c.change(ctx, "GET", path, nil, &r)
 	if isMissing(err) {
@@ -163,7 +163,7 @@ func (l *apiCall) stoppedAt(partition string, done int, err error) error {
 }
 
 func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStream, kind, reference string) error {
-	list, err := c.superReferences(ctx, super, kind, reference)
+	list, err := c.superTrackingEntries(ctx, super, kind, reference)
 	if err == nil {
 		err = c.tryDelete(ctx, list...)
 	}
@@ -188,7 +188,7 @@ func (c *confirmedCall) deleteSuper(ctx context.Context, super *admin.SuperStrea
 
 func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 	for i, l := range list {
-		if err := c.change(ctx, "DELETE", c.referencePath(l.Stream, l.Name, l.Kind), nil, nil); err != nil && !isMissing(err) {
+		if err := c.change(ctx, "DELETE", c.trackingEntryPath(l.Stream, l.Name, l.Kind), nil, nil); err != nil && !isMissing(err) {
 			return c.stoppedAt(l.Stream, i, err)
 		}
 	}
@@ -199,7 +199,7 @@ func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 // A consumer that is active keeps its offset in a quiet partition.
 func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
 	idle := func() ([]readerLag, error) {
-		list, err := c.superReferences(ctx, super, admin.KindOffset)
+		list, err := c.superTrackingEntries(ctx, super, admin.KindOffset)
 		if err != nil {
 			return nil, err
 		}
@@ -228,7 +228,7 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 	if c.format == "table" || c.format == "wide" {
 		fmt.Fprintf(c.Terminal.Err, "%s %s\n", did(c.dry, "expired", "would expire"), output.Plural(len(sumPartitions(list)), "consumer"))
 	}
-	return c.printReferenceRows(list, true)
+	return c.printTrackingRows(list, true)
 }
 
 // keptByExpire counts for each listed name the partitions whose leaders would not expire it.

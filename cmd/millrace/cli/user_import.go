@@ -32,7 +32,7 @@ millrace import definitions also imports streams, quotas and policies.`,
 		if err != nil {
 			return err
 		}
-		var done imported
+		var done importCounts
 		for _, e := range report.Entries {
 			done.count(&e)
 			if e.Reason != "" {

@@ -80,8 +80,8 @@ func published(s rig.Site, stream string) uint64 {
 	return queue.Stats.Publish
 }
 
-// The hole of a forced promotion outlasts an undelete, and a kill before the first message. No lag
-// or count includes it, also after retention.
+// The gap of a forced promotion outlasts an undelete, and a kill before the first message. No lag or count
+// includes it, also after retention.
 func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	t.Parallel()
 	cluster := harness.StartCluster(t, 3)
@@ -117,8 +117,8 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	same(t, "the count after retention", published(b, "s"), 5)
 }
 
-// Exports and mirrors of a promoted stream keep its hole. The test also covers a second disaster,
-// --no-hole and an undone demotion.
+// Exports and mirrors of a promoted stream keep its gap. The test also covers a second disaster, --no-hole
+// and an undone demotion.
 func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	t.Parallel()
 	b, c := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
@@ -153,7 +153,7 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
 }
 
-// Nodes of release 0.3 copy and restore a hole, and refuse a stream that ends before one.
+// Nodes of release 0.3 copy and restore an offset gap, and refuse a stream that ends before one.
 func TestHole_besideRelease03(t *testing.T) {
 	t.Parallel()
 	cluster, b := harness.Release03.StartCluster(t, 2), rig.Site{T: t, Node: harness.Start(t)}

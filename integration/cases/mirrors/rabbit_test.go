@@ -57,8 +57,8 @@ func publish(t *testing.T, conn *client.Conn, stream, reference string, id uint6
 	harness.Must(t, p.Close(t.Context()))
 }
 
-// A mirror keeps holes, a split chunk, a timestamp that goes back and the stored offset 0, also
-// across a kill. It drops a resent message.
+// A mirror keeps gaps, a split chunk, a timestamp that goes back and the stored offset 0, also across a
+// kill. It drops a resent message.
 func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}

@@ -61,7 +61,7 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (_ *
 	if err := s.checkFolder(ctx, folder, all.Streams); err != nil {
 		return nil, err
 	}
-	draft := &draft{}
+	draft := &unfinishedBackup{}
 	if !s.dryRun {
 		if draft, err = openDraft(folder); err != nil {
 			return nil, err

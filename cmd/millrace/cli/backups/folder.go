@@ -55,14 +55,14 @@ func exists(folder, name string) bool {
 	return err == nil
 }
 
-// draft is a backup that is being written.
-type draft struct {
+// unfinishedBackup is a backup that is being written.
+type unfinishedBackup struct {
 	path string
 	lock *os.File
 }
 
 // openDraft starts a backup in a folder, or continues the interrupted one.
-func openDraft(folder string) (*draft, error) {
+func openDraft(folder string) (*unfinishedBackup, error) {
 	path := filepath.Join(folder, incompleteName)
 	if err := os.MkdirAll(path, folderPerm); err != nil {
 		return nil, err
@@ -75,11 +75,11 @@ func openDraft(folder string) (*draft, error) {
 	if err := os.Remove(filepath.Join(path, manifestName)); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return nil, errors.Join(err, lock.Close())
 	}
-	return &draft{path, lock}, nil
+	return &unfinishedBackup{path, lock}, nil
 }
 
 // commit writes the manifest, and returns the path that the complete backup gets.
-func (d *draft) commit(m *archive.Manifest) (string, error) {
+func (d *unfinishedBackup) commit(m *archive.Manifest) (string, error) {
 	if err := d.removeUnlisted(m); err != nil {
 		return "", err
 	}
@@ -105,7 +105,7 @@ func (d *draft) commit(m *archive.Manifest) (string, error) {
 }
 
 // removeUnlisted removes the files of streams that were deleted since their export began.
-func (d *draft) removeUnlisted(m *archive.Manifest) error {
+func (d *unfinishedBackup) removeUnlisted(m *archive.Manifest) error {
 	listed := map[string]bool{}
 	for _, entry := range m.Streams {
 		listed[entry.File()] = true

@@ -30,40 +30,40 @@ const (
 	skipSpaceCheck = "--skip-space-check    tries it anyway, for a file system that compresses"
 )
 
-// need is what one stream asks of the cluster.
-type need struct {
+// streamNeeds is what one stream asks of the cluster.
+type streamNeeds struct {
 	bytes  uint64   // on each replica's disk
 	copies int      // the replication factor
 	nodes  []string // of the replicas; nil until the stream exists
 
 	offsets, sequences int
 	requestBytes       int  // of its largest chunk, which can't be split
-	starts             bool // a consumer begins at offset 0
+	hasStarts          bool // a consumer begins at offset 0
 
 	// These tell what stays on disk if the cluster moves old messages to its bucket.
 	steps        steps
 	segmentBytes uint64
 }
 
-func (n *need) add(c *archive.Chunk) {
+func (n *streamNeeds) add(c *archive.Chunk) {
 	n.bytes += uint64(chunkOverheadBytes + len(c.Filter) + len(c.Data))
 	n.requestBytes = max(n.requestBytes, c.Size())
 	n.steps.add(c)
 }
 
-func (n *need) complete(c *archive.Contents) {
+func (n *streamNeeds) complete(c *archive.Contents) {
 	inForce, _ := catalog.ParseArguments(c.Arguments) // the node refuses bad ones
 	n.bytes += streamOverheadBytes
 	n.segmentBytes = uint64(inForce.SegmentSize())
-	n.starts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
+	n.hasStarts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
 	n.copies = cmp.Or(c.Replicas, inForce.Copies())
 	n.offsets = len(liveOffsets(c))
 	n.sequences = len(c.Sequences)
 }
 
-// spread returns the bytes that each node would get. It gives a stream that has no replicas yet
+// bytesPerNode returns the bytes that each node would get. It gives a stream that has no replicas yet
 // to the nodes with the most free space, so the cluster's own choice may fit less well.
-func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
+func bytesPerNode(needs []streamNeeds, spaces []backup.FreeSpace) map[string]uint64 {
 	load := map[string]uint64{}
 	left := func(r backup.FreeSpace) int64 {
 		if !r.Known {
@@ -73,7 +73,7 @@ func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
 	}
 	needs = slices.Clone(needs)
 	spaces = slices.Clone(spaces)
-	slices.SortFunc(needs, func(a, b need) int { // placed streams first, then the largest
+	slices.SortFunc(needs, func(a, b streamNeeds) int { // placed streams first, then the largest
 		return cmp.Or(cmp.Compare(len(b.nodes), len(a.nodes)), cmp.Compare(b.bytes, a.bytes))
 	})
 	for _, n := range needs {
@@ -90,15 +90,15 @@ func spread(needs []need, spaces []backup.FreeSpace) map[string]uint64 {
 	return load
 }
 
-// unfinished returns the jobs that have something to send.
-func unfinished(jobs []*importJob) []*importJob {
+// unfinishedJobs returns the jobs that have something to send.
+func unfinishedJobs(jobs []*importJob) []*importJob {
 	return slices.DeleteFunc(slices.Clone(jobs), func(j *importJob) bool { return j.report.Outcome != wouldImport })
 }
 
 // checkFit refuses jobs that the disks, the limits on the number of stored offsets and publishers'
 // sequences or a proxy would stop.
 func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
-	jobs = unfinished(jobs)
+	jobs = unfinishedJobs(jobs)
 	if len(jobs) == 0 {
 		return nil
 	}
@@ -118,7 +118,7 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	}
 	requestBytes := 0
 	for _, j := range jobs {
-		if j.need.starts && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Starts }) {
+		if j.need.hasStarts && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Starts }) {
 			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the position of a consumer that begins at offset 0").
 				Suggest("upgrade all nodes to release 0.4, and run the same command again"))
 		}
@@ -139,7 +139,7 @@ func (s *session) checkPlaces(ctx context.Context, jobs []*importJob) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkSpace(unfinished(jobs), spaces); err != nil {
+	if err := s.checkSpace(unfinishedJobs(jobs), spaces); err != nil {
 		return terminal.Explain(err).Suggest("millrace replica move STREAM FROM TO    the new streams exist now; then run the same command again")
 	}
 	return nil
@@ -153,7 +153,7 @@ func (s *session) freeSpaces(ctx context.Context) (spaces []backup.FreeSpace, er
 }
 
 func (s *session) checkSpace(jobs []*importJob, spaces []backup.FreeSpace) error {
-	var needs []need
+	var needs []streamNeeds
 	for _, j := range jobs {
 		n := j.need
 		n.bytes, j.unsavedMax = n.onDisk(j.name, spaces, time.Now())
@@ -163,7 +163,7 @@ func (s *session) checkSpace(jobs []*importJob, spaces []backup.FreeSpace) error
 		}
 		needs = append(needs, n)
 	}
-	load := spread(needs, spaces)
+	load := bytesPerNode(needs, spaces)
 	for _, r := range spaces {
 		if r.Known && load[r.Node] > r.Bytes && !s.skipSpaceCheck {
 			return terminal.Fail(terminal.Unsafe, "the messages don't fit: they need %s on %s, which has space for %s", output.Size(load[r.Node]), r.Node, output.Size(r.Bytes)).

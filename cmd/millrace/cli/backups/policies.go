@@ -19,18 +19,18 @@ import (
 
 // retentionGuard keeps a restore or an import from giving a stream lower limits than it had.
 type retentionGuard struct {
-	shorten  bool                        // allows lower limits
-	policies map[string]catalog.Policies // by virtual host, as they will be when the streams return
-	missing  definitions.File            // the backup's policies that the restore adds
+	mayLowerLimits bool                        // allows lower limits
+	policies       map[string]catalog.Policies // by virtual host, as they will be when the streams return
+	missing        definitions.File            // the backup's policies that the restore adds
 }
 
 func newRetentionGuard(shorten bool) *retentionGuard {
-	return &retentionGuard{shorten: shorten, policies: map[string]catalog.Policies{}}
+	return &retentionGuard{mayLowerLimits: shorten, policies: map[string]catalog.Policies{}}
 }
 
 func addRetentionGuard(cmd *cobra.Command) *retentionGuard {
 	g := newRetentionGuard(false)
-	cmd.Flags().BoolVar(&g.shorten, "shorten-retention", false, "let policies give streams shorter retention than they had, which deletes messages")
+	cmd.Flags().BoolVar(&g.mayLowerLimits, "shorten-retention", false, "let policies give streams shorter retention than they had, which deletes messages")
 	return g
 }
 
@@ -126,7 +126,7 @@ func (g *retentionGuard) restore(ctx context.Context, s *session) error {
 }
 
 func (g *retentionGuard) send(ctx context.Context, s *session, f *definitions.File, dryRun bool) (report definitions.Report, err error) {
-	err = s.retry(ctx, "POST", fmt.Sprintf("/api/v1/definitions?dry_run=%v&shorten_retention=%v", dryRun, g.shorten), f, &report)
+	err = s.retry(ctx, "POST", fmt.Sprintf("/api/v1/definitions?dry_run=%v&shorten_retention=%v", dryRun, g.mayLowerLimits), f, &report)
 	return report, err
 }
 
@@ -147,7 +147,7 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 			s.note("%s", loweredLimits[len(loweredLimits)-1])
 		}
 	}
-	if len(loweredLimits) == 0 || g.shorten {
+	if len(loweredLimits) == 0 || g.mayLowerLimits {
 		return nil
 	}
 	return terminal.Fail(terminal.Unsafe, "%s would get shorter retention, which could delete messages", output.Plural(len(loweredLimits), "stream")).

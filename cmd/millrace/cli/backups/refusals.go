@@ -37,7 +37,7 @@ func (r *restore) refuse(entries ...definitions.Entry) {
 
 // newQueues returns the definitions of the streams that the restore creates.
 func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue {
-	jobs := indexBy(unfinished(r.jobs), (*importJob).key)
+	jobs := indexBy(unfinishedJobs(r.jobs), (*importJob).key)
 	filled := slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
 		return jobs[key{q.VHost, q.Name}] == nil || existing[key{q.VHost, q.Name}] != nil
 	})

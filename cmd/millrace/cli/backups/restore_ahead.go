@@ -32,7 +32,7 @@ func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.S
 			behind = append(behind, job.savedAs)
 		}
 	}
-	if len(unfinished(r.jobs))+len(r.emptyQueues()) == 0 {
+	if len(unfinishedJobs(r.jobs))+len(r.emptyQueues()) == 0 {
 		return nil
 	}
 	for _, job := range r.jobs {
@@ -63,7 +63,7 @@ func (r *restore) makesCopies() bool { return r.chosen.as != "" || r.chosen.into
 
 // adviseConsumers says what the operator must do so that no consumer skips a message.
 func (r *restore) adviseConsumers() {
-	jobs := unfinished(r.jobs)
+	jobs := unfinishedJobs(r.jobs)
 	if r.makesCopies() || len(jobs)+len(r.empties) == 0 {
 		return
 	}

@@ -150,12 +150,12 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	if cluster.TakingOver {
 		return terminal.Fail(terminal.Unsafe, "%s", catalog.UnfinishedTakeOver)
 	}
-	request := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost)) ^ r.ignored.checksum()
-	source, err := r.chooseFolder(ctx, url, sources, &cluster, request, flags.Stream != 0)
+	flagsChecksum := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost)) ^ r.ignored.checksum()
+	source, err := r.chooseFolder(ctx, url, sources, &cluster, flagsChecksum, flags.Stream != 0)
 	if err != nil {
 		return err
 	}
-	query := restoring.Query{Bounds: bounds, Stream: flags.Stream, SkipDamaged: r.skipDamaged, Begun: begunFrom(source, request, cluster.Streams)}
+	query := restoring.Query{Bounds: bounds, Stream: flags.Stream, SkipDamaged: r.skipDamaged, Begun: begunFrom(source, flagsChecksum, cluster.Streams)}
 	if len(query.Begun) > 0 {
 		r.note("the restore of %s is not finished, so this run continues it with the same state", source)
 	}
@@ -174,7 +174,7 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 		r.chosen.names = []string{state.Streams[0].Name}
 	}
 	existing := streamsByName(&cluster)
-	if err := r.loadBucket(ctx, source, state, request, existing); err != nil {
+	if err := r.loadBucket(ctx, source, state, flagsChecksum, existing); err != nil {
 		return err
 	}
 	if len(r.jobs) != 1 && (bounds.From > 0 || bounds.Before != restoring.NoEnd) {
@@ -192,10 +192,10 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 }
 
 // begunFrom returns the origins of an interrupted restore with the same flags, also those of its finished streams.
-func begunFrom(source *restoring.Source, request uint32, streams []backup.Stream) (begun []restoring.Origin) {
+func begunFrom(source *restoring.Source, flagsChecksum uint32, streams []backup.Stream) (begun []restoring.Origin) {
 	unfinished := false
 	for _, s := range streams {
-		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.Request == request {
+		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.Request == flagsChecksum {
 			begun = append(begun, o)
 			unfinished = unfinished || s.Restoring
 		}
@@ -209,11 +209,11 @@ func begunFrom(source *restoring.Source, request uint32, streams []backup.Stream
 // chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. After a disaster,
 // the bucket has folders of both the lost cluster and the new one. So the target cluster's own folder is chosen only
 // if the user names it, or asks for a past time or a deleted stream.
-func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring.Source, cluster *backup.Catalog, request uint32, byIncarnation bool) (*restoring.Source, error) {
+func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring.Source, cluster *backup.Catalog, flagsChecksum uint32, byIncarnation bool) (*restoring.Source, error) {
 	if all[0].Named || byIncarnation {
 		return all[0], nil
 	}
-	likely := restoring.Prefer(all, func(s *restoring.Source) bool { return len(begunFrom(s, request, cluster.Streams)) > 0 })
+	likely := restoring.Prefer(all, func(s *restoring.Source) bool { return len(begunFrom(s, flagsChecksum, cluster.Streams)) > 0 })
 	if len(adoptedBy(cluster)) > 0 { // it has left a folder without streams behind
 		likely = restoring.AtTime(likely, archive.Forever)
 	}
@@ -242,7 +242,7 @@ func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring
 }
 
 // loadBucket selects from a state, and makes a job for each stream that has objects.
-func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, state *restoring.State, request uint32, existing map[key]*backup.Stream) error {
+func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, state *restoring.State, flagsChecksum uint32, existing map[key]*backup.Stream) error {
 	r.report = clusterReport{Backup: source.String(), Time: state.Time, DryRun: r.dryRun, Streams: []*streamReport{}, verb: "would restore", fromBucket: true}
 	r.definitions = state.Definitions
 	var names []key
@@ -287,7 +287,7 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 			continue
 		}
 		plan.LimitOffsets(alignment.Time)
-		origin := restoring.Origin{Cluster: source.Cluster, Request: request, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
+		origin := restoring.Origin{Cluster: source.Cluster, Request: flagsChecksum, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{
 			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{Plan: plan, source: source, origin: origin},
 			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,

@@ -18,9 +18,9 @@ import (
 
 // rewoundConsumer is a consumer that gets a lower offset than the bucket's newest.
 type rewoundConsumer struct {
-	VHost     string `json:"vhost"`
-	Stream    string `json:"stream"`
-	Reference string `json:"reference"`
+	VHost        string `json:"vhost"`
+	Stream       string `json:"stream"`
+	ConsumerName string `json:"reference"`
 	// From and To are the offsets that it would read next.
 	From     chunk.Offset `json:"from_offset"`
 	To       chunk.Offset `json:"to_offset"`
@@ -65,7 +65,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 			continue
 		}
 		for _, c := range j.bucket.Offsets.Rewound {
-			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, Reference: c.Reference, From: c.From, To: c.To, Messages: c.Messages})
+			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.Reference, From: c.From, To: c.To, Messages: c.Messages})
 		}
 		earlier = earlier || j.bucket.Offsets.Earlier
 		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint
@@ -77,7 +77,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	slices.SortStableFunc(rewound, func(a, b rewoundConsumer) int { return cmp.Compare(b.Messages, a.Messages) })
 	r.report.Rewound = rewound
 	for _, c := range rewound[:min(len(rewound), notesMax)] {
-		r.note("%s goes back by %s, to offset %d", output.ConsumerIn(c.VHost, c.Stream, c.Reference), output.Plural(c.Messages, "message"), c.To)
+		r.note("%s goes back by %s, to offset %d", output.ConsumerIn(c.VHost, c.Stream, c.ConsumerName), output.Plural(c.Messages, "message"), c.To)
 	}
 	if more := len(rewound) - notesMax; more > 0 {
 		r.note("%d more go back; -o json lists all", more)

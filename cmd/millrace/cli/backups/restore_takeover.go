@@ -230,7 +230,7 @@ func (t *takeOver) rehearse(ctx context.Context, obstacle string) (result, error
 // load lists the folder, and prepares the adoption of each stream.
 func (t *takeOver) load(ctx context.Context, cluster *backup.Catalog) (*restore, *restoring.State, error) {
 	r := new(t.options)
-	r.retention = newRetentionGuard(r.retention.shorten)
+	r.retention = newRetentionGuard(r.retention.mayLowerLimits)
 	query := restoring.Query{Bounds: restoring.Bounds{Until: archive.Forever, Before: restoring.NoEnd}, Begun: adoptedBy(cluster)}
 	if slices.ContainsFunc(query.Begun, func(o restoring.Origin) bool { return o.Request != r.ignored.checksum() }) {
 		return nil, nil, terminal.Usage("the take-over has begun with other values of --no-rewind-for").Suggest("repeat the first command")

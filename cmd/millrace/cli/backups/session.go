@@ -38,7 +38,7 @@ type session struct {
 	bodyBytesMax           *atomic.Int64   // of a batch; it falls when a proxy refuses one
 	notes                  *sync.Mutex     // guards standard error and noted
 	noted                  map[string]bool // if set, no note is printed twice
-	waits                  *waits
+	waits                  *nodeWaits
 	stale                  bool         // the metadata has no majority; see orStale
 	early                  earlyOffsets // set only by a backup
 	only                   selection    // set only by the export of a super stream
@@ -51,7 +51,7 @@ type result interface {
 
 // define gives a command the common flags and makes it call run.
 func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, *session, []string) (result, error)) *cobra.Command {
-	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex), waits: new(waits)}
+	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex), waits: new(nodeWaits)}
 	s.bodyBytesMax.Store(math.MaxInt64)
 	s.AddFlags(cmd.Flags(), t)
 	s.DefaultTimeout(cmd, time.Minute)

@@ -155,16 +155,16 @@ func (s *session) keepsWaiting(away []string) (waits bool) {
 	return waits
 }
 
-// waits records when a command began to wait for each node. It is safe for concurrent use.
-type waits struct{ began sync.Map }
+// nodeWaits records when a command began to wait for each node. It is safe for concurrent use.
+type nodeWaits struct{ began sync.Map }
 
-func (w *waits) since(node string) (_ time.Duration, first bool) {
+func (w *nodeWaits) since(node string) (_ time.Duration, first bool) {
 	began, known := w.began.LoadOrStore(node, time.Now())
 	return time.Since(began.(time.Time)), !known
 }
 
 // end resets the timeout of the nodes that have returned.
-func (w *waits) end(nodes []string) {
+func (w *nodeWaits) end(nodes []string) {
 	for _, node := range nodes {
 		w.began.Delete(node)
 	}

@@ -153,9 +153,8 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 		Suggest("raise the stream's retention for a while with millrace stream retention")
 }
 
-// exportAfter keeps the prefix, which an interrupted export has written, if it can. It always
-// takes a new restore point (snapshot of the stream's end, stored offsets and sequences), so an
-// export that is continued days later is not stale.
+// exportAfter keeps the prefix, which an interrupted export has written, if it can. It always takes a new
+// restore point, so an export that is continued days later is not stale.
 func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
 	point, err := s.restorePoint(ctx, stream)
 	if err != nil {
@@ -216,8 +215,8 @@ func finishExport(w *archive.Writer, point *archive.Batch, buffer *bufio.Writer,
 	return report, errors.Join(buffer.Flush(), archive.SetVersion(file, report.version), file.Sync())
 }
 
-// continues reports whether the stream still has the prefix's last chunk. The stream's id (incarnation)
-// alone is not enough, because a stream that lost a majority of its disks may reuse offsets.
+// continues reports whether the stream still has the prefix's last chunk. The stream's id alone is not
+// enough, because a stream that lost a majority of its disks may reuse offsets.
 //
 // A prefix with trimmed messages is not kept, because a restore would bring them back. Retention does
 // not count: it moves the start of a busy stream all the time, so no export of one could continue.

@@ -86,7 +86,7 @@ type importJob struct {
 	begin     backup.Begin
 	end       backup.Finish
 	report    *streamReport
-	need      need
+	need      streamNeeds
 
 	stream *backup.Stream // set by create
 	// unsavedMax bounds how many bytes the import may send ahead of the target cluster's uploads to its bucket. The
@@ -257,7 +257,7 @@ func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() 
 		return err
 	}
 	var unfilled atomic.Int64
-	unfilled.Store(int64(len(unfinished(jobs))))
+	unfilled.Store(int64(len(unfinishedJobs(jobs))))
 	err := each(func(j *importJob, ctx context.Context, s *session) error {
 		if !j.stream.Restoring {
 			return j.verifyEarlier(ctx, s, j.stream)
@@ -276,7 +276,7 @@ func (s *session) importAll(ctx context.Context, jobs []*importJob, rest func() 
 	if err := rest(); err != nil {
 		return err
 	}
-	jobs = unfinished(jobs)
+	jobs = unfinishedJobs(jobs)
 	return each((*importJob).finish)
 }
 

@@ -44,8 +44,8 @@ func (s *session) survivorRestorePoint(ctx context.Context, stream *backup.Strea
 	return point, err
 }
 
-// exportSurvivor writes all that a copy can read. Damage becomes a hole (an offset gap). The file names
-// no incarnation (stream id), so no later run continues it and takes such a hole for the stream's own.
+// exportSurvivor writes all that a copy can read. Damage becomes an offset gap. The file names no
+// incarnation, so no later run continues it and takes such an offset gap for the stream's own.
 func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *survivor, file *os.File) (*streamReport, error) {
 	point, err := s.survivorRestorePoint(ctx, stream, v)
 	if err != nil {

@@ -51,7 +51,7 @@ func (list steps) bytes() (sum uint64) {
 
 // onDisk returns the most bytes that a replica needs, and how many of them may be unsaved. The
 // latter is 0 unless every node has a local limit for the stream, since any of them may lead it.
-func (n *need) onDisk(name string, spaces []backup.FreeSpace, now time.Time) (bytes, unsavedMax uint64) {
+func (n *streamNeeds) onDisk(name string, spaces []backup.FreeSpace, now time.Time) (bytes, unsavedMax uint64) {
 	var kept uint64
 	for _, r := range spaces {
 		if !r.Known {

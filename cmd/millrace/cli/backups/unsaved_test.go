@@ -12,7 +12,7 @@ import (
 func TestNeed_onDisk(t *testing.T) {
 	const mib, hour = 1 << 20, 3_600_000
 	now := time.UnixMilli(100 * hour)
-	n := need{bytes: 10_000 * mib, segmentBytes: 10 * mib}
+	n := streamNeeds{bytes: 10_000 * mib, segmentBytes: 10 * mib}
 	for i := range 100 {
 		n.steps = append(n.steps, step{newest: chunk.Timestamp((i + 1) * hour), bytes: 100 * mib})
 	}

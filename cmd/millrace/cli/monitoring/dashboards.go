@@ -11,7 +11,7 @@ const (
 
 // clusterVariable is empty if the targets lack the label, and then selects their series.
 func clusterVariable(all bool) variable {
-	return variable{name: "cluster", from: "millrace_build_info", all: all}
+	return variable{name: "cluster", from: "millrace_build_info", isMultiValue: all}
 }
 
 func rate(counter string) string { return "rate(" + counter + inCluster + "[$__rate_interval])" }
@@ -60,7 +60,7 @@ func oneStream() dashboard {
 		clusterVariable(false), // streams of one name in two clusters have nothing in common
 		{name: "vhost", from: "millrace_stream_leads" + inCluster},
 		{name: "stream", from: `millrace_stream_leads{cluster=~"$cluster",vhost="$vhost"}`},
-		{name: "reference", from: "millrace_consumer_lag_messages" + ofStream, all: true},
+		{name: "reference", from: "millrace_consumer_lag_messages" + ofStream, isMultiValue: true},
 	}
 	return dashboard{"millrace-stream", "Millrace stream", variables, []panel{
 		number("Messages", "short", "max(millrace_stream_messages"+ofStream+")"),

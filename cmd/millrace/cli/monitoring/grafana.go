@@ -33,9 +33,9 @@ type dashboard struct {
 
 // A variable lets the viewer choose a value of the label with the same name.
 type variable struct {
-	name string
-	from string // the series that supply the values
-	all  bool   // several values may be chosen, and at first all are
+	name         string
+	from         string // the series that supply the values
+	isMultiValue bool   // several values may be chosen, and at first all are
 }
 
 type panel struct {
@@ -101,9 +101,9 @@ func (v variable) model() object {
 	const onTimeRangeChange, alphabetical = 2, 1
 	m := object{
 		"name": v.name, "type": "query", "datasource": datasource, "query": "label_values(" + v.from + ", " + v.name + ")",
-		"refresh": onTimeRangeChange, "sort": alphabetical, "multi": v.all, "includeAll": v.all,
+		"refresh": onTimeRangeChange, "sort": alphabetical, "multi": v.isMultiValue, "includeAll": v.isMultiValue,
 	}
-	if v.all { // .* also matches series that lack the label
+	if v.isMultiValue { // .* also matches series that lack the label
 		m["allValue"] = ".*"
 		m["current"] = object{"text": "All", "value": "$__all"}
 	}

@@ -34,8 +34,8 @@ const StartAtFirst = "a consumer that is moved to the start gets no stored offse
 	"to miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next"
 
 // ConsumerIn names a consumer for ListConsumers.
-func ConsumerIn(vhost, stream, reference string) string {
-	return fmt.Sprintf("%q of %q in %q", reference, stream, vhost)
+func ConsumerIn(vhost, stream, consumerName string) string {
+	return fmt.Sprintf("%q of %q in %q", consumerName, stream, vhost)
 }
 
 // ListConsumers joins the first names, and counts the rest.
@@ -51,24 +51,24 @@ const aheadShownMax = 20
 
 // ConsumerAhead is a consumer whose stored offset may be newer than another stream's messages.
 type ConsumerAhead struct {
-	VHost     string `json:"vhost"`
-	Stream    string `json:"stream"`
-	Reference string `json:"reference"`
+	VHost        string `json:"vhost"`
+	Stream       string `json:"stream"`
+	ConsumerName string `json:"reference"`
 	// Rewind is a command line. It goes back to the first message, because a consumer that lagged was
 	// working on messages of any age.
 	Rewind string `json:"rewind"`
 }
 
 // Ahead describes a consumer that may be ahead.
-func Ahead(vhost, stream, reference string) ConsumerAhead {
+func Ahead(vhost, stream, consumerName string) ConsumerAhead {
 	flags := "--yes"
-	word := reference
-	if !utf8.ValidString(reference) || strings.ContainsFunc(reference, unicode.IsControl) {
+	word := consumerName
+	if !utf8.ValidString(consumerName) || strings.ContainsFunc(consumerName, unicode.IsControl) {
 		flags += " --base64"
-		word = base64.StdEncoding.EncodeToString([]byte(reference))
+		word = base64.StdEncoding.EncodeToString([]byte(consumerName))
 	}
 	line := fmt.Sprintf("millrace tracking set --vhost %s %s -- %s %s first", terminal.ShellWord(vhost), flags, terminal.ShellWord(stream), terminal.ShellWord(word))
-	return ConsumerAhead{VHost: vhost, Stream: stream, Reference: reference, Rewind: line}
+	return ConsumerAhead{VHost: vhost, Stream: stream, ConsumerName: consumerName, Rewind: line}
 }
 
 // PrintAhead says how to rewind the consumers, if there are any.

@@ -31,16 +31,16 @@ func NewListing(columns ...Column) *Listing { return &Listing{Columns: columns} 
 
 // Column describes one column of a Listing.
 type Column struct {
-	title  string
-	right  bool // right-aligned
-	wide   bool // only in wide tables and CSV
-	csv    string
-	former string // the title in earlier releases, which --sort still takes
+	title        string
+	rightAligned bool
+	wide         bool // only in wide tables and CSV
+	csv          string
+	former       string // the title in earlier releases, which --sort still takes
 }
 
 // Left and Right declare a column with that alignment.
 func Left(title string) Column  { return Column{title: title} }
-func Right(title string) Column { return Column{title: title, right: true} }
+func Right(title string) Column { return Column{title: title, rightAligned: true} }
 
 // Wide declares a column that only a wide table and CSV show.
 func Wide(c Column) Column {

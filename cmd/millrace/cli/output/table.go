@@ -25,8 +25,8 @@ type tableColumn struct {
 	width int
 }
 
-// printTable never truncates a cell, so names can be copied. On a terminal that is too narrow, a long
-// cell ends its line, and the rest of its row follows on the next one.
+// printTable writes the listing in aligned columns. It never truncates a cell, so names can be copied. On a
+// terminal that is too narrow, a long cell ends its line, and the rest of its row follows on the next one.
 func (l *Listing) printTable(w io.Writer, wide bool) error {
 	columns := l.tableColumns(wide)
 	if screen, ok := w.(*terminal.EscapingWriter); ok && screen.Columns > 0 {
@@ -58,7 +58,7 @@ func (l *Listing) tableColumns(wide bool) (columns []*tableColumn) {
 		if declared.wide && !wide {
 			continue
 		}
-		c := &tableColumn{right: declared.right, cells: append([]string{declared.title}, make([]string, len(l.rows))...)}
+		c := &tableColumn{right: declared.rightAligned, cells: append([]string{declared.title}, make([]string, len(l.rows))...)}
 		for row, cells := range l.rows {
 			if i < len(cells) {
 				c.cells[row+1] = terminal.Quote(cells[i].Text)

@@ -94,18 +94,18 @@ func (k portKind) needsTLS(p *terminal.Problem) *terminal.Problem {
 // sniffTimeout bounds the delay of an error message.
 const sniffTimeout = time.Second
 
-// A reaction is what a port does when it gets a TLS handshake.
-type reaction int
+// A tlsProbeResult is what a port does when it gets a TLS handshake.
+type tlsProbeResult int
 
 const (
-	unclear reaction = iota
+	unclear tlsProbeResult = iota
 	speaksTLS
 	speaksHTTP
 	hangsUp
 )
 
 // sniff starts a TLS handshake to learn what a port speaks. It sends no credentials.
-func sniff(hostPort string) reaction {
+func sniff(hostPort string) tlsProbeResult {
 	// With an empty pool, the handshake ends at the server's certificate.
 	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: sniffTimeout}, "tcp", hostPort, &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()})
 	if err == nil {
