@@ -63,7 +63,11 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 		if cmd.HasSubCommands() && cmd.Flags().NArg() > 0 { // the flag belongs to a misspelt command
 			return command.NoSubcommand(cmd, cmd.Flags().Args())
 		}
-		return flagProblem(err).Suggest(cmd.CommandPath() + " --help")
+		p := flagProblem(err)
+		if unknown, ok := errors.AsType[*pflag.NotExistError](err); ok {
+			p = p.Suggest(command.Hints(cmd, "--"+unknown.GetSpecifiedName())...)
+		}
+		return p.Suggest(cmd.CommandPath() + " --help")
 	})
 	root.CompletionOptions.HiddenDefaultCmd = true
 	root.CompletionOptions.SetDefaultShellCompDirective(cobra.ShellCompDirectiveNoFileComp)

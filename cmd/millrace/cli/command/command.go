@@ -21,25 +21,14 @@ func Group(use, short, example string, subcommands ...*cobra.Command) *cobra.Com
 // Help is a RunE function that prints the command's help.
 func Help(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 
-// elsewhere maps natural guesses to the commands of other groups that do the job.
-var elsewhere = map[string]string{
-	"millrace node list":       "millrace cluster members",
-	"millrace node remove":     "millrace cluster remove NODE",
-	"millrace consumer reset":  "millrace tracking set STREAM CONSUMER OFFSET|first|last|next|@TIME",
-	"millrace consumer delete": "millrace tracking delete STREAM CONSUMER",
-	"millrace super retention": "millrace stream retention NAME",
-	"millrace super trim":      "millrace stream trim NAME --before @TIME | --all",
-	"millrace super export":    "millrace stream export NAME FOLDER",
-}
-
 // NoSubcommand rejects an unknown subcommand and suggests a similar one.
 func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
 	}
 	p := terminal.Usage("%q is not a command of %s", args[0], cmd.CommandPath())
-	if line, ok := elsewhere[cmd.CommandPath()+" "+args[0]]; ok {
-		return p.Suggest(line)
+	if lines := Hints(cmd, args[0]); len(lines) > 0 {
+		return p.Suggest(lines...)
 	}
 	cmd.SuggestionsMinimumDistance = 2
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {

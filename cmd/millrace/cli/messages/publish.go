@@ -91,7 +91,7 @@ well.`,
 	cmd.Flags().BoolVar(&o.json, "json", false, "each line is a message in the JSON of consume -o json")
 	command.AddRouting(cmd.Flags(), &o.routing)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := o.check(); err != nil {
+		if err := cmp.Or(checkKeyFlag(cmd), o.check()); err != nil {
 			return err
 		}
 		in := t.In
@@ -110,6 +110,20 @@ well.`,
 		return o.run(cmd.Context(), t, args[0], in)
 	}
 	return cmd
+}
+
+// checkKeyFlag catches a --key that was meant as the messages' key, as in Kafka's tools.
+func checkKeyFlag(cmd *cobra.Command) error {
+	flag := cmd.Flag("key")
+	key := flag.Value.String()
+	if !flag.Changed || key == "" {
+		return nil
+	}
+	if _, err := os.Stat(key); !errors.Is(err, os.ErrNotExist) {
+		return nil
+	}
+	return terminal.Usage("--key takes the file of a TLS key, and there is no file %q", key).
+		Suggest("--routing-key " + terminal.ShellWord(key) + "    the key that selects a super stream's partition")
 }
 
 // check rejects flags that don't go together, and encodes the properties.
