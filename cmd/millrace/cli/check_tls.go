@@ -44,7 +44,7 @@ replaced by a file that can't be read; 3: unknown.`,
 		if err != nil {
 			return err
 		}
-		code, findings := judgeCertificates(list, time.Now(), warning, critical)
+		code, findings, remedies := judgeCertificates(list, time.Now(), warning, critical)
 		out := output.NewListing(output.Left("FOR"), output.Left("SUBJECT"), output.Left("HOSTS"), output.Left("ENDS"), output.Right("LEFT"))
 		for _, c := range list {
 			out.Add(c, c.For, c.Subject, cmp.Or(strings.Join(c.Hosts, " "), "-"), c.Ends.Format(time.DateTime), daysLeft(c.Ends, time.Now()))
@@ -53,8 +53,7 @@ replaced by a file that can't be read; 3: unknown.`,
 			return err
 		}
 		if code != 0 {
-			return terminal.Fail(code, "%s", strings.Join(findings, "; ")).
-				Suggest("millrace cert server HOST --ca DIR --out DIR    make a new one; a running node reloads the files")
+			return terminal.Fail(code, "%s", strings.Join(findings, "; ")).Suggest(remedies...)
 		}
 		return nil
 	}
@@ -99,31 +98,52 @@ func (l *apiCall) servedCertificate(ctx context.Context, addr string) ([]admin.C
 	return []admin.Certificate{admin.DescribeCertificate("clients", state.PeerCertificates[0], chains)}, nil
 }
 
-// judgeCertificates gives the exit code and its reasons.
-func judgeCertificates(list []admin.Certificate, now time.Time, warning, critical time.Duration) (code int, findings []string) {
+// judgeCertificates gives the exit code, its reasons, and what to do about them.
+func judgeCertificates(list []admin.Certificate, now time.Time, warning, critical time.Duration) (code int, findings, remedies []string) {
 	for _, c := range list {
 		left := c.Ends.Sub(now)
 		switch {
 		case left <= 0:
 			code = checkCritical
 			findings = append(findings, fmt.Sprintf("the %s expired on %s", c.Ending(), c.Ends.Format(time.DateTime)))
+			remedies = append(remedies, renewal(c)...)
 		case left < critical, left < warning:
 			if left < critical {
 				code = checkCritical
 			}
 			code = max(code, checkWarning)
 			findings = append(findings, fmt.Sprintf("the %s ends in %s", c.Ending(), daysLeft(c.Ends, now)))
+			remedies = append(remedies, renewal(c)...)
 		}
 		if c.MissingHost != "" {
 			code = max(code, checkWarning)
 			findings = append(findings, "the certificate for clients does not cover the advertised host "+c.MissingHost)
+			remedies = append(remedies, newServerCertificate)
 		}
 		if c.Error != "" {
 			code = checkCritical
 			findings = append(findings, fmt.Sprintf("the certificate for %s was replaced by a file that can't be loaded: %s", c.For, c.Error))
+			remedies = append(remedies, "fix that file; a running node reloads it")
 		}
 	}
-	return code, findings
+	return code, findings, slices.Compact(remedies)
+}
+
+const newServerCertificate = "millrace cert server HOST --ca DIR --out DIR    make a new one; a running node reloads the files"
+
+// renewal says how to renew what ends first. A new certificate from an expiring authority would end just as soon.
+func renewal(c admin.Certificate) []string {
+	newAuthority := "millrace cert init-ca CLUSTER --out DIR    make a new authority for " + c.For + ", unless its owner renews it"
+	const replace = ", reissue the certificates that the old one has signed, and remove the old one"
+	switch {
+	case c.LimitedBy != "" && c.For == "nodes":
+		return []string{newAuthority, "then add it to node.tls.ca on every node" + replace}
+	case c.LimitedBy != "":
+		return []string{newAuthority, "then add it wherever the old one is trusted (clients, tls.client_ca)" + replace}
+	case c.For == "nodes":
+		return []string{"millrace cert issue NODE --ca DIR --out DIR    make a new one; a running node reloads the files"}
+	}
+	return []string{newServerCertificate}
 }
 
 func daysLeft(ends, now time.Time) string {
