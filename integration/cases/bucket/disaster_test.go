@@ -272,8 +272,9 @@ func TestDisaster_newestPartIsLost(t *testing.T) {
 	s := saverOf(t, c.Nodes[0], config)
 	s.restore(config, "", takeOver+" --no-gap").Want(8)
 	s.run(0, "bucket resume --yes --accept-loss")
+	wantLines(t, s.run(0, "consume orders --timeout 5s"), 1)
 	for _, n := range c.Nodes { // only one has a replica
-		wantLines(t, n.Run(t, "consume", "orders", "--timeout", "5s").Want(0), 1)
+		wantLines(t, n.Run(t, "consume", "orders", "--last", "1").Want(0), 1)
 	}
 
 	standby := rig.Site{T: t, Node: harness.Start(t)}
@@ -288,6 +289,28 @@ func TestDisaster_newestPartIsLost(t *testing.T) {
 	}
 	s.Publish("orders", 1)
 	standby.Await("orders", mirror.Level, 3)
+}
+
+// --last counts back from the last message that is left, across a loss that is wide enough for its bisection.
+func TestDisaster_lastMessagesBeforeALoss(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	old := startSaver(t, config)
+	orders := old.create("orders")
+	for range 2 {
+		messages := append(slices.Repeat([][]byte{[]byte("x")}, 3000), bytes.Repeat([]byte("x"), saving.PartBytes/32))
+		old.Node.Publish(t, "orders", messages...)
+		old.Next["orders"] += 3001
+		old.awaitSaved("orders")
+	}
+	folder, lost := old.folder(), old.objectsOf(orders).Parts[1]
+	old.Node.Kill()
+	harness.Must(t, folder.Delete(t.Context(), lost.Key()))
+	s := saverOf(t, harness.Start(t, saverFlags(config)...), config)
+	s.restore(config, "", takeOver).Want(8)
+	s.run(6, "consume orders --last 1 --timeout 1s")
+	s.run(0, "bucket resume --yes --accept-loss")
+	wantLines(t, s.run(0, "consume orders --last 3"), 3)
 }
 
 // The guide's test of a backup fails for an incomplete one, although all its streams exist.
