@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"slices"
@@ -85,6 +86,10 @@ func (s *Seen) judgeLinks() {
 		}
 	}
 	report.brokenLink = missed && len(report.unlinked) == len(down)
+	remedy := cmp.Or(s.Cluster.linkRemedy(), when(missed, "start the nodes that are down"+scaleBack))
+	for i := range s.Nodes {
+		s.Nodes[i].peersRemedy = remedy
+	}
 }
 
 // linkRemedy returns "" unless a broken link explains the missing nodes and replicas.

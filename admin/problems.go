@@ -75,6 +75,8 @@ type Health struct {
 	GuestPassword bool `json:"-"`
 	// Drained is in the catalog too.
 	Drained bool `json:"-"`
+
+	peersRemedy string // how to bring back the nodes that the cluster misses; judgeLinks sets it
 }
 
 // unready returns why the node serves no clients, or "".
@@ -121,6 +123,10 @@ func (c *condition[T]) remedyFor(t *T) string {
 }
 
 const shortDiskRemedy = "free or add space on NODE, shorten a stream with millrace stream retention, or delete its oldest messages with millrace stream trim"
+
+const certificateRemedy = "replace the certificate's files on NODE, which then loads them by itself; for an authority, trust a new one everywhere first, and remove the old one last"
+
+const stuckRemedy = "check the disks of the nodes in millrace replica list STREAM, and their links to NODE"
 
 // scaleBack comes before any offer of a recovery, because a StatefulSet keeps the volumes of the pods that it drops.
 const scaleBack = " (on Kubernetes, raise replicas again if it was lowered)"
@@ -213,7 +219,10 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return when(h.StuckStreams > 0, "no quorum confirms the messages of "+some(h.Stuck, h.StuckStreams))
 	},
-	remedy: "check the disks of the nodes in millrace replica list STREAM, and their links to NODE",
+	remedy: stuckRemedy,
+	particular: func(h *Health) string {
+		return when(h.peersRemedy != "", h.peersRemedy+"; if that does not help, "+stuckRemedy)
+	},
 }, {
 	kind: "offset_ahead", level: LevelWarning,
 	text: func(h *Health) string {
@@ -320,11 +329,11 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "certificate_expired", level: LevelCritical,
 	text:   func(h *Health) string { return h.Keys.Expired },
-	remedy: "replace the certificate's files on NODE, which then loads them by itself",
+	remedy: certificateRemedy,
 }, {
 	kind: "certificate_expiring", level: LevelAdvice,
 	text:   func(h *Health) string { return h.Keys.Expiring },
-	remedy: "replace the certificate's files on NODE, which then loads them by itself",
+	remedy: certificateRemedy,
 }, {
 	kind: "certificate_lacks_host", level: LevelAdvice,
 	text: func(h *Health) string {

@@ -58,3 +58,26 @@ func TestConditions_remediesAreTried(t *testing.T) {
 		check(c.kind, c.remedy)
 	}
 }
+
+// After a scale-down that came too early, the missing nodes explain a stuck stream, and no disk does.
+func TestRemedy_ofAStuckStreamNamesItsCause(t *testing.T) {
+	for _, row := range []struct {
+		state     string
+		unreached []string
+		want      string
+	}{
+		{"down", []string{"n4"}, scaleBack},
+		{"down", nil, scaleBack},
+		{memberUp, []string{"n4"}, "network"},
+		{memberUp, nil, "disks"},
+	} {
+		seen := &Seen{
+			Nodes:   []Health{{Node: "n1", StuckStreams: 1, Stuck: []string{"orders"}, Unreached: row.unreached}},
+			Cluster: &Cluster{Seen: true, Members: []Member{{Node: "n1", State: memberUp}, {Node: "n4", State: row.state}}},
+		}
+		seen.judgeLinks()
+		if first := Problems(seen)[0]; first.Kind != "stream_stuck" || !strings.Contains(first.Remedy, row.want) {
+			t.Errorf("%+v: %+v", row, first)
+		}
+	}
+}
