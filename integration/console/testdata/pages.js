@@ -75,6 +75,22 @@ export async function auditSignIn() {
   await audit("sign-in");
 }
 
+// checkEventBadges shows the longest badge, also with the large font that a user may have chosen.
+async function checkEventBadges() {
+  const items = [{ kind: "resolved", text: "n3 is back", node: "n1", time: new Date().toISOString() }];
+  await page.route("**/console/events", (route) => route.fulfill({ json: { items } }));
+  await open("overview");
+  await see("n3 is back");
+  for (const size of ["20px", ""]) {
+    const gap = await page.locator(".event").evaluate((event, fontSize) => {
+      document.documentElement.style.fontSize = fontSize;
+      return event.lastChild.getBoundingClientRect().left - event.firstChild.getBoundingClientRect().right;
+    }, size);
+    if (gap < 4) faults.push(`an event's badge is ${gap} px from its text, with the font size ${size || "of the browser"}`);
+  }
+  await page.unroute("**/console/events");
+}
+
 export async function auditPages(hostile) {
   await see("2 of 3 nodes up, 20 streams under-replicated");
   await open("events");
@@ -89,6 +105,8 @@ export async function auditPages(hostile) {
     faults.push(...await page.locator("[role=alert]").allInnerTexts());
     await audit(address.split("?")[0]);
   }
+  await checkEventBadges();
+  for (const name of ["Audit log", "Tiered storage"]) await page.locator("nav a", { hasText: name }).waitFor({ state: "attached" });
   await open("streams");
   await row("streams", /sensor-6.*2 of 3/).waitFor();
   for (const address of ["stream?stream=\u202esredro", "messages?stream=\u202esredro", "connections", `consumer?stream=\u202esredro&name=${encodeURIComponent(hostile)}`, "consumers"]) {

@@ -40,13 +40,13 @@ const views = [
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
   { path: "audit", title: "Promotion check", View: Audit, parent: "mirrors", right: "administrator" },
-  { path: "bucket", title: "Bucket", View: Bucket, right: "administrator" },
+  { path: "bucket", title: "Tiered storage", View: Bucket, right: "administrator" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },
   { path: "connections", title: "Connections", View: Connections },
   { path: "nodes", title: "Nodes", View: Nodes, right: "monitor" },
   { path: "users", title: "Users", View: Users, right: "administrator" },
-  { path: "events", title: "Events", View: Events, right: "monitor" },
+  { path: "events", title: "Audit log", View: Events, right: "monitor" },
 ];
 const missing = { title: "No such page", View: () => html`<${Heading} title="No such page" note="The address is wrong, or your tags don't allow this page." />` };
 

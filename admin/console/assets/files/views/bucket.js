@@ -56,7 +56,7 @@ function Saving({ status: { url, folder, halt, replaced_at: replacedAt, streams 
 }
 
 export const Bucket = () => html`
-  <${Heading} title="Bucket" note="Continuous backup and tiered storage: the nodes upload streams, stored offsets and definitions to S3 or to a folder." />
+  <${Heading} title="Tiered storage" note="Continuous backup and tiered storage: the nodes upload streams, stored offsets and definitions to S3 or to a folder." />
   <${Loaded} from=${useLive("/api/v1/bucket")}>
     ${(status) => (status.url ? html`<${Saving} status=${status} />` : html`
       <p class="card empty">The cluster has no bucket. Set bucket.url to start uploading.</p>`)}
@@ -70,7 +70,7 @@ export function StreamInBucket({ stream }) {
   const status = useLive("/api/v1/bucket", 5000); // it lists all streams
   const s = status.data?.streams.find((saved) => saved.vhost === stream.vhost && saved.stream === stream.name);
   return s && html`
-    <${Card} title="Bucket" from=${status}>${() => html`<${Facts} kind="facts spread" list=${[
+    <${Card} title="Backup and tiered storage" from=${status}>${() => html`<${Facts} kind="facts spread" list=${[
       ["State", stateOf(s)],
       ["Last upload", time(s.saved_at)],
       ["Saved", `${bytes(s.bytes)} in ${counted(s.messages, "message")}`],

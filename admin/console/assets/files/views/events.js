@@ -25,5 +25,5 @@ const eventTable = ({ items, complete_since }) => html`
   <${Table} name="events" rows=${items} columns=${columns} sort="-Time" />`;
 
 export const Events = () => html`
-  <${Heading} title="Events" note="The audit log, with elections and alarms. The audit log survives restarts, and millrace events shows more of it. A node forgets its elections and alarms when it stops." />
+  <${Heading} title="Audit log" note="Who changed what, with elections and alarms. The audit log survives restarts, and millrace events shows more of it. A node forgets its elections and alarms when it stops." />
   <${Card} from=${useLive("/console/events")}>${eventTable}<//>`;

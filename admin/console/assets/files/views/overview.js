@@ -53,7 +53,7 @@ export function Overview({ user, params }) {
         <${Card} title="Disks" from=${nodes} tools=${html`<a href=${href("nodes")}>All nodes</a>`}>
           ${({ items }) => items.toSorted((a, b) => a.node.localeCompare(b.node)).map((n) => html`<${Disk} name=${n.node} disk=${n.disk} />`)}
         <//>
-        <${Card} title="Recent events" from=${events} tools=${html`<a href=${href("events")}>All events</a>`}>
+        <${Card} title="Recent events" from=${events} tools=${html`<a href=${href("events")}>Audit log</a>`}>
           ${({ items }) => html`<${EventList} events=${items.slice(0, shown)} />`}
         <//>`}
     </div>`;
