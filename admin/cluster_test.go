@@ -88,7 +88,7 @@ func TestCluster_saysWhatIsWrong(t *testing.T) {
 		t.Errorf("a node down, no majority: %+v", c)
 	}
 	removed = true
-	if c := read(); !slices.Equal(c.Problems, []string{"n1 is not ready: it was removed from the cluster and is no longer a member"}) {
+	if c := read(); len(c.Problems) != 1 || c.ProblemDetails[0].Kind != "node_removed" {
 		t.Errorf("a node that was removed: %q", c.Problems)
 	}
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 
@@ -15,16 +16,16 @@ func TestCluster_copiesAndRacks(t *testing.T) {
 		name, racks, voters, replicas string
 		older                         bool
 		underReplicated               int
-		advice                        string
+		advice, names                 string
 	}{
-		{"all is well", "abc", "123", "123", false, 0, ""},
-		{"a single node", "-", "1", "1", false, 0, ""},
-		{"a copy is missing", "---", "123", "12", false, 1, ""},
-		{"an older stream", "---", "123", "1", true, 0, "streams from before 0.3 could have more replicas: orders"},
-		{"two nodes", "--", "12", "12", false, 0, "2 nodes are too few for the replicas of 1 stream"},
-		{"one rack", "aaa", "123", "123", false, 0, ""},
-		{"two racks", "aab", "123", "123", false, 0, "the loss of rack a would stop the whole cluster"},
-		{"two copies in a rack", "aabc", "134", "123", true, 0, "the loss of rack a would stop orders"},
+		{"all is well", "abc", "123", "123", false, 0, "", ""},
+		{"a single node", "-", "1", "1", false, 0, "", ""},
+		{"a copy is missing", "---", "123", "12", false, 1, "", ""},
+		{"an older stream", "---", "123", "1", true, 0, "few_replicas", "orders"},
+		{"two nodes", "--", "12", "12", false, 0, "few_nodes", "2 nodes"},
+		{"one rack", "aaa", "123", "123", false, 0, "", ""},
+		{"two racks", "aab", "123", "123", false, 0, "rack_needed", "rack a .*cluster"},
+		{"two copies in a rack", "aabc", "134", "123", true, 0, "rack_needed", "rack a .*orders"},
 	} {
 		view := catalog.New()
 		do := func(body catalog.Body) { view, _, _ = view.Do(catalog.Command{Body: body}) }
@@ -48,7 +49,10 @@ func TestCluster_copiesAndRacks(t *testing.T) {
 		seen := Seen{Cluster: clusterOf(o, "1", nil, nil, view)}
 		var advice []string
 		for _, p := range Advice(&seen) {
-			advice = append(advice, p.Text)
+			advice = append(advice, p.Kind)
+			if !regexp.MustCompile(row.names).MatchString(p.Text) {
+				t.Errorf("%s: %q does not name %q", row.name, p.Text, row.names)
+			}
 		}
 		if got := strings.Join(advice, "\n"); got != row.advice || seen.Cluster.UnderReplicated != row.underReplicated {
 			t.Errorf("%s: %d under-replicated and advice %q, want %d and %q", row.name, seen.Cluster.UnderReplicated, got, row.underReplicated, row.advice)

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"net/http"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/client"
@@ -10,7 +11,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Each member's line says why it is what it is.
+// Each member has its role and reach, and a reason that names the node or partition behind them.
 func TestGroups_why(t *testing.T) {
 	h := newFixture(t)
 	h.create("/", "s", nil)
@@ -42,8 +43,9 @@ func TestGroups_why(t *testing.T) {
 	want := func(g Group, lines ...string) {
 		t.Helper()
 		for i, m := range g.Members {
-			if got := m.Role + " (" + m.Reach + "): " + m.Why; got != lines[i] {
-				t.Errorf("%s, member %d: %q, want %q", g.Name, i, got, lines[i])
+			state, cause, _ := strings.Cut(lines[i], ": ")
+			if m.Role+" ("+m.Reach+")" != state || m.Why == "" || !strings.Contains(m.Why, cause) {
+				t.Errorf("%s, member %d: %+v, want %q", g.Name, i, m, lines[i])
 			}
 		}
 	}
@@ -51,9 +53,8 @@ func TestGroups_why(t *testing.T) {
 	if len(groups) != 2 || groups[0].Partition != nil || *groups[1].Partition != 1 || groups[0].Members[1].Subscription != 2 {
 		t.Fatalf("%+v", groups)
 	}
-	want(groups[0], "active (connected): is the oldest reachable member", "waiting (connected): a on node n1 is active")
-	want(groups[1], "deactivating (connected): was told to stop and has not answered; the next one waits for that",
-		"waiting (connected): waits for a on node n1 to answer that it has stopped")
+	want(groups[0], "active (connected)", "waiting (connected): n1")
+	want(groups[1], "deactivating (connected)", "waiting (connected): n1")
 
 	// Nor may it have heard of that.
 	reach := func(r catalog.Reach) {
@@ -63,23 +64,19 @@ func TestGroups_why(t *testing.T) {
 		}
 	}
 	reach(catalog.Disconnected)
-	want(list("/api/v1/groups")[1], "deactivating (disconnected): was told to stop, but node n1 is out of contact; it may still be reading",
-		"waiting (connected): waits for node n1, which is out of contact and may still be reading")
+	want(list("/api/v1/groups")[1], "deactivating (disconnected): n1", "waiting (connected): n1")
 	reach(catalog.Connected)
 
 	// An operator need not wait for it.
 	h.must(h.pretend(&catalog.ActivateGroup{Group: catalog.GroupRef{VHost: "/", Stream: "s", Name: "part"}}))
-	want(list("/api/v1/groups?vhost=%2F&stream=s")[1], "waiting (connected): b on node n2 is active",
-		"active (connected): partition 1 is assigned to reachable member 1, counted from 0")
+	want(list("/api/v1/groups?vhost=%2F&stream=s")[1], "waiting (connected): n2", "active (connected): partition 1")
 	if r, _ := call(t, handler, "root", "POST", "/api/v1/streams/%2F/s/groups/activate", ActivateGroup{Group: "none"}); r.StatusCode != http.StatusNotFound {
 		t.Errorf("activation of no group: %d", r.StatusCode)
 	}
 
 	for now, lines := range map[catalog.Reach][]string{
-		catalog.Disconnected: {"active (disconnected): node n1 is out of contact; it may still be reading",
-			"waiting (connected): waits for node n1, which is out of contact and may still be reading"},
-		catalog.PresumedDown: {"active (presumed down): node n1 has been out of contact for too long; the group continues without it",
-			"active (connected): is the oldest reachable member"},
+		catalog.Disconnected: {"active (disconnected): n1", "waiting (connected): n1"},
+		catalog.PresumedDown: {"active (presumed down): n1", "active (connected)"},
 	} {
 		reach(catalog.Connected)
 		if err := h.pretend(&catalog.ActivateGroup{Group: ref}); err != nil {

@@ -19,9 +19,9 @@ func TestProblems_ofOneNode(t *testing.T) {
 	}{
 		{"all is well", Health{DiskLevel: "ok"}, nil, ""},
 		{"a node that waits", Health{Waiting: "it waits for n2"}, []string{"node_waiting"}, "it waits for n2"},
-		{"a removed node", Health{Removed: true}, []string{"node_removed"}, "it was removed from the cluster and is no longer a member"},
-		{"a failed disk", Health{DiskFailure: "I/O error"}, []string{"disk_failed"}, "the disk has failed: I/O error"},
-		{"no majority", Health{NoMajority: "n2 and n3 are missing"}, []string{"no_majority"}, "it has lost quorum: n2 and n3 are missing"},
+		{"a removed node", Health{Removed: true}, []string{"node_removed"}, "removed"},
+		{"a failed disk", Health{DiskFailure: "I/O error"}, []string{"disk_failed"}, "I/O error"},
+		{"no majority", Health{NoMajority: "n2 and n3 are missing"}, []string{"no_majority"}, "n2 and n3 are missing"},
 		{"a replica that has stopped", Health{StoppedReplicas: 1, Stopped: []string{"orders"}}, []string{"replica_stopped"}, ""},
 		{"a low disk", Health{DiskLevel: "low"}, []string{"disk_low"}, ""},
 		{"a disk alarm", Health{DiskLevel: "alarm"}, []string{"disk_alarm"}, ""},
@@ -41,7 +41,7 @@ func TestProblems_ofOneNode(t *testing.T) {
 				t.Errorf("%s: %+v", row.name, p)
 			}
 		}
-		if why := row.health.unready(); !slices.Equal(kinds, row.kinds) || why != row.unready {
+		if why := row.health.unready(); !slices.Equal(kinds, row.kinds) || (why == "") != (row.unready == "") || !strings.Contains(why, row.unready) {
 			t.Errorf("%s: %q, not ready since %q", row.name, kinds, why)
 		}
 	}

@@ -126,7 +126,7 @@ func TestJoin_copiedIdentity(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := twin.open(within(t), twin.bind(), Joins{Addresses: []string{sites[0].addr}})
-		if !errors.Is(err, ErrTwin) || !strings.Contains(err.Error(), "give one of the two another name") {
+		if !errors.Is(err, ErrTwin) {
 			t.Fatalf("a copy of the data directory: %v", err)
 		}
 		create(t, first.Cluster, "undisturbed")

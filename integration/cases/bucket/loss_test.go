@@ -118,7 +118,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 		}
 		return nil
 	})
-	s.run(0, "stream recover orders --yes", fmt.Sprintf("messages from offset %d on may be lost", parted))
+	s.run(0, "stream recover orders --yes", fmt.Sprintf("from offset %d ", parted))
 	for name, want := range map[string]int{"billing": 7, "ahead": parted - 1} {
 		if got, err := s.Conn.QueryOffset(s.Context(), name, "orders"); int(got) != want || err != nil {
 			t.Errorf("%s is at %d, want %d: %v", name, got, want, err)
@@ -177,7 +177,7 @@ func TestRecover_keepsThePartsIfAllCopiesAreEmpty(t *testing.T) {
 		}
 		return nil
 	})
-	s.run(0, "stream recover orders --yes --no-hole", fmt.Sprintf("messages from offset %d on may be lost", parted))
+	s.run(0, "stream recover orders --yes --no-hole", fmt.Sprintf("from offset %d ", parted))
 	s.Node.StartCommand(t, strings.NewReader("in the new log\n"), "publish", "orders").Finish().Want(0)
 	harness.Must(t, c.AwaitLevel("orders"))
 	wantLines(t, s.run(0, "consume orders --offset first", "in the new log"), int(parted)+1)

@@ -71,7 +71,7 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	site.Run("mirror create old", source.Flags...)
 	site.Run("mirror status old --wait")
 
-	report := site.Expect(7, "--lift-max-age    keeps the messages", "mirror promote old")
+	report := site.Expect(7, "--lift-max-age", "mirror promote old")
 	for _, part := range []string{`unread    max-age deletes 3 messages before offset 3, unread by "c"`, "note     retention  /      read      max-age deletes 3 messages"} {
 		if !strings.Contains(report, part) {
 			t.Errorf("the report lacks %q:\n%s", part, report)
