@@ -15,13 +15,15 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// A tool reads "orders" without consumer arguments, and requeues every hundredth delivery.
+// A tool reads "orders" without consumer arguments, and requeues every hundredth delivery. It requeues no message
+// twice, because with a backlog of exactly 100 it would otherwise hit the same one on each connection.
 type tool struct {
 	t          *testing.T
 	node       *harness.Node // to which it reconnects
 	deliveries <-chan amqp091.Delivery
 	count      int
 	handled    map[string]bool
+	requeued   map[string]bool
 }
 
 func (c *tool) connect() {
@@ -40,7 +42,8 @@ func (c *tool) read(messages int) {
 			continue
 		}
 		c.count++
-		if c.count%100 == 0 {
+		if c.count%100 == 0 && !c.requeued[string(d.Body)] {
+			c.requeued[string(d.Body)] = true
 			_ = d.Nack(false, true) // the next delivery shows a lost connection
 		} else {
 			c.handled[string(d.Body)] = true
@@ -67,7 +70,7 @@ func TestAMQP_toolMissesNothing(t *testing.T) {
 			}
 		}
 	}
-	c := &tool{t: t, node: cluster.Others(cluster.Leader("orders"))[0], handled: map[string]bool{}}
+	c := &tool{t: t, node: cluster.Others(cluster.Leader("orders"))[0], handled: map[string]bool{}, requeued: map[string]bool{}}
 	publish(c.node)
 	c.connect()
 	for _, killsLeader := range []bool{false, true} {
