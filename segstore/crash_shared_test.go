@@ -27,6 +27,7 @@ var sharedPointed = []string{
 	"Seasas:qeLs", "Seasas:teas", "Seasas:tes", "Seasaf:q", "Seasaf:as", "Seascras:meLs", "Seasas:Xeas",
 	"Seasbsas:qW", "Seasbsas:qeLsW", "Seasbsasbs:W", "Seasbsasbs:qeas", "SeasbsasWbsas:W", "SeasbsasWbsasWbs:as",
 	"Seascbsasrasc:RW", "Seascrasrasc:Rk", "DSasrascrasc:C", "DSasrascrascC:k", "Feask:as", "SeasZ:r", "SeasZ:q", "SeasZ:X", "Feaso:as",
+	"Feasasas:W", "FeasasasW:qeLs", "SeasasasW:teas", "SeasasasWbsas:W", // early write-backs
 }
 
 func (w *world) raise() (bool, error) {
@@ -35,10 +36,9 @@ func (w *world) raise() (bool, error) {
 }
 
 func (w *world) checkpoint() (bool, error) {
-	before := w.store.Stats().Shared.Checkpoints
-	for {
+	for steps := 0; ; steps++ {
 		if more, err := w.store.CheckpointStep(); !more {
-			return w.store.Stats().Shared.Checkpoints > before, err
+			return steps > 0, err
 		}
 	}
 }

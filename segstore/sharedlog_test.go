@@ -260,6 +260,40 @@ func TestSharedLog_failedCheckpointWritesAgain(t *testing.T) {
 	}
 }
 
+// A busy stream is written back before any file of the log is full.
+func TestSharedLog_failedEarlyWriteBackLosesNothing(t *testing.T) {
+	for name, rule := range map[string]vfstest.Rule{
+		"torn write":    {Ops: vfstest.OpWrite, Fault: vfstest.Fault{Short: 700}},
+		"bytes lost":    {Ops: vfstest.OpSync, Fault: vfstest.Fault{Sync: vfstest.BytesLostAtCrash}},
+		"bytes dropped": {Ops: vfstest.OpSync, Fault: vfstest.Fault{Sync: vfstest.BytesDropped}},
+	} {
+		for _, emptiesLog := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, emptiesLog), func(t *testing.T) {
+				f := sharedFixture(t)
+				disk := f.reopenOn(vfs.NewInlineSyncer())
+				f.syncEach(8)
+				rule.Path = "*.seg"
+				rule.Times = 1
+				rule.Err = syscall.EIO
+				disk.Add(rule)
+				if _, err := f.store.CheckpointStep(); !errors.Is(err, syscall.EIO) {
+					t.Fatalf("the step ends with %v", err)
+				}
+				f.must(f.store.shared.BeginErase())
+				for more := emptiesLog; more; {
+					var err error
+					more, err = f.store.CheckpointStep()
+					f.must(err)
+				}
+				if held := f.store.Stats().Shared.Bytes; emptiesLog != (held == 0) {
+					t.Fatalf("the log holds %d bytes", held)
+				}
+				f.wantAfterPowerLoss(22)
+			})
+		}
+	}
+}
+
 func TestSharedLog_streamsGoOnWhenItFails(t *testing.T) {
 	for name, harm := range map[string]func(f *fixture, disk *vfstest.Faulty){
 		"failed sync": func(_ *fixture, disk *vfstest.Faulty) {

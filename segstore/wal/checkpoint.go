@@ -15,6 +15,11 @@ type round struct {
 	done    int
 }
 
+// isBehind compares the round with its schedule. It should end when the current file is three quarters full.
+func (r *round) isBehind(filled, fileBytes int64) bool {
+	return 3*int64(r.done)*fileBytes < 4*filled*int64(len(r.streams))
+}
+
 // Progress says what is left after a step of a checkpoint.
 type Progress uint8
 
@@ -23,7 +28,8 @@ const (
 	Idle Progress = iota
 	// Ahead means that the next step may wait, to leave the disk to the confirms.
 	Ahead
-	// Behind means that the current file fills faster than the older one is written back.
+	// Behind means that the next step should follow at once, for example because the current file fills
+	// faster than the older one is written back.
 	Behind
 )
 
@@ -64,7 +70,8 @@ func (l *Log) Look() {
 func (l *Log) failed() bool { return l.started && (l.out == nil || l.out.err != nil) }
 
 // Checkpoint takes one step towards an empty older file: it writes back one stream, or empties the
-// file at the end. It also restarts a log that has failed. One goroutine at a time may call it.
+// file at the end. When it has time, it writes back a busy stream early instead. It also restarts a log
+// that has failed. One goroutine at a time may call it.
 func (l *Log) Checkpoint() (Progress, error) {
 	l.mu.Lock()
 	failed := l.failed()
@@ -78,6 +85,8 @@ func (l *Log) Checkpoint() (Progress, error) {
 	older, out := 1-l.current, l.out
 	f, filled := l.files[older], l.files[l.current].end
 	hurried := !l.erasures.done(l.erasures.hurried)
+	busy, anyBusy := l.busy.first(l.streams)
+	l.busy.offered = 0
 	if out != nil && !f.empty() && l.round.streams == nil {
 		l.round.streams = slices.DeleteFunc(l.streams.sorted(), func(inc chunk.Incarnation) bool { return !l.streams[inc].in[older] })
 	}
@@ -86,24 +95,43 @@ func (l *Log) Checkpoint() (Progress, error) {
 	case out == nil:
 		return Idle, nil
 	case f.empty():
-		return l.eraseStep(older)
+		if progress, err := l.eraseStep(older); progress != Idle || err != nil || !anyBusy {
+			return progress, err
+		}
+		return l.writeStep(busy)
 	case f.synced < f.end:
 		return Behind, l.syncer.Sync(out)
-	case r.done < len(r.streams):
-		inc := r.streams[r.done]
-		if err := l.withStream(inc, func(s *stream) error { return l.writeStream(inc, s, l.writeBack) }); err != nil {
+	case r.done == len(r.streams):
+		if err := l.emptyFile(older); err != nil {
 			return Idle, err
 		}
-		// The round should end when the current file is three quarters full.
-		if r.done++; hurried || 3*int64(r.done)*l.fileBytes < 4*filled*int64(len(r.streams)) {
-			return Behind, nil
-		}
-		return Ahead, nil
+		l.round = round{}
+		l.checkpoints.Add(1)
+		return Behind, nil
+	case anyBusy && !hurried && !r.isBehind(filled, l.fileBytes):
+		return l.writeStep(busy)
 	}
-	if err := l.emptyFile(older); err != nil {
+	return l.writeStep(l.round.streams[l.round.done])
+}
+
+// writeStep writes back one stream, and then decides whether there is time for a pause.
+func (l *Log) writeStep(inc chunk.Incarnation) (Progress, error) {
+	if err := l.withStream(inc, func(s *stream) error { return l.writeStream(inc, s, l.writeBack) }); err != nil {
 		return Idle, err
 	}
-	l.round = round{}
-	l.checkpoints.Add(1)
-	return l.eraseStep(older)
+	r := &l.round
+	if i := slices.Index(r.streams[r.done:], inc); i >= 0 {
+		r.streams[r.done], r.streams[r.done+i] = r.streams[r.done+i], r.streams[r.done]
+		r.done++
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.busy.overloaded = l.busy.offered > l.fileBytes/overloadShare
+	isAwaited := !l.erasures.done(l.erasures.hurried)
+	// A round begins and ends without a pause.
+	isRoundDue := r.done == len(r.streams) && !l.files[1-l.current].empty()
+	if isAwaited || isRoundDue || r.isBehind(l.files[l.current].end, l.fileBytes) {
+		return Behind, nil
+	}
+	return Ahead, nil
 }

@@ -11,9 +11,9 @@
 //
 // A record leaves the log only through a write-back: the owner writes its bytes again, and syncs
 // them. So nothing depends on what the page cache has done with the first write. A checkpoint
-// writes back the older file, Release one stream, and a start or stop all of them. The records that
-// a start can't write back wait in retained WAL files; see Waiting. erase.go removes the bytes of
-// old records.
+// writes back the older file, Release one stream, and a start or stop all of them. busy.go
+// keeps each write-back small. The records that a start can't write back wait in retained WAL
+// files; see Waiting. erase.go removes the bytes of old records.
 //
 // The package does not know what a segment is. segstore/FORMAT.md describes the bytes, and argues
 // each crash state.

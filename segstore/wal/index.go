@@ -17,6 +17,8 @@ type stream struct {
 	writing sync.Mutex
 	// locations point to the records that were not written back yet, oldest first.
 	locations []recordLocation
+	// gathered counts the bytes of the records since the last write-back began.
+	gathered int64
 	// in says which of the log's two files hold records of this stream. A flag stays set after the
 	// write-back, because the records remain in the file until it is emptied.
 	in [2]bool

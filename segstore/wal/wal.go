@@ -64,6 +64,7 @@ type Log struct {
 	out       *appender // nil while the log takes no records: at startup, during a restart, after Close
 	started   bool
 	streams   index
+	busy      busyStreams
 	erasures  erasures
 	shrinking bool // the older file must take no record
 
@@ -88,7 +89,7 @@ func Open(o Options) (*Log, error) { return open(o, readWrite) }
 func open(o Options, flag int) (*Log, error) {
 	l := &Log{
 		fs: o.FS, syncer: o.Syncer, dir: path.Join(o.DataDir, segfile.JournalDir), fileBytes: o.FileBytes, writeBack: o.WriteBack,
-		due: make(chan struct{}, 1), streams: index{},
+		due: make(chan struct{}, 1), streams: index{}, busy: busyStreams{bytesMin: min(busyBytes, o.FileBytes/4)},
 	}
 	l.Waiting = &Waiting{fs: l.fs, dir: l.dir, streams: map[chunk.Incarnation]*waiter{}}
 	if err := l.Waiting.load(flag); err != nil {
@@ -145,6 +146,7 @@ func (l *Log) Append(r *Record, done func(error)) bool {
 
 // take adds a record if there is space. It goes on to the other file when the current one is full.
 func (l *Log) take(r *Record) bool {
+	l.busy.offered += int64(r.length())
 	if f := &l.files[l.current]; !f.empty() && f.end+int64(batchHeadLength+r.length()) > l.fileBytes {
 		if other := &l.files[1-l.current]; !other.empty() || l.shrinking || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
 			return false
@@ -153,10 +155,14 @@ func (l *Log) take(r *Record) bool {
 		l.signal()
 	}
 	at, err := l.out.add(r)
-	if err == nil {
-		l.streams.add(r, l.current, at)
+	if err != nil {
+		return false
 	}
-	return err == nil
+	l.streams.add(r, l.current, at)
+	if l.busy.count(l.streams[r.Stream], r) {
+		l.signal()
+	}
+	return true
 }
 
 // step is the size by which a file grows. It is whole pages, unless the file is tiny.

@@ -222,6 +222,7 @@ func (l *Log) writeStream(inc chunk.Incarnation, s *stream, writeBack WriteBack)
 	l.mu.Lock()
 	files := l.files
 	locations := slices.Clone(s.locations)
+	s.gathered = 0
 	l.mu.Unlock()
 	if i := slices.IndexFunc(locations, func(p recordLocation) bool { return int64(p.at) >= files[p.file].synced }); i >= 0 {
 		locations = locations[:i]
