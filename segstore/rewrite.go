@@ -106,7 +106,9 @@ func (w *rewriting) flush() error {
 	if len(w.buffer) == 0 {
 		return nil
 	}
-	_, err := w.file.WriteAt(w.buffer, w.out.Size-int64(len(w.buffer)))
+	at := w.out.Size - int64(len(w.buffer))
+	_, err := w.file.WriteAt(w.buffer, at)
+	w.file.StartWrite(at, int64(len(w.buffer))) // in small pieces, so that the syncs for confirms pass between them
 	w.unsynced += int64(len(w.buffer))
 	w.buffer = w.buffer[:0]
 	if err != nil || w.unsynced < copySync {

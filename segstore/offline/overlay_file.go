@@ -97,4 +97,5 @@ func (*overlayFile) Datasync() error        { return nil }
 func (*overlayFile) Found() error           { return nil }
 func (*overlayFile) Cached(_, _ int64) bool { return true }
 func (*overlayFile) Prefetch(_, _ int64)    {}
+func (*overlayFile) StartWrite(_, _ int64)  {}
 func (*overlayFile) Evict(_, _ int64)       {}

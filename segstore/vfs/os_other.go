@@ -23,6 +23,9 @@ func (*osFile) Prefetch(_, _ int64) {}
 // Evict implements File.
 func (*osFile) Evict(_, _ int64) {}
 
+// StartWrite implements File.
+func (*osFile) StartWrite(_, _ int64) {}
+
 // leadsTo reports whether a name is known to lead to the given device and inode.
 func leadsTo(name string, at fileID) bool {
 	var st unix.Stat_t

@@ -11,6 +11,9 @@ type Paged interface {
 	Prefetch(off, n int64)
 	// Evict drops the clean pages of n bytes at off.
 	Evict(off, n int64)
+	// StartWrite starts to write the dirty pages of n bytes at off, so that a later sync has less to do.
+	// It makes nothing durable, and leaves a write error for that sync to report.
+	StartWrite(off, n int64)
 }
 
 // Cached takes up to 8 µs, so a page counts as cached for a while. The kernel evicts the oldest pages

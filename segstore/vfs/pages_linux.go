@@ -62,6 +62,11 @@ func (f *osFile) Prefetch(off, n int64) { f.advise(off, n, unix.FADV_WILLNEED) }
 // Evict implements File.
 func (f *osFile) Evict(off, n int64) { f.advise(off, n, unix.FADV_DONTNEED) }
 
+// StartWrite implements File. It must not use the flags that wait, because those consume a write error.
+func (f *osFile) StartWrite(off, n int64) {
+	_ = f.conn.Control(func(fd uintptr) { _ = unix.SyncFileRange(int(fd), off, n, unix.SYNC_FILE_RANGE_WRITE) })
+}
+
 // advise ignores errors, because advice changes only the speed.
 func (f *osFile) advise(off, n int64, advice int) {
 	if n > 0 { // 0 would mean the rest of the file

@@ -146,6 +146,7 @@ func (f *memFile) Found() error {
 // Cached implements File. Mem has no disk to wait for.
 func (*memFile) Cached(_, _ int64) bool { return true }
 func (*memFile) Prefetch(_, _ int64)    {}
+func (*memFile) StartWrite(_, _ int64)  {}
 func (*memFile) Evict(_, _ int64)       {}
 
 func (f *memFile) ReadAt(p []byte, off int64) (int, error) {
