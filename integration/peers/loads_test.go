@@ -107,11 +107,9 @@ func spread(writesMax int) load {
 		warmUp, measured := paced(traffic, 10_000, r.span/warmUpShare), paced(traffic, r.rate(10_000), span)
 		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
 		confirms := newArrivals(len(due))
-		send, drain := r.senders(streams, func(stream int, ids []uint64) {
-			for _, id := range ids { // each publisher counts from 1
-				if i := int(id-1)*traffic.Streams + stream - unmeasured; i >= 0 {
-					confirms.add(due[i].Load())
-				}
+		send, drain := streamDriver{}.sendersInTurn(r, streams, func(i int) {
+			if i >= unmeasured {
+				confirms.add(due[i-unmeasured].Load())
 			}
 		})
 		check(r.t, pace(r.ctx, warmUp, func(i int, body []byte) error { return send(i%traffic.Streams, body) }))

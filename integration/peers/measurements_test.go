@@ -23,6 +23,10 @@ var (
 	p999         = metric{"p99.9", " ms"}
 	confirmP50   = metric{"confirm p50", " ms"}
 	confirmP99   = metric{"confirm p99", " ms"}
+	confirmP999  = metric{"confirm p99.9", " ms"}
+	confirmMax   = metric{"slowest confirm", " ms"}
+	goalP999     = metric{"confirm p99.9, between checkpoints for 0.5", " ms"}
+	lessSyncs    = metric{"confirm p50, less 1.5 syncs for Millrace", " ms"}
 	slowdown     = metric{"confirm p50 against no consumers", " ×"}
 	readersP50   = metric{"delivery p50", " ms"}
 	messagesLeft = metric{"messages left", " %"}

@@ -99,6 +99,32 @@ func (natsDriver) senders(r *round, streams []string) (send func(int, []byte) er
 	return send, func() error { return c.drain(r.ctx) }
 }
 
+// sendersInTurn awaits the acknowledgements in the order of the messages, which is exact only for one stream.
+func (natsDriver) sendersInTurn(r *round, streams []string, confirmed func(int)) (send func(int, []byte) error, drain func() error) {
+	c, pending := dialNATS(r, r.addrs[0], single.Window), make(chan jetstream.PubAckFuture, single.Window)
+	r.t.Cleanup(func() { close(pending) })
+	go func() {
+		i := 0
+		for ack := range pending {
+			select {
+			case <-ack.Ok():
+				confirmed(i)
+			case <-ack.Err(): // drain reports it
+			case <-r.ctx.Done():
+			}
+			i++
+		}
+	}()
+	send = func(stream int, body []byte) error {
+		ack, err := c.PublishAsync(streams[stream], body, jetstream.WithStallWait(30*time.Second))
+		if err == nil {
+			pending <- ack
+		}
+		return err
+	}
+	return send, func() error { return c.drain(r.ctx) }
+}
+
 func (natsDriver) publish(r *round, l bench.Load) work {
 	if r.isWarmUp {
 		l.Window /= 10 // with a sync for each message, a full window takes seconds to drain

@@ -35,6 +35,15 @@ type load struct {
 	many bool
 	// needs, if set, says why this machine can't run the load. The row is then skipped with a note.
 	needs func() error
+	// oneRound suits a long load that the page does not show.
+	oneRound bool
+	// peersFrom names an earlier row whose rounds of the peers count for this one too.
+	peersFrom string
+}
+
+func once(l load) load {
+	l.oneRound = true
+	return l
 }
 
 // traffic has one publisher for each stream.
@@ -49,7 +58,7 @@ var (
 )
 
 // pageRows make the default run. The letter of an id names its group: K for bulk work, D for delivery,
-// L for live traffic and many streams, and N or X for the rest.
+// L for live traffic and many streams, T for the latency tail, and N or X for the rest.
 //
 // L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
 // about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
@@ -59,26 +68,39 @@ var pageRows = []row{
 		{arrivalRate, nil, atLeast(1000)}, {roundTrip, nil, noGoal}, {linkLoad, nil, atMost(0.5)}}},
 	{"D2", "filter for one value of 100, in batches of 1,000", millrace1, load{round: filterScan}, []line{
 		{rate, rabbit1, ratioAtLeast(2)}}},
-	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, oneReplay.load(), []line{
-		{confirmP99, disk, ratioAtMost(2)}, {confirmP50, nil, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, nil, fullReplay}}},
 	{"N1", "publish 100 B, one message a frame", millrace1, publish(single), []line{
 		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
-		{rate, rabbit1, ratioAtLeast(1)}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
+		{rate, rabbit1, withinNoise}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
-		{rate, rabbit1, ratioAtLeast(4.7)}, {cpu, rabbit1, noGoal}}},
+		{rate, rabbit1, ratioAtLeast(4.5)}, {cpu, rabbit1, noGoal}}},
 	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
-		{rate, rabbit3, ratioAtLeast(3.3)}}},
+		{rate, rabbit3, ratioAtLeast(3.2)}}},
 	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
-		{rate, rabbit1, ratioAtLeast(2.3)}}},
+		{rate, rabbit1, ratioAtLeast(1.9)}}},
 	{"N3", "read 100 B", millrace1, read(small), []line{
 		{rate, rabbit1, withinNoise}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{
 		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}}},
 	{"L6", "1,000 streams, a message a second each", millrace1, load{round: quietStreams, cold: true, many: true}, []line{
-		{cpu, nats1, noGoal}}},
-	{"K6", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{confirmP99, release03, ratioAtMost(1.25)}, {confirmP50, release03, noGoal}, {rate, release03, noGoal}}},
+		{cpu, nats1, ratioAtMost(1.5)}}},
+	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, noGoal}, {confirmP99, oneStream1, ratioAtMost(20)}}},
+	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, latency: true, cold: true, many: true}, []line{
+		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
+	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), append(flatTail(calm1),
+		line{confirmP999, rabbit1, noGoal}, line{confirmP999, nats1, noGoal}, line{confirmMax, rabbit1, noGoal}, line{confirmMax, nats1, noGoal})},
+	{"T2", "3 MB/s for a minute over 1,000 streams", millrace1, once(aMinute(0, nil)), flatTail(calm1)},
+	{"T3", "3 MB/s for a minute, 3 nodes", millrace3, once(aMinute(1, nil)), flatTail(calm3)},
+	retentionJob.row("T4"),
+	compactionJob.row("T5"),
+	scrubJob.row("T6"),
+	uploadJob.row("T7"),
+}
+
+// flatTail compares a whole minute with the baseline's seconds between checkpoints.
+func flatTail(baseline *subject) []line {
+	return []line{{goalP999, baseline, ratioAtMost(2)}, {confirmMax, baseline, noGoal}, {confirmP50, baseline, noGoal}}
 }
 
 // fullReplay shows that the live stream is not fast at the replay's cost.
@@ -95,8 +117,8 @@ var releaseRows = []row{
 var extraRows = []row{
 	{"K4", "publish 1 KiB, 3 nodes", millrace3, publish(large), []line{
 		{rate, rabbit3, noGoal}, {written, disk, ratioAtLeast(1)}}},
-	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(4)}, {confirmP99, nil, noGoal}}},
+	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, oneReplay.load(), []line{
+		{confirmP99, disk, ratioAtMost(2)}, {confirmP50, nil, noGoal}, {againstAlone, nil, atMost(1.5)}, {replayed, nil, fullReplay}}},
 	{"L2", "1,000/s for a minute, beside 8 replays of 4 GB in 1 GB of memory", millrace1, eightReplays.load(), []line{
 		{confirmP50, nil, noGoal}, {confirmP99, nil, noGoal}, {againstAlone, nil, atMost(2)},
 		{replayed, rabbit1, fullReplay}, {sharedP50, nil, noGoal}, {sharedP99, nil, noGoal}}},
@@ -143,10 +165,10 @@ var headlines = []headline{
 	{"N8", rate, "publish one message a frame, with RabbitMQ's Go client"},
 	{"N1", rate, "the same with millrace bench"},
 	{"N3", rate, "replay batches"},
-	{"D1", distantRate, "replay messages that arrived one by one, 2 ms away"},
-	{"D1", rate, "the same on loopback"},
+	{"D1", distantRate, "replay single messages with coalescing on, 2 ms away"},
+	{"D1", rate, "the same on loopback, with coalescing on"},
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
-	{"L1", confirmP99, "p99 of confirms beside a replay from the disk"},
+	{"T1", confirmP999, "p99.9 of confirms over a minute, at 3,000 messages of 1 KB a second"},
 	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }

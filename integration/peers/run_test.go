@@ -139,7 +139,15 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		result.load.whole(t, run, result)
 		return
 	}
-	for range *rounds {
+	count := *rounds
+	if result.load.oneRound {
+		count = 1
+	}
+	if result.load.peersFrom != "" {
+		run.copyPeers(result)
+		subjects = subjects[:1]
+	}
+	for range count {
 		// A broker that fails leaves the row, and the others go on.
 		var healthy []*subject
 		for _, s := range subjects {
@@ -152,6 +160,16 @@ func (run *run) measureRow(t *testing.T, result *result) {
 	}
 	if *profileAll {
 		t.Run("profile", func(t *testing.T) { run.profileCPU(t, result) })
+	}
+}
+
+func (run *run) copyPeers(into *result) {
+	for _, from := range run.results {
+		for _, peer := range into.subjects()[1:] {
+			if from.id == into.load.peersFrom {
+				into.rounds[peer] = from.rounds[peer]
+			}
+		}
 	}
 }
 

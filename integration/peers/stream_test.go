@@ -86,6 +86,14 @@ func (streamDriver) senders(r *round, streams []string) (send func(int, []byte) 
 	return r.senders(streams, func(int, []uint64) {})
 }
 
+func (streamDriver) sendersInTurn(r *round, streams []string, confirmed func(int)) (send func(int, []byte) error, drain func() error) {
+	return r.senders(streams, func(stream int, ids []uint64) {
+		for _, id := range ids { // each publisher counts from 1
+			confirmed(int(id-1)*len(streams) + stream)
+		}
+	})
+}
+
 // senders declares a publisher for each stream, on few connections to the streams' leaders.
 func (r *round) senders(streams []string, confirmed func(stream int, ids []uint64)) (send func(int, []byte) error, drain func() error) {
 	var publishers []*client.Publisher

@@ -23,6 +23,8 @@ type subject struct {
 	start func(*testing.T, *run, *subject) *broker
 	// oneStream sends a load for many streams to a single one.
 	oneStream bool
+	// isTailBaseline leaves the seconds with checkpoints out of goalP999.
+	isTailBaseline bool
 }
 
 func (s *subject) isOtherBroker() bool {
@@ -35,9 +37,10 @@ var (
 	millraceTLS = &subject{name: "Millrace with TLS", nodes: 3, start: startMillraceTLS}
 	withoutTLS  = &subject{name: "without TLS", nodes: 3, start: startMillrace}
 	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
-	released1   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleased}
-	released3   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startReleased}
-	release03   = &subject{name: "Millrace " + harness.Release03.Name, nodes: 1, start: startRelease03}
+	released1   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startRelease(harness.LastRelease)}
+	released3   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startRelease(harness.LastRelease)}
+	calm1       = &subject{name: "Millrace " + harness.Release05.Name, nodes: 1, start: startRelease(harness.Release05), isTailBaseline: true}
+	calm3       = &subject{name: "Millrace " + harness.Release05.Name, nodes: 3, start: startRelease(harness.Release05), isTailBaseline: true}
 	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: startRabbit}
 	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: startRabbit}
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
@@ -73,15 +76,13 @@ func startMillrace(t *testing.T, _ *run, s *subject) *broker {
 	return millraceOf(harness.StartCluster(t, s.nodes).Nodes...)
 }
 
-func startReleased(t *testing.T, _ *run, s *subject) *broker {
-	if s.nodes == 1 {
-		return millraceOf(harness.LastRelease.Start(t))
+func startRelease(release *harness.Release) func(*testing.T, *run, *subject) *broker {
+	return func(t *testing.T, _ *run, s *subject) *broker {
+		if s.nodes == 1 {
+			return millraceOf(release.Start(t))
+		}
+		return millraceOf(release.StartCluster(t, s.nodes).Nodes...)
 	}
-	return millraceOf(harness.LastRelease.StartCluster(t, s.nodes).Nodes...)
-}
-
-func startRelease03(t *testing.T, _ *run, _ *subject) *broker {
-	return millraceOf(harness.Release03.Start(t))
 }
 
 func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {
