@@ -7,6 +7,7 @@
 #   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
+#   powerloss the start of 10,000 streams after a power loss, beside 0.4, in ROUNDS (3); needs root
 #   release   one busy stream beside the last release, in 15 rounds
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
 #   standby   mirrors of another cluster over a long or slow link, beside their goals; about two minutes
@@ -132,6 +133,10 @@ bench_tracking() {
 bench_start() {
   go test ./segstore -run '^TestStart_bigNode$' -count 1 -v -start.gb 100
   go test ./segstore -run '^TestStart_bigNode$' -count 1 -v -start.gb 200 -start.streams 1
+}
+
+bench_powerloss() {
+  MILLRACE_BINARY=$PWD/bin/millrace POWER_LOSS_ROUNDS=${ROUNDS:-3} go -C integration/goclient test ./torture/faults -run '^TestStartAfterPowerLoss$' -count 1 -timeout 0 -v
 }
 
 bench_release() { ROWS=release ROUNDS=${ROUNDS:-15} TIME=${TIME:-3s} bench_peers; }

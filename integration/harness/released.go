@@ -114,7 +114,13 @@ func checkOut(root, commit, into string) error {
 // Start starts a standalone node of the release.
 func (r *Release) Start(t testing.TB, args ...string) *Node {
 	t.Helper()
-	return startNode(t, r.Binary(t), t.TempDir(), args)
+	return r.StartIn(t, t.TempDir(), args...)
+}
+
+// StartIn is Start with a given data directory.
+func (r *Release) StartIn(t testing.TB, dir string, args ...string) *Node {
+	t.Helper()
+	return startNode(t, r.Binary(t), dir, args)
 }
 
 // StartCluster starts a cluster of the release.

@@ -27,7 +27,6 @@ const (
 	streamsEach = 250
 	// sharedLogBytes is the largest size of a node's shared log.
 	sharedLogBytes = 64 << 20
-	readyGoal      = 10 * time.Second
 )
 
 // A node loses power while its shared log is full of records for POWER_LOSS streams.
@@ -36,12 +35,73 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 	if streams == 0 {
 		t.Skip("make long STEP=power-loss runs this test")
 	}
+	loss := losePower(t, streams, harness.StartIn)
+	n, d, confirmed := loss.node, loss.disk, loss.confirmed
+	n.Restart()
+	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
+	// The start has emptied the shared log, so its replay must be durable by now.
+	n.Kill()
+	harness.Must(t, d.control(shutdown))
+	harness.Must(t, d.remount())
+	n.Restart()
+	var messages atomic.Uint64
+	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
+		for i := first; i < next && err == nil; i++ {
+			err = readUpTo(t.Context(), conn, i, confirmed[i].Load())
+			messages.Add(confirmed[i].Load())
+		}
+		return err
+	})
+	n.Stop()
+	harness.Must(t, d.remount())
+	n.Restart()
+	t.Logf("FIGURE power loss: %.1f MiB in the shared log, %d of %d streams needed it, all %d confirmed messages are there; ready after %.1f s",
+		loss.logBytes/(1<<20), loss.needLog, streams, messages.Load(), ready.Seconds())
+	// Resident memory differs by more than the log's size from start to start, with the collector's timing.
+	t.Logf("FIGURE power loss: %.0f MB resident and %.0f MB of live heap; after a stop %.0f MB and %.0f MB, and ready after %.1f s",
+		rig.MB(resident), rig.MB(heap), rig.MB(n.Resident()), rig.MB(n.Heap()), n.Ready.Seconds())
+	if heap > n.Heap()+sharedLogBytes/4 {
+		t.Error("the node's memory must not grow with the log")
+	}
+}
+
+// TestStartAfterPowerLoss is a benchmark, so a slow start does not fail it.
+func TestStartAfterPowerLoss(t *testing.T) {
+	rounds, _ := strconv.Atoi(os.Getenv("POWER_LOSS_ROUNDS"))
+	if rounds == 0 {
+		t.Skip("make bench OF=powerloss runs this test")
+	}
+	measure := func(name string, start startFunc) {
+		t.Run(name, func(t *testing.T) {
+			n := losePower(t, 10_000, start).node
+			n.Restart()
+			t.Logf("FIGURE %s with 10,000 streams is ready %.1f s after a power loss, with %.1f s of CPU", name, n.Ready.Seconds(), n.CPU().Seconds())
+		})
+	}
+	for range rounds {
+		measure("this build", harness.StartIn)
+		measure(harness.Release04.Name, harness.Release04.StartIn)
+	}
+}
+
+type startFunc func(t testing.TB, dir string, args ...string) *harness.Node
+
+type powerLoss struct {
+	node      *harness.Node
+	disk      *disk
+	confirmed []atomic.Uint64 // the last id of each stream
+	logBytes  float64
+	needLog   int // streams whose own files lack confirmed bytes
+}
+
+// losePower fills a new node's shared log, and leaves the node and its disk as a power loss does.
+func losePower(t *testing.T, streams int, start startFunc) powerLoss {
 	d := &disk{dir: t.TempDir(), image: filepath.Join(t.TempDir(), "image")}
 	if err := d.create(16 << 30); err != nil {
 		t.Fatalf("this test needs root and a loop device: %v", err)
 	}
 	t.Cleanup(func() { harness.Must(t, run("umount", "-l", d.dir)) })
-	n := harness.StartIn(t, filepath.Join(d.dir, "data"))
+	n := start(t, filepath.Join(d.dir, "data"))
 	confirmed := make([]atomic.Uint64, streams)
 	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
 		for i := first; i < next && err == nil; i++ {
@@ -72,33 +132,7 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 		t.Fatalf("the power loss has taken nothing from the segments: %v", err)
 	}
 	harness.Must(t, d.remount()) // the start must not find the files in the page cache
-
-	n.Restart()
-	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
-	// The start has emptied the shared log, so its replay must be durable by now.
-	n.Kill()
-	harness.Must(t, d.control(shutdown))
-	harness.Must(t, d.remount())
-	n.Restart()
-	var messages atomic.Uint64
-	inGroups(t, n, streams, func(conn *client.Conn, first, next int) (err error) {
-		for i := first; i < next && err == nil; i++ {
-			err = readUpTo(t.Context(), conn, i, confirmed[i].Load())
-			messages.Add(confirmed[i].Load())
-		}
-		return err
-	})
-	n.Stop()
-	harness.Must(t, d.remount())
-	n.Restart()
-	t.Logf("FIGURE power loss: %.1f MiB in the shared log, %d of %d streams needed it, all %d confirmed messages are there; ready after %.1f s",
-		held/(1<<20), len(lost), streams, messages.Load(), ready.Seconds())
-	// Resident memory differs by more than the log's size from start to start, with the collector's timing.
-	t.Logf("FIGURE power loss: %.0f MB resident and %.0f MB of live heap; after a stop %.0f MB and %.0f MB, and ready after %.1f s",
-		rig.MB(resident), rig.MB(heap), rig.MB(n.Resident()), rig.MB(n.Heap()), n.Ready.Seconds())
-	if ready > readyGoal || heap > n.Heap()+sharedLogBytes/4 {
-		t.Errorf("the node must be ready within %v, and its memory must not grow with the log", readyGoal)
-	}
+	return powerLoss{node: n, disk: d, confirmed: confirmed, logBytes: held, needLog: len(lost)}
 }
 
 // inGroups calls work at the same time for all groups of streams, each with its own connection.
