@@ -372,7 +372,10 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 	if err != nil {
 		return nil, err
 	}
-	old = slices.DeleteFunc(old, func(o TrackingEntry) bool { return used[replica.Incarnation()][o.Name] != tracking.Unused })
+	usage := used[replica.Incarnation()]
+	old = slices.DeleteFunc(old, func(o TrackingEntry) bool {
+		return usage.Names[o.Name] != tracking.Unused || usage.Resumed.MayUse(chunk.Offset(o.Value))
+	})
 	if body.DryRun || len(old) == 0 {
 		return old, nil
 	}

@@ -31,6 +31,8 @@ type usedName struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Name   []byte            `json:"name"` // may not be UTF-8
 	Use    tracking.Use      `json:"use"`
+	// ResumedAt takes the place of an unknown name; see tracking.Resumed.
+	ResumedAt chunk.Offset `json:"resumed_at,omitempty"`
 }
 
 // usageRoute is for peers only. It lists the names that this node's connections use in the given streams.
@@ -41,7 +43,11 @@ func usageRoute(b *broker.Broker) Route {
 			return nil, err
 		}
 		list := []usedName{}
+		resumed := b.ResumedWithoutName() // first, because a store turns such a start into a name
 		for stream, uses := range b.NamesInUse(streams) {
+			for _, start := range resumed[stream] {
+				list = append(list, usedName{Stream: stream, ResumedAt: start})
+			}
 			for name, use := range uses {
 				list = append(list, usedName{Stream: stream, Name: []byte(name), Use: use})
 			}
@@ -51,12 +57,12 @@ func usageRoute(b *broker.Broker) Route {
 }
 
 // namesInUse asks all nodes. If one gives no answer, it returns the others' names and an errUsageUnknown.
-func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...chunk.Incarnation) (_ map[chunk.Incarnation]tracking.Uses, silent error) {
+func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...chunk.Incarnation) (_ map[chunk.Incarnation]*replication.Usage, silent error) {
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
-	all := map[chunk.Incarnation]tracking.Uses{}
+	all := map[chunk.Incarnation]*replication.Usage{}
 	for _, stream := range streams {
-		all[stream] = tracking.Uses{}
+		all[stream] = &replication.Usage{Names: tracking.Uses{}}
 	}
 	body, _ := json.Marshal(streams) // numbers always encode
 	for _, part := range inParallel(append(p.others(view), p.self), func(node string) ([]usedName, error) {
@@ -69,10 +75,18 @@ func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...
 			silent = fmt.Errorf("%w: %s is down, slow or not upgraded yet, and its consumers may be using these offsets", errUsageUnknown, part.node)
 		}
 		for _, used := range part.value {
-			if uses := all[used.Stream]; uses != nil {
-				uses.Add(string(used.Name), used.Use)
+			switch usage := all[used.Stream]; {
+			case usage == nil:
+			case used.ResumedAt > 0:
+				usage.Resumed = append(usage.Resumed, used.ResumedAt)
+			default:
+				usage.Names.Add(string(used.Name), used.Use)
 			}
 		}
+	}
+	for _, usage := range all {
+		slices.Sort(usage.Resumed)
+		usage.Complete = silent == nil
 	}
 	return all, silent
 }
@@ -109,9 +123,9 @@ func (u *UsagePoller) Run(ctx context.Context, s *Server) {
 		}
 		polls := u.take()
 		for streams := range slices.Chunk(slices.Collect(maps.Keys(polls)), usageStreamsMax) {
-			found, silent := s.Peers.namesInUse(ctx, s.view(), streams...)
-			for stream, names := range found {
-				polls[stream](replication.Usage{Names: names, Complete: silent == nil})
+			found, _ := s.Peers.namesInUse(ctx, s.view(), streams...) // Complete tells of a silent node
+			for stream, usage := range found {
+				polls[stream](*usage)
 			}
 		}
 	}

@@ -19,6 +19,9 @@ const (
 	accessedNameBytes = 80
 	// makeRoomEvery keeps the stores cheap for a client that cycles through more names than that.
 	makeRoomEvery = time.Second
+	// storesWithin is the number of messages after which a subscription that has stored no offset counts as having
+	// none. It is ten times the default interval of RabbitMQ's clients.
+	storesWithin = 100_000
 )
 
 // accessedNames remembers the consumer names under which a connection has stored or queried an offset.
@@ -118,4 +121,31 @@ func (b *Broker) NamesInUse(streams []chunk.Incarnation) map[chunk.Incarnation]t
 		})
 	}
 	return all
+}
+
+// ResumedWithoutName returns the starts of this node's subscriptions for tracking.Resumed, in any order.
+func (b *Broker) ResumedWithoutName() map[chunk.Incarnation][]chunk.Offset {
+	starts := map[chunk.Incarnation][]chunk.Offset{}
+	for _, open := range b.openSessions() {
+		if s, ok := open.(*session); ok { // an AMQP consumer can't store an offset without a name
+			s.uses.addResumed(starts)
+		}
+	}
+	return starts
+}
+
+// addResumed leaves out the streams in which the connection has accessed a name for each subscription.
+func (us *streamUses) addResumed(starts map[chunk.Incarnation][]chunk.Offset) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	names := map[chunk.Incarnation]int{}
+	for a := range us.names.lastUse {
+		names[a.stream]++
+	}
+	for _, sub := range us.subscriptions {
+		stream := sub.use.stream.Incarnation
+		if sub.resumedAt > 0 && names[stream] < sub.use.subscriptions && sub.consumed.Load() < storesWithin {
+			starts[stream] = append(starts[stream], sub.resumedAt)
+		}
+	}
 }

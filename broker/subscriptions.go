@@ -23,9 +23,10 @@ type subscription struct {
 	relay      *route.Relay
 	properties map[string]string
 	filter     cursor.Filter
-	bytes      int     // the memory charged for it
-	member     *member // nil unless it is a single active consumer
-	timeline   int64   // the only one that it may read, or 0 for any
+	bytes      int          // the memory charged for it
+	member     *member      // nil unless it is a single active consumer
+	timeline   int64        // the only one that it may read, or 0 for any
+	resumedAt  chunk.Offset // the offset that it has asked for, if it has no name; otherwise 0
 	slot       slot
 	log        *connectionLog
 	staysUntil time.Time // the earliest time at which the node may send the consumer away
@@ -164,6 +165,9 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	if err == nil && sub.member == nil {
 		name, _ := q.Properties.Get(propertyName)
 		sub.reader, sub.start, err = s.openReader(sub, name, q.Offset)
+		if name == "" {
+			sub.resumedAt = sub.start.Requested
+		}
 	}
 	if err != nil {
 		s.uses.cancel(use)

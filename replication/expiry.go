@@ -47,7 +47,7 @@ func (p *pacing) watchUsage() {
 // renewGrace runs after each poll. A grace period counts from the last time that the offset was in use.
 func (p *pacing) renewGrace() {
 	if p.accepts() && p.expiry.AnyStale() {
-		p.expiry.Renew(p.observeExpiry(), p.usage.of, p.core.monotonic)
+		p.expiry.Renew(p.observeExpiry(), p.usage.mayBeUsed, p.core.monotonic)
 	}
 }
 
@@ -61,7 +61,7 @@ func (p *pacing) evictStale() map[string]bool {
 	asOf, known := p.usage.knownAsOf()
 	evicted := map[string]bool{}
 	for _, r := range p.observeExpiry() {
-		if !known || p.usage.of(r.Name) != tracking.Unused || !p.expiry.Due(r.Name, asOf, c.stream.Settings.grace()) {
+		if !known || p.usage.mayBeUsed(r) || !p.expiry.Due(r.Name, asOf, c.stream.Settings.grace()) {
 			continue
 		}
 		evicted[r.Name] = true

@@ -61,8 +61,9 @@ func newReplica(n *Node, s Stream) *Replica {
 	}
 	r.retention = retainer{core: c}
 	r.damage = damage{core: c, retention: &r.retention}
-	r.usage = usage{core: c, stores: &r.stores, polled: r.pacing.renewGrace}
-	r.pacing = pacing{core: c, usage: &r.usage, retention: &r.retention, stores: &r.stores, pending: tracking.NewPending(s.Settings.Log.Caps)}
+	pending := tracking.NewPending(s.Settings.Log.Caps)
+	r.usage = usage{core: c, stores: &r.stores, pending: pending, polled: r.pacing.renewGrace}
+	r.pacing = pacing{core: c, usage: &r.usage, retention: &r.retention, stores: &r.stores, pending: pending}
 	r.pacing.heard = n.position(n.config.Clock.Now())
 	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers}
 	r.editor = editor{core: c, pacing: &r.pacing, publishers: &r.publishers}

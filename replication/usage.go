@@ -12,7 +12,8 @@ import (
 // Usage answers a poll of all nodes for the consumer names of a stream that are in use.
 type Usage struct {
 	Names    tracking.Uses // the replica takes the map over
-	Complete bool          // every node has answered
+	Resumed  tracking.Resumed
+	Complete bool // every node has answered
 }
 
 // usage knows which consumer names are in use, so that a leader evicts none of them (rule F10 in
@@ -23,15 +24,18 @@ type Usage struct {
 // work that may evict a name waits for a poll that begins after it. A stream with room and without stale
 // offsets never polls.
 type usage struct {
-	core   *core
-	stores *stores
-	polled func() // is called after each answer
+	core    *core
+	stores  *stores
+	pending *tracking.Pending
+	polled  func() // is called after each answer
 
 	// Any goroutine may read these.
 	watched atomic.Bool // the next sweep should poll again
 	crowded atomic.Bool // more names are in use than the cap allows
 
-	names tracking.Uses
+	names   tracking.Uses
+	resumed tracking.Resumed
+	likely  tracking.Uses // the names that the cap spares for resumed
 	// recent has the names that clients have asked this leader for, with the first poll that can see them.
 	recent map[string]uint64
 	// Polls are numbered, and at most one runs at a time.
@@ -54,7 +58,12 @@ func (u *usage) of(name string) tracking.Use {
 	if _, ok := u.recent[name]; ok || reservedForMirror(name) {
 		return tracking.Subscribed
 	}
-	return u.names[name]
+	return max(u.names[name], u.likely[name])
+}
+
+// mayBeUsed reports whether an offset must not be evicted by age.
+func (u *usage) mayBeUsed(r tracking.StoredOffset) bool {
+	return u.of(r.Name) != tracking.Unused || u.resumed.MayUse(r.Offset)
 }
 
 // touch protects a name until a poll can tell whether its client has stayed. It reports whether the name was unused.
@@ -127,11 +136,26 @@ func (u *usage) adopt(found Usage, began chunk.Timestamp) {
 		}
 	}
 	u.names = found.Names
+	u.adoptResumed(found)
 	u.complete = found.Complete
 	u.asOf = began
 	u.answered = u.begun
 	maps.DeleteFunc(u.recent, func(_ string, poll uint64) bool { return poll <= u.answered })
 	u.stores.forget() // a query that the cache answers would not reach touch
+}
+
+func (u *usage) adoptResumed(found Usage) {
+	c := u.core
+	most := c.stream.Settings.offsetsMax()
+	if !found.Complete { // a silent node may still have its subscriptions
+		found.Resumed = append(found.Resumed, u.resumed[:min(len(u.resumed), most)]...)
+		slices.Sort(found.Resumed)
+	}
+	u.resumed = slices.Compact(found.Resumed)
+	u.likely = nil
+	if len(u.resumed) > 0 && c.run != nil {
+		u.likely = u.resumed.Likeliest(u.pending.StoredOffsets(c.run.log.Tracking()), u.names, most)
+	}
 }
 
 func (u *usage) runAnswered() {
@@ -150,6 +174,8 @@ func (u *usage) stepDown() {
 	u.begun++
 	u.answered = u.begun
 	u.names = nil
+	u.resumed = nil
+	u.likely = nil
 	u.recent = nil
 	u.complete = false
 	u.watched.Store(false)

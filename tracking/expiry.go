@@ -141,9 +141,9 @@ func (e *Expiry) Progress(ref string) Progress {
 }
 
 // Renew restarts the grace period of each offset that is in use.
-func (e *Expiry) Renew(all []StoredOffset, use func(name string) Use, now chunk.Timestamp) {
+func (e *Expiry) Renew(all []StoredOffset, inUse func(StoredOffset) bool, now chunk.Timestamp) {
 	for _, r := range all {
-		if c := e.consumers[r.Name]; c != nil && use(r.Name) != Unused {
+		if c := e.consumers[r.Name]; c != nil && inUse(r) {
 			c.since = now
 		}
 	}

@@ -1,8 +1,12 @@
 package tracking
 
 import (
+	"cmp"
 	"iter"
 	"math"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Use says how strongly connected clients depend on a consumer name. The values travel between nodes.
@@ -23,6 +27,38 @@ type Uses map[string]Use
 
 // Add records a use, unless a stronger one is known.
 func (u Uses) Add(name string, use Use) { u[name] = max(u[name], min(use, Subscribed)) }
+
+// Resumed has the offsets at which a stream's subscriptions of unknown name have begun, in rising order.
+//
+// Some clients reconnect at their last offset, and mention their name only with their next store. They
+// need not store every offset, so any stored offset up to such a start may be theirs.
+type Resumed []chunk.Offset
+
+// MayUse reports whether a stored offset may belong to one of the subscriptions.
+func (r Resumed) MayUse(stored chunk.Offset) bool { return r.distance(stored) != math.MaxUint64 }
+
+// distance returns how far a stored offset lies before the next start.
+func (r Resumed) distance(stored chunk.Offset) chunk.Offset {
+	if stored == AtStart {
+		stored = 0
+	}
+	if i, _ := slices.BinarySearch(r, stored); i < len(r) {
+		return r[i] - stored
+	}
+	return math.MaxUint64
+}
+
+// Likeliest returns the names that the cap should spare besides the known ones: those nearest to a start. They
+// take at most half of the free places, or else departed names would push out every new one. It reorders all.
+func (r Resumed) Likeliest(all []StoredOffset, known Uses, offsetsMax int) Uses {
+	all = slices.DeleteFunc(all, func(o StoredOffset) bool { return known[o.Name] != Unused || !r.MayUse(o.Offset) })
+	slices.SortStableFunc(all, func(a, b StoredOffset) int { return cmp.Compare(r.distance(a.Offset), r.distance(b.Offset)) })
+	likely := Uses{}
+	for i := range min(len(all), (offsetsMax-len(known))/2) {
+		likely.Add(all[i].Name, Accessed)
+	}
+	return likely
+}
 
 // Room returns how many new names can surely be stored before the cap evicts one. It may be negative.
 func (p *Pending) Room(s *State) int { return p.most - (s.offsets.len() - s.forgotten) - p.Len() }

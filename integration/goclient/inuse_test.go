@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
 )
 
 // Consumers of every kind hang on two nodes while retention passes them, departed names overflow the cap,
@@ -98,4 +99,52 @@ func TestOffsetsInUse_superStream(t *testing.T) {
 		return site.Call("GET", "/api/v1/streams/%2F/sales-1/tracking/gone", nil, nil) != nil
 	})
 	harness.Must(t, site.Call("GET", "/api/v1/streams/%2F/sales-1/tracking/used", nil, nil))
+}
+
+// After a reconnect, Python's client subscribes at its last offset, and mentions its name only with its next store.
+func TestOffsetsInUse_resumedWithoutName(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3, "--tracking-grace=200ms", "--retention-interval=1s", "--tracking-stored-offsets=6")
+	rig.Site{T: t, Node: cluster.Nodes[0]}.Run("stream create orders")
+	harness.Must(t, cluster.AwaitFollowed("orders"))
+	site := rig.Site{T: t, Node: cluster.Others(cluster.Leader("orders"))[0]}
+	site.Publish(t, "orders", harness.Messages(30, body)...)
+	const path = "/api/v1/streams/%2F/orders/tracking/"
+	set := func(name string, offset uint64) {
+		harness.Must(t, site.Call("PUT", path+name, admin.SetOffset{Offset: &offset}, nil))
+	}
+	has := func(name string) bool { return site.Call("GET", path+name, nil, nil) == nil }
+	subscribe := func(from wire.OffsetSpec) *client.Conn {
+		conn := rig.Dial(t, site.Node)
+		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: "orders", Offset: from, Deliver: func(*client.Delivery) {}})
+		harness.Must(t, err)
+		return conn
+	}
+	evict := func(name string, step func()) {
+		t.Helper()
+		rig.Eventually(t, name+" is evicted", func() bool { step(); return !has(name) })
+		if !has("app") {
+			t.Fatalf("the connected consumer's offset is evicted with %s", name)
+		}
+	}
+	age := func() {
+		site.Publish(t, "orders", harness.Messages(1, body)...)
+		site.Run("stream trim orders --all --yes")
+	}
+	set("app", 10)
+	set("nearer", 14)
+	conn := subscribe(wire.FromOffset(15))
+	subscribe(client.Next()) // it resumes nothing, so it keeps nothing
+
+	set("stale", 20)
+	evict("stale", age)
+	set("old", 20)
+	evict("old", func() { harness.Must(t, site.Call("POST", path+"expire", admin.ExpireOffsets{OlderThanMS: 1}, nil)) })
+	evict("surplus0", func() {
+		for i := range 8 {
+			set(fmt.Sprint("surplus", i), 0)
+		}
+	})
+	harness.Must(t, conn.StoreOffset("app", "orders", 16))
+	evict("nearer", age)
 }
