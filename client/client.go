@@ -49,6 +49,9 @@ type Options struct {
 	//
 	// Every message needs an id, and new ids must still be sent in rising order. An id that would overtake a failed one
 	// gets ErrOrder. So do the handlers of a second partition: give each partition a Client with a Reference of its own.
+	//
+	// A message that is too large blocks no other id, so it may be skipped or dead-lettered. Send itself returns that
+	// ErrTooLarge, because it waits for a message that may not fit. The call's later messages must be sent again.
 	StableIDs bool
 	// Compression, such as chunk.CompressionZstd, packs the messages that leave together into sub-batches. Not all
 	// clients can read those. A message with a FilterValue is not compressed.

@@ -18,11 +18,12 @@ import (
 // whatever has gathered, so a lone message leaves at once and many share frames. Callers never
 // block in the publisher, where a context could not reach them.
 type outbox struct {
-	stream  string
-	wake    chan struct{} // tells run that unsent has messages
-	stable  *stableIDs    // nil without Options.StableIDs
-	claim   *claim        // nil with Options.StableIDs, whose publishers take the name back
-	attempt lastAttempt
+	stream   string
+	wake     chan struct{} // tells run that unsent has messages
+	stable   *stableIDs    // nil without Options.StableIDs
+	claim    *claim        // nil with Options.StableIDs, whose publishers take the name back
+	attempt  lastAttempt
+	frameMax atomic.Int64 // of the last publisher; only with Options.StableIDs
 
 	mu     sync.Mutex // guards what follows
 	unsent []outgoing
@@ -44,6 +45,8 @@ type outgoing struct {
 	// id is the caller's publishing id. Otherwise add counts from 1, and the publishing id is that much
 	// above the last one that the broker had at the start.
 	id uint64
+	// skippable means that the caller waits for this message, and may leave it out if it is too large.
+	skippable bool
 }
 
 type awaited struct {
@@ -258,7 +261,7 @@ func (o *outbox) write(ctx context.Context, p *ReliablePublisher, base uint64, c
 		case !errors.Is(err, ErrTooLarge) || p.Err() != nil:
 			return err
 		case p.ownIDs.Load():
-			return cmp.Or(p.Drain(ctx), fmt.Errorf("publishing id %d: %w", last.id, err))
+			return cmp.Or(p.Drain(ctx), error(&tooLargeError{id: last.id, err: err}))
 		default:
 			o.settle(0, err, last.id)
 		}
@@ -320,7 +323,7 @@ func (o *outbox) settle(base uint64, err error, ids ...uint64) {
 func (o *outbox) settleOne(w *awaited, err error) {
 	if err != nil {
 		w.confirmation.fail(publishError(o.stream, err))
-		if o.stable != nil {
+		if o.stable != nil && w.kept.blocksAfter(err) {
 			o.stable.failed = append(o.stable.failed, w.id) // restart sorts them
 		}
 	}

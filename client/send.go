@@ -129,9 +129,12 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, flus
 			o, err = c.outbox(m.stream)
 		}
 		if err == nil {
-			err = o.add(ctx, m.outgoing, confirmation)
+			err = o.addChecked(ctx, m.outgoing, confirmation)
 		}
 		if err != nil {
+			if c.options.StableIDs && errors.Is(err, ErrTooLarge) {
+				queued++ // the caller may leave this one out
+			}
 			confirmation.abandon(len(all)-i, err)
 			return fail(err)
 		}

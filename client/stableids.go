@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/millrace/millrace/wire"
 )
 
 // This file implements Options.StableIDs. An outbox then outlives its publishers. Each declaration returns the broker's
@@ -51,10 +53,50 @@ func (s *stableIDs) admit(messages []outgoing, last uint64) error {
 	return nil
 }
 
+// tooLargeError is the ErrTooLarge of a message with the caller's id.
+type tooLargeError struct {
+	id  uint64
+	err error
+}
+
+func (e *tooLargeError) Error() string { return fmt.Sprintf("publishing id %d: %v", e.id, e.err) }
+func (e *tooLargeError) Unwrap() error { return e.err }
+
+// frameMaxAssumed stands in until a publisher knows its broker's limit.
+const frameMaxAssumed = 8 << 10
+
+// addChecked is add. With StableIDs it also waits for a message that may be too large, because only a
+// caller that knows which message has failed may go on without it. The publisher decides, since limits can change.
+func (o *outbox) addChecked(ctx context.Context, m outgoing, confirmation *Confirmation) error {
+	const filterSizeField = 2
+	size := wire.PublishOverhead + filterSizeField + len(m.filter) + len(m.encoded)
+	if o.stable == nil || int64(size) <= cmp.Or(o.frameMax.Load(), frameMaxAssumed) {
+		return o.add(ctx, m, confirmation)
+	}
+	m.skippable = true
+	own := &Confirmation{done: make(chan struct{}), failures: confirmation.failures}
+	own.open.Store(1)
+	if err := o.add(ctx, m, own); err != nil {
+		return err
+	}
+	if err := own.await(ctx); err != nil {
+		return err
+	}
+	if err := own.failure(); err != nil {
+		return errors.Unwrap(err) // send names the stream again
+	}
+	confirmation.settle()
+	return nil
+}
+
+// blocksAfter reports whether higher ids must wait for a message that has failed.
+func (m *outgoing) blocksAfter(err error) bool { return !m.skippable || !errors.Is(err, ErrTooLarge) }
+
 // follow compares a new publisher's stream with that of the last one. Call the result when the publisher has ended.
 func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
 	s := o.stable
 	p.stableIDs.Store(true)
+	o.frameMax.Store(int64(p.frames.frameMax))
 	stored, now := p.lastStored()
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -77,6 +119,7 @@ func (o *outbox) restart(cause error) {
 	defer o.mu.Unlock()
 	cause = cmp.Or(o.err, cause)
 	resend := errors.Is(cause, ErrTakenOver)
+	large, _ := errors.AsType[*tooLargeError](cause)
 	o.err = nil
 	o.unsent = nil
 	for i := range o.waiting {
@@ -85,6 +128,8 @@ func (o *outbox) restart(cause error) {
 		case resend:
 			w.packed = 0
 			o.unsent = append(o.unsent, *w.kept)
+		case large != nil && w.id != large.id: // its caller must not give it up as too large
+			o.settleOne(w, overtakeError(w.id, large.id))
 		default:
 			o.settleOne(w, cause)
 		}

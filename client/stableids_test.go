@@ -3,6 +3,8 @@ package client_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/client"
@@ -29,7 +31,7 @@ func TestStableIDs_nameReturns(t *testing.T) {
 	f.expect(f.take("s", "", 15), 0, 15)
 }
 
-// A call fails before or after it is queued. Its ids block higher ones until this client or another has stored them.
+// A call fails. Its ids block higher ones until this client or another has stored them.
 func TestStableIDs_nothingOvertakesAFailedCall(t *testing.T) {
 	f := newFront(t, stable)
 	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
@@ -41,7 +43,7 @@ func TestStableIDs_nothingOvertakesAFailedCall(t *testing.T) {
 			m.RoutingKey = "k"
 			return c.Publish(f.ctx, stream, m)
 		}
-		for _, bad := range []client.Message{tooLarge, {Subject: "\xff"}} {
+		for _, bad := range []client.Message{{FilterValue: strings.Repeat("x", 1<<16)}, {Subject: "\xff"}} {
 			for _, byOther := range []bool{false, true} {
 				c := f.open(stable)
 				if publish(c, next, bad) == nil {
@@ -81,4 +83,72 @@ func TestStableIDs_mistakes(t *testing.T) {
 	}); !errors.Is(err, client.ErrOrder) {
 		t.Errorf("two partitions under one name: %v", err)
 	}
+}
+
+// Send itself returns ErrTooLarge, so the handler knows which input to put aside.
+func TestStableIDs_goesOnAfterTooLarge(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(errors.Join(f.DeclareStream(f.ctx, "out", nil), f.DeclareStream(f.ctx, "dead", nil)))
+	f.must(f.Publish(f.ctx, "s", numbered(0, 6)...))
+	out := f.open(stable)
+	ctx, cancel := context.WithCancel(f.ctx)
+	defer cancel()
+	f.must(f.ConsumeBatch(ctx, "s", "app", client.BatchOptions{}, func(ctx context.Context, batch []client.Message) error {
+		for _, m := range batch {
+			result := client.Message{ID: m.ID, PublishingID: m.Offset + 1, Body: make([]byte, 100_000)}
+			if m.Offset%3 != 1 {
+				result.Body = tooLarge.Body
+			}
+			_, err := out.Send(ctx, "out", result)
+			if errors.Is(err, client.ErrTooLarge) {
+				err = f.DeadLetter(ctx, "dead", m, err)
+			}
+			if err != nil {
+				return err
+			}
+			if m.Offset == 5 {
+				cancel()
+			}
+		}
+		return out.Flush(ctx)
+	}))
+	f.must(out.Close())
+	if got := fmt.Sprint(f.take("out", "", 2), f.take("dead", "", 4), f.position("s", "app")); got != "[1 4] [0 2 3 5] 6" {
+		t.Errorf("the results, the dead letters and the position are %s", got)
+	}
+}
+
+// Only the large message may be left out. The rest of its call still blocks higher ids.
+func TestStableIDs_tooLargeInsideACall(t *testing.T) {
+	f := newFront(t, stable)
+	messages := identified(0, 4)
+	messages[1].Body = tooLarge.Body
+	if err := f.Publish(f.ctx, "s", messages[:3]...); !errors.Is(err, client.ErrTooLarge) {
+		t.Fatal(err)
+	}
+	if err := f.Publish(f.ctx, "s", messages[3]); !errors.Is(err, client.ErrOrder) {
+		t.Fatal(err)
+	}
+	f.must(f.Publish(f.ctx, "s", messages[2:]...))
+	if got := fmt.Sprint(f.take("s", "", 3)); got != "[0 2 3]" {
+		t.Errorf("the stream has %s", got)
+	}
+}
+
+// A queued message fails because its stream is gone.
+func TestStableIDs_nothingOvertakesAQueuedFailure(t *testing.T) {
+	f := newFront(t, stable)
+	_, err := f.LastPublishingID(f.ctx, "s") // the client now knows the route
+	f.must(errors.Join(err, f.dial().Delete(f.ctx, "s")))
+	confirmation, err := f.Send(f.ctx, "s", identified(0, 1)...)
+	f.must(err)
+	if confirmation.Wait(f.ctx) == nil {
+		t.Fatal("a missing stream confirms")
+	}
+	f.must(f.DeclareStream(f.ctx, "s", nil))
+	if err := f.Publish(f.ctx, "s", identified(1, 1)...); !errors.Is(err, client.ErrOrder) {
+		t.Fatal(err)
+	}
+	f.must(f.Publish(f.ctx, "s", identified(0, 2)...))
+	f.expect(f.take("s", "", 2), 0, 2)
 }
