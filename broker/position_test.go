@@ -170,3 +170,30 @@ func TestGroup_stuckMembers(t *testing.T) {
 		want(time.Second, 1)
 	})
 }
+
+// Messages that were deleted before the consumer began are a real loss, so no scan may cover them.
+func TestPosition_scanBeginsAfterDeletedMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p := h.openAMQP(t).confirming()
+		p.declare("s", "x-max-length-bytes", 200_000, "x-stream-max-segment-size-bytes", 64<<10)
+		h.open(t).send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 0})
+		for offset := range uint64(40) {
+			p.publish("s", strings.Repeat("x", 20_000))
+			p.wantAcks(offset + 1)
+		}
+		time.Sleep(time.Minute)
+		check := func(port string) {
+			if scan := h.onlyConsumer(t).Position.Scan; scan.From < 20 || scan.To != 40 {
+				t.Errorf("%s: the scan is %+v", port, scan)
+			}
+		}
+		a := h.openAMQP(t)
+		a.consume("s", "app", 9, "x-stream-filter", "eu", automaticTracking, true)
+		check("AMQP")
+		a.cancel("app")
+		c := h.open(t)
+		c.subscribe(1, "s", wire.FromOffset(1), 9, "filter.0", "eu")
+		check("stream")
+	})
+}

@@ -163,3 +163,36 @@ func TestConsume_logsExpiredMessages(t *testing.T) {
 	}
 	expectLine(fmt.Sprintf("first_offset=%d last_offset=39", last+1))
 }
+
+// A restarted consumer has had no match yet, so it stores nothing. Retention deletes what it has skipped, and the node restarts.
+func TestConsumeBatch_skippedMessagesDoNotExpire(t *testing.T) {
+	lines := make(logLines, 100)
+	f := newFront(t, client.Options{Log: slog.New(slog.NewTextHandler(lines, nil))})
+	match := client.Message{Properties: map[string]any{"region": "eu"}}
+	f.must(f.Publish(f.ctx, "s", match))
+	f.take("s", "app", 1)
+	f.must(f.Publish(f.ctx, "s", numbered(1, 9)...))
+	ids := make(chan string, 1)
+	defer f.join("s", client.BatchOptions{Filter: "region = 'eu'"}, sendIDs(ids))()
+	shows := func(field string) bool {
+		_, answer := f.request("GET", "/streams/%2F/s/tracking/app", "")
+		return strings.Contains(strings.ReplaceAll(string(answer), " ", ""), field)
+	}
+	f.eventually("the filter has skipped all", func() bool { return shows(`"lag_messages":0`) })
+	if next := f.position("s", "app"); next != 1 {
+		t.Fatalf("a corrected filter would begin at %d", next)
+	}
+	f.expireAll()
+	f.node.Restart(t)
+	http.DefaultClient.CloseIdleConnections()
+	if shows(`"expired_messages`) {
+		t.Error("the node counts skipped messages as expired")
+	}
+	f.must(f.Publish(f.ctx, "s", match))
+	f.hear(ids, 1)
+	for range len(lines) {
+		if line := <-lines; strings.Contains(line, "first_offset") {
+			t.Error(line)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package replication
 import (
 	"slices"
 
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -74,7 +75,7 @@ func (p *pacing) evictStale() map[string]bool {
 }
 
 // NoteScans tells a leader how far filtered subscriptions have read, and the first offset that each subscription
-// has not processed, by reference. It changes no stored offset, and does not wait.
+// has not processed, by reference. It does not wait.
 // A later BeginTracked shows the result.
 func (r *Replica) NoteScans(scans map[string]tracking.Scan, unprocessed map[string]chunk.Offset) {
 	if len(scans) == 0 && r.counters.scans.Load() == 0 {
@@ -94,5 +95,25 @@ func (r *Replica) NoteScans(scans map[string]tracking.Scan, unprocessed map[stri
 				r.counters.scans.Add(1)
 			}
 		}
+		p.storePastDeleted()
 	})
+}
+
+// storePastDeleted moves stored offsets past the deleted messages that their filters have skipped. A mirror
+// takes its offsets from its source.
+func (p *pacing) storePastDeleted() {
+	c := p.core
+	if !p.accepts() || c.counters.scans.Load() == 0 || c.stream.Settings.Mirror || !p.stores.open() {
+		return
+	}
+	before := p.pending.Version()
+	for _, r := range p.observeExpiry() {
+		if offset, ok := p.expiry.PassDeleted(r.Name); ok {
+			p.pacer.Store(c.run.log.Tracking(), []byte(r.Name), offset, c.stamp, c.monotonic)
+		}
+	}
+	if p.pending.Version() != before {
+		p.stores.forget()
+		c.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
+	}
 }

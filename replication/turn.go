@@ -66,6 +66,7 @@ func (r *Replica) Turn() (again bool) {
 	r.retention.apply()
 	if checksLimits {
 		r.pacing.observeStart()
+		r.pacing.storePastDeleted()
 		r.pacing.watchUsage()
 	}
 	r.lifecycle.checkClosing()

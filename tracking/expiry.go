@@ -55,6 +55,7 @@ type consumerExpiry struct {
 	Progress
 	last      StoredOffset    // as of the last Observe
 	countedTo chunk.Offset    // no message below it is counted again
+	skippedTo chunk.Offset    // Scanned, if the filter has seen every message since the stored offset
 	revocable uint64          // the part of Expired that a late Scan may disprove
 	since     chunk.Timestamp // when the grace period began, if the offset is stale
 }
@@ -80,6 +81,7 @@ func (e *Expiry) Observe(all []StoredOffset, first chunk.Offset, gaps chunk.Hole
 		moved := r.Offset != c.last.Offset
 		if moved {
 			c.Scanned = 0
+			c.skippedTo = 0
 			c.revocable = 0
 		}
 		wasStale := Expired(c.position(), c.countedTo, gaps) > 0
@@ -117,6 +119,9 @@ func (e *Expiry) Scan(r StoredOffset, s Scan) bool {
 	c.Expired -= revoked
 	c.revocable -= revoked
 	c.Scanned = s.To
+	if s.From <= max(After(r.Offset), c.skippedTo) {
+		c.skippedTo = s.To
+	}
 	e.keep(c)
 	return true
 }
@@ -129,7 +134,20 @@ func (e *Expiry) Unscan(ref string, unprocessed chunk.Offset) bool {
 		return false
 	}
 	c.Scanned = unprocessed
+	c.skippedTo = min(c.skippedTo, unprocessed)
 	return true
+}
+
+// PassDeleted returns an offset that the caller must store, if retention has deleted messages that a consumer's filter
+// has skipped. The next leader knows no Scan, and would count them as expired. No other filter can get them any more,
+// so the consumer loses nothing. Call Observe first.
+func (e *Expiry) PassDeleted(ref string) (_ chunk.Offset, ok bool) {
+	c := e.consumers[ref]
+	if c == nil || min(c.skippedTo, e.first) <= After(c.last.Offset) {
+		return 0, false
+	}
+	c.last.Offset = min(c.skippedTo, e.first) - 1
+	return c.last.Offset, true
 }
 
 // Progress returns a consumer's progress as of the last Observe.

@@ -65,3 +65,26 @@ func TestExpiry(t *testing.T) {
 		}
 	}
 }
+
+// An offset passes only messages that are both skipped and deleted, so it hides no loss.
+func TestExpiry_passDeleted(t *testing.T) {
+	for _, row := range []struct {
+		scan                     Scan
+		unprocessed, first, want chunk.Offset
+	}{
+		{scan: Scan{5, 50}, first: 5},
+		{scan: Scan{5, 50}, first: 20, want: 19},
+		{scan: Scan{5, 50}, first: 70, want: 49},
+		{scan: Scan{6, 50}, first: 20},
+		{scan: Scan{5, 50}, unprocessed: 10, first: 20, want: 9},
+	} {
+		var e Expiry
+		r := StoredOffset{Name: "app", Offset: 4}
+		e.Observe([]StoredOffset{r}, row.first, nil, 0)
+		e.Scan(r, row.scan)
+		e.Unscan("app", row.unprocessed)
+		if got, ok := e.PassDeleted("app"); got != row.want || ok != (got > 0) {
+			t.Errorf("%+v: got %d, %t", row, got, ok)
+		}
+	}
+}

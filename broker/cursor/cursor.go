@@ -29,6 +29,7 @@ type Cursor struct {
 	jumps   uint64           // how many of the reader's skips over deleted messages are already counted
 	needs   int              // the memory to reserve for the chunk that was dropped, if that is more than its size
 
+	hasRead bool
 	inChunk bool
 	view    segstore.View
 	entries chunk.Entries
@@ -228,9 +229,10 @@ func (c *Cursor) nextChunk(t *Turn) error {
 		t.CaughtUp = c.reader.CaughtUp(commit)
 		return err
 	}
-	if view.Header.Start() > expected {
+	if view.Header.Start() > expected || !c.hasRead { // retention may have deleted the start
 		t.JumpedTo = view.Header.Start()
 	}
+	c.hasRead = true
 	return c.enterChunk(t, view)
 }
 
