@@ -34,6 +34,7 @@ type assembly struct {
 	growing   *segstore.Chunk // owns the buffers that the draft fills
 	dataGuess int             // the data length of recent chunks
 	sequences []tracking.SequenceUpdate
+	lookahead lookahead
 	unused    []*reference // publisher names that may have lost their last session
 }
 
@@ -239,6 +240,7 @@ func (a *assembly) finishChunk() bool {
 	built := a.growing
 	a.growing = nil
 	a.sequences = a.draft.sequences(a.sequences[:0])
+	a.repeatSequences()
 	meta, space := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
 	if end := a.core.stream.Settings.Gaps.End(); meta.BaseOffset < end {
 		meta.Hole = end - meta.BaseOffset

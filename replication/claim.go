@@ -50,7 +50,7 @@ func (e *editor) claim(name string, claim tracking.Claim) (tracking.Instance, er
 	case !e.pacing.roll(plan.AppendingDelta):
 		return before, ErrUnavailable
 	}
-	if _, ok := e.core.appendControl(chunk.Delta, 0, tracking.EncodeOwner(name, owner)); !ok {
+	if _, ok := e.core.appendControl(chunk.Delta, 0, e.encodeOwners(name, owner)); !ok {
 		return before, ErrUnavailable
 	}
 	return owner, nil

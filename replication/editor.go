@@ -16,6 +16,7 @@ type editor struct {
 	core       *core
 	pacing     *pacing
 	publishers *publishers
+	lookahead  lookahead // of the owners
 
 	uncommitted []uncommittedChange // in order of LSN
 }

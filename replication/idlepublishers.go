@@ -20,7 +20,7 @@ func (r *Replica) ForgetIdlePublishers(keep int) {
 		if err != nil || !r.editor.accepts() || !r.stores.open() || c.monotonic < r.pacing.ledSince+redeclareWait {
 			return
 		}
-		idle := c.run.log.Tracking().IdlePublishers(keep, func(name string) bool { return r.publishers.find(name) != nil })
+		idle := c.run.log.Tracking().IdlePublishers(keep, r.publishers.connected)
 		if len(idle) == 0 || len(idle) < keep/4 { // not worth a segment
 			return
 		}

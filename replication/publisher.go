@@ -208,6 +208,15 @@ func (ps *publishers) find(name string) *reference {
 	return ps.named[name]
 }
 
+func (ps *publishers) connected(name string) bool { return ps.find(name) != nil }
+
+// names returns how many names are connected.
+func (ps *publishers) names() int {
+	ps.mu.Lock()
+	defer ps.mu.Unlock()
+	return len(ps.named)
+}
+
 // sessions returns how many sessions each reference has.
 func (ps *publishers) sessions() map[string]int {
 	ps.mu.Lock()

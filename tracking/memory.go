@@ -1,6 +1,9 @@
 package tracking
 
-import "maps"
+import (
+	"iter"
+	"maps"
+)
 
 // These are the bytes that a publisher takes in memory besides its name: its entry with its slot in
 // the map, and its short id. Both allow for unused capacity.
@@ -36,5 +39,29 @@ func markOlder[V any](older map[string]bool, t *table[V], keep int) {
 			older[e.ref] = left > keep
 		}
 		left--
+	}
+}
+
+// SequencesAtRisk yields the connected publishers whose sequences the cap would evict to admit a number of new names.
+func (s *State) SequencesAtRisk(names int, connected func(name string) bool) iter.Seq[string] {
+	return atRisk(s.publishers, s.caps.Publishers-names, connected)
+}
+
+// OwnersAtRisk is SequencesAtRisk for the owners of publisher names.
+func (s *State) OwnersAtRisk(names int, connected func(name string) bool) iter.Seq[string] {
+	return atRisk(s.owners, s.caps.Publishers-names, connected)
+}
+
+// atRisk assumes that the caller rewrites each name, so that the next one is evicted in its place.
+func atRisk[V any](t *table[V], keep int, connected func(string) bool) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		excess := t.len() - keep
+		for e := t.front(); e != nil && excess > 0; e = t.after(e) {
+			if !connected(e.ref) {
+				excess--
+			} else if !yield(e.ref) {
+				return
+			}
+		}
 	}
 }

@@ -133,6 +133,9 @@ func (s *State) Sequence(ref []byte) (Sequence, bool) {
 	return Sequence{Last: e.value.sequence, LSN: chunk.LSN(e.major)}, true
 }
 
+// HasSequence reports whether a publisher has a sequence.
+func (s *State) HasSequence(name string) bool { return s.publishers.byRef[name] != nil }
+
 // Offsets yields every stored offset, the least recently updated first.
 func (s *State) Offsets() iter.Seq2[string, Stored] {
 	return func(yield func(string, Stored) bool) {

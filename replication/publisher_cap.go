@@ -1,0 +1,76 @@
+package replication
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/millrace/millrace/tracking"
+)
+
+// Every replica evicts the least recently written publisher name, because it knows only the log. So the leader
+// writes the names of connected publishers again before the cap reaches them.
+
+// lookahead counts the names that were added since the leader last searched a table's older half.
+type lookahead int
+
+// room returns for how many new names the leader should make room. Now and then that is half of the cap, which keeps
+// connected names far from eviction: the next leader can't protect them until their publishers have reconnected.
+func (l *lookahead) room(added, namesMax int) int {
+	*l += lookahead(added)
+	if int(*l) < namesMax/8 {
+		return added
+	}
+	*l = 0
+	return added + namesMax/2
+}
+
+// repeatSequences adds the sequences of idle publishers to the open chunk, as far as they fit.
+func (a *assembly) repeatSequences() {
+	state := a.core.run.log.Tracking()
+	added := 0
+	for _, ref := range a.draft.references {
+		if !state.HasSequence(ref.name) {
+			added++
+		}
+	}
+	if added == 0 {
+		return
+	}
+	namesMax := state.Stats().PublishersMax
+	if a.publishers.names() > namesMax {
+		return // they would only evict each other
+	}
+	for name := range state.SequencesAtRisk(a.lookahead.room(added, namesMax), a.publishers.connected) {
+		length := a.draft.trailerLength + tracking.SequenceLengthMax(len(name))
+		if length > sequencesLengthMax {
+			return
+		}
+		if !a.publishers.find(name).building {
+			s, _ := state.Sequence([]byte(name))
+			a.sequences = append(a.sequences, tracking.SequenceUpdate{Ref: name, Sequence: s.Last})
+			a.draft.trailerLength = length
+		}
+	}
+}
+
+// encodeOwners returns a delta that gives a name its owner, and repeats the owners of connected publishers as far as they fit.
+func (e *editor) encodeOwners(name string, owner tracking.Instance) (delta []byte) {
+	state := e.core.run.log.Tracking()
+	namesMax := state.Stats().PublishersMax
+	if state.Owner(name) != tracking.NoInstance || e.publishers.names() >= namesMax {
+		return tracking.EncodeOwner(name, owner)
+	}
+	names := []string{name}
+	length := 0
+	for other := range state.OwnersAtRisk(e.lookahead.room(1, namesMax), e.publishers.connected) {
+		if length += tracking.SequenceLengthMax(len(other)); length > sequencesLengthMax {
+			break
+		}
+		names = append(names, other)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		delta = append(delta, tracking.EncodeOwner(name, cmp.Or(state.Owner(name), owner))...)
+	}
+	return delta
+}
