@@ -143,7 +143,7 @@ func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err e
 			end.caughtUp = false
 			break
 		}
-		sub.progress.deliver(h.BaseOffset, h.Next())
+		sub.progress.deliver(h.BaseOffset, h.Next(), !d.handshake.extended && sub.filter.Mixes(view))
 		sent++
 		end.bytes += frameOverhead + int(h.DataLength)
 		switch {

@@ -29,7 +29,7 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 			break
 		}
 		sentEnd = m.Offset + chunk.Offset(m.Records)
-		sub.progress.deliver(m.Offset, sentEnd)
+		sub.progress.deliver(m.Offset, sentEnd, false)
 		t.Bytes += len(m.Raw)
 		if !extended {
 			t.Bytes += frameOverhead

@@ -50,13 +50,17 @@ func (p *progress) skip(from, to chunk.Offset) {
 	p.at.Scan.To = to
 }
 
-// deliver records a range of offsets that is about to be delivered.
-func (p *progress) deliver(from, to chunk.Offset) {
+// deliver records a range of offsets that is about to be delivered. mixed means that the client's library may
+// drop some of them. Its application then stores only its last match, so any offset in the range counts as the last.
+func (p *progress) deliver(from, to chunk.Offset, mixed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.known = true
 	p.at.ReadTo = to
-	p.at.Scan = tracking.Scan{From: from + 1}
+	p.at.Scan = tracking.Scan{From: to}
+	if mixed {
+		p.at.Scan.From = from + 1
+	}
 	if !p.delivered {
 		p.delivered = true
 		p.at.Done = from

@@ -24,7 +24,7 @@ func Expired(position, first chunk.Offset, gaps chunk.Holes) uint64 {
 }
 
 // A Scan says that a subscription's filter has skipped all chunks between its last delivery and To. It
-// applies to a consumer whose position has reached From, which is just inside the last delivered chunk.
+// applies to a consumer whose position has reached From, which follows the last message that it surely wants.
 type Scan struct {
 	From chunk.Offset `json:"from"`
 	To   chunk.Offset `json:"to"`

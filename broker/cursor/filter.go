@@ -3,6 +3,7 @@ package cursor
 import (
 	"errors"
 	"fmt"
+	"math/bits"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -84,4 +85,17 @@ func (f *Filter) Bytes() int { return f.bytes + len(f.shown) }
 // Skips reports whether the filter values rule out a whole chunk.
 func (f *Filter) Skips(view *segstore.View) bool {
 	return f.matcher != nil && !f.matcher.Matches(view.Header.FilterAlgorithm, view.Filter())
+}
+
+// Mixes reports whether a chunk that is not skipped has several filter values, so that some messages may not match.
+func (f *Filter) Mixes(view *segstore.View) bool {
+	if f.matcher == nil {
+		return false
+	}
+	const bitsPerValue = 2
+	set := 0
+	for _, b := range view.Filter() {
+		set += bits.OnesCount8(b)
+	}
+	return set > bitsPerValue
 }
