@@ -21,8 +21,7 @@ type Alignment struct {
 	Time chunk.Timestamp
 	// Behind are the streams that may lack messages from before Time, such as halted ones.
 	Behind []Stream
-	// Lagging has the stream that decides Time, and then others whose uploads were overdue. It is empty if no
-	// stream is older than the definitions.
+	// Lagging has the streams whose uploads were overdue. The first one decides Time.
 	Lagging []Lagging
 }
 
@@ -42,7 +41,7 @@ func (st *State) Align(ctx context.Context, ignored ...chunk.Incarnation) (Align
 		return Alignment{Time: archive.Forever, Behind: st.Streams}, nil
 	}
 	a := Alignment{Time: st.Complete}
-	var lagging []Lagging
+	due := min(st.Complete-chunk.Timestamp(overdueIntervals*st.claim.IntervalMillis), st.query.Until)
 	for _, stream := range st.Streams {
 		switch p, err := st.Plan(ctx, stream); {
 		case err != nil && !errors.Is(err, ErrRestorePointGone):
@@ -51,16 +50,12 @@ func (st *State) Align(ctx context.Context, ignored ...chunk.Incarnation) (Align
 			a.Behind = append(a.Behind, stream)
 		case !p.Deleted && p.Complete < st.Complete:
 			a.Time = min(a.Time, p.Complete)
-			lagging = append(lagging, Lagging{stream, p.Complete})
+			if p.Complete < due {
+				a.Lagging = append(a.Lagging, Lagging{stream, p.Complete})
+			}
 		}
 	}
-	slices.SortStableFunc(lagging, func(a, b Lagging) int { return cmp.Compare(a.Complete, b.Complete) })
-	due := min(st.Complete, st.query.Until) - chunk.Timestamp(overdueIntervals*st.claim.IntervalMillis)
-	for i, l := range lagging {
-		if named := i == 0 || l.Complete < due; named && l.Complete < st.query.Until {
-			a.Lagging = append(a.Lagging, l)
-		}
-	}
+	slices.SortStableFunc(a.Lagging, func(a, b Lagging) int { return cmp.Compare(a.Complete, b.Complete) })
 	return a, nil
 }
 

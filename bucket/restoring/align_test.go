@@ -88,3 +88,22 @@ func TestAlign_mirrorsAndOutages(t *testing.T) {
 		}
 	}
 }
+
+// Some stream is always the oldest. It is named only if its upload is overdue.
+func TestAlign_namesOnlyOverdueStreams(t *testing.T) {
+	t.Parallel()
+	for _, row := range []struct {
+		complete, until chunk.Timestamp
+		named           int
+	}{{95, archive.Forever, 0}, {95, 100, 0}, {60, archive.Forever, 1}, {60, 65, 1}, {60, 55, 0}} {
+		f := write(t, fmt.Sprintf("manifest 0 orders=1; cut 50 0 0 5; claim 110 %d", row.complete))
+		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(row.until)})
+		f.must(err)
+		state.claim.IntervalMillis = 10
+		aligned, err := state.Align(t.Context())
+		f.must(err)
+		if len(aligned.Lagging) != row.named || aligned.Time != row.complete {
+			t.Errorf("%+v: got %+v", row, aligned)
+		}
+	}
+}
