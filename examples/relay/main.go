@@ -25,10 +25,10 @@ func main() {
 	}
 }
 
-func invoiceFor(order []byte) []byte { return fmt.Appendf(nil, "invoice for %s", order) }
+func invoiceFor(order []byte) ([]byte, error) { return fmt.Appendf(nil, "invoice for %s", order), nil }
 
 // work relays until a signal arrives, and then finishes the running batches.
-func work(url string, invoice func(order []byte) []byte) error {
+func work(url string, invoice func(order []byte) ([]byte, error)) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	cfg, err := client.ParseURL(url)
@@ -48,5 +48,10 @@ func work(url string, invoice func(order []byte) []byte) error {
 
 func declare(ctx context.Context, c *client.Client) error {
 	week := map[string]string{"max-age": "7d"}
-	return errors.Join(c.DeclareSuperStream(ctx, "orders", partitions, week), c.DeclareStream(ctx, "invoices", week))
+	return errors.Join(
+		c.DeclareSuperStream(ctx, "orders", partitions, week),
+		c.DeclareStream(ctx, "invoices", week),
+		c.DeclareStream(ctx, "invoicing-dead", nil),
+		c.DeclareStream(ctx, "invoicing-inputs", nil),
+	)
 }

@@ -11,7 +11,7 @@ import (
 )
 
 // relay writes one invoice for each order, until ctx ends.
-func relay(ctx context.Context, c *client.Client, cfg client.Config, invoice func(order []byte) []byte) error {
+func relay(ctx context.Context, c *client.Client, cfg client.Config, invoice func(order []byte) ([]byte, error)) error {
 	out := publishers{cfg: cfg}
 	defer out.close()
 	options := client.BatchOptions{Size: 100, Retry: true}
@@ -21,8 +21,15 @@ func relay(ctx context.Context, c *client.Client, cfg client.Config, invoice fun
 			return err
 		}
 		for _, m := range batch {
-			result := client.Message{Body: invoice(m.Body), PublishingID: m.Offset + 1}
-			if _, err := publisher.Send(ctx, "invoices", result); err != nil {
+			body, err := invoice(m.Body)
+			if err != nil {
+				return err
+			}
+			_, err = publisher.Send(ctx, "invoices", client.Message{Body: body, PublishingID: m.Offset + 1})
+			if errors.Is(err, client.ErrTooLarge) {
+				err = c.DeadLetter(ctx, "invoicing-dead", m, err)
+			}
+			if err != nil {
 				return err
 			}
 		}
@@ -41,18 +48,20 @@ func (p *publishers) of(ctx context.Context, partition string) (*client.Client, 
 		return c.(*client.Client), nil
 	}
 	name := "invoicing-" + partition // the same in every worker
-	if err := checkInput(ctx, p.cfg, partition, name); err != nil {
-		return nil, err
-	}
 	c, err := client.Open(ctx, p.cfg, client.Options{
 		Reference: name,
 		StableIDs: true,
 		Patience:  3 * time.Second, // after that, Retry logs the outage and repeats the batch
 	})
-	if err == nil {
-		p.clients.Store(partition, c)
+	if err != nil {
+		return nil, err
 	}
-	return c, err
+	if err := checkInput(ctx, p.cfg, partition, c); err != nil {
+		c.Close()
+		return nil, err
+	}
+	p.clients.Store(partition, c)
+	return c, nil
 }
 
 func (p *publishers) close() {
@@ -62,16 +71,28 @@ func (p *publishers) close() {
 }
 
 // checkInput refuses a partition that was created again, because its results would count as duplicates.
-func checkInput(ctx context.Context, cfg client.Config, partition, name string) error {
+// A new stream has a new timeline, so the publisher records the first one as its id in "invoicing-inputs".
+func checkInput(ctx context.Context, cfg client.Config, partition string, publisher *client.Client) error {
 	conn, err := client.Dial(ctx, cfg)
 	if err != nil {
 		return err
 	}
 	defer conn.Close()
-	relayed, queryErr := conn.QuerySequence(ctx, name, "invoices")
+	relayed, relayedErr := publisher.LastPublishingID(ctx, "invoices")
+	recorded, recordedErr := publisher.LastPublishingID(ctx, "invoicing-inputs")
 	stats, err := conn.Stats(ctx, partition)
-	if last, ok := stats["committed_offset"]; ok && int64(relayed) > max(last+1, stats["gap_end"]) {
-		err = fmt.Errorf("%s has fewer messages than %s has relayed; choose new publisher names", partition, name)
+	if err := errors.Join(relayedErr, recordedErr, err); err != nil {
+		return err
 	}
-	return errors.Join(queryErr, err)
+	timeline := uint64(stats["timeline"])
+	recreated := recorded != 0 && recorded != timeline && stats["forked"] == 0 // a restore forks, and keeps the offsets
+	last, known := stats["committed_offset"]
+	shorter := known && int64(relayed) > max(last+1, stats["gap_end"])
+	if recreated || shorter {
+		return fmt.Errorf("%s reuses offsets that were relayed; choose new publisher names", partition)
+	}
+	if recorded == 0 && timeline != 0 {
+		return publisher.Publish(ctx, "invoicing-inputs", client.Message{PublishingID: timeline})
+	}
+	return nil
 }

@@ -5,6 +5,7 @@ package main
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"log"
@@ -24,7 +25,7 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// TestMain lets the test's binary act as a worker. Every 350th invoice is too large, so its batch is retried after
+// TestMain lets the test's binary act as a worker. Every 350th invoice fails, so its batch is retried after
 // a part of it is stored. With HANG_AT, the worker hangs in the middle of a batch, where the test can kill it.
 func TestMain(m *testing.M) {
 	url := os.Getenv("RELAY_URL")
@@ -32,13 +33,15 @@ func TestMain(m *testing.M) {
 		os.Exit(m.Run())
 	}
 	var calls atomic.Int64
-	if err := work(url, func(order []byte) []byte {
+	if err := work(url, func(order []byte) ([]byte, error) {
 		switch n := calls.Add(1); {
 		case fmt.Sprint(n) == os.Getenv("HANG_AT"):
 			log.Print("hanging")
 			select {}
 		case n%350 == 0:
-			return make([]byte, 2<<20)
+			return nil, errors.New("no price")
+		case string(order) == "huge":
+			return make([]byte, 2<<20), nil
 		}
 		return invoiceFor(order)
 	}); err != nil {
@@ -91,10 +94,22 @@ func TestRelay_exactlyOnceThroughFaults(t *testing.T) {
 	s.awaitInvoices()
 	s.stop(b)
 
-	if a.logged("too large") == 0 {
+	if a.logged("no price") == 0 {
 		t.Error("no batch was retried")
 	}
 	s.checkInvoices(10_000)
+}
+
+func TestRelay_deadLettersALargeResult(t *testing.T) {
+	s := newSite(t)
+	s.must(s.broker.Publish(s.ctx, "orders", client.Message{Body: []byte("huge"), RoutingKey: "1"}))
+	s.order(100)
+	s.startWorker()
+	s.awaitInvoices()
+	s.checkInvoices(100)
+	if err := s.broker.Consume(s.ctx, "invoicing-dead", "", func(context.Context, client.Message) error { return io.EOF }); !errors.Is(err, io.EOF) {
+		t.Errorf("there is no dead letter: %v", err)
+	}
 }
 
 func TestRelay_refusesARecreatedInput(t *testing.T) {
@@ -108,12 +123,18 @@ func TestRelay_refusesARecreatedInput(t *testing.T) {
 	defer conn.Close()
 	s.must(conn.DeleteSuperStream(s.ctx, "orders"))
 	s.started = 0
-	w = s.startWorker() // it declares the input again
-	shop, err := client.Open(s.ctx, client.Config{Addr: s.node.Addr}, client.Options{})
+	s.broker.Close()
+	s.broker, err = client.Open(s.ctx, client.Config{Addr: s.node.Addr}, client.Options{})
 	s.must(err)
-	defer shop.Close()
-	s.must(shop.Publish(s.ctx, "orders", client.Message{RoutingKey: "1"}))
-	s.await("the worker refuses", func() bool { return w.logged("choose new publisher names") > 0 })
+	s.must(declare(s.ctx, s.broker))
+	s.order(200) // more than the old input had
+	w = s.startWorker()
+	s.await("the worker refuses", func() bool {
+		if next, _, _ := conn.QueryPosition(s.ctx, "invoicing", "orders-0"); next > 0 {
+			t.Fatal("the worker has taken new orders for duplicates")
+		}
+		return w.logged("choose new publisher names") >= partitions
+	})
 }
 
 func TestRelay_isTheGuidesRecipe(t *testing.T) {
