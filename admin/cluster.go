@@ -46,7 +46,7 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	uneven          bool        // the replicas stay unbalanced unless an operator rebalances them
+	needsRebalance  bool        // the replicas stay unbalanced unless an operator rebalances them
 	guestPassword   bool        // guest has its default password
 	sharedOffsets   string      // see sharedOffsetsText
 	hidden          streamTally // super streams with a stream of the same name

@@ -76,7 +76,8 @@ func (s *Seen) judgeCopies(view *catalog.State) {
 
 // judgeLinks tells broken links from nodes that have stopped.
 func (s *Seen) judgeLinks() {
-	report, down := &s.Cluster.copies, s.Cluster.down()
+	report := &s.Cluster.copies
+	down := s.Cluster.down()
 	missed := len(down) > 0
 	for i := range s.Nodes {
 		h := &s.Nodes[i]

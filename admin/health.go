@@ -205,7 +205,7 @@ func (v *HealthView) collect() *Seen {
 		ctx, cancel := context.WithTimeout(context.Background(), timeout)
 		defer cancel()
 		seen.Cluster = clusterOf(v.cluster.Members().Overview(ctx), v.peers.self, v.cluster.Disks(), v.broker.Obstacles().Behind, view)
-		seen.Cluster.uneven = seen.Cluster.Seen && v.cluster.Uneven(ctx)
+		seen.Cluster.needsRebalance = seen.Cluster.Seen && v.cluster.Uneven(ctx)
 	})
 	up := slices.DeleteFunc(v.peers.others(view), func(node string) bool { return own.Removed || v.peers.checkUp(node) != nil })
 	for _, got := range inParallel(up, v.statusOf) {

@@ -45,7 +45,7 @@ type Health struct {
 	StuckStreams    int      `json:"stuck_streams,omitempty"`    // streams that the node leads and can't commit
 	Stuck           []string `json:"stuck,omitempty"`            // some of them
 	Unreached       []string `json:"unreached,omitempty"`        // nodes to which it has had no link for some seconds
-	// Feeds sums up the mirrors that the node leads, by feed (the link to one source).
+	// Feeds sums up the mirrors that the node leads, by feed.
 	Feeds  []FeedHealth `json:"feeds,omitempty"`
 	Silent string       `json:"silent,omitempty"` // why the node did not report
 
@@ -464,7 +464,7 @@ var clusterConditions = []condition[Cluster]{{
 }, {
 	kind: "nodes_uneven", level: LevelAdvice,
 	text: func(c *Cluster) string {
-		return when(c.uneven, "the nodes are unbalanced, and these replicas are not rebalanced automatically")
+		return when(c.needsRebalance, "the nodes are unbalanced, and these replicas are not rebalanced automatically")
 	},
 	remedy: "millrace replica balance --all moves them; with replicas.balance = on, rebalancing is automatic",
 }, {
@@ -564,7 +564,9 @@ func (s *Seen) conditions() []Problem {
 // withProblems returns a copy of s.Cluster with its problems filled in.
 func (s *Seen) withProblems() Cluster {
 	c := *s.Cluster
-	c.Problems, c.ProblemDetails, c.Advice = []string{}, Problems(s), Advice(s)
+	c.Problems = []string{}
+	c.ProblemDetails = Problems(s)
+	c.Advice = Advice(s)
 	for _, p := range c.ProblemDetails {
 		c.Problems = append(c.Problems, p.Text)
 	}

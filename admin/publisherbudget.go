@@ -44,7 +44,7 @@ type publisherTable struct {
 	bytes  int64
 }
 
-// route serves this node's side of the budget. It is for peers only.
+// route makes this node's replicas forget idle publishers. It is for peers only.
 func (b *PublisherBudget) route() Route {
 	return NewRoute("POST", forgetPublishersPath, Administrator, func(r *Request) (any, error) {
 		var requests []forgetRequest

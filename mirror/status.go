@@ -15,7 +15,7 @@ type State string
 // The states.
 const (
 	Copying     State = "copying"
-	Level       State = "level"       // it had all of its source at the last comparison
+	CaughtUp    State = "level"       // it had all of its source at the last comparison
 	Unreachable State = "unreachable" // the source does not answer, or refuses
 	Missing     State = "missing"     // the source no longer has the stream
 	Overtaken   State = "overtaken"   // the source has deleted messages that the mirror lacks
@@ -27,7 +27,7 @@ const (
 )
 
 // states are those that a node can report.
-var states = []State{Copying, Level, Unreachable, Missing, Overtaken, Diverged, NameTaken, Refused, Detached}
+var states = []State{Copying, CaughtUp, Unreachable, Missing, Overtaken, Diverged, NameTaken, Refused, Detached}
 
 // stopped reports whether the state lasts until somebody acts.
 func (s State) stopped() bool {
@@ -35,7 +35,7 @@ func (s State) stopped() bool {
 }
 
 // Fine reports whether nothing is wrong with a mirror in this state.
-func (s State) Fine() bool { return s == Copying || s == Level || s == Detached }
+func (s State) Fine() bool { return s == Copying || s == CaughtUp || s == Detached }
 
 func haltedState(h catalog.Halt) State {
 	if h.Overtaken {

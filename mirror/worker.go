@@ -386,7 +386,7 @@ func (w *worker) status() Mirror {
 		m.State = stateAfter(p.failure)
 		m.Reason = p.failure.Error()
 	case time.Since(p.caughtUpAt) < caughtUpFor:
-		m.State = Level
+		m.State = CaughtUp
 		m.Reason = admin.ErrorText(p.doubt)
 	default:
 		m.State = Copying

@@ -31,7 +31,7 @@ func (n *Node) watchMetadata(context.Context) {
 	}
 }
 
-// diskFailed reports the state of the disk. It is called when the disk fails, and with nil when it recovers. A
+// diskFailed logs the state of the disk. It is called when the disk fails, and with nil when it recovers. A
 // final failure needs a restart.
 func (s *storage) diskFailed(why error, final bool) {
 	if why == nil {

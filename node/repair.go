@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// damaged logs a damaged segment. It is called once for each segment in which a read or the scrub finds
+// damaged reports a segment for repair. It is called once for each segment in which a read or the scrub finds
 // damage.
 func (s *storage) damaged(l *segstore.Log, d *segstore.DamageError) {
 	s.repairer.Damaged(l.Incarnation())

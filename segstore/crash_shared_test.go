@@ -83,7 +83,8 @@ func sharedScripts(t *testing.T, each int) (scripts []script) {
 			t.Fatalf("set-up %s leaves no record in the shared log: idle %v, %v", setup, idle, err)
 		}
 		for _, first := range letters {
-			if n++; n%each == 0 || *crashLong || *segstore.Exhaustive {
+			n++
+			if n%each == 0 || *crashLong || *segstore.Exhaustive {
 				scripts = append(scripts, script{setup, string(first)})
 			}
 			for _, second := range letters {

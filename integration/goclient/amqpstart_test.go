@@ -89,7 +89,7 @@ func TestAMQP_startSurvives(t *testing.T) {
 	t.Run("mirror", func(t *testing.T) {
 		b := rig.Site{T: t, Node: harness.Start(t, withAMQP)}
 		b.Run(from)
-		b.Await("orders", mirror.Level, 4)
+		b.Await("orders", mirror.CaughtUp, 4)
 		check(t, b)
 		b.Run("mirror promote dr --force")
 		check(t, b)

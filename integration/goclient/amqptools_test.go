@@ -65,7 +65,8 @@ func TestAMQP_toolMissesNothing(t *testing.T) {
 		p := openAMQP(t, n)
 		for end := confirmed + 130; confirmed < end; {
 			confirm := must(p.PublishWithDeferredConfirm("", "orders", false, false, amqp091.Publishing{Body: []byte(strconv.Itoa(confirmed))}))
-			if await(t, confirm.Done(), "a confirm"); confirm.Acked() {
+			await(t, confirm.Done(), "a confirm")
+			if confirm.Acked() {
 				confirmed++
 			}
 		}

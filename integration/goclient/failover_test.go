@@ -72,7 +72,7 @@ func TestFailover_runningConsumersMissNoNewMessage(t *testing.T) {
 	}
 
 	publish(a, 900)
-	b.Await("orders", mirror.Level, 900)
+	b.Await("orders", mirror.CaughtUp, 900)
 	b.Stop()
 	publish(a, 100)
 	awaitAll()

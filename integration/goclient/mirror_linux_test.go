@@ -119,7 +119,7 @@ func (s *source) run(name string) (stop func()) {
 	}
 }
 
-func next(site rig.Site, name string) uint64 { return site.Await(name, mirror.Level, 0).Next }
+func next(site rig.Site, name string) uint64 { return site.Await(name, mirror.CaughtUp, 0).Next }
 
 // A mirror copies a real RabbitMQ over TLS under load, while RabbitMQ and the mirror's leader are
 // killed. Afterwards all messages and references are equal.
@@ -143,17 +143,17 @@ func TestMirror_equalsRabbitMQAfterFailures(t *testing.T) {
 	must(0, large.Drain(t.Context()))
 	stop := peer.run("orders")
 	site.Expect(0, "with 3 mirrors", "mirror create old --match ^(orders|invoices)$", peer.secure...)
-	site.Await("orders", mirror.Level, 500)
+	site.Await("orders", mirror.CaughtUp, 500)
 
 	leader := cluster.Leader("orders")
 	site.Node = cluster.Others(leader)[0]
 	leader.Kill()
-	site.Await("orders", mirror.Level, next(site, "orders")+500)
+	site.Await("orders", mirror.CaughtUp, next(site, "orders")+500)
 	leader.Restart()
 	peer.kill()
 	copied := site.Await("orders", mirror.Unreachable, 0).Next
 	peer.start()
-	site.Await("orders", mirror.Level, copied+500)
+	site.Await("orders", mirror.CaughtUp, copied+500)
 	site.Expect(7, "still changes", "mirror promote old")
 	stop()
 	site.Expect(0, "3 streams promoted", "mirror promote old")
@@ -222,13 +222,13 @@ func TestMirror_stopsWhenRabbitMQLosesMessages(t *testing.T) {
 	site.Restart()
 	site.Await("shorter", mirror.Diverged, 0)
 	site.Await("longer", mirror.Diverged, 0)
-	site.Await("trimmed", mirror.Level, 40)
+	site.Await("trimmed", mirror.CaughtUp, 40)
 	if m := site.Await("lost", mirror.Overtaken, 0); m.Next != copied {
 		t.Errorf("the overtaken mirror has gone from %d to %d", copied, m.Next)
 	}
 	rig.Eventually(t, "the halts are recorded", func() bool { return strings.Count(site.Log(), "a mirror stops") == 3 })
 	site.Run("mirror resume old --stream lost --accept-gap")
-	site.Await("lost", mirror.Level, 100)
+	site.Await("lost", mirror.CaughtUp, 100)
 	site.Run("mirror promote old --stream lost")
 	if got := rig.Tracking(t, site.Connect(), "lost", "p"); got != "p published 100" {
 		t.Error(got)
@@ -309,7 +309,7 @@ func TestMirror_switchesAnApplicationOver(t *testing.T) {
 
 	site.Run("mirror create old --all", peer.plain...)
 	site.Run("mirror status old --wait")
-	site.Await("orders", mirror.Level, next(site, "orders")+3000)
+	site.Await("orders", mirror.CaughtUp, next(site, "orders")+3000)
 
 	before := stop()
 	stopped, read := time.Now(), app.received.Load()

@@ -157,7 +157,7 @@ func TestMirrorSpeed_manyStreams(t *testing.T) {
 	site.Run("mirror create old", peer.plain...)
 	site.Expect(0, fmt.Sprintf("%d of %d caught up", streams, streams), "mirror status old --wait")
 	level := time.Since(began)
-	site.Await(fmt.Sprint("s", streams-1), mirror.Level, 1)
+	site.Await(fmt.Sprint("s", streams-1), mirror.CaughtUp, 1)
 	site.Expect(0, "streams promoted", "mirror promote old")
 	t.Logf("FIGURE feed of %d streams: level after %v, promoted in %v, with at most %d MB of memory",
 		streams, level.Round(time.Millisecond), (time.Since(began) - level).Round(time.Millisecond), peakResident(site.Node))

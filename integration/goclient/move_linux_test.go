@@ -282,7 +282,7 @@ func moveLeader(t *testing.T, peer *rabbit, site rig.Site) {
 			if m.State == mirror.Diverged || m.State == mirror.Overtaken {
 				t.Fatalf("a new leader makes a mirror %s: %s", m.State, m.Reason)
 			}
-			level = level && m.State == mirror.Level && m.Reason == "" && m.CaughtUpAt.After(since)
+			level = level && m.State == mirror.CaughtUp && m.Reason == "" && m.CaughtUpAt.After(since)
 		}
 		return level
 	})

@@ -58,7 +58,8 @@ func (f *overlayFile) WriteAt(b []byte, at int64) (int, error) { return f.WriteV
 func (f *overlayFile) WriteVAt(buffers [][]byte, at int64) (int, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	n, data := f.inode, slices.Concat(buffers...)
+	n := f.inode
+	data := slices.Concat(buffers...)
 	// A replay of the write-ahead log makes many adjacent writes, and each read visits all extents.
 	if last := len(n.writes) - 1; last >= 0 && n.writes[last].at+int64(len(n.writes[last].data)) == at {
 		n.writes[last].data = append(n.writes[last].data, data...)

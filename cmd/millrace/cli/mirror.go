@@ -326,7 +326,7 @@ func mirrorList(t *terminal.Terminal) *cobra.Command {
 				if m.Feed == f.Name {
 					streams++
 				}
-				if m.Feed == f.Name && m.State == mirror.Level {
+				if m.Feed == f.Name && m.State == mirror.CaughtUp {
 					level++
 				}
 			}
@@ -393,7 +393,7 @@ func underWay(m mirror.Mirror) bool {
 func summaryOf(mirrors []mirror.Mirror) string {
 	var level, copied, behind uint64
 	for _, m := range mirrors {
-		if m.State == mirror.Level {
+		if m.State == mirror.CaughtUp {
 			level++
 		}
 		copied += copiedBy(m)

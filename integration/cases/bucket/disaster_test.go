@@ -169,7 +169,7 @@ func TestDisaster_replacedClusterBecomesTheStandby(t *testing.T) {
 	remedy.Ends()
 	wantLines(t, old.run(0, fmt.Sprint("consume orders.before-failback --offset ", fork)), 5)
 	s.Publish("orders", 1)
-	standby.Await("orders", mirror.Level, s.Describe("orders").NextOffset)
+	standby.Await("orders", mirror.CaughtUp, s.Describe("orders").NextOffset)
 	old.awaitSaved("orders")
 	for _, site := range []*saver{s, old} {
 		wantLines(t, site.run(0, "consume orders"), s.Next["orders"])
@@ -185,14 +185,14 @@ func TestDisaster_replacedStandbyKeepsItsLastMessages(t *testing.T) {
 	old := startSaver(t, server.Config)
 	standby := rig.Site{T: t, Node: old.Node}
 	standby.Run(mirrorOf(primary))
-	standby.Await("orders", mirror.Level, primary.Describe("orders").NextOffset)
+	standby.Await("orders", mirror.CaughtUp, primary.Describe("orders").NextOffset)
 	fork := primary.Next["orders"]
 	old.Next["orders"] = fork
 	old.awaitSaved("orders")
 	old.awaitManifest(1, `"mover"`)
 	server.Intercept(objectstest.Down)
 	primary.Publish("orders", 5)
-	standby.Await("orders", mirror.Level, primary.Describe("orders").NextOffset)
+	standby.Await("orders", mirror.CaughtUp, primary.Describe("orders").NextOffset)
 	primary.Node.Kill()
 	old.Node.Kill()
 	server.Intercept(nil)
@@ -205,7 +205,7 @@ func TestDisaster_replacedStandbyKeepsItsLastMessages(t *testing.T) {
 	standby.Expect(0, fmt.Sprint("offset ", fork), "mirror create back --all --replace --from-http="+strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
 	wantLines(t, old.run(0, fmt.Sprint("consume orders.before-failback --offset ", fork)), 5)
 	s.Publish("orders", 1)
-	standby.Await("orders", mirror.Level, s.Describe("orders").NextOffset)
+	standby.Await("orders", mirror.CaughtUp, s.Describe("orders").NextOffset)
 }
 
 // The replaced cluster resumes while its successor is down, which needs force. The successor gets its messages back.
@@ -279,7 +279,7 @@ func TestDisaster_newestPartIsLost(t *testing.T) {
 
 	standby := rig.Site{T: t, Node: harness.Start(t)}
 	standby.Run(mirrorOf(s))
-	standby.Await("orders", mirror.Level, 1)
+	standby.Await("orders", mirror.CaughtUp, 1)
 	backups := t.TempDir()
 	s.run(8, "backup "+backups)
 	s.run(8, "restore --no-gap --only orders --as copy "+backups)
@@ -288,7 +288,7 @@ func TestDisaster_newestPartIsLost(t *testing.T) {
 		t.Errorf("the copy ends at %d", next)
 	}
 	s.Publish("orders", 1)
-	standby.Await("orders", mirror.Level, 3)
+	standby.Await("orders", mirror.CaughtUp, 3)
 }
 
 // --last counts back from the last message that is left, across a loss that is wide enough for its bisection.
@@ -335,7 +335,8 @@ func TestDisaster_rehearsal(t *testing.T) {
 	var reads atomic.Int64
 	server.Intercept(func(w http.ResponseWriter, r *http.Request, store http.Handler) {
 		if strings.Contains(r.Header.Get("Authorization"), region) {
-			if reads.Add(1); r.Method != http.MethodGet {
+			reads.Add(1)
+			if r.Method != http.MethodGet {
 				t.Errorf("the rehearsal sends %s %s", r.Method, r.URL)
 			}
 		}

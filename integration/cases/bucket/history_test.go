@@ -404,7 +404,7 @@ func otherFeaturesHaveHistory(t *testing.T, store testStore) {
 	copied.awaitManifest(0)
 	site := rig.Site{T: t, Node: copied.Node}
 	site.Run("mirror create dr --stream orders --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
-	site.Await("orders", mirror.Level, uint64(s.Next["orders"]))
+	site.Await("orders", mirror.CaughtUp, uint64(s.Next["orders"]))
 	copied.Next["orders"] = s.Next["orders"]
 	copied.awaitSomeHistory("orders")
 	copied.wantWhole(copied.Node, "orders", 0)

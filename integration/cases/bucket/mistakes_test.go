@@ -195,7 +195,7 @@ func TestMistake_mirrorLacksWhatHasReturned(t *testing.T) {
 			rig.Site{T: t, Node: s.Node}.Run("user add mover --tags administrator")
 			site := rig.Site{T: t, Node: startSaver(t, folderStore(t), smallDisk...).Node}
 			site.Run("mirror create dr --all --from-http=" + strings.Replace(s.Node.HTTP, "//", "//mover@", 1))
-			site.Await("orders", mirror.Level, next)
+			site.Await("orders", mirror.CaughtUp, next)
 			if row.trimmed {
 				s.run(0, fmt.Sprint("stream trim orders --yes --before ", parts[2].First))
 			}

@@ -100,7 +100,7 @@ func TestPromote_namesWhatStaysOnTheSource(t *testing.T) {
 	a.Run("stream create followed")
 	a.Run("stream create other")
 	b.Run("mirror create dr --stream followed", from(a))
-	b.Await("followed", mirror.Level, 0)
+	b.Await("followed", mirror.CaughtUp, 0)
 	check := func(report string) {
 		t.Helper()
 		for _, part := range []string{`no feed follows the source's virtual host "shop", which has "orders"`, `has copied nothing into them: "orders"`, "the feed does not select it"} {

@@ -82,7 +82,7 @@ func TestFromRabbit_findsTheLeaderBehindOneAddress(t *testing.T) {
 	stalled.Replace("s", user(0, "a"))
 	leader.Replace("s", user(0, "a"))
 	site.Run("mirror create old", harness.BehindOneAddress(t, stalled, leader)...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 	stalled.Follow(leader)
 	leader.Append("s", user(1, "b"))
 	site.Run("mirror promote old")
@@ -96,10 +96,10 @@ func TestFromRabbit_promotesNothingFromANodeThatMayBeAReplica(t *testing.T) {
 	replica.Replace("s", user(0, "a"))
 	replica.Follow(leader) // the balancer never leads there
 	site.Run("mirror create old", harness.BehindOneAddress(t, replica)...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 	site.Expect(7, "may be reading from a replica", "mirror promote old")
 	replica.Append("s", user(1, "b"))
-	site.Await("s", mirror.Level, 2)
+	site.Await("s", mirror.CaughtUp, 2)
 }
 
 func TestFromRabbit_findsALeaderThatAdvertisesTwoHosts(t *testing.T) {
@@ -108,7 +108,7 @@ func TestFromRabbit_findsALeaderThatAdvertisesTwoHosts(t *testing.T) {
 	source.Misname("localhost")
 	source.Replace("s", user(0, "a"))
 	site.Run("mirror create old", source.Flags...)
-	same(t, "the note", site.Await("s", mirror.Level, 1).Reason, "")
+	same(t, "the note", site.Await("s", mirror.CaughtUp, 1).Reason, "")
 }
 
 // A damaged stream or a huge chunk on the source stops no other mirror.
@@ -120,7 +120,7 @@ func TestFromRabbit_keepsUnreadableStreamsApart(t *testing.T) {
 	}
 	source.Damage("huge-first", 0, true)
 	site.Expect(8, "stream import FOLDER", "mirror create old", source.Flags...)
-	site.Await("damaged", mirror.Level, 1)
+	site.Await("damaged", mirror.CaughtUp, 1)
 	for _, name := range []string{"damaged", "huge"} {
 		source.Damage(name, 1, name == "huge")
 		source.Append(name, user(1, "b"))
@@ -134,7 +134,7 @@ func TestFromRabbit_keepsUnreadableStreamsApart(t *testing.T) {
 	})
 	before, sharedBefore := source.Broken()
 	source.Append("fine", user(1, "b"))
-	site.Await("fine", mirror.Level, 2)
+	site.Await("fine", mirror.CaughtUp, 2)
 	site.Await("damaged", mirror.Unreachable, 1)
 	rig.Eventually(t, "they try again", func() bool {
 		all, _ := source.Broken()
@@ -151,7 +151,7 @@ func TestFromRabbit_leavesAFrozenNode(t *testing.T) {
 	first.Replace("s", user(0, "a"))
 	second.Replace("s", user(0, "a"), user(1, "b"))
 	site.Run("mirror create old", slices.Concat(first.Flags, second.Flags)...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 	first.Freeze()
 	frozen := time.Now()
 	site.Await("s", "", 2)
@@ -167,7 +167,7 @@ func TestFromRabbit_takesANewLeadersSilenceForNoDivergence(t *testing.T) {
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
 	source.Replace("s", user(0, "a"))
 	site.Run("mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 	source.SetSilent(true)
 	rig.Eventually(t, "the mirror names the cause", func() bool {
 		m := site.Await("s", "", 0)
@@ -177,7 +177,7 @@ func TestFromRabbit_takesANewLeadersSilenceForNoDivergence(t *testing.T) {
 		return strings.Contains(m.Reason, "new leader")
 	})
 	source.SetSilent(false)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 }
 
 func TestFromMillrace_showsThatItsSourceIsAStoppedMirror(t *testing.T) {
@@ -186,9 +186,9 @@ func TestFromMillrace_showsThatItsSourceIsAStoppedMirror(t *testing.T) {
 	source.Replace("s", user(0, "a"))
 	a.Run("user add mover --tags administrator")
 	a.Run("mirror create old", source.Flags...)
-	a.Await("s", mirror.Level, 1)
+	a.Await("s", mirror.CaughtUp, 1)
 	b.Run("mirror create dr", from(a))
-	b.Await("s", mirror.Level, 1)
+	b.Await("s", mirror.CaughtUp, 1)
 	source.Replace("s", user(0, "other"))
 	rig.Eventually(t, "the second mirror names the cause", func() bool {
 		return strings.Contains(b.Await("s", mirror.Unreachable, 1).Reason, "is diverged")
@@ -205,7 +205,7 @@ func TestFromRabbit_forgetsTheReferencesThatItsSourceForgets(t *testing.T) {
 	site.Stop()
 	source.Append("s", snapshot(2, ot.Offset("d", 0)), user(3, "b"))
 	site.Restart()
-	site.Await("s", mirror.Level, 4)
+	site.Await("s", mirror.CaughtUp, 4)
 	same(t, "tracking", tracked(site, "s"), "[{d offset 0} {own offset 0} {p writer 103}]")
 }
 
@@ -227,7 +227,7 @@ func TestFromMillrace_followsBindingsAndReferences(t *testing.T) {
 	b.Stop()
 	a.Run("tracking delete s forgotten --yes")
 	b.Restart()
-	b.Await("s", mirror.Level, 1)
+	b.Await("s", mirror.CaughtUp, 1)
 	same(t, "tracking", tracked(b, "s"), "[{own offset 0} {p writer 1}]")
 
 	a.Run("stream demote s")
@@ -241,5 +241,5 @@ func TestFromRabbit_mirrorsStreamsWithOddArguments(t *testing.T) {
 	source.SetArguments(map[string]map[string]any{"s": {"x-queue-type": "stream", "x-max-length-bytes": 0, "x-stream-max-segment-size-bytes": 0, "x-max-age": "99999999999999Y"}})
 	source.Replace("s", user(0, "a"))
 	site.Expect(0, "can't declare it with", "mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 }

@@ -47,7 +47,7 @@ func mirrorOfThree(s rig.Site, streams ...string) {
 	}
 	s.Run("mirror create old", source.Flags...)
 	for _, name := range streams {
-		s.Await(name, mirror.Level, 3)
+		s.Await(name, mirror.CaughtUp, 3)
 	}
 }
 
@@ -140,9 +140,9 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	}
 
 	c.Run("mirror create dr", from(b))
-	c.Await("idle", mirror.Level, 3)
-	c.Await("narrow", mirror.Level, 3)
-	c.Await("busy", mirror.Level, afterGap+1)
+	c.Await("idle", mirror.CaughtUp, 3)
+	c.Await("narrow", mirror.CaughtUp, 3)
+	c.Await("busy", mirror.CaughtUp, afterGap+1)
 	c.Expect(0, "10 offsets copied, 0 behind", "mirror status dr")
 	b.Run("stream demote idle busy narrow")
 	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterIdle})
@@ -173,7 +173,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	old.Run("stream import", filepath.Join(folder, "busy"), "busy.copy")
 
 	old.Run("mirror create dr --stream busy", from(b))
-	old.Await("busy", mirror.Level, afterGap+1)
+	old.Await("busy", mirror.CaughtUp, afterGap+1)
 	mixed.Expect(0, "needs version 0.4.0 on all nodes", "mirror promote dr --force")
 	publish(t, mixed.Connect(), "busy", "own", 2)
 	same(t, "the end", describe(mixed, "busy").NextOffset, afterGap+2)

@@ -55,12 +55,12 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	traffic := harness.StartTraffic([]string{a.Stream}, "orders", ledger, 1, 2)
 	b.Expect(6, "certificate", "mirror create dr --from-http https://mover@"+secure.HTTPTLS)
 	b.Run("mirror create dr --from-http https://mover@"+secure.HTTPTLS, "--from-ca", secure.File("ca.crt"))
-	copied := b.Await("orders", mirror.Level, 1).Next
+	copied := b.Await("orders", mirror.CaughtUp, 1).Next
 
 	leader := cluster.Leader("orders")
 	b.Node = cluster.Others(leader)[0]
 	leader.Kill()
-	b.Await("orders", mirror.Level, max(copied, describe(a, "orders").NextOffset))
+	b.Await("orders", mirror.CaughtUp, max(copied, describe(a, "orders").NextOffset))
 	leader.Restart()
 	b.Expect(7, "still changes", "mirror promote dr")
 	var promoted []mirror.Outcome
@@ -82,7 +82,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 
 	a.Expect(8, "name taken", "mirror create back --dry-run", from(b))
 	a.Run("mirror create back --replace", from(b))
-	a.Await("orders", mirror.Level, after+1)
+	a.Await("orders", mirror.CaughtUp, after+1)
 	rig.CheckStream(t, a.Node, "orders.before-failback", ledger, "the kept stream")
 	incarnation := describe(a, "orders").Incarnation
 
@@ -96,7 +96,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	publish(t, a.Connect(), "orders", "late", 2)
 	before := describe(b, "orders").Incarnation
 	b.Run("mirror create dr --stream orders", from(a))
-	b.Await("orders", mirror.Level, after+2)
+	b.Await("orders", mirror.CaughtUp, after+2)
 	same(t, "the incarnations", []string{describe(a, "orders").Incarnation, describe(b, "orders").Incarnation}, []string{incarnation, before})
 	rig.SameMessages(t, messages(b, "orders", after+2), messages(a, "orders", after+2))
 	same(t, "tracking", tracked(b, "orders"), tracked(a, "orders"))
@@ -147,7 +147,7 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	a.Run("tracking set s deleted 36")
 	b.Run("policy set short . --max-bytes 1kB --yes")
 	b.Run("mirror create dr", from(a))
-	b.Await("s", mirror.Level, next)
+	b.Await("s", mirror.CaughtUp, next)
 	same(t, "the first offsets", []uint64{describe(b, "s").FirstOffset, describe(a, "s").FirstOffset}, []int{30, 30})
 	same(t, "the limits", describe(b, "s").Arguments, describe(a, "s").Arguments)
 	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
@@ -176,7 +176,7 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	b.Restart()
 	same(t, "the end of the overtaken mirror", b.Await("s", mirror.Overtaken, next).Next, next)
 	b.Expect(0, "1 stream resumed", "mirror resume dr --accept-gap") // the halt is not recorded yet
-	b.Await("s", mirror.Level, end)
+	b.Await("s", mirror.CaughtUp, end)
 	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
 	same(t, "the audit lines, one for each stream", strings.Count(a.Log(), "export started"), 2)
 

@@ -68,16 +68,16 @@ func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 		ot.Chunk{Offset: 10, Timestamp: began + 20, Entries: ot.Messages(large, large), Filter: make([]byte, 16)},
 		delta(12, 10), delta(13, 11), user(14, "an earlier timestamp"), delta(15, 14))
 	site.Run("mirror create old", source.Flags...)
-	same(t, "raised timestamps", site.Await("s", mirror.Level, 15).RaisedTimestamps, 1)
+	same(t, "raised timestamps", site.Await("s", mirror.CaughtUp, 15).RaisedTimestamps, 1)
 
 	// A restart finds the last chunk again. A consumer's own offset stays until the source's changes.
 	site.Kill()
 	site.Restart()
-	site.Await("s", mirror.Level, 15)
+	site.Await("s", mirror.CaughtUp, 15)
 	conn := site.Connect()
 	harness.Must(t, conn.StoreOffset("c", "s", 3))
 	source.Append("s", user(16, "live"))
-	site.Await("s", mirror.Level, 17)
+	site.Await("s", mirror.CaughtUp, 17)
 	if log := site.Log(); strings.Contains(log, "can't copy") {
 		t.Errorf("the worker had to connect again:\n%s", log)
 	}
@@ -117,7 +117,7 @@ func TestFromRabbit_copiesALongHistoryOfLargeChunks(t *testing.T) {
 	}
 	source.Replace("s", log...)
 	site.Run("mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, uint64(len(want)))
+	site.Await("s", mirror.CaughtUp, uint64(len(want)))
 	rig.SameMessages(t, messages(site, "s", uint64(len(want))), want)
 }
 
@@ -139,8 +139,8 @@ func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 		"same-bytes":    {mirror.Diverged, []ot.Chunk{user(0, "a"), later, user(2, "c")}},
 		"hole-in-place": {mirror.Diverged, []ot.Chunk{user(0, "a"), delta(1, 0), user(2, "c")}},
 		"lost":          {mirror.Overtaken, []ot.Chunk{snapshot(5, ot.SnapshotSequence("p", 4, 104)), user(6, "c")}},
-		"all-copied":    {mirror.Level, []ot.Chunk{snapshot(4), user(5, "c")}},
-		"lost-tracking": {mirror.Level, []ot.Chunk{user(0, "a"), user(1, "b"), user(2, "c")}},
+		"all-copied":    {mirror.CaughtUp, []ot.Chunk{snapshot(4), user(5, "c")}},
+		"lost-tracking": {mirror.CaughtUp, []ot.Chunk{user(0, "a"), user(1, "b"), user(2, "c")}},
 		"deleted":       {mirror.Missing, nil},
 	}
 	for name := range cases {
@@ -156,12 +156,12 @@ func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 	source.Delete("deleted")
 	source.SetDown(false)
 	for name, c := range cases {
-		if m := site.Await(name, c.state, 0); c.state != mirror.Level && m.Next != 2 {
+		if m := site.Await(name, c.state, 0); c.state != mirror.CaughtUp && m.Next != 2 {
 			t.Errorf("%s has gone on to %d", name, m.Next)
 		}
 	}
-	site.Await("all-copied", mirror.Level, 6)
-	site.Await("lost-tracking", mirror.Level, 3)
+	site.Await("all-copied", mirror.CaughtUp, 6)
+	site.Await("lost-tracking", mirror.CaughtUp, 3)
 	site.Expect(7, "nothing was promoted", "mirror promote old")
 	if n, err := site.Metric("/metrics", `millrace_mirrors{feed="old",state="diverged"}`); n != 5 {
 		t.Errorf("the metric counts %v (%v)", n, err)
@@ -172,13 +172,13 @@ func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 	site.Kill()
 	source.Replace("shorter", log...)
 	site.Restart()
-	site.Await("all-copied", mirror.Level, 6)
+	site.Await("all-copied", mirror.CaughtUp, 6)
 	site.Expect(1, "not overtaken", "mirror resume old --stream shorter --accept-gap")
 	site.Await("empty", mirror.Diverged, 0) // its source may only be recovering, so it never halts
 	site.Expect(1, "has not stopped", "mirror resume old --stream shorter --stream empty")
-	site.Await("shorter", mirror.Level, 2)
+	site.Await("shorter", mirror.CaughtUp, 2)
 	site.Run("mirror resume old --stream lost --accept-gap")
-	site.Await("lost", mirror.Level, 7)
+	site.Await("lost", mirror.CaughtUp, 7)
 	same(t, "offsets around the gap", offsetsOf(rig.Messages(t, site.Connect(), "lost", 0, 7)), []int{0, 1, 6})
 	source.Replace("lost", user(9, "d"))
 	site.Await("lost", mirror.Overtaken, 7)
@@ -205,7 +205,7 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 
 	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
 	source.SetDown(false)
-	site.Await("resumed", mirror.Level, 3)
+	site.Await("resumed", mirror.CaughtUp, 3)
 	site.Run("backup", filepath.Join(t.TempDir(), "backup"))
 	site.Run("mirror promote old --force")
 	same(t, "tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
@@ -217,7 +217,7 @@ func TestFromRabbit_storedOffsetsHaveNoAge(t *testing.T) {
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
 	source.Replace("s")
 	site.Run("mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, 0)
+	site.Await("s", mirror.CaughtUp, 0)
 	site.Run("tracking set s c 0")
 	site.Run("tracking expire s --older-than 1h --yes")
 	if list := site.Run("tracking list s"); !strings.Contains(list, "\nc ") || strings.Contains(list, " ago") {
@@ -232,7 +232,7 @@ func TestFromRabbit_readsOnlyFromTheLeader(t *testing.T) {
 	first.Replace("s", user(0, "a"))
 	second.Replace("s", user(0, "a"), user(1, "b"))
 	site.Run("mirror create old", first.Flags...)
-	site.Await("s", mirror.Level, 1)
+	site.Await("s", mirror.CaughtUp, 1)
 	first.Follow(second)
 	rig.Eventually(t, "the mirror is promoted", func() bool {
 		return site.Node.Run(t, "mirror", "promote", "old").Code == 0
@@ -293,7 +293,7 @@ func TestFromRabbit_takesSilenceForNoEmptyStream(t *testing.T) {
 	site.Run("mirror promote old --stream empty") // gives the other worker 2 s
 	same(t, "the state", site.Await("full", "", 0).State, mirror.Copying)
 	source.SetSilent(false)
-	site.Await("full", mirror.Level, 1)
+	site.Await("full", mirror.CaughtUp, 1)
 }
 
 func TestFromRabbit_lastCountsMessagesAndNotHoles(t *testing.T) {
@@ -302,7 +302,7 @@ func TestFromRabbit_lastCountsMessagesAndNotHoles(t *testing.T) {
 	source.Replace("s", ot.Chunk{Offset: 3, Timestamp: began, Entries: ot.Messages("a", "b", "c")},
 		delta(6, 3), delta(7, 4), delta(8, 5), delta(9, 5), delta(10, 5), user(11, "d"), delta(12, 11), user(13, "e"))
 	site.Run("mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, 14)
+	site.Await("s", mirror.CaughtUp, 14)
 	for last, want := range map[int]string{1: "e", 2: "de", 3: "cde", 4: "bcde", 5: "abcde", 6: "abcde", 99: "abcde"} {
 		out := site.Node.Run(t, "consume", "s", "--raw", "--last", fmt.Sprint(last)).Want(0)
 		same(t, fmt.Sprint("--last ", last), strings.ReplaceAll(out, "\n", ""), want)

@@ -24,7 +24,7 @@ func TestRemedy_ofMirrors(t *testing.T) {
 	}
 	source.Replace("s", log[:2]...)
 	site.Run("mirror create old", source.Flags...)
-	site.Await("s", mirror.Level, 2)
+	site.Await("s", mirror.CaughtUp, 2)
 
 	source.SetDown(true)
 	source.SetAPIDown(true)
@@ -49,7 +49,7 @@ func TestRemedy_ofMirrors(t *testing.T) {
 	source.Replace("s", log...)
 	site.Run("mirror resume old --stream s")
 	stopped.Ends()
-	site.Await("s", mirror.Level, 3)
+	site.Await("s", mirror.CaughtUp, 3)
 	if got := len(rig.Messages(t, site.Connect(), "s", 0, 3)); got != 3 {
 		t.Errorf("the mirror has %d of 3 messages", got)
 	}

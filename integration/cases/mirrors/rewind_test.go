@@ -79,7 +79,7 @@ func TestPromote_namesConsumersThatMayBeAheadOfAStoppedMirror(t *testing.T) {
 	source.Replace("orders", user(7, "a"), user(8, "b"))
 	source.Replace("invoices", user(0, "a"))
 	b.Run("mirror create dr", source.Flags...)
-	b.Await("invoices", mirror.Level, 1)
+	b.Await("invoices", mirror.CaughtUp, 1)
 	b.Stop()
 	source.Replace("invoices", user(5, "c"))
 	source.Append("orders", delta(9, 8))

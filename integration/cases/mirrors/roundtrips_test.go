@@ -44,11 +44,11 @@ func TestFromMillrace_needsNoRoundTripForEachStreamOrBatch(t *testing.T) {
 			a.Publish(t, fmt.Sprint("s", i), []byte("m"))
 		}
 		for i := range streams {
-			b.Await(fmt.Sprint("s", i), mirror.Level, next)
+			b.Await(fmt.Sprint("s", i), mirror.CaughtUp, next)
 		}
 	}
 	copyOneEach(1)
-	b.Await("backlog", mirror.Level, 4*batches)
+	b.Await("backlog", mirror.CaughtUp, 4*batches)
 	if n := single.Load(); n >= min(streams, batches) {
 		t.Errorf("%d requests were for a single stream", n)
 	}
@@ -72,7 +72,7 @@ func TestSwitch_toAndFromRelease04(t *testing.T) {
 		a.Publish(t, "s", []byte("small")) // a mirror of 0.4 may fail to resume after a large chunk
 		a.Run("tracking set s c --yes", fmt.Sprint(next-1))
 		b.Run("mirror create dr", from(a))
-		b.Await("s", mirror.Level, next)
+		b.Await("s", mirror.CaughtUp, next)
 		b.Run("mirror switch dr")
 		rig.SameMessages(t, messages(b, "s", next), messages(a, "s", next))
 		same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
@@ -91,12 +91,12 @@ func TestSwitch_backAfterALargeChunk(t *testing.T) {
 	a.Run("stream create s")
 	a.Publish(t, "s", slices.Repeat(large, 3)...)
 	b.Run("mirror create dr", from(a))
-	b.Await("s", mirror.Level, 3)
+	b.Await("s", mirror.CaughtUp, 3)
 	b.Run("mirror switch dr")
 	b.Publish(t, "s", large...)
 
 	a.Run("stream create fills-the-cache")
 	a.Publish(t, "fills-the-cache", slices.Repeat(large, 70)...)
 	a.Run("mirror create dr", from(b))
-	a.Await("s", mirror.Level, 4)
+	a.Await("s", mirror.CaughtUp, 4)
 }

@@ -136,7 +136,7 @@ func TestRunning_followASwitch(t *testing.T) {
 	p.want("abcde", "abcde")
 
 	a.Restart()
-	a.Await("s", mirror.Level, 5)
+	a.Await("s", mirror.CaughtUp, 5)
 	a.Run("mirror switch back")
 	p.leadTo(a)
 	b.Kill()
@@ -152,7 +152,7 @@ func TestRunning_rewindAfterAForcedPromotion(t *testing.T) {
 	a.Publish(t, "s", []byte("a"), []byte("b"))
 	storeFirstOffset(a)
 	b.Run("mirror create dr --all", wayTo(a).flag)
-	b.Await("s", mirror.Level, 2)
+	b.Await("s", mirror.CaughtUp, 2)
 	b.Run("mirror status dr --wait")
 	rig.Eventually(t, "the offsets are copied", func() bool { return strings.Contains(b.Run("tracking list s"), "command") })
 	awaitCheckpoint(b, "dr")

@@ -245,7 +245,7 @@ func TestSwitch_canBeFinishedAfterAKillAtAnyStep(t *testing.T) {
 		},
 		"within the promotion": func(w *switchWorld) {
 			if afterDecision(w) && len(rig.GetJSON[mirror.Report](w.t, w.b.Node, mirror.Path).Mirrors) == 2 {
-				w.b.Await("one", mirror.Level, 0)
+				w.b.Await("one", mirror.CaughtUp, 0)
 				w.b.Run("mirror promote dr --force --no-hole --vhost one") // no kill can be aimed between two promotions
 			}
 		},
@@ -321,7 +321,7 @@ func TestSwitch_keepsReplicasAndNamesTrimmedMessages(t *testing.T) {
 		publish(t, conn, "s", "", id)
 	}
 	b.Run("mirror create dr", from(a))
-	b.Await("s", mirror.Level, 20)
+	b.Await("s", mirror.CaughtUp, 20)
 	a.Run("replica count s 3")
 	a.Run("stream trim s --before 10 --yes")
 

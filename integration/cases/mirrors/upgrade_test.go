@@ -33,7 +33,7 @@ func TestFeeds_ofRelease03GoOnAfterTheUpgrade(t *testing.T) {
 	publish(t, a.Connect(), "m", "p", 2)
 	harness.Must(t, b.TryUpgrade())
 	for name, next := range map[string]uint64{"r": 3, "later": 1, "m": 2} {
-		b.Await(name, mirror.Level, next)
+		b.Await(name, mirror.CaughtUp, next)
 	}
 	b.Expect(0, "3 of 3 caught up", "mirror status")
 	b.Run("mirror promote old")

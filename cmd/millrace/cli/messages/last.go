@@ -17,9 +17,9 @@ type span struct{ from, to uint64 }
 
 var errLate = errors.New("counting takes too long")
 
-// startOfLast returns the offset at which the last n messages of a range begin. Offsets can have
-// gaps (holes), and the protocol counts no messages. So it reads backwards, in windows that double.
-// It fails with errLate when late fires.
+// startOfLast returns the offset at which the last n messages of a range begin. Offsets can have gaps, and
+// the protocol counts no messages. So it reads backwards, in windows that double. It fails with errLate
+// when late fires.
 func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest span, n uint64, late <-chan time.Time) (uint64, error) {
 	for width := n; rest.to-rest.from > n; width = max(width, 2*width) {
 		window := span{rest.to - min(width, rest.to-rest.from), rest.to}
@@ -44,8 +44,9 @@ func startOfLast(ctx context.Context, conn *client.Conn, stream string, rest spa
 	return rest.from, nil
 }
 
-// wideGap is the width from which an empty window is taken for the huge hole that a mirror leaves when
-// it is promoted by force. Windows that double across such a hole would end by reading the whole stream.
+// wideGap is the width from which an empty window is taken for the huge gap that a mirror leaves when it
+// is promoted by force. Windows that double across such an offset gap would end by reading the whole
+// stream.
 const wideGap = 1 << 10
 
 // startOfGap returns the offset after the last message of a range, by bisection.

@@ -146,8 +146,8 @@ func (o *publishOptions) check() (err error) {
 
 func (o *publishOptions) keyPerLine() bool { return o.routingField+o.routingSeparator != "" }
 
-// published is the command's answer.
-type published struct {
+// publishResult is the command's answer.
+type publishResult struct {
 	Stream    string  `json:"stream"`
 	Messages  uint64  `json:"messages"`
 	Confirmed uint64  `json:"confirmed"`
@@ -159,7 +159,7 @@ type published struct {
 	Repeated uint64 `json:"maybe_stored_twice,omitempty"`
 }
 
-func (r *published) print(w io.Writer) error {
+func (r *publishResult) print(w io.Writer) error {
 	text := fmt.Sprintf("%s confirmed in %.2f s", output.Plural(r.Confirmed, "message"), r.Seconds)
 	if r.Before > 0 {
 		text += fmt.Sprintf(", %d of them stored by an earlier run", r.Before)
@@ -254,8 +254,8 @@ func (p *publishRun) each(do func(*forwarder) error) (first error) {
 }
 
 // result returns the counts so far.
-func (p *publishRun) result() published {
-	r := published{
+func (p *publishRun) result() publishResult {
+	r := publishResult{
 		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
 		Seconds: p.took().Seconds(), Before: p.before.Load(),
 	}
@@ -481,7 +481,7 @@ func (o *publishOptions) sendOne(pub *client.ReliablePublisher, id uint64, messa
 }
 
 // explainFailure explains why a run stopped early.
-func (p *publishRun) explainFailure(ctx context.Context, err error, result published) error {
+func (p *publishRun) explainFailure(ctx context.Context, err error, result publishResult) error {
 	var b, waited *terminal.Problem
 	so := p.confirmedLines(result)
 	unanswered := p.declared() == nil && errors.Is(err, net.ErrClosed) // the handshake timed out
@@ -526,7 +526,7 @@ func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Pro
 }
 
 // confirmedLines says which lines are stored for certain.
-func (p *publishRun) confirmedLines(result published) string {
+func (p *publishRun) confirmedLines(result publishResult) string {
 	upTo := result.Messages
 	for _, out := range p.declared() {
 		if settled := out.SettledUpTo(); settled < out.newest.Load() {

@@ -11,7 +11,7 @@ import (
 func TestPublish_namesAStepAfterLostMessages(t *testing.T) {
 	for resume, want := range map[bool]string{true: "the same command again", false: "millrace consume s"} {
 		p := publishRun{publishOptions: &publishOptions{name: "import", resume: resume}, stream: "s"}
-		problem := terminal.Explain(p.explainFailure(t.Context(), client.ErrMessagesLost, published{}))
+		problem := terminal.Explain(p.explainFailure(t.Context(), client.ErrMessagesLost, publishResult{}))
 		if !strings.Contains(strings.Join(problem.Try, "\n"), want) {
 			t.Errorf("resume %t: got %q, want %q", resume, problem.Try, want)
 		}
