@@ -109,7 +109,9 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		t.Fatal(err)
 	}
 	schemas := description.Components.Schemas
-	schemas["VerifyResult"] = schemas["Verdict"] // generated clients use the released name
+	// Generated clients use the released names.
+	schemas["VerifyResult"] = schemas["Verdict"]
+	schemas["TrackingEntry"] = schemas["Reference"]
 	var compare func(name string, of reflect.Type, s schema)
 	compare = func(name string, of reflect.Type, s schema) {
 		fields := map[string]reflect.Type{}
