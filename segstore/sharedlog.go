@@ -24,9 +24,8 @@ const (
 	sharedLogBytesMax = 64 << 20
 	sharedLogShare    = 128
 
-	// checkpointPause is the pause between two streams in a checkpoint that is ahead of the
-	// log's growth. A checkpoint writes the log's records to the streams' own files and syncs
-	// those. With the pause it takes a few hundred of a disk's writes a second.
+	// checkpointPause follows each write-back of a stream, unless the checkpoint is behind the log's
+	// growth. Write-backs then take a few hundred of a disk's writes a second.
 	checkpointPause = 10 * time.Millisecond
 
 	// eraseEvery is half of the time for which the log may keep the bytes of a deleted message. The
@@ -175,27 +174,35 @@ func (s *Store) CheckpointStep() (more bool, err error) {
 }
 
 // RunCheckpoints frees space in the shared log, and erases its old records, until ctx ends. It
-// calls failed for the first of a series of failures. After a failure it sleeps until it is woken,
+// calls failed for the first failure of each checkpoint. After a failure it sleeps until it is woken,
 // which the store's periodic file check (Store.Look) does.
 func (s *Store) RunCheckpoints(ctx context.Context, failed func(error)) {
 	erase := time.Tick(eraseEvery)
-	for failing := false; ctx.Err() == nil; {
+	var reported uint64 // the number of the last checkpoint whose failure was reported
+	for ctx.Err() == nil {
 		progress, err := s.shared.Checkpoint()
-		if err != nil && !failing {
+		if number := s.shared.Stats().Checkpoints + 1; err != nil && number != reported {
+			reported = number
 			failed(fmt.Errorf("checkpoint of the write-ahead log: %w", err))
 		}
-		switch failing = err != nil; {
-		case failing || progress == wal.Idle:
-			select {
-			case <-s.shared.Due():
-			case <-erase:
-				if err := s.shared.BeginErase(); err != nil {
-					failed(fmt.Errorf("erase old records of the write-ahead log: %w", err))
-				}
-			case <-ctx.Done():
-			}
+		var due <-chan struct{}
+		var paused <-chan time.Time
+		switch {
+		case err != nil || progress == wal.Idle:
+			due = s.shared.Due()
 		case progress == wal.Ahead:
-			time.Sleep(checkpointPause)
+			paused = time.After(checkpointPause)
+		default:
+			paused = time.After(0)
+		}
+		select {
+		case <-due:
+		case <-paused:
+		case <-erase:
+			if err := s.shared.BeginErase(); err != nil {
+				failed(fmt.Errorf("erase old records of the write-ahead log: %w", err))
+			}
+		case <-ctx.Done():
 		}
 	}
 }

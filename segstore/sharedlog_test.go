@@ -294,6 +294,26 @@ func TestSharedLog_failedEarlyWriteBackLosesNothing(t *testing.T) {
 	}
 }
 
+func TestSharedLog_reportsFailingWriteBacksOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := sharedFixture(t)
+		disk := f.reopenOn(nil)
+		var reports atomic.Int64
+		go f.store.RunCheckpoints(t.Context(), func(error) { reports.Add(1) })
+		f.syncEach(1)
+		for _, err := range []error{syscall.EACCES, nil, syscall.EACCES} {
+			rule := disk.Add(vfstest.Rule{Ops: vfstest.OpOpen, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Err: err}})
+			for i := 0; i < 10 && disk.Hits(rule) == 0; i++ {
+				f.syncEach(1)
+				time.Sleep(time.Second)
+			}
+		}
+		if n := reports.Load(); n != 1 {
+			t.Errorf("%d reports", n)
+		}
+	})
+}
+
 func TestSharedLog_streamsGoOnWhenItFails(t *testing.T) {
 	for name, harm := range map[string]func(f *fixture, disk *vfstest.Faulty){
 		"failed sync": func(_ *fixture, disk *vfstest.Faulty) {

@@ -26,12 +26,12 @@ type busyStreams struct {
 	queue    []chunk.Incarnation // each stream at most once
 	// offered counts the bytes of all records, refused ones too, since Checkpoint began its last step.
 	offered int64
-	// overloaded stops early write-backs until one of a checkpoint is quick enough again.
+	// overloaded stops early write-backs until a checkpoint shows that the disk keeps up again.
 	overloaded bool
 }
 
-// count notes a new record of a stream, and reports whether that has made the stream due.
-func (b *busyStreams) count(s *stream, r *Record) (due bool) {
+// enqueueIfDue counts a new record of a stream, and reports whether that has made the stream due.
+func (b *busyStreams) enqueueIfDue(s *stream, r *Record) (due bool) {
 	wasDue := s.gathered >= b.bytesMin
 	s.gathered += int64(r.length())
 	if wasDue || s.gathered < b.bytesMin {
@@ -42,8 +42,8 @@ func (b *busyStreams) count(s *stream, r *Record) (due bool) {
 	return true
 }
 
-// first drops the streams that were written back meanwhile, and returns the one that has waited longest.
-func (b *busyStreams) first(streams index) (_ chunk.Incarnation, found bool) {
+// pruneAndPeek drops the streams that were written back meanwhile, and returns the one that has waited longest.
+func (b *busyStreams) pruneAndPeek(streams index) (_ chunk.Incarnation, found bool) {
 	b.queue = slices.DeleteFunc(b.queue, func(inc chunk.Incarnation) bool {
 		return streams[inc] == nil || streams[inc].gathered < b.bytesMin
 	})

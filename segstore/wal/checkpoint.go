@@ -15,11 +15,6 @@ type round struct {
 	done    int
 }
 
-// isBehind compares the round with its schedule. It should end when the current file is three quarters full.
-func (r *round) isBehind(filled, fileBytes int64) bool {
-	return 3*int64(r.done)*fileBytes < 4*filled*int64(len(r.streams))
-}
-
 // Progress says what is left after a step of a checkpoint.
 type Progress uint8
 
@@ -83,13 +78,13 @@ func (l *Log) Checkpoint() (Progress, error) {
 	defer l.emptying.RUnlock()
 	l.mu.Lock()
 	older, out := 1-l.current, l.out
-	f, filled := l.files[older], l.files[l.current].end
-	hurried := !l.erasures.done(l.erasures.hurried)
-	busy, anyBusy := l.busy.first(l.streams)
+	f := l.files[older]
+	busy, anyBusy := l.busy.pruneAndPeek(l.streams)
 	l.busy.offered = 0
 	if out != nil && !f.empty() && l.round.streams == nil {
 		l.round.streams = slices.DeleteFunc(l.streams.sorted(), func(inc chunk.Incarnation) bool { return !l.streams[inc].in[older] })
 	}
+	isUrgent := l.isUrgent()
 	l.mu.Unlock()
 	switch r := &l.round; {
 	case out == nil:
@@ -108,7 +103,7 @@ func (l *Log) Checkpoint() (Progress, error) {
 		l.round = round{}
 		l.checkpoints.Add(1)
 		return Behind, nil
-	case anyBusy && !hurried && !r.isBehind(filled, l.fileBytes):
+	case anyBusy && !isUrgent:
 		return l.writeStep(busy)
 	}
 	return l.writeStep(l.round.streams[l.round.done])
@@ -127,11 +122,18 @@ func (l *Log) writeStep(inc chunk.Incarnation) (Progress, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.busy.overloaded = l.busy.offered > l.fileBytes/overloadShare
-	isAwaited := !l.erasures.done(l.erasures.hurried)
-	// A round begins and ends without a pause.
-	isRoundDue := r.done == len(r.streams) && !l.files[1-l.current].empty()
-	if isAwaited || isRoundDue || r.isBehind(l.files[l.current].end, l.fileBytes) {
+	if l.isUrgent() {
 		return Behind, nil
 	}
 	return Ahead, nil
+}
+
+// isUrgent reports whether the checkpoint has no time for a pause or an early write-back. The caller holds mu.
+func (l *Log) isUrgent() bool {
+	r := &l.round
+	isAwaited := !l.erasures.done(l.erasures.hurried)
+	beginsOrEnds := r.done == len(r.streams) && !l.files[1-l.current].empty()
+	// A round should end when the current file is three quarters full.
+	isBehind := 3*int64(r.done)*l.fileBytes < 4*l.files[l.current].end*int64(len(r.streams))
+	return isAwaited || beginsOrEnds || isBehind
 }

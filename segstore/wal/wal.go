@@ -159,7 +159,7 @@ func (l *Log) take(r *Record) bool {
 		return false
 	}
 	l.streams.add(r, l.current, at)
-	if l.busy.count(l.streams[r.Stream], r) {
+	if l.busy.enqueueIfDue(l.streams[r.Stream], r) {
 		l.signal()
 	}
 	return true
