@@ -35,7 +35,7 @@ func TestPowerLoss_fullSharedLog(t *testing.T) {
 	if streams == 0 {
 		t.Skip("make long STEP=power-loss runs this test")
 	}
-	loss := losePower(t, streams, harness.StartIn)
+	loss := fillAndLosePower(t, streams, harness.StartIn)
 	n, d, confirmed := loss.node, loss.disk, loss.confirmed
 	n.Restart()
 	ready, resident, heap := n.Ready, n.Resident(), n.Heap()
@@ -73,7 +73,7 @@ func TestStartAfterPowerLoss(t *testing.T) {
 	}
 	measure := func(name string, start startFunc) {
 		t.Run(name, func(t *testing.T) {
-			n := losePower(t, 10_000, start).node
+			n := fillAndLosePower(t, 10_000, start).node
 			n.Restart()
 			t.Logf("FIGURE %s with 10,000 streams is ready %.1f s after a power loss, with %.1f s of CPU", name, n.Ready.Seconds(), n.CPU().Seconds())
 		})
@@ -94,8 +94,8 @@ type powerLoss struct {
 	needLog   int // streams whose own files lack confirmed bytes
 }
 
-// losePower fills a new node's shared log, and leaves the node and its disk as a power loss does.
-func losePower(t *testing.T, streams int, start startFunc) powerLoss {
+// fillAndLosePower fills a new node's shared log, and leaves the node and its disk as a power loss does.
+func fillAndLosePower(t *testing.T, streams int, start startFunc) powerLoss {
 	d := &disk{dir: t.TempDir(), image: filepath.Join(t.TempDir(), "image")}
 	if err := d.create(16 << 30); err != nil {
 		t.Fatalf("this test needs root and a loop device: %v", err)
