@@ -3,6 +3,7 @@ package peers
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -94,6 +95,9 @@ func (r *round) watchJobs(j *job) (stop func() periods) {
 			p := period{begin: last.at, end: now.at}
 			if now.showsCheckpointSince(last) {
 				p.jobs = append(p.jobs, checkpointJob)
+				if n := len(all); n > 0 && !slices.Contains(all[n-1].jobs, checkpointJob) {
+					all[n-1].jobs = append(all[n-1].jobs, checkpointJob) // the metric may be a second old
+				}
 			}
 			if now.done > last.done {
 				p.jobs = append(p.jobs, j.name)

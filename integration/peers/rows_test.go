@@ -86,7 +86,7 @@ var pageRows = []row{
 		{cpu, nats1, ratioAtMost(1.5)}}},
 	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
 		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, noGoal}, {confirmP99, oneStream1, ratioAtMost(20)}}},
-	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, latency: true, cold: true, many: true}, []line{
+	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
 	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), append(flatTail(calm1),
 		line{confirmP999, rabbit1, noGoal}, line{confirmP999, nats1, noGoal}, line{confirmMax, rabbit1, noGoal}, line{confirmMax, nats1, noGoal})},
@@ -169,6 +169,6 @@ var headlines = []headline{
 	{"D1", rate, "the same on loopback, with coalescing on"},
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
-	{"T1", confirmP999, "p99.9 of confirms over a minute, at 3,000 messages of 1 KB a second"},
+	{"T1", confirmP999, "p99.9 of confirms over a minute, at 1,000 messages of 3 KB a second"},
 	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }

@@ -27,10 +27,11 @@ type steady struct {
 
 // aMinute takes Millrace through five checkpoints.
 func aMinute(streams int, beside *job) load {
-	return steady{streams: streams, size: 1000, perSecond: 3000, span: time.Minute, beside: beside}.load()
+	return steady{streams: streams, size: 3000, perSecond: 1000, span: time.Minute, beside: beside}.load()
 }
 
-func (s steady) load() load { return load{round: s.round, latency: true, cold: true, many: true} }
+// load has the slower watcher of freezes, because the wake-ups of the fast one use up a small machine's CPU quota.
+func (s steady) load() load { return load{round: s.round, cold: true, many: true} }
 
 // A confirmingDriver reports each confirm with the number of its message. Message i goes to stream i % len(streams).
 type confirmingDriver interface {
