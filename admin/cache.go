@@ -6,9 +6,9 @@ import (
 	"time"
 )
 
-// latest holds a value whose computation may block on the disk. A caller waits for a
+// backgroundValue holds a value whose computation may block on the disk. A caller waits for a
 // bounded time and then gets the previous value, so a hung disk can't hide its own alarm.
-type latest[T any] struct {
+type backgroundValue[T any] struct {
 	mu      sync.Mutex    // guards the fields below
 	working chan struct{} // closed when the running computation ends; nil if none runs
 	value   T
@@ -16,7 +16,7 @@ type latest[T any] struct {
 
 // get returns the result of compute, or the previous result after the timeout. At most one
 // computation runs at a time.
-func (l *latest[T]) get(timeout time.Duration, compute func() T) T {
+func (l *backgroundValue[T]) get(timeout time.Duration, compute func() T) T {
 	l.mu.Lock()
 	working := l.working
 	if working == nil {

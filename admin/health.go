@@ -121,7 +121,7 @@ type HealthView struct {
 	own     func() Health
 	status  func() Status
 
-	lastStatus latest[Status]
+	lastStatus backgroundValue[Status]
 	collecting sync.Mutex // lets one caller of Recent collect for all
 	last       atomic.Pointer[Seen]
 }

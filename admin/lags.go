@@ -27,7 +27,7 @@ type Lags struct {
 	local       *LocalReplicas
 	subscribers *Subscribers
 	supers      expectedReaders
-	reports     latest[lag.Report] // runs one full round at a time
+	reports     backgroundValue[lag.Report] // runs one full round at a time
 	sample      atomic.Pointer[lag.Report]
 
 	mu         sync.Mutex // guards the fields below; its holder may wait for the disk
@@ -110,7 +110,8 @@ func isCopying(s *catalog.Stream) bool { return s.Mirrored() || s.Restoring() }
 
 // withOffsetsAhead adds the stored offsets that are beyond their stream's end to this node's report.
 func (l *Lags) withOffsetsAhead(h Health) Health {
-	view, report := l.view(), l.lastSample()
+	view := l.view()
+	report := l.lastSample()
 	for _, id := range slices.Sorted(maps.Keys(report)) {
 		stream, exists := view.Incarnation(id)
 		for _, c := range report[id].Consumers {
@@ -126,8 +127,8 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 	return h
 }
 
-// ReferenceOf formats a consumer's lag for the API, without the time of its last store.
-func ReferenceOf(c *lag.Consumer) TrackingEntry {
+// TrackingEntryOf formats a consumer's lag for the API, without the time of its last store.
+func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	out := TrackingEntry{
 		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere,
 		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal,

@@ -168,7 +168,7 @@ func (u *usage) addLog(f *LogStats) {
 type metricsAPI struct {
 	needsLogin bool
 	registry   *prometheus.Registry
-	usage      latest[*usage]
+	usage      backgroundValue[*usage]
 	streams    streamScraper
 }
 

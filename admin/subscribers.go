@@ -30,8 +30,8 @@ type Subscribers struct {
 	local  *LocalReplicas
 
 	recent   sharedValue[map[chunk.Incarnation]Positions]
-	rounds   latest[map[chunk.Incarnation]Positions] // runs one collect at a time
-	last     map[string][]subscriber                 // each node's answer, which stands in while it is late
+	rounds   backgroundValue[map[chunk.Incarnation]Positions] // runs one collect at a time
+	last     map[string][]subscriber                          // each node's answer, which stands in while it is late
 	filtered atomic.Bool
 }
 

@@ -86,7 +86,7 @@ func allSuperStreams(view *catalog.State) (list []*catalog.SuperStream) {
 // expectedReaders finds the references that each partition should have.
 type expectedReaders struct {
 	peers  *Peers
-	rounds latest[map[chunk.Incarnation]lag.SuperConsumers] // runs one ask at a time
+	rounds backgroundValue[map[chunk.Incarnation]lag.SuperConsumers] // runs one ask at a time
 	// last has each node's last answer. It is reused if a node is late or down. Otherwise that node's consumers would
 	// vanish from the metrics, and the waiting period of an alert on their lag would start again.
 	last map[string][]superReaders

@@ -147,8 +147,8 @@ func (a trackingAPI) routes() []Route {
 	}
 }
 
-// References asks a stream's leader for its stored offsets and sequences.
-func (s *Streams) References(r *Request, stream *catalog.Stream) ([]TrackingEntry, error) {
+// TrackingEntries asks a stream's leader for its stored offsets and sequences.
+func (s *Streams) TrackingEntries(r *Request, stream *catalog.Stream) ([]TrackingEntry, error) {
 	if stream.Leader.Node == "" {
 		return nil, fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
 	}
@@ -159,7 +159,7 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 	if err := checkKind(r.Query("kind")); err != nil {
 		return nil, err
 	}
-	q := referenceQuery{kind: r.Query("kind"), subscribed: a.subscribed(r), seen: a.sightings(r)}
+	q := trackingQuery{kind: r.Query("kind"), subscribed: a.subscribed(r), seen: a.sightings(r)}
 	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" && isPartition(r) {
 		q.expected = a.lags.supers.of(r.View, stream.Incarnation)
 	}
@@ -168,15 +168,16 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 }
 
 func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error) {
-	kind, name := cmp.Or(r.Query("kind"), KindOffset), r.PathValue("reference")
+	kind := cmp.Or(r.Query("kind"), KindOffset)
+	name := r.PathValue("reference")
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	q := referenceQuery{kind: kind, name: name, subscribed: a.subscribed(r), seen: a.sightings(r)}
+	q := trackingQuery{kind: kind, name: name, subscribed: a.subscribed(r), seen: a.sightings(r)}
 	if r.Query("unstored") == "true" {
 		q.expected = lag.SuperConsumers{name}
 	}
-	return findReference(r, replica, q)
+	return findTrackingEntry(r, replica, q)
 }
 
 // subscribed brings the positions of filtered consumers up to date. It returns the stream's subscriptions
@@ -279,11 +280,12 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 	if err := r.ReadJSON(&body); err != nil {
 		return nil, err
 	}
-	from, to := Exact(body.From, body.FromBase64), Exact(body.To, body.ToBase64)
+	from := Exact(body.From, body.FromBase64)
+	to := Exact(body.To, body.ToBase64)
 	if err := cmp.Or(checkReference(from), checkReference(to)); err != nil {
 		return nil, err
 	}
-	source, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: from})
+	source, err := findTrackingEntry(r, replica, trackingQuery{kind: KindOffset, name: from})
 	if err != nil {
 		return nil, err
 	}
@@ -293,7 +295,7 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 // storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
 func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
 	m.NameBase64 = rawBytes(m.Name)
-	switch before, err := findReference(r, replica, referenceQuery{kind: KindOffset, name: m.Name}); {
+	switch before, err := findTrackingEntry(r, replica, trackingQuery{kind: KindOffset, name: m.Name}); {
 	case err == nil && !overwrite:
 		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Name)
 	case err == nil && before.State == StateUnstored:
@@ -309,13 +311,13 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	if m.Removed {
 		// This marker makes an AMQP consumer read from offset 0, whichever start position it asks for.
 		atStart := replication.TrackingChange{Reference: m.Name, Offset: tracking.AtStart, Forget: r.View.Agreed() < catalog.Release04}
-		_, err := changeReferences(r, replica, atStart)
+		_, err := changeTracking(r, replica, atStart)
 		if err == nil && !m.FromStart {
 			recordReference(r, "set a stored offset of stream", m.Name, m.fromText()+" to the start")
 		}
 		return m, err
 	}
-	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: m.Name, Offset: chunk.Offset(m.Value), New: !overwrite})
+	changed, err := changeTracking(r, replica, replication.TrackingChange{Reference: m.Name, Offset: chunk.Offset(m.Value), New: !overwrite})
 	if err == nil && len(changed) == 0 {
 		err = fmt.Errorf("%w: %q", errReferenceTaken, m.Name)
 	}
@@ -338,11 +340,12 @@ func recordReference(r *Request, action, reference, how string) {
 }
 
 func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error) {
-	kind, name := cmp.Or(r.Query("kind"), KindOffset), r.PathValue("reference")
+	kind := cmp.Or(r.Query("kind"), KindOffset)
+	name := r.PathValue("reference")
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	changed, err := changeReferences(r, replica, replication.TrackingChange{Reference: name, Publisher: kind == KindWriter, Forget: true})
+	changed, err := changeTracking(r, replica, replication.TrackingChange{Reference: name, Publisher: kind == KindWriter, Forget: true})
 	if err == nil && len(changed) == 0 {
 		err = fmt.Errorf("%w: %s %q", errNoReference, kind, name)
 	}
@@ -363,7 +366,7 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 	if body.OlderThanMS <= 0 {
 		return nil, fmt.Errorf("%w: older_than_ms must be above 0", ErrBadQuery)
 	}
-	old, err := references(r, replica, referenceQuery{kind: KindOffset})
+	old, err := references(r, replica, trackingQuery{kind: KindOffset})
 	old = slices.DeleteFunc(old, func(o TrackingEntry) bool { return o.AgeMS == nil || *o.AgeMS < body.OlderThanMS })
 	if err != nil || len(old) == 0 {
 		return old, err
@@ -384,7 +387,7 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 		// Before protects an offset that its consumer stores again in the meantime.
 		changes[i] = replication.TrackingChange{Reference: o.Name, Forget: true, Before: chunk.Timestamp(o.Updated.UnixMilli() + 1)}
 	}
-	deleted, err := changeReferences(r, replica, changes...)
+	deleted, err := changeTracking(r, replica, changes...)
 	slices.Sort(deleted)
 	old = slices.DeleteFunc(old, func(o TrackingEntry) bool {
 		_, found := slices.BinarySearch(deleted, o.Name)
@@ -410,15 +413,15 @@ func checkKind(kind string) error {
 	return nil
 }
 
-// changeReferences waits until the changes are committed, and returns the changed references.
-func changeReferences(r *Request, replica *replication.Replica, changes ...replication.TrackingChange) ([]string, error) {
+// changeTracking waits until the changes are committed, and returns the changed references.
+func changeTracking(r *Request, replica *replication.Replica, changes ...replication.TrackingChange) ([]string, error) {
 	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	return await(ctx, func(done func([]string, error)) { replica.BeginChangeTracking(changes, done) })
 }
 
-// referenceQuery selects references. An empty kind or name matches all.
-type referenceQuery struct {
+// trackingQuery selects references. An empty kind or name matches all.
+type trackingQuery struct {
 	kind, name string
 	seen       lag.Sightings
 	// These consumers are listed even without a stored offset.
@@ -426,7 +429,7 @@ type referenceQuery struct {
 	expected   lag.SuperConsumers
 }
 
-func findReference(r *Request, replica *replication.Replica, q referenceQuery) (TrackingEntry, error) {
+func findTrackingEntry(r *Request, replica *replication.Replica, q trackingQuery) (TrackingEntry, error) {
 	list, err := references(r, replica, q)
 	if len(list) == 0 {
 		return TrackingEntry{}, cmp.Or(err, fmt.Errorf("%w: %s %q", errNoReference, q.kind, q.name))
@@ -435,7 +438,7 @@ func findReference(r *Request, replica *replication.Replica, q referenceQuery) (
 }
 
 // references lists references by name, offsets before sequences.
-func references(r *Request, replica *replication.Replica, q referenceQuery) ([]TrackingEntry, error) {
+func references(r *Request, replica *replication.Replica, q trackingQuery) ([]TrackingEntry, error) {
 	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	tracked, err := await(ctx, replica.BeginTracked)
@@ -449,7 +452,7 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]T
 			stream.Copying = isCopying(s)
 		}
 		for _, c := range stream.Measure(tracked, q.name, q.seen) {
-			out := ReferenceOf(&c)
+			out := TrackingEntryOf(&c)
 			if c.Stored != nil && !replica.Mirrored() { // a mirror's log has only the times of copied messages
 				out.Updated = new(timeOf(c.Stored.Updated))
 				out.AgeMS = new(max(int64(tracked.Time-c.Stored.Updated), 0))
@@ -458,9 +461,9 @@ func references(r *Request, replica *replication.Replica, q referenceQuery) ([]T
 		}
 	}
 	for _, s := range tracked.Sequences {
-		if q.kind != KindOffset && (q.name == "" || q.name == s.Reference) {
+		if q.kind != KindOffset && (q.name == "" || q.name == s.PublisherName) {
 			list = append(list, TrackingEntry{
-				Name: s.Reference, NameBase64: rawBytes(s.Reference), Kind: KindWriter, Value: s.Sequence, State: "written",
+				Name: s.PublisherName, NameBase64: rawBytes(s.PublisherName), Kind: KindWriter, Value: s.Sequence, State: "written",
 				LSN: uint64(s.LSN), Sessions: s.Sessions,
 			})
 		}

@@ -101,10 +101,10 @@ func TrackingOf(point *replication.RestorePoint, withStarts bool) (offsets []arc
 		stored = slices.Concat(stored, point.Starts)
 	}
 	for _, o := range stored {
-		offsets = append(offsets, archive.Offset{Reference: o.Name, Offset: o.Offset})
+		offsets = append(offsets, archive.Offset{ConsumerName: o.Name, Offset: o.Offset})
 	}
 	for _, q := range point.Sequences {
-		sequences = append(sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Sequence, LSN: q.LSN})
+		sequences = append(sequences, archive.Sequence{PublisherName: q.PublisherName, Sequence: q.Sequence, LSN: q.LSN})
 	}
 	return offsets, sequences
 }
@@ -257,7 +257,7 @@ func ChunkOf(view *segstore.View) (archive.Chunk, error) {
 	items := tracking.ItemsIn(h.TrailerOf(view.Head))
 	for items.Next() {
 		if item := items.Item(); item.Publisher && !item.Forget {
-			mark := archive.Mark{Reference: string(item.Ref), Sequence: item.Value}
+			mark := archive.Mark{PublisherName: string(item.Ref), Sequence: item.Value}
 			if item.HasShort || item.Defines {
 				mark.Alias = uint32(item.Short) + 1
 			}
@@ -297,10 +297,10 @@ func Append(ctx context.Context, leader *replication.Replica, batch *archive.Bat
 		restore.Chunks = append(restore.Chunks, c.Content)
 	}
 	for _, o := range batch.Offsets {
-		restore.Offsets = append(restore.Offsets, tracking.StoredOffset{Name: o.Reference, Offset: o.Offset})
+		restore.Offsets = append(restore.Offsets, tracking.StoredOffset{Name: o.ConsumerName, Offset: o.Offset})
 	}
 	for _, s := range batch.Sequences {
-		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
+		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.PublisherName, Sequence: s.Sequence})
 	}
 	return replication.AwaitDone(ctx, func(done func(error)) { leader.BeginRestore(&restore, done) })
 }

@@ -64,7 +64,8 @@ func (d *deliverer) deliver() (more bool, err error) {
 			d.out.favour(sub)
 			return d.socket.FlushFirst(before), nil
 		}
-		if d.roundLeft -= n; d.roundLeft > 0 && !d.socket.Grow(turnBytes) {
+		d.roundLeft -= n
+		if d.roundLeft > 0 && !d.socket.Grow(turnBytes) {
 			break
 		}
 	}
@@ -115,7 +116,8 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 
 // sendChunks is the turn of a subscription without an expression.
 func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err error) {
-	reader, view := sub.reader, &d.view
+	reader := sub.reader
+	view := &d.view
 	commit, streamEnd := sub.relay.Committed()
 	var sent, skipped uint64
 	merged := false
@@ -135,7 +137,7 @@ func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err e
 		}
 		// The stream's last chunk keeps its own frame, because applications know the end by that chunk's id.
 		merges := int(h.Records) < f.messagesMax && h.Next() < streamEnd && !reader.InShared() && mergeable(view)
-		whole := run{stored: h, first: h.BaseOffset, entries: h.Entries, records: h.Records, data: view.Data}
+		whole := entryRun{stored: h, first: h.BaseOffset, entries: h.Entries, records: h.Records, data: view.Data}
 		extended := merges && f.extend(&whole)
 		if !extended && f.credit == 0 {
 			reader.Unread(h)

@@ -21,8 +21,8 @@ const (
 	frameOverhead = wire.DeliverV2HeadSize + chunk.ClientHeaderLength
 )
 
-// run is some adjacent entries of a stored chunk, or all of them.
-type run struct {
+// entryRun is some adjacent entries of a stored chunk, or all of them.
+type entryRun struct {
 	stored  *chunk.Header
 	first   chunk.Offset
 	entries uint16
@@ -52,7 +52,7 @@ type framer struct {
 func (f *framer) canSend() bool { return f.credit > 0 || f.building }
 
 // extend adds a run to the frame that is being built, if it fits there.
-func (f *framer) extend(r *run) bool {
+func (f *framer) extend(r *entryRun) bool {
 	h := &f.header
 	if !f.building || r.first != h.Next() || len(f.socket.Buf)-f.frameAt+len(r.data) > f.sub.builtBytesMax {
 		return false
@@ -71,7 +71,7 @@ func (f *framer) extend(r *run) bool {
 }
 
 // begin spends a credit on a frame that later runs may extend.
-func (f *framer) begin(r *run) {
+func (f *framer) begin(r *entryRun) {
 	f.reserveHeaders(r)
 	f.building = true
 	f.socket.Buf = append(f.socket.Buf, r.data...)
@@ -86,13 +86,13 @@ func (f *framer) finish() {
 }
 
 // sendAlone spends a credit on a frame with one run, and writes it without a copy.
-func (f *framer) sendAlone(r *run) error {
+func (f *framer) sendAlone(r *entryRun) error {
 	f.reserveHeaders(r)
 	f.fillHeaders(r.data)
 	return f.sendNow(r.data)
 }
 
-func (f *framer) reserveHeaders(r *run) {
+func (f *framer) reserveHeaders(r *entryRun) {
 	f.finish()
 	f.credit--
 	f.newest = *r.stored

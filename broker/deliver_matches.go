@@ -19,10 +19,11 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 	var sentEnd chunk.Offset
 	for f.canSend() && !t.Over() && end.broken == nil && err == nil {
 		var m cursor.Message
-		if m, end.broken = c.Next(t); m.Records == 0 {
+		m, end.broken = c.Next(t)
+		if m.Records == 0 {
 			continue
 		}
-		r := run{stored: c.Header(), first: m.Offset, entries: 1, records: m.Records, data: m.Raw}
+		r := entryRun{stored: c.Header(), first: m.Offset, entries: 1, records: m.Records, data: m.Raw}
 		extended := m.Unreadable == nil && f.extend(&r)
 		if !extended && f.credit == 0 {
 			c.Unread(&m)
@@ -55,7 +56,7 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 
 // beginRun starts a frame with a match. A sub-batch that the node can't unpack may hold matches, and the client
 // may know its codec, so it leaves as it is.
-func (d *deliverer) beginRun(f *framer, r *run, unreadable error) error {
+func (d *deliverer) beginRun(f *framer, r *entryRun, unreadable error) error {
 	if unreadable != nil {
 		d.warn("a sub-batch can't be unpacked, so a subscription gets it unfiltered", "stream", f.sub.use.stream.Name, "offset", r.first, "error", unreadable)
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// emptyReference is the name under which the offset of the empty reference (consumer name) is stored.
-// The protocol allows that reference, but the formats on disk and between nodes do not. An ordinary
-// name can be read by nodes of every version. It is stored in streams, so it must never change.
-const emptyReference = "(empty reference)"
+// emptyConsumerName is the name under which the offset of the empty consumer name is stored. The protocol
+// allows that reference, but the formats on disk and between nodes do not. An ordinary name can be read by
+// nodes of every version. It is stored in streams, so it must never change.
+const emptyConsumerName = "(empty reference)"
 
 // offsetStore handles StoreOffset. Consumers store often and in the same stream, so it caches the
 // permission and the leader of the last stream until the catalog changes.
@@ -39,7 +39,7 @@ func (o *offsetStore) store(payload []byte) error {
 	if len(q.Reference) > referenceMax {
 		return nil
 	}
-	q.Reference = cmp.Or(q.Reference, emptyReference)
+	q.Reference = cmp.Or(q.Reference, emptyConsumerName)
 	if o.view == nil || o.view != o.access.directory.View() || o.leader.Stream.Name != q.Stream {
 		o.storeUncached(q)
 		return nil
@@ -73,6 +73,7 @@ func (o *offsetStore) storeUncached(q *wire.StoreOffset) {
 		o.uses.usedOffsets(leader.Stream)
 	}
 	if allowed { // a permission that comes from a subscription ends with it, so it can't be cached
-		o.view, o.leader = view, leader
+		o.view = view
+		o.leader = leader
 	}
 }

@@ -35,7 +35,7 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 	if len(q.Reference) > referenceMax {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
-	consumerName := cmp.Or(q.Reference, emptyReference)
+	consumerName := cmp.Or(q.Reference, emptyConsumerName)
 	s.uses.accessed(leader.Stream.Incarnation, consumerName)
 	offset, known, err := leader.QueryOffset(consumerName)
 	var hidden string

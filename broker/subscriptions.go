@@ -185,7 +185,8 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 
 // shownProperties returns the properties that operators see. It leaves out the filter values and Millrace's own.
 func shownProperties(properties wire.Properties) map[string]string {
-	kept, size := map[string]string{}, 0
+	kept := map[string]string{}
+	size := 0
 	for key, value := range properties.All() {
 		size += len(key) + len(value)
 		if size > shownBytesMax {

@@ -207,14 +207,16 @@ func (b *batcher) flushOrLinger(ctx context.Context) error {
 
 // flush passes the batch to the handler. The group can take the partition away between two attempts.
 func (b *batcher) flush(ctx context.Context) error {
-	r, batch := b.reader, b.batch
+	r := b.reader
+	batch := b.batch
 	b.batch = nil
 	b.bytes = 0
 	b.due = nil
 	if len(batch) == 0 {
 		return nil
 	}
-	first, last := batch[0].Offset, batch[len(batch)-1].Offset
+	first := batch[0].Offset
+	last := batch[len(batch)-1].Offset
 	return r.retry(ctx, func() error {
 		r.beginWork()
 		defer r.endWork()

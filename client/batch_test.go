@@ -34,7 +34,8 @@ func (f *front) takeBatches(stream, name string, options client.BatchOptions, n 
 	defer cancel()
 	f.must(f.ConsumeBatch(ctx, stream, name, options, func(_ context.Context, batch []client.Message) error {
 		sizes = append(sizes, len(batch))
-		if all = append(all, batch...); len(all) >= n {
+		all = append(all, batch...)
+		if len(all) >= n {
 			cancel()
 		}
 		return nil
@@ -84,14 +85,16 @@ func TestConsumeBatch_sizes(t *testing.T) {
 		f.must(f.Publish(f.ctx, "s", numbered(2*i, 2)...))
 	}
 	all, sizes := f.takeBatches("s", "app", client.BatchOptions{Size: 25, Linger: time.Hour}, 50)
-	if f.expect(idsOf(all), 0, 50); !slices.Equal(sizes, []int{25, 25}) {
+	f.expect(idsOf(all), 0, 50)
+	if !slices.Equal(sizes, []int{25, 25}) {
 		t.Errorf("the sizes are %v", sizes)
 	}
 	all, _ = f.takeBatches("s", "app", client.BatchOptions{Linger: time.Millisecond}, 10)
 	f.expect(idsOf(all), 50, 10)
 
 	f.must(f.Publish(f.ctx, "s", slices.Repeat([]client.Message{{Body: make([]byte, 1e6)}}, 10)...))
-	if _, sizes = f.takeBatches("s", "", client.BatchOptions{Start: wire.FromOffset(60), Linger: time.Hour}, 1); sizes[0] != 9 {
+	_, sizes = f.takeBatches("s", "", client.BatchOptions{Start: wire.FromOffset(60), Linger: time.Hour}, 1)
+	if sizes[0] != 9 {
 		t.Errorf("a batch has %d MB", sizes[0])
 	}
 }
@@ -187,7 +190,8 @@ func TestConsumeBatch_rebalance(t *testing.T) {
 	var mended atomic.Bool
 	report := sync.OnceFunc(func() { events <- "failed" })
 	leaveA := f.join("all", member("a"), func(ctx context.Context, batch []client.Message) error {
-		if report(); !mended.Load() {
+		report()
+		if !mended.Load() {
 			return errBroken
 		}
 		return sendIDs(events)(ctx, batch)
@@ -248,7 +252,8 @@ func TestConsumeBatch_checkpointClearsTheLag(t *testing.T) {
 	f.must(f.Publish(f.ctx, "s", numbered(0, 10)...))
 	calls := 0
 	options := client.BatchOptions{Resume: func(context.Context, string) (client.Checkpoint, error) {
-		if calls++; calls <= 2 {
+		calls++
+		if calls <= 2 {
 			return client.Checkpoint{}, errBroken
 		}
 		return client.Checkpoint{Next: 10}, nil
@@ -261,7 +266,8 @@ func TestConsumeBatch_checkpointClearsTheLag(t *testing.T) {
 	defer f.join("s", options, none)()
 	for conn := f.dial(); ; {
 		next, _, err := conn.QueryPosition(f.ctx, "app", "s")
-		if f.must(err); next == 10 {
+		f.must(err)
+		if next == 10 {
 			return
 		}
 	}

@@ -151,7 +151,8 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 	}
 	var streams, keys []string
 	for i := range partitions {
-		streams, keys = append(streams, name+"-"+strconv.Itoa(i)), append(keys, strconv.Itoa(i))
+		streams = append(streams, name+"-"+strconv.Itoa(i))
+		keys = append(keys, strconv.Itoa(i))
 	}
 	return c.declare(ctx, name, arguments, func(conn *Conn, arguments map[string]string) error {
 		if err := checkSuperStreamNames(ctx, conn, name, streams); err != nil {
@@ -190,7 +191,8 @@ func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*C
 	for attempt, wait := 0, pauseFirst; c.life.Err() == nil; attempt, wait = attempt+1, min(2*wait, pauseLongest) {
 		cfg := c.config()
 		addrs := cfg.addresses()
-		cfg.Addr, cfg.Addrs = addrs[attempt%len(addrs)], addrs
+		cfg.Addr = addrs[attempt%len(addrs)]
+		cfg.Addrs = addrs
 		conn, err := Dial(ctx, cfg)
 		if err == nil {
 			err = request(conn)

@@ -74,7 +74,8 @@ func (f *front) take(stream, name string, n int) (ids []string) {
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	f.must(f.Consume(ctx, stream, name, func(_ context.Context, m client.Message) error {
-		if ids = append(ids, m.ID); len(ids) == n {
+		ids = append(ids, m.ID)
+		if len(ids) == n {
 			cancel()
 		}
 		return nil
@@ -117,7 +118,8 @@ func TestClient_restartUnderTheHandler(t *testing.T) {
 		ctx, cancel := context.WithCancel(f.ctx)
 		var ids []string
 		f.must(f.Consume(ctx, "s", name, func(_ context.Context, m client.Message) error {
-			switch ids = append(ids, m.ID); len(ids) {
+			ids = append(ids, m.ID)
+			switch len(ids) {
 			case 7:
 				f.node.Stop(t)
 				confirmation, err := f.Send(ctx, "s", numbered(150+i, 1)...)
@@ -259,7 +261,8 @@ func TestClient_start(t *testing.T) {
 			cancel()
 			return nil
 		}))
-		if cancel(); got != want {
+		cancel()
+		if got != want {
 			t.Errorf("got message %q, want %s", got, want)
 		}
 	}

@@ -333,7 +333,8 @@ const silentMax = 4
 // because the callback itself may be the writer.
 func (c *Conn) watchSilence(silent int) {
 	time.AfterFunc(c.Server.Heartbeat/2, func() {
-		if silent++; c.raw.heard.Swap(false) || c.raw.waits.Load() == 0 {
+		silent++
+		if c.raw.heard.Swap(false) || c.raw.waits.Load() == 0 {
 			silent = 0
 		}
 		switch {

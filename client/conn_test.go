@@ -74,7 +74,10 @@ func TestDial_settlesTune(t *testing.T) {
 	for _, r := range rows {
 		s := newFakeServer(t)
 		s.tune = wire.Tune{FrameMax: r.theirs, Heartbeat: r.seconds}
-		c := s.dial(func(cfg *Config) { cfg.FrameMax, cfg.Heartbeat = r.ours, r.heartbeat })
+		c := s.dial(func(cfg *Config) {
+			cfg.FrameMax = r.ours
+			cfg.Heartbeat = r.heartbeat
+		})
 		answer := s.commands(wire.KeyTune)[0].(*wire.Tune)
 		if answer.FrameMax != r.want || answer.Heartbeat != r.wantBeat {
 			t.Errorf("%+v: answered %+v", r, answer)
@@ -94,7 +97,10 @@ func TestDial_refused(t *testing.T) {
 			_, err := Dial(t.Context(), cfg)
 			return err
 		}
-		if err := dial(func(c *Config) { c.User, c.Password = "u", "wrong" }); Code(err) != wire.CodeAuthenticationFailure {
+		if err := dial(func(c *Config) {
+			c.User = "u"
+			c.Password = "wrong"
+		}); Code(err) != wire.CodeAuthenticationFailure {
 			t.Errorf("wrong password: %v", err)
 		}
 		if err := dial(func(c *Config) { c.VirtualHost = strings.Repeat("v", wire.StringMax+1) }); !errors.Is(err, ErrName) {
@@ -166,7 +172,8 @@ func TestDialLeader_waitsForALeader(t *testing.T) {
 		s.leader = "-"
 		asked := 0
 		s.answerTo(wire.KeyMetadata, func(f *fakeSession, c wire.Command) bool {
-			if asked++; asked == 3 {
+			asked++
+			if asked == 3 {
 				s.mu.Lock()
 				s.leader = ""
 				s.mu.Unlock()
@@ -195,7 +202,8 @@ func TestDialLeader_waitsForTheNext(t *testing.T) {
 		s.leader = gone
 		asked := 0
 		s.answerTo(wire.KeyMetadata, func(*fakeSession, wire.Command) bool {
-			if asked++; asked == 3 {
+			asked++
+			if asked == 3 {
 				s.mu.Lock()
 				s.leader = ""
 				s.mu.Unlock()
@@ -277,7 +285,8 @@ func TestConn_answersOutOfOrder(t *testing.T) {
 	c := s.dial(nil)
 	var held []wire.Command // on the session's goroutine alone
 	s.answerTo(wire.KeyQueryOffset, func(f *fakeSession, q wire.Command) bool {
-		if held = append(held, q); len(held) < 2 {
+		held = append(held, q)
+		if len(held) < 2 {
 			return true
 		}
 		for _, q := range slices.Backward(held) {

@@ -210,7 +210,9 @@ func (s *Consumer) deliver(d *wire.Deliver) error {
 	if err != nil {
 		return fmt.Errorf("chunk at offset %d of %q: %w", header.BaseOffset, s.cfg.Stream, err)
 	}
-	s.delivery.Header, s.delivery.Data, s.delivery.Committed = header, data, chunk.Offset(d.CommittedChunkID)
+	s.delivery.Header = header
+	s.delivery.Data = data
+	s.delivery.Committed = chunk.Offset(d.CommittedChunkID)
 	s.cfg.Deliver(&s.delivery)
 	return nil
 }

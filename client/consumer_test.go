@@ -206,7 +206,8 @@ func TestDelivery_recordsCanBeLeft(t *testing.T) {
 	_, err := s.dial(nil).Subscribe(t.Context(), ConsumerConfig{Stream: "s", Offset: wire.FromOffset(1), Deliver: func(d *Delivery) {
 		var offsets []chunk.Offset
 		for r := range d.Records() {
-			if offsets = append(offsets, r.Offset); len(offsets) == 2 {
+			offsets = append(offsets, r.Offset)
+			if len(offsets) == 2 {
 				break
 			}
 		}

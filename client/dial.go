@@ -51,7 +51,8 @@ func (c Config) addresses() []string {
 
 // at is the configuration for one broker.
 func (c Config) at(addr string) Config {
-	c.Addr, c.Addrs = addr, nil
+	c.Addr = addr
+	c.Addrs = nil
 	return c
 }
 
@@ -122,7 +123,8 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 				return r.greeting, nil
 			}
 			failures = joinErrors(failures, r.err)
-			if failed++; begun == failed && begun < len(addrs) {
+			failed++
+			if begun == failed && begun < len(addrs) {
 				begin()
 				next.Reset(dialStagger)
 			}

@@ -33,7 +33,8 @@ func TestFlush_tellsEachHandlerOfItsOwnFailure(t *testing.T) {
 	err := f.ConsumeBatch(f.ctx, "all", "app", client.BatchOptions{}, func(ctx context.Context, batch []client.Message) error {
 		result, want := tooLarge, client.ErrTooLarge
 		if batch[0].Stream == "all-5" {
-			result, want = client.Message{}, nil
+			result = client.Message{}
+			want = nil
 		}
 		confirmation, _ := f.Send(ctx, "s", result)
 		<-confirmation.Done()

@@ -55,7 +55,8 @@ type Config struct {
 
 func (c Config) withDefaults() Config {
 	if c.User == "" {
-		c.User, c.Password = "guest", "guest"
+		c.User = "guest"
+		c.Password = "guest"
 	}
 	if c.VirtualHost == "" {
 		c.VirtualHost = "/"
@@ -157,9 +158,11 @@ func (r *Raw) introduce(cfg Config, s *Server) error {
 }
 
 func (r *Raw) authenticate(cfg Config, _ *Server) error {
-	mechanism, data := "PLAIN", []byte("\x00"+cfg.User+"\x00"+cfg.Password)
+	mechanism := "PLAIN"
+	data := []byte("\x00" + cfg.User + "\x00" + cfg.Password)
 	if cfg.External {
-		mechanism, data = "EXTERNAL", nil
+		mechanism = "EXTERNAL"
+		data = nil
 	} else if cfg.Token != nil {
 		token, err := cfg.Token()
 		if err != nil {
@@ -197,7 +200,8 @@ func (r *Raw) tuneAndOpen(cfg Config, s *Server) error {
 		tune.Heartbeat = seconds
 	}
 	tune.Heartbeat = min(tune.Heartbeat, seconds)
-	s.FrameMax, s.Heartbeat = tune.FrameMax, time.Duration(tune.Heartbeat)*time.Second
+	s.FrameMax = tune.FrameMax
+	s.Heartbeat = time.Duration(tune.Heartbeat) * time.Second
 	if err := r.Send(tune); err != nil {
 		return err
 	}

@@ -21,8 +21,14 @@ func TestMessage_roundTrip(t *testing.T) {
 	}
 	got := messageOf("s", Record{Offset: 3, Timestamp: 5, Message: raw})
 	want := sent
-	want.Stream, want.Offset, want.Timestamp, want.Raw = "s", 3, time.UnixMilli(5), bytes.Clone(raw)
-	want.Properties["int"], want.Properties["uint"], want.Properties["float"], want.Properties["named"] = int64(7), int64(8), 0.5, int64(1e9)
+	want.Stream = "s"
+	want.Offset = 3
+	want.Timestamp = time.UnixMilli(5)
+	want.Raw = bytes.Clone(raw)
+	want.Properties["int"] = int64(7)
+	want.Properties["uint"] = int64(8)
+	want.Properties["float"] = 0.5
+	want.Properties["named"] = int64(1e9)
 	clear(raw) // the message has memory of its own
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)

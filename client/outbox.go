@@ -95,7 +95,8 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 	}
 	o.bytes += len(m.encoded)
 	confirmation.attempt.Store(&o.attempt)
-	if o.unsent = append(o.unsent, m); len(o.unsent) == 1 {
+	o.unsent = append(o.unsent, m)
+	if len(o.unsent) == 1 {
 		o.wakeUp()
 	}
 	return nil
@@ -273,7 +274,8 @@ func (o *outbox) write(ctx context.Context, p *ReliablePublisher, base uint64, c
 func subBatchOf(messages []outgoing, bytesMax int) (packed [][]byte) {
 	const sizeField = 4
 	for _, m := range messages[:min(len(messages), subBatchMessagesMax)] {
-		if bytesMax -= sizeField + len(m.encoded); bytesMax < 0 || m.filter != "" {
+		bytesMax -= sizeField + len(m.encoded)
+		if bytesMax < 0 || m.filter != "" {
 			break
 		}
 		packed = append(packed, m.encoded)
@@ -348,7 +350,8 @@ func (o *outbox) index(id uint64) int {
 func (o *outbox) fail(err error, forget func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.err, o.unsent = err, nil
+	o.err = err
+	o.unsent = nil
 	failure := publishError(o.stream, err)
 	for _, w := range o.waiting {
 		if w.confirmation != nil {

@@ -25,7 +25,8 @@ func (s *fakeServer) client() *Client {
 func TestClient_closeRefusesASendThatWaitsForCapacity(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := newOutbox("s")
-		o.waiting, o.bytes = []awaited{{confirmation: &Confirmation{}, bytes: outboxBytesMax, id: 1}}, outboxBytesMax
+		o.waiting = []awaited{{confirmation: &Confirmation{}, bytes: outboxBytesMax, id: 1}}
+		o.bytes = outboxBytesMax
 		c := &Client{cfg: Config{Timeout: hangs}, outboxes: map[string]*outbox{"s": o}}
 		c.life, c.end = context.WithCancel(t.Context())
 		added, closed := make(chan error, 1), make(chan error, 1)

@@ -224,7 +224,8 @@ func (p *Publisher) end(err error) {
 func (p *Publisher) finish(err error) (first bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if first = p.err == nil; first {
+	first = p.err == nil
+	if first {
 		p.err = err
 	}
 	p.changed.Broadcast()

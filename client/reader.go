@@ -393,7 +393,8 @@ func (r *reader) close(ctx context.Context) error {
 func (r *reader) storeLast(ctx context.Context) error {
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
-	next, via := r.position.Next(), r.via
+	next := r.position.Next()
+	via := r.via
 	r.announce(false)
 	r.mu.Unlock()
 	// The old offsets mean nothing to a stream that was deleted.
@@ -433,7 +434,8 @@ func (r *reader) noticeOutage() {
 		}
 	}
 	r.mu.Unlock()
-	outage, log := r.consumer.Outage(), r.client.options.Log
+	outage := r.consumer.Outage()
+	log := r.client.options.Log
 	switch {
 	case outage != nil && !r.out:
 		log.Warn(logNoBroker, "stream", r.stream, "consumer", r.name, "error", outage)

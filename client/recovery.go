@@ -90,7 +90,8 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	}
 	cfg = cfg.withDefaults()
 	r.seek.cfg = cfg
-	if r.timeout = how.Patience; r.timeout <= 0 {
+	r.timeout = how.Patience
+	if r.timeout <= 0 {
 		r.timeout = timeoutDefault
 	}
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
@@ -201,7 +202,8 @@ func (r *recovery) keep(ctx context.Context) {
 func (r *recovery) set(present *session, outage error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.present, r.outage = present, outage
+	r.present = present
+	r.outage = outage
 }
 
 // watch blocks until the session is lost. It returns a live connection, if there is one, on which
@@ -290,7 +292,8 @@ func (r *recovery) finish(err error) {
 	if r.err == nil {
 		r.err = err
 	}
-	err, r.outage = r.err, r.err
+	err = r.err
+	r.outage = r.err
 	r.mu.Unlock()
 	r.onEnd(err)
 }

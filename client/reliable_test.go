@@ -90,7 +90,8 @@ func TestReliablePublisher_lostConnections(t *testing.T) {
 		if reference == "" {
 			times, twice := map[string]int{}, 0
 			for _, message := range got {
-				if times[message]++; times[message] == 2 {
+				times[message]++
+				if times[message] == 2 {
 					twice++
 				}
 			}
@@ -218,7 +219,8 @@ func TestReliablePublisher_ends(t *testing.T) {
 				if _, err := p.Publish(nil); err == nil && p.Flush() == nil {
 					t.Error("it takes more messages")
 				}
-				if p.Close(); len(ended) != 1 || !errors.Is(ended[0], p.Err()) {
+				p.Close()
+				if len(ended) != 1 || !errors.Is(ended[0], p.Err()) {
 					t.Errorf("Ended got %v, want %v once", ended, p.Err())
 				}
 			})

@@ -228,7 +228,8 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 			return err
 		}
 	}
-	c.cfg.Offset, c.cfg.Start = offset, nil
+	c.cfg.Offset = offset
+	c.cfg.Start = nil
 	return nil
 }
 
@@ -264,7 +265,8 @@ func (c *ReliableConsumer) cutOff(ctx context.Context, conn *Conn) bool {
 		return false
 	}
 	if current := c.chunks.Load(); current != c.seen {
-		c.checks, c.seen = 0, current
+		c.checks = 0
+		c.seen = current
 		return false
 	}
 	c.checks++

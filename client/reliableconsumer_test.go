@@ -188,7 +188,8 @@ func TestReliableConsumer_laggingReplica(t *testing.T) {
 			subscribe := q.(*wire.Subscribe)
 			f.ok(subscribe, subscribe.Correlation)
 			list, last := stream.from(subscribe.Offset), false
-			switch times++; times {
+			times++
+			switch times {
 			case 1: // up to offset 12
 				list = list[:4]
 			case 2: // from the start again, and no further than offset 6

@@ -283,7 +283,8 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	keptInDoubt := to.last > p.stored || p.hasRefused.Load()
 	switch {
 	case !p.begun:
-		p.begun, p.sent = true, to.last
+		p.begun = true
+		p.sent = to.last
 	case to.last > p.sent:
 		return ErrTakenOver // the broker would drop our messages as duplicates
 	case p.stableIDs.Load() && keptInDoubt:
@@ -336,7 +337,8 @@ func (p *ReliablePublisher) confirmed(ids []uint64) {
 		p.stored = max(p.stored, slices.Max(ids))
 		p.mu.Unlock()
 	}
-	if ids = p.take(ids); len(ids) > 0 && p.cfg.Confirmed != nil {
+	ids = p.take(ids)
+	if len(ids) > 0 && p.cfg.Confirmed != nil {
 		p.cfg.Confirmed(ids)
 	}
 	p.settle(len(ids))
@@ -396,7 +398,8 @@ func (p *ReliablePublisher) stalled(context.Context, *Conn) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.open == 0 || p.settled != p.seen {
-		p.checks, p.seen = 0, p.settled
+		p.checks = 0
+		p.seen = p.settled
 		return false
 	}
 	p.checks++

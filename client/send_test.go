@@ -111,7 +111,8 @@ func TestClient_compression(t *testing.T) {
 		}
 	}})
 	f.must(err)
-	if f.hear(end, 1); conn.Received() > 1e6 {
+	f.hear(end, 1)
+	if conn.Received() > 1e6 {
 		t.Errorf("3 MB of zeros take %d bytes", conn.Received())
 	}
 }

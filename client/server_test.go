@@ -229,7 +229,8 @@ func (s *fakeSession) handle(command wire.Command) bool {
 		offset, ok := server.stored[c.Reference+" "+c.Stream]
 		answer := &wire.QueryOffsetResponse{Correlation: c.Correlation, Code: wire.CodeNoOffset}
 		if ok {
-			answer.Code, answer.Offset = wire.CodeOK, offset
+			answer.Code = wire.CodeOK
+			answer.Offset = offset
 		}
 		s.send(answer)
 	case *wire.StreamStats:
@@ -266,14 +267,16 @@ func (s *fakeSession) metadata(c *wire.Metadata) {
 	host, port := s.server.host, s.server.port
 	if h, p, err := net.SplitHostPort(s.server.leader); err == nil {
 		n, _ := strconv.Atoi(p)
-		host, port = h, uint32(n)
+		host = h
+		port = uint32(n)
 	}
 	var streams []wire.StreamMetadata
 	for name := range c.Streams.All() {
 		m := wire.StreamMetadata{Stream: name, Code: wire.CodeOK, Leader: 3}
 		switch {
 		case s.server.streams[name] == nil:
-			m.Code, m.Leader = wire.CodeStreamDoesNotExist, wire.NoLeader
+			m.Code = wire.CodeStreamDoesNotExist
+			m.Leader = wire.NoLeader
 		case s.server.leader == "-":
 			m.Leader = wire.NoLeader
 		}
@@ -348,7 +351,8 @@ func (f *fakeStream) appendRun(entries []byte, count int, records uint32) {
 func (s *fakeSession) deliver(subscription uint8, chunk []byte) {
 	d := &wire.Deliver{Version: 1, SubscriptionID: subscription, Chunk: chunk}
 	if s.deliverV2 {
-		d.Version, d.CommittedChunkID = 2, 77
+		d.Version = 2
+		d.CommittedChunkID = 77
 	}
 	s.send(d)
 }

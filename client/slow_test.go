@@ -98,7 +98,8 @@ func TestReliableConsumer_closeWaitsForTheCallbackOfALostConnection(t *testing.T
 		synctest.Wait()
 		c.Conn().fail(errors.New("a write has failed"))
 		time.Sleep(time.Second)
-		if c.Close(); !returned.Load() {
+		c.Close()
+		if !returned.Load() {
 			t.Error("Deliver still runs after Close")
 			time.Sleep(time.Minute)
 		}

@@ -35,7 +35,8 @@ func (u *unsettled) keep(f keptFrame) (next []byte) {
 	u.frames = append(u.frames, f)
 	u.bytes += len(f.bytes)
 	if n := len(u.spare); n > 0 {
-		next, u.spare = u.spare[n-1], u.spare[:n-1]
+		next = u.spare[n-1]
+		u.spare = u.spare[:n-1]
 		return next
 	}
 	return make([]byte, 0, cap(f.bytes))

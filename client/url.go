@@ -29,7 +29,8 @@ func ParseURL(text string) (Config, error) {
 	switch strings.ToLower(scheme) {
 	case "rabbitmq-stream":
 	case "rabbitmq-stream+tls":
-		cfg.TLS, defaultPort = &tls.Config{MinVersion: tls.VersionTLS12}, "5551"
+		cfg.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+		defaultPort = "5551"
 	default:
 		return bad("it must begin with rabbitmq-stream:// or rabbitmq-stream+tls://")
 	}
@@ -43,7 +44,8 @@ func ParseURL(text string) (Config, error) {
 		if err != nil {
 			return bad(escape)
 		}
-		cfg.User, hosts = login.User.Username(), hosts[at+1:]
+		cfg.User = login.User.Username()
+		hosts = hosts[at+1:]
 		if cfg.Password, _ = login.User.Password(); cfg.User == "" {
 			return bad("the user is empty")
 		}
@@ -59,6 +61,7 @@ func ParseURL(text string) (Config, error) {
 		}
 		cfg.Addrs = append(cfg.Addrs, net.JoinHostPort(u.Hostname(), port))
 	}
-	cfg.Addr, cfg.Addrs = cfg.Addrs[0], cfg.Addrs[1:]
+	cfg.Addr = cfg.Addrs[0]
+	cfg.Addrs = cfg.Addrs[1:]
 	return cfg, nil
 }

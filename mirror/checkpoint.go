@@ -134,15 +134,15 @@ func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.Tracking
 func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
 	var newest []archive.Offset
 	for _, o := range end.Offsets {
-		newest = append(newest, archive.Offset{Reference: o.Name, Offset: o.Offset})
+		newest = append(newest, archive.Offset{ConsumerName: o.Name, Offset: o.Offset})
 	}
 	saved := archive.Checkpoint(end.Checkpoint)
 	for i, o := range saved.Rewind(newest, first) {
 		if o != newest[i] {
-			changes = append(changes, replication.TrackingChange{Reference: o.Reference, Offset: o.Offset})
+			changes = append(changes, replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset})
 		}
 		if !saved.Complete() && !o.AtStart() && o.Offset >= first {
-			ahead = append(ahead, []byte(o.Reference))
+			ahead = append(ahead, []byte(o.ConsumerName))
 		}
 	}
 	return changes, ahead

@@ -172,7 +172,7 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 		there = logState{point.Description.First, point.Description.Next, storedOffsets{}}
 		for _, o := range point.Offsets {
 			if !o.AtStart() { // older sources send none
-				there.offsets[o.Reference] = o.Offset
+				there.offsets[o.ConsumerName] = o.Offset
 			}
 		}
 		if a.here.first <= there.first && a.here.next == there.next {

@@ -42,7 +42,7 @@ type fromMillrace struct {
 func newFromMillrace(w *worker, t *tail, has []replication.TrackedSequence) *fromMillrace {
 	f := &fromMillrace{worker: w, tail: t, aliases: map[uint32]string{}, sequences: map[string]uint64{}}
 	for _, s := range has {
-		f.sequences[s.Reference] = s.Sequence
+		f.sequences[s.PublisherName] = s.Sequence
 	}
 	return f
 }
@@ -199,15 +199,15 @@ func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (
 	}
 	values := map[string]uint64{}
 	for _, m := range c.Marks {
-		if m.Reference == "" {
-			m.Reference = f.aliases[m.Alias]
+		if m.PublisherName == "" {
+			m.PublisherName = f.aliases[m.Alias]
 		} else if m.Alias != 0 {
-			f.aliases[m.Alias] = m.Reference
+			f.aliases[m.Alias] = m.PublisherName
 		}
-		values[m.Reference] = m.Sequence
+		values[m.PublisherName] = m.Sequence
 	}
 	for _, s := range final {
-		values[s.Reference] = s.Sequence
+		values[s.PublisherName] = s.Sequence
 	}
 	delete(values, "")
 	for publisherName, sequence := range values {
@@ -223,10 +223,10 @@ func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (
 func (f *fromMillrace) correctSequences(point *archive.Batch) (changes []tracking.SequenceUpdate) {
 	wanted := make(map[string]uint64, len(point.Sequences))
 	for _, s := range point.Sequences {
-		if has, ok := f.sequences[s.Reference]; !ok || has != s.Sequence {
-			changes = append(changes, tracking.SequenceUpdate{Ref: s.Reference, Sequence: s.Sequence})
+		if has, ok := f.sequences[s.PublisherName]; !ok || has != s.Sequence {
+			changes = append(changes, tracking.SequenceUpdate{Ref: s.PublisherName, Sequence: s.Sequence})
 		}
-		wanted[s.Reference] = s.Sequence
+		wanted[s.PublisherName] = s.Sequence
 	}
 	for publisherName := range f.sequences {
 		if _, ok := wanted[publisherName]; !ok {
@@ -241,7 +241,7 @@ func offsetsOf(point *archive.Batch, wanted func(chunk.Offset) bool) map[string]
 	offsets := map[string]replication.TrackingChange{}
 	for _, o := range point.Offsets {
 		if wanted(o.Offset) {
-			offsets[o.Reference] = replication.TrackingChange{Reference: o.Reference, Offset: o.Offset}
+			offsets[o.ConsumerName] = replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset}
 		}
 	}
 	return offsets

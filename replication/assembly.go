@@ -27,15 +27,15 @@ type assembly struct {
 	stuck    atomic.Bool  // the leader can't commit, so it refuses publishers and fails their batches
 	givingUp atomic.Bool  // a call of giveUp is in the inbox
 
-	held    ring.Queue[*Batch]  // batches that may not be appended yet
-	waiting ring.Queue[waiting] // batches that are in the log and not committed
+	held    ring.Queue[*Batch]           // batches that may not be appended yet
+	waiting ring.Queue[unconfirmedBatch] // batches that are in the log and not committed
 
 	draft     draft
 	growing   *segstore.Chunk // owns the buffers that the draft fills
 	dataGuess int             // the data length of recent chunks
 	sequences []tracking.SequenceUpdate
 	lookahead lookahead
-	unused    []*reference // publisher names that may have lost their last session
+	unused    []*sequenceState // publisher names that may have lost their last session
 }
 
 // queuedBytesMax bounds the published bytes that wait for a slow log (backpressure). It equals the
@@ -106,7 +106,7 @@ func (a *assembly) take(b *Batch) {
 	}
 	if !a.draft.open {
 		a.draft.limit.resetIfIdle(c.monotonic)
-		a.draft.shares = c.node.extended()
+		a.draft.mixesSubBatches = c.node.extended()
 	}
 	c.spacer.Arrived(c.uptime, a.draft.open || a.waiting.Len() > 0)
 	placed := false
@@ -137,7 +137,7 @@ func (a *assembly) take(b *Batch) {
 	// All entries are duplicates. The confirm waits for the commit of the originals.
 	a.queued.Add(-int64(len(b.Data)))
 	if ref != nil && !c.run.protocol.Confirmable(ref.lsn) {
-		a.waiting.Push(waiting{b, ref.lsn})
+		a.waiting.Push(unconfirmedBatch{b, ref.lsn})
 	} else {
 		a.confirm(b)
 	}
@@ -195,7 +195,8 @@ func (a *assembly) finishIfDue(flush bool) {
 	if !a.draft.open {
 		return
 	}
-	c, bytes := a.core, a.draft.builder.DataLength()
+	c := a.core
+	bytes := a.draft.builder.DataLength()
 	switch {
 	case flush || bytes >= earlyBytes:
 	case c.run.syncing:
@@ -241,14 +242,16 @@ func (a *assembly) finishChunk() bool {
 	a.growing = nil
 	a.sequences = a.draft.sequences(a.sequences[:0])
 	a.repeatSequences()
-	meta, space := a.core.meta(0), chunk.TrailerLengthMax-a.draft.trailerLength
+	meta := a.core.meta(0)
+	space := chunk.TrailerLengthMax - a.draft.trailerLength
 	if end := a.core.stream.Settings.Gaps.End(); meta.BaseOffset < end {
 		meta.Hole = end - meta.BaseOffset
 		meta.BaseOffset = end
 		space -= chunk.HoleLength
 	}
 	trailer, offsetBytes := a.pacing.userTrailer(a.sequences, space)
-	meta.Filter, meta.Trailer = a.draft.filter.Bytes(), trailer
+	meta.Filter = a.draft.filter.Bytes()
+	meta.Trailer = trailer
 	built.Head, built.Data, built.Header = a.draft.builder.Finish(&meta)
 	dataLength := len(built.Data)
 	a.dataGuess = min(max(dataLength, a.dataGuess-a.dataGuess/8), chunk.DataLengthTarget)
@@ -329,7 +332,7 @@ func (a *assembly) checkPeerDisks() {
 	}
 }
 
-func (a *assembly) markUnused(ref *reference) { a.unused = append(a.unused, ref) }
+func (a *assembly) markUnused(ref *sequenceState) { a.unused = append(a.unused, ref) }
 
 // forgetUnused drops references without sessions once all their batches are in the log.
 func (a *assembly) forgetUnused() {
@@ -354,5 +357,6 @@ func (a *assembly) idle() bool { return !a.draft.open && a.held.Len() == 0 }
 func (a *assembly) releaseBuffers() {
 	a.held.Release()
 	a.waiting.Release()
-	a.sequences, a.dataGuess = nil, 0
+	a.sequences = nil
+	a.dataGuess = 0
 }

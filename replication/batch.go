@@ -95,8 +95,8 @@ func (b *Batch) reaching(i, records int) (j int) {
 	return j
 }
 
-// waiting is a batch that is confirmed when the chunk at lsn is committed.
-type waiting struct {
+// unconfirmedBatch is a batch that is confirmed when the chunk at lsn is committed.
+type unconfirmedBatch struct {
 	batch *Batch
 	lsn   chunk.LSN
 }

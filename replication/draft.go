@@ -16,14 +16,14 @@ type draft struct {
 	filterLength int // size of the filter in bytes, if any entry has a filter value
 
 	limit chunkLimit
-	// shares lets sub-batches share a chunk with other entries. It is set only from data format 3 on.
-	shares bool
+	// mixesSubBatches lets sub-batches share a chunk with other entries. It is set only from data format 3 on.
+	mixesSubBatches bool
 
 	open bool // the builder has buffers, and at least one entry
 	// batches are the batches whose last entry is in this chunk.
 	batches []*Batch
 	// references are the named publishers in this chunk, in order of first appearance.
-	references []*reference
+	references []*sequenceState
 	// trailerLength is an upper bound on the encoded size of their sequences.
 	trailerLength int
 }
@@ -77,7 +77,7 @@ func (d *draft) run(b *Batch, i int) int {
 		d.trailerLength+tracking.SequenceLengthMax(len(ref.name)) > sequencesLengthMax {
 		return i
 	}
-	if !d.shares && b.isSubBatch(i) {
+	if !d.mixesSubBatches && b.isSubBatch(i) {
 		if d.open {
 			return i
 		}
@@ -90,7 +90,7 @@ func (d *draft) run(b *Batch, i int) int {
 	if ref != nil {
 		j = rising(b.IDs[:j], i)
 	}
-	if !d.shares {
+	if !d.mixesSubBatches {
 		j = b.firstSubBatch(i, j)
 	}
 	first := b.start(i)
@@ -116,7 +116,7 @@ func rising(ids []uint64, i int) int {
 // append copies the entries from i up to j into the chunk. The draft must be open, and
 // j must come from run.
 func (d *draft) append(b *Batch, i, j int) {
-	if entries := b.Data[b.start(i):b.Ends[j-1]]; d.shares && b.firstSubBatch(i, j) < j {
+	if entries := b.Data[b.start(i):b.Ends[j-1]]; d.mixesSubBatches && b.firstSubBatch(i, j) < j {
 		d.builder.AppendShared(entries, j-i, b.records(i, j))
 	} else {
 		d.builder.AppendRun(entries, j-i, b.records(i, j))
@@ -159,14 +159,14 @@ func (d *draft) sequences(dst []tracking.SequenceUpdate) []tracking.SequenceUpda
 
 // finished records the LSN that the chunk got, and queues its batches to wait for the
 // commit.
-func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[waiting]) {
+func (d *draft) finished(lsn chunk.LSN, to *ring.Queue[unconfirmedBatch]) {
 	for i, ref := range d.references {
 		ref.lsn = lsn
 		ref.building = false
 		d.references[i] = nil
 	}
 	for i, b := range d.batches {
-		to.Push(waiting{b, lsn})
+		to.Push(unconfirmedBatch{b, lsn})
 		d.batches[i] = nil
 	}
 	d.reset()

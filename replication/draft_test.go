@@ -59,7 +59,7 @@ func numbered(first uint64, n, size int) []message {
 }
 
 func TestDraft_runs(t *testing.T) {
-	named := &Publisher{reference: &reference{name: "p"}}
+	named := &Publisher{reference: &sequenceState{name: "p"}}
 	nameless := &Publisher{}
 	sub := func(id uint64) message { return message{id: id, body: "zip", batch: 5} }
 	simple := func(id uint64) message { return message{id: id, body: "x"} }
@@ -110,7 +110,7 @@ func TestDraft_runs(t *testing.T) {
 				if !ref.building || ref.last == 0 {
 					t.Fatalf("reference after its runs: %+v", ref)
 				}
-				*ref = reference{name: "p"}
+				*ref = sequenceState{name: "p"}
 			}
 		})
 	}
@@ -121,7 +121,7 @@ func TestDraft_sharedChunksAreBoundedByRecords(t *testing.T) {
 	for range 12 {
 		messages = append(messages, message{body: "zip", batch: 10})
 	}
-	a, b := draft{shares: true}, batchOf(&Publisher{}, nil, append(messages, message{body: "y"})...)
+	a, b := draft{mixesSubBatches: true}, batchOf(&Publisher{}, nil, append(messages, message{body: "y"})...)
 	got := ""
 	for i, j := 0, 0; i < len(b.IDs); i = j {
 		a.begin(nil, nil)
@@ -180,7 +180,7 @@ func TestDraft_collectsFilterValues(t *testing.T) {
 
 func TestDraft_finishedHandsBatchesOver(t *testing.T) {
 	var a draft
-	p := &Publisher{reference: &reference{name: "p"}}
+	p := &Publisher{reference: &sequenceState{name: "p"}}
 	b := batchOf(p, nil, message{id: 7, body: "x"})
 	a.begin(nil, nil)
 	a.append(b, 0, 1)
@@ -188,7 +188,7 @@ func TestDraft_finishedHandsBatchesOver(t *testing.T) {
 	if s := a.sequences(nil); len(s) != 1 || s[0].Ref != "p" || s[0].Sequence != 7 {
 		t.Fatalf("sequences %+v", s)
 	}
-	var q ring.Queue[waiting]
+	var q ring.Queue[unconfirmedBatch]
 	a.finished(42, &q)
 	if q.Len() != 1 || q.At(0).lsn != 42 || q.At(0).batch != b {
 		t.Fatalf("waiting %+v", q)

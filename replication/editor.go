@@ -9,9 +9,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// editor lets operators read and change stored offsets and publishers' sequences. It runs in
-// the leader's turn (one pass of its event loop), which orders the changes among those of
-// clients. It answers a change when the chunk that carries it is committed.
+// editor lets operators read and change stored offsets and publishers' sequences. It runs in the leader's
+// turn, which orders the changes among those of clients. It answers a change when the chunk that carries
+// it is committed.
 type editor struct {
 	core       *core
 	pacing     *pacing
@@ -33,10 +33,10 @@ type Tracked struct {
 
 // TrackedSequence is the state of one named publisher.
 type TrackedSequence struct {
-	Reference string
-	Sequence  uint64
-	LSN       chunk.LSN // the chunk that carries the sequence
-	Sessions  int       // how many sessions use the reference now
+	PublisherName string
+	Sequence      uint64
+	LSN           chunk.LSN // the chunk that carries the sequence
+	Sessions      int       // how many sessions use the reference now
 }
 
 // BeginTracked answers with all stored offsets and sequences. It leaves sorting to the

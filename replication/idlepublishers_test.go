@@ -33,7 +33,7 @@ func TestForgetIdlePublishers(t *testing.T) {
 		f.lead(3)
 		var names []string
 		for _, s := range f.tracked().Sequences {
-			names = append(names, s.Reference)
+			names = append(names, s.PublisherName)
 		}
 		if fmt.Sprint(names) != "[p0 p8 p9]" {
 			t.Errorf("the log has %v", names)

@@ -30,7 +30,7 @@ type work struct {
 type event struct {
 	kind      eventKind
 	run       *run            // if set, the event is ignored once the log has been reopened
-	reference *reference      // eventForget
+	reference *sequenceState  // eventForget
 	name      string          // eventSequence, eventOffset
 	id        uint64          // eventSynced, eventPersisted: the protocol's request
 	tail      chunk.Tail      // eventSynced: how far the log is durable

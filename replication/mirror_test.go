@@ -166,7 +166,7 @@ func TestMirror_survivesCrashes(t *testing.T) {
 			g.lead(2)
 			end, sequences := g.mirrorEnd(), map[string]uint64{}
 			for _, s := range end.Sequences {
-				sequences[s.Reference] = s.Sequence
+				sequences[s.PublisherName] = s.Sequence
 			}
 			stored, _, err := g.replica.QueryOffset("c")
 			g.must(err)

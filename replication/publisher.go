@@ -28,7 +28,7 @@ const (
 type Publisher struct {
 	home      *publishers
 	epoch     chunk.Epoch
-	reference *reference // nil: no de-duplication
+	reference *sequenceState // nil: no de-duplication
 	// ordinal numbers this declaration among all declarations of the reference.
 	ordinal uint64
 	state   atomic.Uint32
@@ -81,14 +81,14 @@ func (p *Publisher) Close() {
 	}
 }
 
-// reference is a publisher's name on the leader: the sessions that have it, and
+// sequenceState is a publisher's name on the leader: the sessions that have it, and
 // how far it has published.
-type reference struct {
+type sequenceState struct {
 	name     string
 	sessions []*Publisher  // guarded by publishers.mu
 	declared atomic.Uint64 // declarations so far; counted under publishers.mu
 
-	// The replica's event loop (its turn) owns the rest.
+	// The replica's event loop owns the rest.
 
 	// loaded is set once the fields below were read from the log's tracking.
 	loaded bool
@@ -103,33 +103,37 @@ type reference struct {
 }
 
 // load reads the reference's sequence from the log's tracking, once.
-func (r *reference) load(state *tracking.State) {
+func (r *sequenceState) load(state *tracking.State) {
 	if r.loaded {
 		return
 	}
 	s, ok := state.Sequence([]byte(r.name))
-	r.loaded, r.seen, r.last, r.lsn = true, ok, s.Last, s.LSN
+	r.loaded = true
+	r.seen = ok
+	r.last = s.Last
+	r.lsn = s.LSN
 }
 
 // isDuplicate reports whether a publishing id is stored already (F2).
-func (r *reference) isDuplicate(id uint64) bool { return r.seen && id <= r.last }
+func (r *sequenceState) isDuplicate(id uint64) bool { return r.seen && id <= r.last }
 
 // publishers knows the sessions that publish to a replica while it leads.
 type publishers struct {
 	duplicates Duplicates
 	// unused is called, with no lock held, when a reference may have lost its last session.
-	unused func(*reference)
+	unused func(*sequenceState)
 
 	mu    sync.Mutex  // guards the fields below and the sessions of references
 	epoch chunk.Epoch // the epoch that the replica leads, or 0
-	named map[string]*reference
+	named map[string]*sequenceState
 }
 
 // begin starts accepting declarations for an epoch.
 func (ps *publishers) begin(epoch chunk.Epoch) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.epoch, ps.named = epoch, nil
+	ps.epoch = epoch
+	ps.named = nil
 }
 
 // end stops accepting declarations. Existing publishers expire with their epoch.
@@ -150,9 +154,9 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 	}
 	ref := ps.named[name]
 	if ref == nil {
-		ref = &reference{name: name}
+		ref = &sequenceState{name: name}
 		if ps.named == nil {
-			ps.named = make(map[string]*reference)
+			ps.named = make(map[string]*sequenceState)
 		}
 		ps.named[name] = ref
 	}
@@ -166,7 +170,8 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 		ref.sessions = ref.sessions[:0]
 	}
 	ref.sessions = append(ref.sessions, p)
-	p.reference, p.ordinal = ref, ref.declared.Add(1)
+	p.reference = ref
+	p.ordinal = ref.declared.Add(1)
 	return p, nil
 }
 
@@ -177,7 +182,7 @@ func (ps *publishers) refusesNewcomer(name string) bool {
 	return ps.isTaken(ps.named[name])
 }
 
-func (ps *publishers) isTaken(ref *reference) bool {
+func (ps *publishers) isTaken(ref *sequenceState) bool {
 	return ps.duplicates == Refuse && ref != nil && len(ref.sessions) > 0
 }
 
@@ -193,7 +198,7 @@ func (ps *publishers) closed(p *Publisher) {
 
 // forget drops a reference without sessions; the log remembers it. Only the
 // turn calls it, when all of the reference's batches are in the log.
-func (ps *publishers) forget(ref *reference) {
+func (ps *publishers) forget(ref *sequenceState) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if len(ref.sessions) == 0 && ps.named[ref.name] == ref {
@@ -202,7 +207,7 @@ func (ps *publishers) forget(ref *reference) {
 }
 
 // find returns the reference with that name, or nil if it has had no session recently.
-func (ps *publishers) find(name string) *reference {
+func (ps *publishers) find(name string) *sequenceState {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	return ps.named[name]

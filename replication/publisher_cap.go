@@ -63,7 +63,8 @@ func (e *editor) encodeOwners(name string, owner tracking.Instance) (delta []byt
 	names := []string{name}
 	length := 0
 	for other := range state.OwnersAtRisk(e.lookahead.room(1, namesMax), e.publishers.connected) {
-		if length += tracking.SequenceLengthMax(len(other)); length > sequencesLengthMax {
+		length += tracking.SequenceLengthMax(len(other))
+		if length > sequencesLengthMax {
 			break
 		}
 		names = append(names, other)

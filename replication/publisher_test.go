@@ -21,7 +21,7 @@ func TestDeclare_duplicates(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			unused := 0
-			ps := &publishers{duplicates: c.duplicates, unused: func(*reference) { unused++ }}
+			ps := &publishers{duplicates: c.duplicates, unused: func(*sequenceState) { unused++ }}
 			ps.begin(1)
 			first, err := ps.declare("order")
 			if err != nil {
@@ -57,7 +57,7 @@ func TestDeclare_duplicates(t *testing.T) {
 }
 
 func TestDeclare_needsALeaderAndAFitReference(t *testing.T) {
-	ps := &publishers{unused: func(*reference) {}}
+	ps := &publishers{unused: func(*sequenceState) {}}
 	if _, err := ps.declare("a"); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("before it leads: %v", err)
 	}
@@ -77,8 +77,8 @@ func TestDeclare_needsALeaderAndAFitReference(t *testing.T) {
 }
 
 func TestPublishers_forgetKeepsWhatIsInUse(t *testing.T) {
-	var idle []*reference
-	ps := &publishers{unused: func(ref *reference) { idle = append(idle, ref) }}
+	var idle []*sequenceState
+	ps := &publishers{unused: func(ref *sequenceState) { idle = append(idle, ref) }}
 	ps.begin(1)
 	p, _ := ps.declare("a")
 	p.Close()

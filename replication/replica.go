@@ -51,7 +51,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.inbox.scheduled = true // no turn may run before Open has finished
 	r.inbox.ready = func() { n.config.Scheduler.Ready(r) }
 	r.publishers.duplicates = n.config.Duplicates
-	r.publishers.unused = func(ref *reference) { r.inbox.post(event{kind: eventForget, reference: ref}) }
+	r.publishers.unused = func(ref *sequenceState) { r.inbox.post(event{kind: eventForget, reference: ref}) }
 
 	c := &r.core
 	*c = core{node: n, stream: s, inbox: &r.inbox, counters: &r.counters, epochs: &r.epochs, perform: r.perform}
@@ -96,16 +96,16 @@ func (r *Replica) Incarnation() chunk.Incarnation { return r.core.stream.Incarna
 // the order of its calls.
 func (r *Replica) Publish(b *Batch) { r.assembly.enqueue(b) }
 
-// Declare opens a publisher session. An empty reference (publisher name) turns
-// de-duplication off. If another session has the same reference, Config.Duplicates decides
-// which one may publish (rule F4 in replication/PROTOCOL.md).
+// Declare opens a publisher session. An empty publisher name turns de-duplication off. If another session
+// has the same reference, Config.Duplicates decides which one may publish (rule F4 in
+// replication/PROTOCOL.md).
 //
 // Errors: ErrNotLeader, ErrRestoring, ErrMirror, ErrStarved, ErrStuck, ErrReferenceLength, ErrReferenceInUse.
-func (r *Replica) Declare(reference string) (*Publisher, error) {
+func (r *Replica) Declare(publisherName string) (*Publisher, error) {
 	if err := r.refusesPublishers(); err != nil {
 		return nil, err
 	}
-	return r.publishers.declare(reference)
+	return r.publishers.declare(publisherName)
 }
 
 func (r *Replica) refusesPublishers() error {
@@ -126,8 +126,8 @@ func (r *Replica) refusesPublishers() error {
 // one. The answer waits until that id is committed and a majority has confirmed that this
 // replica still leads (F3). A mirror refuses, because its sequence may be out of date by the
 // time of its promotion.
-func (r *Replica) Sequence(reference string, answer func(sequence uint64, ok bool, err error)) {
-	if err := checkReference(reference); err != nil {
+func (r *Replica) Sequence(publisherName string, answer func(sequence uint64, ok bool, err error)) {
+	if err := checkReference(publisherName); err != nil {
 		answer(0, false, err)
 		return
 	}
@@ -135,27 +135,26 @@ func (r *Replica) Sequence(reference string, answer func(sequence uint64, ok boo
 		answer(0, false, ErrMirror)
 		return
 	}
-	r.inbox.ask(event{kind: eventSequence, name: reference, sequence: answer})
+	r.inbox.ask(event{kind: eventSequence, name: publisherName, sequence: answer})
 }
 
-// StoreOffset stores an offset under a reference (a consumer name). QueryOffset returns it at once,
-// and it reaches the log within Stats.WindowMilliseconds. The caller may reuse the memory of
-// reference.
+// StoreOffset stores an offset under a consumer name. QueryOffset returns it at once, and it reaches the
+// log within Stats.WindowMilliseconds. The caller may reuse the memory of reference.
 //
 // Errors: ErrNotLeader, ErrReferenceLength.
-func (r *Replica) StoreOffset(reference string, offset chunk.Offset) error {
-	_, err := r.StoreOffsetFrom(Origin{}, reference, offset)
+func (r *Replica) StoreOffset(consumerName string, offset chunk.Offset) error {
+	_, err := r.StoreOffsetFrom(Origin{}, consumerName, offset)
 	return err
 }
 
 // StoreOffsetFrom is StoreOffset for an offset that another node forwards. It returns the
 // store's position among all stores of this epoch. It can also fail with ErrOvertaken.
-func (r *Replica) StoreOffsetFrom(from Origin, reference string, offset chunk.Offset) (place uint64, err error) {
-	if err := checkReference(reference); err != nil {
+func (r *Replica) StoreOffsetFrom(from Origin, consumerName string, offset chunk.Offset) (place uint64, err error) {
+	if err := checkReference(consumerName); err != nil {
 		return 0, err
 	}
 	now := r.core.node.config.Clock.Now()
-	place, due, ask, err := r.stores.put(from, reference, offset, r.core.node.position(now))
+	place, due, ask, err := r.stores.put(from, consumerName, offset, r.core.node.position(now))
 	switch {
 	case err != nil || !ask:
 		return place, err
@@ -183,14 +182,14 @@ func (r *Replica) StoreLate(node string, epoch chunk.Epoch, held []tracking.Held
 // one. The value may be tracking.AtStart. It may wait for a turn.
 //
 // Errors: ErrReferenceLength, ErrTrackingUnknown, ErrClosed.
-func (r *Replica) QueryOffset(reference string) (chunk.Offset, bool, error) {
+func (r *Replica) QueryOffset(consumerName string) (chunk.Offset, bool, error) {
 	type answer struct {
 		offset chunk.Offset
 		ok     bool
 		err    error
 	}
 	answered := make(chan answer, 1)
-	r.BeginQueryOffset(reference, func(offset chunk.Offset, ok bool, err error) {
+	r.BeginQueryOffset(consumerName, func(offset chunk.Offset, ok bool, err error) {
 		answered <- answer{offset, ok, err}
 	})
 	a := <-answered
@@ -198,16 +197,16 @@ func (r *Replica) QueryOffset(reference string) (chunk.Offset, bool, error) {
 }
 
 // BeginQueryOffset is like QueryOffset, but answers through a callback.
-func (r *Replica) BeginQueryOffset(reference string, answer func(offset chunk.Offset, ok bool, err error)) {
-	if err := checkReference(reference); err != nil {
+func (r *Replica) BeginQueryOffset(consumerName string, answer func(offset chunk.Offset, ok bool, err error)) {
+	if err := checkReference(consumerName); err != nil {
 		answer(0, false, err)
 		return
 	}
-	if offset, ok := r.stores.lookup(reference); ok {
+	if offset, ok := r.stores.lookup(consumerName); ok {
 		answer(offset, true, nil)
 		return
 	}
-	r.inbox.ask(event{kind: eventOffset, name: reference, offset: answer})
+	r.inbox.ask(event{kind: eventOffset, name: consumerName, offset: answer})
 }
 
 // Inspect returns the log and the protocol that are in use, or nil while the log is not
@@ -267,8 +266,7 @@ type Settings struct {
 	// offset. If the limits would delete more, the leader only reports how far messages have
 	// expired.
 	Floor *chunk.Offset
-	// LocalBytes and LocalAge bound what the log keeps of the messages that its History (tiered storage)
-	// has; zero is no bound.
+	// LocalBytes and LocalAge bound what the log keeps of the messages that its History has; zero is no bound.
 	LocalBytes int64
 	LocalAge   time.Duration
 	// FilterLength is the size in bytes of a chunk's filter, if entries have

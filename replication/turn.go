@@ -154,11 +154,13 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 			r.pacing.observe(p.chunk)
 		}
 	case protocol.OutSync:
-		c.run.syncWanted, c.run.wantedID = true, out.ID
+		c.run.syncWanted = true
+		c.run.wantedID = out.ID
 	case protocol.OutCommit:
 		r.commit(out.LSN, out.Offset)
 	case protocol.OutLead:
-		c.epoch, c.elected = out.Epoch, true
+		c.epoch = out.Epoch
+		c.elected = true
 		r.counters.setRole(RoleElected, out.Epoch)
 	case protocol.OutReady:
 		r.counters.setRole(RoleLeading, out.Epoch)
@@ -226,7 +228,9 @@ func (r *Replica) stepDown() {
 	r.publishers.end()
 	r.pacing.stepDown()
 	r.editor.stepDown()
-	r.core.epoch, r.core.elected, r.flushWanted = 0, false, false
+	r.core.epoch = 0
+	r.core.elected = false
+	r.flushWanted = false
 	r.assembly.stepDown()
 	r.requests.stepDown()
 	r.peers.dropReads()
@@ -243,7 +247,8 @@ func (r *Replica) quiet() bool {
 
 // releaseBuffers frees the memory that an idle replica does not need.
 func (r *Replica) releaseBuffers() {
-	r.work.batches, r.core.outputs = nil, nil
+	r.work.batches = nil
+	r.core.outputs = nil
 	r.assembly.releaseBuffers()
 	r.pacing.releaseBuffers()
 }

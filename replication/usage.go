@@ -30,8 +30,8 @@ type usage struct {
 	polled  func() // is called after each answer
 
 	// Any goroutine may read these.
-	watched atomic.Bool // the next sweep should poll again
-	crowded atomic.Bool // more names are in use than the cap allows
+	watched    atomic.Bool // the next sweep should poll again
+	exceedsCap atomic.Bool // more names are in use than the cap allows
 
 	names   tracking.Uses
 	resumed tracking.Resumed
@@ -42,11 +42,11 @@ type usage struct {
 	begun, answered uint64
 	complete        bool            // of the last answer
 	asOf            chunk.Timestamp // the monotonic time at which its poll began
-	waiting         []deferred      // in the order of arrival
+	waiting         []deferredWork  // in the order of arrival
 }
 
-// deferred is work that runs once a poll has been answered, or the leadership has ended.
-type deferred struct {
+// deferredWork is work that runs once a poll has been answered, or the leadership has ended.
+type deferredWork struct {
 	poll uint64
 	run  func()
 }
@@ -95,10 +95,10 @@ func (u *usage) nextPoll() uint64 { return u.begun + 1 }
 func (u *usage) inOrder(needsPoll bool, run func()) {
 	switch {
 	case needsPoll && u.polls():
-		u.waiting = append(u.waiting, deferred{u.nextPoll(), run})
+		u.waiting = append(u.waiting, deferredWork{u.nextPoll(), run})
 		u.poll()
 	case len(u.waiting) > 0:
-		u.waiting = append(u.waiting, deferred{u.waiting[len(u.waiting)-1].poll, run})
+		u.waiting = append(u.waiting, deferredWork{u.waiting[len(u.waiting)-1].poll, run})
 	default:
 		run()
 	}
@@ -124,8 +124,8 @@ func (u *usage) poll() {
 }
 
 func (u *usage) adopt(found Usage, began chunk.Timestamp) {
-	u.crowded.Store(len(found.Names) > u.core.stream.Settings.offsetsMax())
-	if u.crowded.Load() {
+	u.exceedsCap.Store(len(found.Names) > u.core.stream.Settings.offsetsMax())
+	if u.exceedsCap.Load() {
 		u.watched.Store(true)
 	}
 	if !found.Complete && u.core.run != nil { // a silent node may still have its consumers
@@ -179,7 +179,7 @@ func (u *usage) stepDown() {
 	u.recent = nil
 	u.complete = false
 	u.watched.Store(false)
-	u.crowded.Store(false)
+	u.exceedsCap.Store(false)
 	u.runAnswered()
 }
 
@@ -188,7 +188,7 @@ func (n *Node) Crowded() (streams []chunk.Incarnation) {
 	n.mu.RLock()
 	defer n.mu.RUnlock()
 	for stream, r := range n.replicas {
-		if r.usage.crowded.Load() {
+		if r.usage.exceedsCap.Load() {
 			streams = append(streams, stream)
 		}
 	}

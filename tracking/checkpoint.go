@@ -71,14 +71,18 @@ func flag(set bool, bit byte) byte {
 func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	r := &reader{b: b}
 	s := New(caps, 0)
-	version, flags := r.byte(), r.byte()
+	version := r.byte()
+	flags := r.byte()
 	if r.failed || version != checkpointVersion || flags > 7 {
 		return nil, malformed("checkpoint of version %d, flags %02x", version, flags)
 	}
-	s.known, s.shorts.valid = flags&1 != 0, flags&2 != 0
+	s.known = flags&1 != 0
+	s.shorts.valid = flags&2 != 0
 	s.last = chunk.Tail{LSN: chunk.LSN(r.uvarint())}
 	s.last.Epoch = chunk.Epoch(r.uvarint())
-	publishers, references, shorts := r.uvarint(), r.uvarint(), r.uvarint()
+	publishers := r.uvarint()
+	references := r.uvarint()
+	shorts := r.uvarint()
 	if shorts > shortIDsMax {
 		return nil, malformed("checkpoint of %d short ids", shorts)
 	}
@@ -96,7 +100,9 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 		s.shorts.refs = append(s.shorts.refs, string(r.ref()))
 	}
 	for more := flags&4 != 0; more; more = !r.done() {
-		ref, lsn, owner := r.ref(), chunk.LSN(r.uvarint()), Instance(r.uvarint())
+		ref := r.ref()
+		lsn := chunk.LSN(r.uvarint())
+		owner := Instance(r.uvarint())
 		if r.failed || lsn > s.last.LSN {
 			return nil, malformed("checkpoint's owner of %q", ref)
 		}
@@ -118,8 +124,10 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 }
 
 func (s *State) loadPublisher(r *reader, shorts uint64) error {
-	ref, lsn := r.ref(), r.uvarint()
-	sequence, short := r.uvarint(), r.uvarint()
+	ref := r.ref()
+	lsn := r.uvarint()
+	sequence := r.uvarint()
+	short := r.uvarint()
 	if r.failed {
 		return nil // the caller checks r.failed
 	}
@@ -138,8 +146,11 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 }
 
 func (s *State) loadStored(r *reader) error {
-	ref, epoch, version := r.ref(), r.uvarint(), r.uvarint()
-	forgotten, time := r.byte(), r.varint()
+	ref := r.ref()
+	epoch := r.uvarint()
+	version := r.uvarint()
+	forgotten := r.byte()
+	time := r.varint()
 	offset := r.uvarint()
 	if r.failed {
 		return nil // the caller checks r.failed

@@ -12,13 +12,11 @@ var ErrMalformed = errors.New("tracking: malformed payload")
 // ErrOrder means that a chunk does not come after the last applied one.
 var ErrOrder = errors.New("tracking: chunk out of order")
 
-// ReferenceLengthMax is the client protocol's limit for a reference (a consumer's or
-// publisher's name), in bytes.
+// ReferenceLengthMax is the client protocol's limit for a consumer or publisher name, in bytes.
 const ReferenceLengthMax = 255
 
-// Item tags. Tags 0x0_ and 0x1_ appear in trailers (of chunks with messages) and deltas
-// (chunks with changes only), but sequence values only in trailers. Tags 0x2_ appear in
-// snapshot parts.
+// Item tags. Tags 0x0_ and 0x1_ appear in trailers (of chunks with messages) and deltas, but sequence
+// values only in trailers. Tags 0x2_ appear in snapshot parts.
 const (
 	tagSequence       = 0x01 // ref, sequence
 	tagSequenceDefine = 0x02 // short id, ref, sequence

@@ -60,7 +60,8 @@ func TestExpiry(t *testing.T) {
 				t.Errorf("%s: %+v: %d have expired, due: %t", name, s, got, due)
 			}
 		}
-		if e.Observe(nil, 0, nil, 0); len(e.consumers) > 0 {
+		e.Observe(nil, 0, nil, 0)
+		if len(e.consumers) > 0 {
 			t.Errorf("%s: a deleted offset is remembered", name)
 		}
 	}

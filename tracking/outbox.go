@@ -12,12 +12,10 @@ import (
 type Nanos int64
 
 const (
-	// HoldFor is how long a node holds an offset store (an offset commit) that no leader has taken.
-	// After that the node drops the store, because a client will have moved to another node during
-	// so long an outage.
+	// HoldFor is how long a node holds an offset commit that no leader has taken. After that the node drops
+	// the store, because a client will have moved to another node during so long an outage.
 	HoldFor Nanos = 60e9
-	// HeldMax bounds the references (consumer names) in an Outbox, to about 30 MB with the
-	// longest names.
+	// HeldMax bounds the consumer names in an Outbox, to about 30 MB with the longest names.
 	HeldMax = 65_536
 
 	// freshFor is how long a store may wait and still be sent without its time.
@@ -224,11 +222,17 @@ func (o *Outbox) Put(stream chunk.Incarnation, leader Leader, ref string, offset
 	s := r.byRef[ref]
 	if s == nil {
 		s = &waitingStore{ref: strings.Clone(ref), oldest: o.serial}
-		r.byRef[s.ref], r.stores = s, append(r.stores, s)
+		r.byRef[s.ref] = s
+		r.stores = append(r.stores, s)
 		o.count++
 	}
-	s.offset, s.made, s.serial, s.cleared, s.freshIn = offset, now, o.serial, r.cleared, leader.Epoch
-	if s.after = o.positions[stream]; s.after.epoch != leader.Epoch {
+	s.offset = offset
+	s.made = now
+	s.serial = o.serial
+	s.cleared = r.cleared
+	s.freshIn = leader.Epoch
+	s.after = o.positions[stream]
+	if s.after.epoch != leader.Epoch {
 		s.after = storePosition{}
 	}
 }
@@ -246,7 +250,8 @@ func (o *Outbox) Deposed(stream chunk.Incarnation, leader Leader) {
 	}
 	o.deposed[stream] = leader
 	if r := o.streams[stream]; r != nil && r.to.Epoch == 0 {
-		r.to, r.deposed = leader, true
+		r.to = leader
+		r.deposed = true
 	}
 }
 
@@ -257,7 +262,8 @@ func (o *Outbox) route(stream chunk.Incarnation) *route {
 			o.streams = map[chunk.Incarnation]*route{}
 		}
 		r = &route{stream: stream, byRef: map[string]*waitingStore{}}
-		o.streams[stream], o.order = r, append(o.order, r)
+		o.streams[stream] = r
+		o.order = append(o.order, r)
 	}
 	return r
 }
@@ -273,7 +279,8 @@ func (o *Outbox) Waiting(stream chunk.Incarnation, ref string, serial uint64) (w
 	}
 	for _, r := range routes {
 		if r != nil && (old(r.byRef[ref]) || ref == "" && slices.ContainsFunc(r.stores, old)) {
-			waiting, stuck = true, stuck || r.silent
+			waiting = true
+			stuck = stuck || r.silent
 		}
 	}
 	return waiting, stuck
@@ -339,7 +346,12 @@ func (o *Outbox) remove(r *route, which func(*waitingStore) bool) (removed int) 
 // follow turns to a newer leader once the old one has cleared all stores, or does not answer.
 func (r *route) follow(leader Leader) {
 	if leader.Epoch > r.to.Epoch && (r.silent || !slices.ContainsFunc(r.stores, r.concerns)) {
-		r.to, r.deposed, r.silent, r.reading, r.retryAt, r.pause = leader, false, false, 0, 0, 0
+		r.to = leader
+		r.deposed = false
+		r.silent = false
+		r.reading = 0
+		r.retryAt = 0
+		r.pause = 0
 	}
 }
 
@@ -351,7 +363,9 @@ func (r *route) batch(now Nanos, late, maySendLate bool) (p Batch, ok bool) {
 	if now < r.retryAt {
 		return p, false
 	}
-	p.Stream, p.To, r.sent = r.stream, r.to, r.sent[:0]
+	p.Stream = r.stream
+	p.To = r.to
+	r.sent = r.sent[:0]
 	isLate := func(s *waitingStore) bool {
 		return late && r.concerns(s) && (r.silent || s.freshIn != r.to.Epoch || now-s.made > freshFor)
 	}
@@ -372,7 +386,9 @@ func (r *route) batch(now Nanos, late, maySendLate bool) (p Batch, ok bool) {
 		h := Held{Ref: s.ref, Offset: s.offset}
 		if p.Late {
 			age := now - s.made
-			h.Since, h.Age, h.Cleared = r.earliest(s.made), age-age/driftShare, s.cleared
+			h.Since = r.earliest(s.made)
+			h.Age = age - age/driftShare
+			h.Cleared = s.cleared
 		} else if s.freshIn == 0 || r.silent {
 			h.Since = s.after.next
 		}
@@ -412,8 +428,10 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		}
 		o.positions[p.Stream] = storePosition{p.To.Epoch, receipt.Clock + 1}
 	}
-	if r.silent = receipt.Verdict == Unanswered; p.Late && !r.silent {
-		r.reading, r.readAt = receipt.Clock, now
+	r.silent = receipt.Verdict == Unanswered
+	if p.Late && !r.silent {
+		r.reading = receipt.Clock
+		r.readAt = now
 	}
 	if receipt.Verdict == Ended {
 		r.cleared = max(r.cleared, p.To.Epoch)

@@ -137,10 +137,12 @@ func TestOutbox_bounds(t *testing.T) {
 			o.Put(chunk.Incarnation(1+i%7), Leader{}, strconv.Itoa(i), 1, 0)
 		}
 		o.Put(1, Leader{}, "0", 2, 0) // takes no further entry
-		if o.Next(HoldFor, true, ledBy(Leader{})); o.Len() != HeldMax || o.Dropped() != 5 || o.Crowded() {
+		o.Next(HoldFor, true, ledBy(Leader{}))
+		if o.Len() != HeldMax || o.Dropped() != 5 || o.Crowded() {
 			t.Fatalf("%d are held and %d dropped; connections wait: %t", o.Len(), o.Dropped(), o.Crowded())
 		}
-		if end(&o); o.Len() != 0 || o.Dropped() != HeldMax+5 {
+		end(&o)
+		if o.Len() != 0 || o.Dropped() != HeldMax+5 {
 			t.Errorf("%s: %d are held and %d dropped", name, o.Len(), o.Dropped())
 		}
 	}

@@ -206,7 +206,9 @@ func (p *Pacer) Written(now chunk.Timestamp, n int64) {
 // Carried records that a snapshot included all pending updates. The caller must call Pending.Clear.
 func (p *Pacer) Carried(now chunk.Timestamp) {
 	p.advance(now)
-	p.lastWrite, p.since, p.forced = p.now, p.now, false
+	p.lastWrite = p.now
+	p.since = p.now
+	p.forced = false
 }
 
 // Window returns the current maximum interval in milliseconds. A crash of the whole cluster can

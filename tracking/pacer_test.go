@@ -203,7 +203,8 @@ func TestPacer_budget(t *testing.T) {
 		for range 10_000 {
 			p.now += chunk.Timestamp(1 + r.Intn(50))
 			if r.Intn(400) == 0 {
-				ids, rate = 1+r.Intn(300), r.Intn(3)*r.Intn(40_000)
+				ids = 1 + r.Intn(300)
+				rate = r.Intn(3) * r.Intn(40_000)
 			}
 			p.store(fmt.Sprint("consumer-", r.Intn(ids)), chunk.Offset(p.now)) // never back
 			if waiting < 0 && p.pending.Len() > 0 {
@@ -258,7 +259,8 @@ func TestPacer_windowFollowsTheShare(t *testing.T) {
 		}
 		return p.written - before
 	}
-	if run(60, 10<<20); p.pacer.Window() != 5000 {
+	run(60, 10<<20)
+	if p.pacer.Window() != 5000 {
 		t.Fatalf("with a publisher the window is %d", p.pacer.Window())
 	}
 	run(1200, 0)
@@ -278,7 +280,8 @@ func TestPacer_windowFollowsTheShare(t *testing.T) {
 	// Between the two the interval rises in proportion.
 	p.pacer.share = share{span: 600_000}
 	s := p.pacer.share.slot(p.now)
-	s.user, s.tracking = 1_000_000, 80_000
+	s.user = 1_000_000
+	s.tracking = 80_000
 	if p.pacer.Window() != 20_000 {
 		t.Fatalf("at four times the ratio it is %d", p.pacer.Window())
 	}

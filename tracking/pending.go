@@ -8,8 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Outcome says how a store (an offset commit) changed the offset of a reference (a consumer
-// name).
+// Outcome says how an offset commit changed the offset of a consumer name.
 type Outcome uint8
 
 const (
@@ -52,7 +51,8 @@ func NewPending(caps Caps) *Pending {
 // Lead empties the set and starts to count the versions of a leader's epoch.
 func (p *Pending) Lead(epoch chunk.Epoch) {
 	p.Clear()
-	p.epoch, p.version = epoch, 0
+	p.epoch = epoch
+	p.version = 0
 }
 
 // Len returns the number of updates.
@@ -311,7 +311,8 @@ func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	capacity := chunk.TrailerLengthMax
 	for e := p.updates.back(); e != nil; e = p.updates.back() {
 		if writes(s, tail, e) {
-			if capacity -= UpdateLengthMax(len(e.ref)); capacity >= 0 {
+			capacity -= UpdateLengthMax(len(e.ref))
+			if capacity >= 0 {
 				out = append(out, updateOf(e))
 			} else {
 				p.dropped++
@@ -341,7 +342,8 @@ func writes(s *State, tail chunk.Tail, e *entry[update]) bool {
 func EncodeUpdates(dst []byte, updates []Update, bytesMax int) []byte {
 	from := len(updates)
 	for n := 0; from > 0; from-- {
-		if n += encodedLength(&updates[from-1]); n > bytesMax {
+		n += encodedLength(&updates[from-1])
+		if n > bytesMax {
 			break
 		}
 	}
@@ -359,7 +361,8 @@ func EncodeUpdates(dst []byte, updates []Update, bytesMax int) []byte {
 // UpdatesWithin returns how many of the first updates EncodeUpdates can fit into bytesMax.
 func UpdatesWithin(updates []Update, bytesMax int) int {
 	for i := range updates {
-		if bytesMax -= encodedLength(&updates[i]); bytesMax < 0 {
+		bytesMax -= encodedLength(&updates[i])
+		if bytesMax < 0 {
 			return i
 		}
 	}
@@ -381,10 +384,13 @@ func DecodeUpdates(dst []Update, b []byte, most int) ([]Update, error) {
 		if n == most {
 			return dst, malformed("more than %d updates", most)
 		}
-		forget, ref := r.byte(), r.ref()
+		forget := r.byte()
+		ref := r.ref()
 		u := Update{Ref: string(ref), Forget: forget == 1}
-		u.Epoch, u.Version = chunk.Epoch(r.uvarint()), r.uvarint()
-		u.Offset, u.Time = chunk.Offset(r.uvarint()), chunk.Timestamp(r.varint())
+		u.Epoch = chunk.Epoch(r.uvarint())
+		u.Version = r.uvarint()
+		u.Offset = chunk.Offset(r.uvarint())
+		u.Time = chunk.Timestamp(r.varint())
 		if r.failed || forget > 1 {
 			return dst, malformed("update %d does not decode", n)
 		}

@@ -3,9 +3,8 @@ package tracking
 import "github.com/millrace/millrace/segstore/chunk"
 
 const (
-	// shortRefLengthMin is the least length of a reference (a publisher name) that gets a short
-	// id within a segment: shorter ones would save next to nothing (rule F7 in
-	// replication/PROTOCOL.md).
+	// shortRefLengthMin is the least length of a publisher name that gets a short id within a segment: shorter
+	// ones would save next to nothing (rule F7 in replication/PROTOCOL.md).
 	shortRefLengthMin = 12
 	// shortIDsMax bounds the ids of one segment; later references are written
 	// in full.
@@ -37,7 +36,8 @@ func (t shortIDs) at(h *chunk.Header, gap bool) shortIDs {
 		return shortIDs{valid: true, segment: t.segment + 1}
 	}
 	if gap {
-		t.refs, t.valid = t.refs[:0], false
+		t.refs = t.refs[:0]
+		t.valid = false
 	}
 	return t
 }

@@ -231,7 +231,8 @@ type PartItems struct {
 // PartItemsIn starts a walk over the payload of the snapshot chunk h.
 func PartItemsIn(h *chunk.Header, payload []byte) PartItems {
 	it := PartItems{r: reader{b: payload}, h: h}
-	it.Part, it.Parts = it.r.uint16(), it.r.uint16()
+	it.Part = it.r.uint16()
+	it.Parts = it.r.uint16()
 	return it
 }
 
@@ -244,18 +245,23 @@ func (it *PartItems) Next() bool {
 	i := SnapshotItem{}
 	switch r.byte() {
 	case tagPublisher:
-		i.Publisher, i.Ref = true, r.ref()
-		i.LSN, i.Sequence = chunk.LSN(r.uvarint()), r.uvarint()
+		i.Publisher = true
+		i.Ref = r.ref()
+		i.LSN = chunk.LSN(r.uvarint())
+		i.Sequence = r.uvarint()
 	case tagOwner:
 		i = SnapshotItem{Publisher: true, Owner: true, Ref: r.ref(), LSN: chunk.LSN(r.uvarint()), Sequence: r.uvarint()}
 	case tagStored:
 		i.Ref = r.ref()
-		i.Stored.Epoch, i.Stored.Version = chunk.Epoch(r.uvarint()), r.uvarint()
+		i.Stored.Epoch = chunk.Epoch(r.uvarint())
+		i.Stored.Version = r.uvarint()
 		i.Stored.Time = it.time(r.uvarint())
 		i.Stored.Offset = chunk.Offset(r.uvarint())
 	case tagForgotten:
-		i.Forgotten, i.Ref = true, r.ref()
-		i.Stored.Epoch, i.Stored.Version = it.h.Epoch, r.uvarint()
+		i.Forgotten = true
+		i.Ref = r.ref()
+		i.Stored.Epoch = it.h.Epoch
+		i.Stored.Version = r.uvarint()
 	default:
 		r.failed = true
 	}
@@ -380,9 +386,12 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 
 // adopt makes a complete snapshot the state.
 func (s *State) adopt(g *staging) {
-	s.offsets, s.publishers, s.forgotten = g.offsets, g.publishers, g.forgotten
+	s.offsets = g.offsets
+	s.publishers = g.publishers
+	s.forgotten = g.forgotten
 	s.owners = g.owners
-	s.staging, s.known = nil, true
+	s.staging = nil
+	s.known = true
 	s.trimOffsets()
 	s.trimPublishers()
 }

@@ -2,8 +2,8 @@ package tracking
 
 import "github.com/millrace/millrace/segstore/chunk"
 
-// AtStart is the value of a reference (a consumer name) whose consumer begins at offset 0, and has
-// finished no message. A stored offset names the last finished message, and none comes before 0.
+// AtStart is the value of a consumer name whose consumer begins at offset 0, and has finished no message.
+// A stored offset names the last finished message, and none comes before 0.
 //
 // The value takes the place of an offset in the log, so it is replicated like one, and the first store
 // replaces it. It is no offset: only clients that know wire.StoredAtStart may see it. It is not the highest

@@ -30,7 +30,7 @@ func (c Caps) orDefault() Caps {
 	return c
 }
 
-// Stored is the stored offset of a reference (a consumer name).
+// Stored is the stored offset of a consumer name.
 type Stored struct {
 	Offset chunk.Offset
 	// Time is the timestamp of the chunk with the last update, or the time that a snapshot
@@ -228,7 +228,9 @@ func (s *State) Apply(h *chunk.Header, payload []byte) error {
 	if h.Epoch > s.last.Epoch {
 		s.dropForgotten()
 	}
-	s.last, s.shorts, s.staging = h.Tail(), shorts, set
+	s.last = h.Tail()
+	s.shorts = shorts
+	s.staging = set
 	switch {
 	case h.Type != chunk.Snapshot:
 		s.applyUpdates(h, payload)

@@ -102,7 +102,8 @@ func TestState_known(t *testing.T) {
 			s := New(Caps{}, tt.first)
 			lsn := tt.first
 			for _, r := range tt.log {
-				r.h.LSN, r.h.Epoch = lsn, 1
+				r.h.LSN = lsn
+				r.h.Epoch = 1
 				lsn++
 				if r.h.Type == 99 {
 					continue
@@ -358,7 +359,11 @@ func TestState_orderAndFailureLeaveItAlone(t *testing.T) {
 		{"version 0", nil, []byte{tagOffset, 1, 'a', 0, 1}, ErrMalformed},
 		{"version twice", nil, []byte{tagOffset, 1, 'a', 1, 1, tagOffset, 1, 'b', 0, 1}, ErrMalformed},
 		{"version wraps", nil, append([]byte{tagOffset, 1, 'a', 1, 1, tagOffset, 1, 'b'}, 255, 255, 255, 255, 255, 255, 255, 255, 255, 1, 1), ErrMalformed},
-		{"version in a barrier", func(h *chunk.Header) { h.Type, h.Flags, h.Epoch = chunk.Delta, chunk.FlagEpochStart, 2 }, []byte{tagOffset, 1, 'a', 1, 1}, ErrMalformed},
+		{"version in a barrier", func(h *chunk.Header) {
+			h.Type = chunk.Delta
+			h.Flags = chunk.FlagEpochStart
+			h.Epoch = 2
+		}, []byte{tagOffset, 1, 'a', 1, 1}, ErrMalformed},
 		{"snapshot tag in a delta", nil, []byte{tagPublisher, 1, 'a', 1, 1}, ErrMalformed},
 		{"no part header", snapshotHeader, []byte{0, 0, 0}, ErrMalformed},
 		{"part 0 of 0", snapshotHeader, []byte{0, 0, 0, 0}, ErrMalformed},
@@ -393,7 +398,10 @@ func TestState_orderAndFailureLeaveItAlone(t *testing.T) {
 	}
 }
 
-func snapshotHeader(h *chunk.Header) { h.Type, h.Flags = chunk.Snapshot, partFlags(0, 1) }
+func snapshotHeader(h *chunk.Header) {
+	h.Type = chunk.Snapshot
+	h.Flags = partFlags(0, 1)
+}
 
 // TestState_partsAreBounded splits a big snapshot and puts it together again.
 func TestState_partsAreBounded(t *testing.T) {

@@ -1,7 +1,7 @@
 package tracking
 
-// entry is one reference (a consumer's or publisher's name) in a table. Its key is (major,
-// minor, ref): (LSN, 0) for a publisher, (epoch, version) for a stored offset.
+// entry is one consumer or publisher name in a table. Its key is (major, minor, ref): (LSN, 0) for a
+// publisher, (epoch, version) for a stored offset.
 type entry[V any] struct {
 	ref          string
 	major, minor uint64
@@ -61,7 +61,8 @@ func (t *table[V]) after(e *entry[V]) *entry[V] {
 // move gives e, which is in the table, a new key.
 func (t *table[V]) move(e *entry[V], major, minor uint64) {
 	unlink(e)
-	e.major, e.minor = major, minor
+	e.major = major
+	e.minor = minor
 	t.place(e)
 }
 
@@ -73,7 +74,9 @@ func (t *table[V]) add(ref string, major, minor uint64) *entry[V] {
 	} else {
 		t.free = e.next
 	}
-	e.ref, e.major, e.minor = ref, major, minor
+	e.ref = ref
+	e.major = major
+	e.minor = minor
 	t.byRef[ref] = e
 	t.refBytes += len(ref)
 	t.place(e)
@@ -87,7 +90,8 @@ func (t *table[V]) place(e *entry[V]) {
 	for at != &t.root && e.before(at) {
 		at = at.prev
 	}
-	e.prev, e.next = at, at.next
+	e.prev = at
+	e.next = at.next
 	at.next.prev = e
 	at.next = e
 }

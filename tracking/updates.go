@@ -13,7 +13,7 @@ import (
 type Update struct {
 	Ref    string
 	Offset chunk.Offset
-	// Forget says that the reference (the consumer name) was deleted; Offset is then 0.
+	// Forget says that the consumer name was deleted; Offset is then 0.
 	Forget  bool
 	Time    chunk.Timestamp // when it was stored
 	Epoch   chunk.Epoch     // the epoch of the leader that accepted it
@@ -186,15 +186,25 @@ func (it *Items) Next() bool {
 	i := Item{}
 	switch r.byte() {
 	case tagSequence:
-		i.Publisher, i.Ref, i.Value = true, r.ref(), r.uvarint()
+		i.Publisher = true
+		i.Ref = r.ref()
+		i.Value = r.uvarint()
 	case tagSequenceDefine:
-		i.Publisher, i.HasShort, i.Defines = true, true, true
-		i.Short, i.Ref, i.Value = r.uvarint(), r.ref(), r.uvarint()
+		i.Publisher = true
+		i.HasShort = true
+		i.Defines = true
+		i.Short = r.uvarint()
+		i.Ref = r.ref()
+		i.Value = r.uvarint()
 	case tagSequenceShort:
-		i.Publisher, i.HasShort = true, true
-		i.Short, i.Value = r.uvarint(), r.uvarint()
+		i.Publisher = true
+		i.HasShort = true
+		i.Short = r.uvarint()
+		i.Value = r.uvarint()
 	case tagSequenceForget:
-		i.Publisher, i.Forget, i.Ref = true, true, r.ref()
+		i.Publisher = true
+		i.Forget = true
+		i.Ref = r.ref()
 	case tagOwnerSet:
 		i = Item{Publisher: true, Owner: true, Ref: r.ref(), Value: r.uvarint()}
 	case tagOffset:
@@ -202,7 +212,8 @@ func (it *Items) Next() bool {
 		it.step(&i)
 		i.Value = r.uvarint()
 	case tagOffsetForget:
-		i.Forget, i.Ref = true, r.ref()
+		i.Forget = true
+		i.Ref = r.ref()
 		it.step(&i)
 	default:
 		r.failed = true
@@ -279,7 +290,9 @@ func (c *checker) check(i *Item) error {
 		return c.checkSequence(i)
 	}
 	if !c.updates {
-		c.updates, c.last, c.lastShort = true, nil, ""
+		c.updates = true
+		c.last = nil
+		c.lastShort = ""
 	}
 	if c.h.Has(chunk.FlagEpochStart) {
 		if i.Version != 0 || !c.rises(i.Ref) {
@@ -325,13 +338,15 @@ func (c *checker) checkSequence(i *Item) error {
 // rises tells whether ref comes after the last reference, and makes it the last.
 func (c *checker) rises(ref []byte) bool {
 	ok := string(c.last) < string(ref) && c.lastShort < string(ref)
-	c.last, c.lastShort = ref, ""
+	c.last = ref
+	c.lastShort = ""
 	return ok
 }
 
 func (c *checker) risesShort(ref string) bool {
 	ok := string(c.last) < ref && c.lastShort < ref
-	c.last, c.lastShort = nil, ref
+	c.last = nil
+	c.lastShort = ref
 	return ok
 }
 
@@ -363,7 +378,8 @@ func (s *State) applySequence(h *chunk.Header, i *Item) {
 		e = s.sequenceEntry(i.Ref, h.LSN)
 	case s.shorts.valid:
 		ref := s.shorts.refs[i.Short]
-		if e = s.publishers.byRef[ref]; e == nil {
+		e = s.publishers.byRef[ref]
+		if e == nil {
 			e = s.publishers.add(ref, uint64(h.LSN), 0)
 		} else {
 			s.publishers.move(e, uint64(h.LSN), 0)

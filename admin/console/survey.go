@@ -169,6 +169,6 @@ func (f *leaderStats) addReaders(consumers []lag.Consumer, most int) {
 	f.StoredOffsets = max(f.StoredOffsets, len(listed))
 	slices.SortStableFunc(listed, func(a, b *lag.Consumer) int { return cmp.Compare(b.Messages, a.Messages) })
 	for _, c := range listed[:min(len(listed), most)] {
-		f.Readers = append(f.Readers, admin.ReferenceOf(c))
+		f.Readers = append(f.Readers, admin.TrackingEntryOf(c))
 	}
 }

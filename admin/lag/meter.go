@@ -61,7 +61,8 @@ func (m *Meter) Sample(streams []Stream) Report {
 }
 
 func readBudget() (mayRead func() bool) {
-	reads, begin := 0, time.Now()
+	reads := 0
+	begin := time.Now()
 	return func() bool {
 		reads++
 		return reads <= readsMax && time.Since(begin) <= stepTimeout

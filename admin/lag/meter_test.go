@@ -55,7 +55,7 @@ func (l *fakeLog) AwaitTimestampAt(_ context.Context, o chunk.Offset) (chunk.Tim
 	return chunk.Timestamp(o - o%10), o - o%10 + 10, true, l.readErr
 }
 
-// Count pretends that the offsets 50 to 59 are a hole.
+// Count pretends that the offsets 50 to 59 are an offset gap.
 func (l *fakeLog) Count(from, to chunk.Offset) uint64 {
 	l.reads++
 	return uint64(to-from) - uint64(min(max(to, 50), 60)-min(max(from, 50), 60))
@@ -76,7 +76,9 @@ func TestMeter_leavesHolesOut(t *testing.T) {
 		{105, 110, "4/900 100/1000 ", 2},
 		{109, 110, "0/0 100/1000 ", 0},
 	} {
-		l.offsets, l.next, l.reads = []chunk.Offset{step.stored}, step.next, 0
+		l.offsets = []chunk.Offset{step.stored}
+		l.next = step.next
+		l.reads = 0
 		if got := describeLag(m.Measure([]Stream{s})[1]); got != step.want || l.reads != step.reads {
 			t.Errorf("at %d of %d: %q with %d reads, want %q with %d", step.stored, step.next, got, l.reads, step.want, step.reads)
 		}
@@ -127,10 +129,16 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 		{"a move to the next chunk", func() { l.offsets[0] = 19 }, "80/1980 87/1990 0/0 0/0 ", 1},
 		{"a move back", func() { l.offsets[0] = 0 }, "99/2000 87/1990 0/0 0/0 ", 1},
 		{"retention passes both", func() { l.first = 50 }, "50/1950 50/1950 0/0 0/0 ", 1},
-		{"a read fails", func() { l.offsets, l.readErr = []chunk.Offset{70}, io.ErrUnexpectedEOF }, "29/? ", 1},
+		{"a read fails", func() {
+			l.offsets = []chunk.Offset{70}
+			l.readErr = io.ErrUnexpectedEOF
+		}, "29/? ", 1},
 		{"it works again", func() { l.readErr = nil }, "29/1930 ", 1},
 		{"the clock is behind", func() { l.now = 5 }, "29/0 ", 0},
-		{"two are expected, one has stored", func() { l.now, s.Expected = 2000, []string{"0", "1"} }, "29/1930 50/1950 ", 1},
+		{"two are expected, one has stored", func() {
+			l.now = 2000
+			s.Expected = []string{"0", "1"}
+		}, "29/1930 50/1950 ", 1},
 		{"another node leads", func() { l.deposed = true }, "", 0},
 	} {
 		l.reads = 0
@@ -139,7 +147,8 @@ func TestMeter_readsOnlyWhatHasChanged(t *testing.T) {
 			t.Errorf("%s: %q after %d reads, want %q after %d", step.name, got, l.reads, step.want, step.reads)
 		}
 	}
-	if m.Measure(nil); len(m.streams) != 0 {
+	m.Measure(nil)
+	if len(m.streams) != 0 {
 		t.Error("the meter remembers a stream that is gone")
 	}
 }
@@ -153,8 +162,10 @@ func TestMeter_20000MovingConsumersTakeTurns(t *testing.T) {
 		var m Meter
 		var report Report
 		for round := range chunk.Offset(10) {
-			l.reads, l.offsets = 0, []chunk.Offset{10 * round, 500 + 10*round}
-			if report = m.Measure(streams); l.reads != 2000 {
+			l.reads = 0
+			l.offsets = []chunk.Offset{10 * round, 500 + 10*round}
+			report = m.Measure(streams)
+			if l.reads != 2000 {
 				t.Fatalf("round %d made %d reads", round, l.reads)
 			}
 		}
@@ -196,11 +207,17 @@ func TestMeter_samplesAskOnlyWhatHasChanged(t *testing.T) {
 			questions int
 		}{
 			{"no consumer", func() {}, "", 0},
-			{"an offset", func() { l.next, l.offsets = 20, []chunk.Offset{1} }, "18/? ", 1},
+			{"an offset", func() {
+				l.next = 20
+				l.offsets = []chunk.Offset{1}
+			}, "18/? ", 1},
 			{"no change", func() {}, "18/? ", 0},
 			{"another partition has a consumer", func() { s.Expected = []string{"a"} }, "18/? 20/? ", 1},
 			{"it subscribes", func() { s.Subscribed = map[string]chunk.Offset{"a": 15} }, "18/? 5/? ", 1},
-			{"the replica hangs", func() { l.next, l.stuck = 21, true }, "18/? 5/? ", 1},
+			{"the replica hangs", func() {
+				l.next = 21
+				l.stuck = true
+			}, "18/? 5/? ", 1},
 			{"it still hangs", func() { l.next = 22 }, "18/? 5/? ", 0},
 		} {
 			l.questions = 0

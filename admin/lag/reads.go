@@ -52,7 +52,8 @@ func read(lookups []lookup, mayRead func() bool, withAges bool) {
 	noWait, cancel := context.WithCancel(context.Background())
 	cancel()
 	for _, l := range lookups {
-		m, c := l.stream, l.consumer
+		m := l.stream
+		c := l.consumer
 		if !m.knowsGaps(c) {
 			if !mayRead() {
 				continue
@@ -75,7 +76,8 @@ func awaitBucket(lookups []lookup) {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
 	for _, l := range lookups {
-		m, c := l.stream, l.consumer
+		m := l.stream
+		c := l.consumer
 		requested := c.measured == m.round && !c.span.holds(c.unread) && !c.span.failed
 		if requested && ctx.Err() == nil {
 			m.readAge(ctx, c)

@@ -30,7 +30,8 @@ func (list Sightings) with(next chunk.Offset, now chunk.Timestamp) Sightings {
 	if len(list) <= sightingsMax {
 		return list
 	}
-	drop, least := 1, math.Inf(1) // the one that leaves the shortest interval for its age
+	drop := 1 // the one that leaves the shortest interval for its age
+	least := math.Inf(1)
 	for i := 1; i < len(list)-1; i++ {
 		if share := float64(list[i+1].at-list[i-1].at) / float64(max(now-list[i+1].at, 1)); share < least {
 			drop = i

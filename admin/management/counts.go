@@ -133,7 +133,7 @@ func (c counts) tracking(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	references, err := c.Server.Streams.References(r, stream)
+	references, err := c.Server.Streams.TrackingEntries(r, stream)
 	values := map[string]object{admin.KindOffset: {}, admin.KindWriter: {}}
 	for _, reference := range references {
 		if reference.State != admin.StateUnstored {

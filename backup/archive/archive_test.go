@@ -235,7 +235,7 @@ func TestMalformed_isRefusedDespiteGoodChecksums(t *testing.T) {
 		"left over":                func(b *Batch) { b.Chunks[0].Records = 2 },
 		"cut short":                func(b *Batch) { b.Chunks[4].Entries = 2 },
 		"offset 100 has an offset": func(b *Batch) { b.Chunks[0].Hole = 101 },
-		"fields":                   func(b *Batch) { b.Offsets[0].Reference = "" },
+		"fields":                   func(b *Batch) { b.Offsets[0].ConsumerName = "" },
 		"digest":                   func(b *Batch) { b.Description.Digest = "sha256:0" },
 	} {
 		var file bytes.Buffer
@@ -277,7 +277,7 @@ func TestScan_until(t *testing.T) {
 		must(t, err)
 		got := fmt.Sprintf("next %d, offsets %d %d", c.Next, c.Offsets[0].Offset, c.Offsets[1].Offset)
 		for _, s := range c.Sequences {
-			got += fmt.Sprintf(", %s %d", s.Reference, s.Sequence)
+			got += fmt.Sprintf(", %s %d", s.PublisherName, s.Sequence)
 		}
 		if got != want {
 			t.Errorf("until %d: got %s, want %s", until, got, want)

@@ -38,7 +38,7 @@ func (c Checkpoint) Complete() bool {
 func (c Checkpoint) Rewind(newest []Offset, first chunk.Offset) []Offset {
 	earlier := slices.Clone(newest)
 	for i, o := range earlier {
-		if safe, moved := c[NameDigest(o.Reference)]; moved {
+		if safe, moved := c[NameDigest(o.ConsumerName)]; moved {
 			earlier[i].Offset = safe
 		}
 	}

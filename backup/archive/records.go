@@ -26,16 +26,16 @@ type Chunk struct {
 // Mark is the last publishing id of one publisher in a chunk. A mark with both a publisher name and an
 // alias (a short id for it) defines that alias, and later marks may have only the alias.
 type Mark struct {
-	Reference string
-	Alias     uint32 // 0 for none
-	Sequence  uint64
+	PublisherName string
+	Alias         uint32 // 0 for none
+	Sequence      uint64
 }
 
 // Offset is a consumer's stored offset. For a consumer that begins at offset 0 and has stored nothing yet, it holds
 // the marker tracking.AtStart.
 type Offset struct {
-	Reference string
-	Offset    chunk.Offset
+	ConsumerName string
+	Offset       chunk.Offset
 }
 
 // AtStart reports whether the consumer begins at offset 0, and so has no offset. A file with such a record needs
@@ -44,9 +44,9 @@ func (o Offset) AtStart() bool { return o.Offset == tracking.AtStart }
 
 // Sequence is a publisher's last publishing id.
 type Sequence struct {
-	Reference string
-	Sequence  uint64
-	LSN       chunk.LSN // no later chunk has a message of the publisher
+	PublisherName string
+	Sequence      uint64
+	LSN           chunk.LSN // no later chunk has a message of the publisher
 }
 
 // Description tells which stream a file holds.
@@ -157,14 +157,14 @@ func (b *Batch) encode(e *encoder) {
 	}
 	for _, o := range b.Offsets {
 		if o.AtStart() {
-			e.record(kindAtStart, appendShort(nil, o.Reference), nil)
+			e.record(kindAtStart, appendShort(nil, o.ConsumerName), nil)
 		} else {
-			e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.Reference), nil)
+			e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.ConsumerName), nil)
 		}
 	}
 	for _, s := range b.Sequences {
 		numbers := be.AppendUint64(be.AppendUint64(nil, s.Sequence), uint64(s.LSN))
-		e.record(kindSequence, appendShort(numbers, s.Reference), nil)
+		e.record(kindSequence, appendShort(numbers, s.PublisherName), nil)
 	}
 	if b.Description != nil {
 		e.json(kindEnd, b.Description)
@@ -194,11 +194,11 @@ func (b *Batch) readRecord(d *decoder) error {
 		b.Chunks = append(b.Chunks, c)
 		err = c.Check()
 	case kindOffset:
-		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), Reference: readReference(&f)})
+		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), ConsumerName: readReference(&f)})
 	case kindAtStart:
-		b.Offsets = append(b.Offsets, Offset{Offset: tracking.AtStart, Reference: readReference(&f)})
+		b.Offsets = append(b.Offsets, Offset{Offset: tracking.AtStart, ConsumerName: readReference(&f)})
 	case kindSequence:
-		b.Sequences = append(b.Sequences, Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), Reference: readReference(&f)})
+		b.Sequences = append(b.Sequences, Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), PublisherName: readReference(&f)})
 	case kindEnd:
 		b.Description = &Description{}
 		err = json.Unmarshal(f.Bytes(len(payload)), b.Description)
@@ -219,7 +219,7 @@ func (c *Chunk) Size() int {
 	const fixedBytes, markBytes = 72, 13
 	size := fixedBytes + len(c.Filter) + len(c.Data)
 	for _, m := range c.Marks {
-		size += markBytes + len(m.Reference)
+		size += markBytes + len(m.PublisherName)
 	}
 	return size
 }
@@ -252,7 +252,7 @@ func (c *Chunk) encode(e *encoder) {
 	b = append(be.AppendUint64(b, uint64(c.LSN)), lost)
 	b = be.AppendUint32(b, uint32(len(c.Marks)))
 	for _, m := range c.Marks {
-		b = appendShort(be.AppendUint32(be.AppendUint64(b, m.Sequence), m.Alias), m.Reference)
+		b = appendShort(be.AppendUint32(be.AppendUint64(b, m.Sequence), m.Alias), m.PublisherName)
 	}
 	e.record(kind, appendContentHead(b, &c.Content), c.Data)
 }
@@ -289,7 +289,7 @@ func readChunkAfterGap(f *fields.Reader) Chunk {
 func readChunk(f *fields.Reader) Chunk {
 	c := Chunk{LSN: chunk.LSN(f.U64()), MarksLost: f.U8() != 0}
 	for n := f.U32(); n > 0 && !f.Failed(); n-- {
-		c.Marks = append(c.Marks, Mark{Sequence: f.U64(), Alias: f.U32(), Reference: f.Text()})
+		c.Marks = append(c.Marks, Mark{Sequence: f.U64(), Alias: f.U32(), PublisherName: f.Text()})
 	}
 	c.Content = chunk.Content{
 		BaseOffset: chunk.Offset(f.U64()), Timestamp: chunk.Timestamp(f.U64()),

@@ -65,12 +65,12 @@ func (s *Marks) Follow(c *Chunk) {
 		clear(s.Sequences)
 	}
 	for _, m := range c.Marks {
-		if m.Reference == "" {
-			m.Reference = s.aliases[m.Alias]
+		if m.PublisherName == "" {
+			m.PublisherName = s.aliases[m.Alias]
 		} else if m.Alias != 0 {
-			s.aliases[m.Alias] = m.Reference
+			s.aliases[m.Alias] = m.PublisherName
 		}
-		s.Sequences[m.Reference] = m.Sequence
+		s.Sequences[m.PublisherName] = m.Sequence
 	}
 }
 
@@ -85,7 +85,7 @@ func (r *rewinder) rewind(c *Contents) {
 	for _, s := range c.Sequences {
 		known := s.LSN < r.lowest
 		if !known {
-			s.Sequence, known = r.marks.Sequences[s.Reference]
+			s.Sequence, known = r.marks.Sequences[s.PublisherName]
 		}
 		if known {
 			sequences = append(sequences, s)
@@ -111,11 +111,11 @@ func (c *Contents) RewindOffsets() {
 func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
 	resumed := make(map[string]chunk.Offset, len(earlier))
 	for _, o := range earlier {
-		resumed[o.Reference] = o.ResumesAt()
+		resumed[o.ConsumerName] = o.ResumesAt()
 	}
 	lowered := slices.Clone(newest)
 	for i, o := range lowered {
-		if at := max(resumed[o.Reference], first); at < o.ResumesAt() {
+		if at := max(resumed[o.ConsumerName], first); at < o.ResumesAt() {
 			lowered[i].Offset = tracking.Before(at)
 		}
 	}

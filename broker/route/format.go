@@ -154,24 +154,24 @@ func decodeClosed(body []byte) (publishers []uint64, err error) {
 	return publishers, endOf(&r)
 }
 
-// stored is one offset in methodStore. Only the leader of its epoch takes it. Otherwise a delayed
+// offsetUpdate is one offset in methodStore. Only the leader of its epoch takes it. Otherwise a delayed
 // offset could overwrite one that the client has since stored with a newer leader.
-type stored struct {
-	stream    chunk.Incarnation
-	epoch     chunk.Epoch
-	since     uint64 // lets the leader detect a newer store; see replication.Origin
-	offset    chunk.Offset
-	reference string
+type offsetUpdate struct {
+	stream       chunk.Incarnation
+	epoch        chunk.Epoch
+	since        uint64 // lets the leader detect a newer store; see replication.Origin
+	offset       chunk.Offset
+	consumerName string
 }
 
-func (s *stored) append(body []byte) []byte {
-	return appendText(appendU64(body, uint64(s.stream), uint64(s.epoch), s.since, uint64(s.offset)), s.reference)
+func (s *offsetUpdate) append(body []byte) []byte {
+	return appendText(appendU64(body, uint64(s.stream), uint64(s.epoch), s.since, uint64(s.offset)), s.consumerName)
 }
 
-func decodeStored(body []byte) (list []stored, err error) {
+func decodeStored(body []byte) (list []offsetUpdate, err error) {
 	r := fields.NewReader(body)
 	for r.More() {
-		list = append(list, stored{chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.U64(), chunk.Offset(r.U64()), r.Text()})
+		list = append(list, offsetUpdate{chunk.Incarnation(r.U64()), chunk.Epoch(r.U64()), r.U64(), chunk.Offset(r.U64()), r.Text()})
 	}
 	return list, endOf(&r)
 }

@@ -64,18 +64,18 @@ func leaderOf(stream *catalog.Stream) tracking.Leader {
 }
 
 // has reports whether an offset for the consumer name still waits for a leader.
-func (sender *offsetSender) has(stream chunk.Incarnation, reference string) bool {
+func (sender *offsetSender) has(stream chunk.Incarnation, consumerName string) bool {
 	if sender.held.Load() == 0 {
 		return false
 	}
 	sender.mu.Lock()
 	defer sender.mu.Unlock()
-	return sender.outbox.Has(stream, reference)
+	return sender.outbox.Has(stream, consumerName)
 }
 
 // put queues an offset store. It blocks the connection while the outbox is full and a leader's answer
 // is about to free space.
-func (sender *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, reference string, offset chunk.Offset) error {
+func (sender *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, consumerName string, offset chunk.Offset) error {
 	sender.mu.Lock()
 	for sender.outbox.Crowded() {
 		capacity := sender.progress.Next()
@@ -86,7 +86,7 @@ func (sender *offsetSender) put(w *wait.Waiter, stream *catalog.Stream, referenc
 		sender.mu.Lock()
 	}
 	defer sender.mu.Unlock()
-	sender.outbox.Put(stream.Incarnation, leaderOf(stream), reference, offset, sender.nowLocked())
+	sender.outbox.Put(stream.Incarnation, leaderOf(stream), consumerName, offset, sender.nowLocked())
 	sender.held.Store(int64(sender.outbox.Len()))
 	if !sender.running {
 		sender.running = true
@@ -146,11 +146,12 @@ func (sender *offsetSender) send(batches []tracking.Batch) {
 		default:
 			r := fresh[node]
 			for _, h := range p.Stores {
-				s := stored{stream: p.Stream, epoch: p.To.Epoch, since: h.Since, offset: h.Offset, reference: h.Ref}
+				s := offsetUpdate{stream: p.Stream, epoch: p.To.Epoch, since: h.Since, offset: h.Offset, consumerName: h.Ref}
 				r.body = s.append(r.body)
 			}
 			r.batches = append(r.batches, p)
-			if fresh[node] = r; len(r.body) >= requestBytes {
+			fresh[node] = r
+			if len(r.body) >= requestBytes {
 				sender.ask(node, methodStore, r.body, r.batches...)
 				delete(fresh, node)
 			}
@@ -227,7 +228,7 @@ func (sender *offsetSender) answered(receipt tracking.Receipt, batches ...tracki
 // await waits until the offset stores made before the call have reached a leader or were dropped, and reports whether
 // none is left. Stream 0 selects all streams, and an empty reference all consumer names. Unless waitIfStuck is set,
 // await gives up as soon as the leader does not answer.
-func (sender *offsetSender) await(stream chunk.Incarnation, reference string, waitIfStuck bool, limit time.Duration, cancel <-chan struct{}) bool {
+func (sender *offsetSender) await(stream chunk.Incarnation, consumerName string, waitIfStuck bool, limit time.Duration, cancel <-chan struct{}) bool {
 	if sender.held.Load() == 0 {
 		return true
 	}
@@ -238,7 +239,7 @@ func (sender *offsetSender) await(stream chunk.Incarnation, reference string, wa
 	for {
 		progress := sender.progress.Next()
 		sender.mu.Lock()
-		waiting, stuck := sender.outbox.Waiting(stream, reference, serial)
+		waiting, stuck := sender.outbox.Waiting(stream, consumerName, serial)
 		sender.mu.Unlock()
 		if !waiting || stuck && !waitIfStuck {
 			return !waiting
@@ -255,14 +256,14 @@ func (sender *offsetSender) await(stream chunk.Incarnation, reference string, wa
 
 // StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
 // keep the reference's memory.
-func (t *Target) StoreOffset(reference string, offset chunk.Offset) error {
+func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
 	offsets := t.router.offsets
-	if t.replica != nil && !offsets.has(t.Stream.Incarnation, reference) {
-		if err := t.replica.StoreOffset(reference, offset); !errors.Is(err, replication.ErrNotLeader) {
+	if t.replica != nil && !offsets.has(t.Stream.Incarnation, consumerName) {
+		if err := t.replica.StoreOffset(consumerName, offset); !errors.Is(err, replication.ErrNotLeader) {
 			return err
 		}
 	}
-	return offsets.put(t.waiter, t.Stream, reference, offset)
+	return offsets.put(t.waiter, t.Stream, consumerName, offset)
 }
 
 // Storer returns the destination for a stream's offset stores, which is normally its leader. During an election it

@@ -95,7 +95,7 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 // StoreFirst stores an offset under a consumer name unless that name already has one, and waits for the commit. All
 // nodes must support metadata version 5 (release 0.4).
 func (t *Target) StoreFirst(consumerName string, value chunk.Offset) error {
-	one := stored{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, reference: consumerName}
+	one := offsetUpdate{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, consumerName: consumerName}
 	if t.peer != nil {
 		_, err := t.peer.call(t.waiter, methodStoreFirst, one.append(nil))
 		return err
@@ -119,8 +119,8 @@ func (s *Server) storeFirst(body []byte, reply replyFunc) {
 	storeFirst(replica, list[0], func(err error) { reply.with(nil, err) })
 }
 
-func storeFirst(replica Replica, one stored, done func(error)) {
-	change := replication.TrackingChange{Reference: one.reference, Offset: one.offset, New: true}
+func storeFirst(replica Replica, one offsetUpdate, done func(error)) {
+	change := replication.TrackingChange{Reference: one.consumerName, Offset: one.offset, New: true}
 	replica.BeginChangeTracking([]replication.TrackingChange{change}, func(_ []string, err error) { done(err) })
 }
 

@@ -193,7 +193,7 @@ func (s *Server) store(node string, body []byte) (receipts []byte, err error) {
 			continue
 		}
 		from := replication.Origin{Node: node, Epoch: one.epoch, Since: one.since}
-		position, refused := replica.StoreOffsetFrom(from, one.reference, one.offset)
+		position, refused := replica.StoreOffsetFrom(from, one.consumerName, one.offset)
 		if refused != nil {
 			err = refused
 			s.refusedAt.Store(new(time.Now()))

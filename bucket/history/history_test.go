@@ -38,7 +38,7 @@ func (w *world) varied() {
 	afterGap.BaseOffset += 1e12
 	w.add(78, 5000)
 	w.chunks[3].Filter = bytes.Repeat([]byte{5}, 255)
-	w.chunks[4].Marks = []archive.Mark{{Reference: "plain", Sequence: 1 << 60}, {Reference: "a long reference", Alias: 1, Sequence: 2}}
+	w.chunks[4].Marks = []archive.Mark{{PublisherName: "plain", Sequence: 1 << 60}, {PublisherName: "a long reference", Alias: 1, Sequence: 2}}
 	w.chunks[5].Marks = []archive.Mark{{Alias: 1, Sequence: 3}}
 	w.chunks[6].MarksLost = true
 	w.save(0, 100)
@@ -474,7 +474,7 @@ func TestSaved_firm(t *testing.T) {
 // FuzzPart gives a load one record with a right checksum. It must fail, or build valid chunks.
 func FuzzPart(f *testing.F) {
 	sample := archive.Batch{Chunks: []archive.Chunk{{
-		Content: chunk.Content{Entries: 1, Records: 1, Data: make([]byte, 4), Filter: make([]byte, 16)}, Marks: []archive.Mark{{Reference: "r", Alias: 1}},
+		Content: chunk.Content{Entries: 1, Records: 1, Data: make([]byte, 4), Filter: make([]byte, 16)}, Marks: []archive.Mark{{PublisherName: "r", Alias: 1}},
 	}}}
 	body := sample.Encode()
 	f.Add(byte('C'), body[12+archive.HeadBytes:len(body)-4])

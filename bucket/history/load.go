@@ -231,10 +231,10 @@ func (l *load) add(c *archive.Chunk, space []byte) {
 func (l *load) encodeMarks(c *archive.Chunk) bool {
 	l.trailer = l.trailer[:0]
 	for _, m := range c.Marks {
-		if m.Reference == "" && m.Alias == 0 {
+		if m.PublisherName == "" && m.Alias == 0 {
 			return false
 		}
-		item := tracking.Item{Ref: []byte(m.Reference), HasShort: m.Alias > 0, Short: uint64(m.Alias) - 1, Value: m.Sequence}
+		item := tracking.Item{Ref: []byte(m.PublisherName), HasShort: m.Alias > 0, Short: uint64(m.Alias) - 1, Value: m.Sequence}
 		l.trailer = tracking.AppendSequence(l.trailer, item)
 	}
 	return !c.MarksLost

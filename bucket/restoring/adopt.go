@@ -37,7 +37,8 @@ func (st *State) Adopt(ctx context.Context, p *Plan) (_ *Adoption, err error) {
 	if a.state, err = p.savedState(ctx); err != nil {
 		return nil, err
 	}
-	pieces, next := a.takePieces(p), p.first
+	pieces := a.takePieces(p)
+	next := p.first
 	if len(pieces) > 0 {
 		next = pieces[len(pieces)-1].Next
 	}
@@ -168,7 +169,8 @@ func (a *Adoption) Scan(ctx context.Context, visit func(*archive.Chunk) error) (
 	if err != nil {
 		return nil, err
 	}
-	whole, offsets := *a.state, uint64(log.Next-a.Stored.First)
+	whole := *a.state
+	offsets := uint64(log.Next - a.Stored.First)
 	whole.Extent = archive.Extent{First: a.Stored.First, Next: log.Next, Bytes: size.Bytes, GapOffsets: offsets - min(offsets, size.Messages)}
 	return &whole, nil
 }

@@ -66,7 +66,7 @@ func TestAdopt(t *testing.T) {
 			f.must(err)
 			got := fmt.Sprintf("history %d-%d, log %d-%d, epoch %d", a.Stored.First, a.Stored.Next, a.LogFirst, next, a.Stored.Since)
 			for _, q := range c.Sequences {
-				got += fmt.Sprintf(" %s=%d", q.Reference, q.Sequence)
+				got += fmt.Sprintf(" %s=%d", q.PublisherName, q.Sequence)
 			}
 			for _, d := range a.Damaged {
 				got += ", " + d.Error()

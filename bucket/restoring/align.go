@@ -70,9 +70,9 @@ type Offsets struct {
 
 // Rewind moves one consumer back. From and To are the offsets that it would read next.
 type Rewind struct {
-	Reference string
-	From, To  chunk.Offset
-	Messages  uint64
+	ConsumerName string
+	From, To     chunk.Offset
+	Messages     uint64
 }
 
 // LimitOffsets makes Scan return no stored offset that is above the consumer's offset at a time.
@@ -95,7 +95,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	}
 	for i, o := range limited {
 		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {
-			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Reference, from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
+			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.ConsumerName, from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
 		}
 	}
 	return limited, nil

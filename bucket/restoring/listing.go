@@ -73,8 +73,7 @@ func (l *Listing) manifests() []layout.Manifest {
 	return withFlawed(l.own.Manifests, l.own.Flawed, layout.ParseManifest)
 }
 
-// A piece is a part (a file of chunks) or a restore point (a snapshot of the stream's state, with
-// its newest chunks). If it has neither, it stands for an offset gap.
+// A piece is a part or a restore point. If it has neither, it stands for an offset gap.
 type piece struct {
 	// Range holds the offsets of the object. In a plan it holds those that are taken from it.
 	layout.Range
@@ -172,7 +171,8 @@ const manifestLagMillis = 10 * 60 * 1000
 // were created or undeleted after the manifest come in the order of their age. The rest were deleted.
 func (l *Listing) unnamed(m layout.Manifest, named map[chunk.Incarnation]bool, until chunk.Timestamp) (created, deleted []chunk.Incarnation) {
 	type span struct{ first, last int64 }
-	clocks, now := map[chunk.Incarnation]span{}, m.ClockMillis
+	clocks := map[chunk.Incarnation]span{}
+	now := m.ClockMillis
 	for _, i := range l.streams() {
 		points := l.restorePoints(i)
 		if at := lastIndex(points, func(c piece) bool { return c.time <= until }); at >= 0 {

@@ -23,7 +23,7 @@ type Bounds struct {
 	From, Before chunk.Offset
 }
 
-// Basis says where a stream's stored offsets and sequences (the publishers' last publishing ids) come from.
+// Basis says where a stream's stored offsets and sequences come from.
 type Basis int
 
 const (
@@ -89,9 +89,9 @@ type Plan struct {
 // a repeated run takes the same, even if the bucket has grown.
 type Origin struct {
 	Cluster string
-	// Request is a checksum of the flags that decide the result.
-	Request uint32
-	Stream  chunk.Incarnation
+	// FlagsChecksum covers the flags that decide the result.
+	FlagsChecksum uint32
+	Stream        chunk.Incarnation
 	// Manifest and RestorePoint are checksums, or 0 for none.
 	Manifest, RestorePoint uint32
 	First, Next            chunk.Offset
@@ -100,12 +100,12 @@ type Origin struct {
 const originForm = layout.OriginPrefix + "%16s/%08x/%016x/%08x/%08x/%x-%x"
 
 func (o Origin) String() string {
-	return fmt.Sprintf(originForm, o.Cluster, o.Request, uint64(o.Stream), o.Manifest, o.RestorePoint, uint64(o.First), uint64(o.Next))
+	return fmt.Sprintf(originForm, o.Cluster, o.FlagsChecksum, uint64(o.Stream), o.Manifest, o.RestorePoint, uint64(o.First), uint64(o.Next))
 }
 
 // ParseOrigin reverses Origin.String.
 func ParseOrigin(text string) (o Origin, ok bool) {
-	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.Request, (*uint64)(&o.Stream), &o.Manifest, &o.RestorePoint, (*uint64)(&o.First), (*uint64)(&o.Next))
+	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.FlagsChecksum, (*uint64)(&o.Stream), &o.Manifest, &o.RestorePoint, (*uint64)(&o.First), (*uint64)(&o.Next))
 	return o, err == nil && layout.IsCluster(o.Cluster) && o.First <= o.Next && o.String() == text
 }
 
@@ -239,7 +239,9 @@ func (p *Plan) accept(lost chunk.Holes, l *Listing) {
 		return
 	}
 	p.accepted = lost
-	all, at, end := p.candidates(l, l.parts(p.Stream)), p.first, p.pieces[len(p.pieces)-1].Next
+	all := p.candidates(l, l.parts(p.Stream))
+	at := p.first
+	end := p.pieces[len(p.pieces)-1].Next
 	p.pieces = nil
 	for _, h := range lost {
 		for _, bound := range []chunk.Offset{h.From, h.To} {

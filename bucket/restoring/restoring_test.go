@@ -146,7 +146,7 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 		c := &archive.Chunk{LSN: chunk.LSN(o + 1 - f.logFirst), Marks: []archive.Mark{{Alias: 1, Sequence: uint64(o + 1)}}}
 		c.Content = chunk.Content{BaseOffset: o, Timestamp: f.timeOf(o), Entries: 1, Records: 1, Data: []byte{0, 0, 0, 1, byte(o)}}
 		if o == 0 {
-			c.Marks = []archive.Mark{{Reference: "writer", Alias: 1, Sequence: 1}, {Reference: "idle", Sequence: 77}}
+			c.Marks = []archive.Mark{{PublisherName: "writer", Alias: 1, Sequence: 1}, {PublisherName: "idle", Sequence: 77}}
 		}
 		f.must(w.Add(c))
 	}
@@ -154,8 +154,8 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 	if isRestorePoint && next > 0 {
 		end.Description.Gaps = f.skips
 		end.Description.Checkpoint = f.checkpoint
-		end.Offsets = []archive.Offset{{Reference: "reader", Offset: next - 1}}
-		end.Sequences = []archive.Sequence{{Reference: "idle", Sequence: 77, LSN: 1}, {Reference: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
+		end.Offsets = []archive.Offset{{ConsumerName: "reader", Offset: next - 1}}
+		end.Sequences = []archive.Sequence{{PublisherName: "idle", Sequence: 77, LSN: 1}, {PublisherName: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
 		end.Description.LogFirst = f.logFirst
 	}
 	_, err := w.Finish(end)
@@ -221,13 +221,13 @@ func restored(ctx context.Context, s *Source, q Query) string {
 	text := fmt.Sprintf("%d-%d", c.First, c.Next)
 	for _, o := range c.Offsets {
 		if o.AtStart() {
-			text += " " + o.Reference + "@start"
+			text += " " + o.ConsumerName + "@start"
 		} else {
-			text += fmt.Sprintf(" %s@%d", o.Reference, o.Offset)
+			text += fmt.Sprintf(" %s@%d", o.ConsumerName, o.Offset)
 		}
 	}
 	for _, q := range c.Sequences {
-		text += fmt.Sprintf(" %s=%d", q.Reference, q.Sequence)
+		text += fmt.Sprintf(" %s=%d", q.PublisherName, q.Sequence)
 	}
 	if c.GapOffsets > 0 {
 		text += fmt.Sprint(" holes ", c.GapOffsets)

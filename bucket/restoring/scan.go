@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// pass is one run over a plan's pieces: the parts (files of chunks) and restore points that make up a stream.
+// pass is one run over a plan's pieces: the parts and restore points that make up a stream.
 type pass struct {
 	*Plan
 	visit func(*archive.Chunk) error
@@ -157,14 +157,14 @@ func (s *pass) sequences() (list []archive.Sequence) {
 		maps.Copy(all, s.marks.Sequences)
 	}
 	for _, q := range s.state.Sequences {
-		_, marked := all[q.Reference]
+		_, marked := all[q.PublisherName]
 		if s.Basis == EarlierRestorePoint && !marked || s.Basis != EarlierRestorePoint && s.holds(q) {
-			all[q.Reference] = q.Sequence
+			all[q.PublisherName] = q.Sequence
 		}
 	}
-	for _, reference := range slices.Sorted(maps.Keys(all)) {
-		if reference != "" { // a mark whose alias is unknown
-			list = append(list, archive.Sequence{Reference: reference, Sequence: all[reference]})
+	for _, publisherName := range slices.Sorted(maps.Keys(all)) {
+		if publisherName != "" { // a mark whose alias is unknown
+			list = append(list, archive.Sequence{PublisherName: publisherName, Sequence: all[publisherName]})
 		}
 	}
 	return list

@@ -303,7 +303,8 @@ func (s *Source) readAll(ctx context.Context, pieces []piece) iter.Seq2[*piece, 
 		var ahead []chan content
 		for i := range pieces {
 			for len(ahead) < min(readAhead, len(pieces)-i) {
-				p, done := &pieces[i+len(ahead)], make(chan content, 1)
+				p := &pieces[i+len(ahead)]
+				done := make(chan content, 1)
 				ahead = append(ahead, done)
 				if p.isGap() {
 					done <- content{}

@@ -178,7 +178,8 @@ func (s *Source) stateOfOne(ctx context.Context, q Query) (*State, error) {
 
 // loadManifest takes the last manifest at or before the time, or else the oldest.
 func (st *State) loadManifest(ctx context.Context) (layout.Manifest, error) {
-	all, q := st.listing.manifests(), &st.query
+	all := st.listing.manifests()
+	q := &st.query
 	if len(all) == 0 {
 		return layout.Manifest{}, st.passOver(&Damage{Key: layout.ManifestsPrefix, Why: "is empty, so users, policies and super streams are unknown"})
 	}
@@ -293,7 +294,9 @@ func (st *State) describe(ctx context.Context, streams []chunk.Incarnation) (fou
 // add adds a stream that was created after the manifest. It replaces an older stream of the same name, unless an
 // earlier run has begun to restore that one.
 func (st *State) add(stream Stream) {
-	f, vhost, name := st.Definitions, stream.VHost, stream.Name
+	f := st.Definitions
+	vhost := stream.VHost
+	name := stream.Name
 	if at := slices.IndexFunc(st.Streams, func(s Stream) bool { return s.VHost == vhost && s.Name == name }); at >= 0 {
 		if st.begun(st.Streams[at].Incarnation) == nil {
 			st.Streams[at], stream = stream, st.Streams[at]
@@ -323,7 +326,8 @@ var ErrRestorePointGone = errors.New("the bucket no longer has the state with wh
 
 // Plan returns nil if the stream has no object. Errors: ErrRestorePointGone, ErrStore.
 func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
-	l, i := st.listing, stream.Incarnation
+	l := st.listing
+	i := stream.Incarnation
 	if l == nil {
 		if l, err = st.source.list(ctx, layout.RestorePointsOf(i), layout.PartsOf(i)); err != nil {
 			return nil, err

@@ -35,7 +35,7 @@ type markAt struct {
 func newTail(p *Plan, state *archive.Contents) *tail {
 	t := &tail{plan: p, state: state, saved: map[markAt]string{}, raised: map[string]uint64{}, unnamed: map[uint32]uint64{}}
 	for _, q := range state.Sequences {
-		t.saved[markAt{q.LSN, q.Sequence}] = q.Reference
+		t.saved[markAt{q.LSN, q.Sequence}] = q.PublisherName
 	}
 	return t
 }
@@ -86,16 +86,16 @@ func (t *tail) follow(c *archive.Chunk) {
 	unsaved := c.BaseOffset >= t.plan.sure
 	for _, m := range slices.Backward(c.Marks) {
 		later, sought := t.unnamed[m.Alias]
-		if sought && !unsaved && m.Reference == "" {
-			m.Reference = t.publisherOf(c, m)
+		if sought && !unsaved && m.PublisherName == "" {
+			m.PublisherName = t.publisherOf(c, m)
 		}
 		switch {
-		case sought && m.Reference != "":
-			t.raise(m.Reference, later)
+		case sought && m.PublisherName != "":
+			t.raise(m.PublisherName, later)
 			delete(t.unnamed, m.Alias)
 		case sought || !unsaved:
-		case m.Reference != "":
-			t.raise(m.Reference, m.Sequence)
+		case m.PublisherName != "":
+			t.raise(m.PublisherName, m.Sequence)
 		case m.Alias != 0:
 			t.unnamed[m.Alias] = m.Sequence
 		}
@@ -115,18 +115,18 @@ func (t *tail) publisherOf(c *archive.Chunk, m archive.Mark) string {
 }
 
 // raise keeps a publisher's first value, which is the newest.
-func (t *tail) raise(reference string, sequence uint64) {
-	if _, known := t.raised[reference]; !known {
-		t.raised[reference] = sequence
+func (t *tail) raise(publisherName string, sequence uint64) {
+	if _, known := t.raised[publisherName]; !known {
+		t.raised[publisherName] = sequence
 	}
 }
 
 func (t *tail) sequences() (list []archive.Sequence) {
 	for _, q := range t.state.Sequences {
-		t.raise(q.Reference, q.Sequence)
+		t.raise(q.PublisherName, q.Sequence)
 	}
-	for _, reference := range slices.Sorted(maps.Keys(t.raised)) {
-		list = append(list, archive.Sequence{Reference: reference, Sequence: t.raised[reference]})
+	for _, publisherName := range slices.Sorted(maps.Keys(t.raised)) {
+		list = append(list, archive.Sequence{PublisherName: publisherName, Sequence: t.raised[publisherName]})
 	}
 	return list
 }

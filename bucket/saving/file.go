@@ -96,10 +96,10 @@ func termsOf(c *Config, s *catalog.Stream) uint64 {
 func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, point.Next, point.Digest, terms))
 	for _, o := range point.Offsets {
-		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.Reference))
+		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.ConsumerName))
 	}
 	for _, s := range point.Sequences {
-		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.Reference))
+		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.PublisherName))
 	}
 	if point.Checkpoint != nil {
 		sum += hash(fmt.Append(nil, point.Checkpoint)) // fmt sorts the keys

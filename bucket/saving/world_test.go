@@ -479,7 +479,7 @@ func (r replica) RestorePoint(context.Context) (*RestorePoint, error) {
 	}
 	return &RestorePoint{
 		Epoch: epoch, Time: r.now(), First: m.offsetAt(m.start), Next: m.next(), Digest: m.digest(),
-		Offsets: []archive.Offset{{Reference: "reader", Offset: m.offset}}, Sequences: []archive.Sequence{{Reference: "writer", Sequence: uint64(m.next())}},
+		Offsets: []archive.Offset{{ConsumerName: "reader", Offset: m.offset}}, Sequences: []archive.Sequence{{PublisherName: "writer", Sequence: uint64(m.next())}},
 	}, nil
 }
 

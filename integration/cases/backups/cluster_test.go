@@ -155,7 +155,7 @@ func TestBackup_referencesBeyondOneAnswer(t *testing.T) {
 	for count, code := range map[int]int{fit - 1: 0, fit + 1: 4} {
 		var end archive.Batch
 		for i := range count {
-			end.Sequences = append(end.Sequences, archive.Sequence{Reference: fmt.Sprintf("%0255d", i)})
+			end.Sequences = append(end.Sequences, archive.Sequence{PublisherName: fmt.Sprintf("%0255d", i)})
 		}
 		writeOld(t, file, 1, "1h", end)
 		name := fmt.Sprint(count)

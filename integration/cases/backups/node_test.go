@@ -181,10 +181,10 @@ func TestImport_manyReferences(t *testing.T) {
 	o, file := operator{t, c.Nodes[0]}, filepath.Join(t.TempDir(), "saved")
 	var end archive.Batch
 	for i := range 20_000 {
-		end.Sequences = append(end.Sequences, archive.Sequence{Reference: fmt.Sprint("\xff", i), Sequence: 1})
+		end.Sequences = append(end.Sequences, archive.Sequence{PublisherName: fmt.Sprint("\xff", i), Sequence: 1})
 	}
 	for i := range 10_000 {
-		end.Offsets = append(end.Offsets, archive.Offset{Reference: fmt.Sprint("\xff", i), Offset: 100})
+		end.Offsets = append(end.Offsets, archive.Offset{ConsumerName: fmt.Sprint("\xff", i), Offset: 100})
 	}
 	writeOld(t, file, 1, "1h", end)
 	o.expect(7, "tracking.publishers", "stream import --dry-run", file, "many")

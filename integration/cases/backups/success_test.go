@@ -158,7 +158,7 @@ func TestRestore_throughAProxyWithALimit(t *testing.T) {
 
 	var end archive.Batch
 	for i := range 500 {
-		end.Offsets = append(end.Offsets, archive.Offset{Reference: fmt.Sprintf("%0255d", i), Offset: 100})
+		end.Offsets = append(end.Offsets, archive.Offset{ConsumerName: fmt.Sprintf("%0255d", i), Offset: 100})
 	}
 	writeOld(t, folder+".export", 1, "1h", end)
 	o.behindProxy(64<<10).expect(0, "500 stored offsets", "stream import", folder+".export", "many")

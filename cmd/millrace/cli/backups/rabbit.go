@@ -130,13 +130,13 @@ func (s *rabbitScan) contents(arguments map[string]string) *archive.Contents {
 	}
 	c := &archive.Contents{Description: archive.Description{Arguments: arguments, Declared: arguments, Extent: s.digester.Extent()}}
 	for _, o := range s.totals.Offsets() {
-		c.Offsets = append(c.Offsets, archive.Offset{Reference: o.Reference, Offset: chunk.Offset(o.Value)})
+		c.Offsets = append(c.Offsets, archive.Offset{ConsumerName: o.Reference, Offset: chunk.Offset(o.Value)})
 	}
 	if s.dropping {
 		c.RewindOffsets()
 	}
 	for _, q := range s.totals.Sequences() {
-		c.Sequences = append(c.Sequences, archive.Sequence{Reference: q.Reference, Sequence: q.Value})
+		c.Sequences = append(c.Sequences, archive.Sequence{PublisherName: q.Reference, Sequence: q.Value})
 	}
 	// As in a file, the checksum covers all that the stream gets.
 	c.Checksum = crc32.ChecksumIEEE((&archive.Batch{Offsets: c.Offsets, Sequences: c.Sequences, Description: &c.Description}).Encode())

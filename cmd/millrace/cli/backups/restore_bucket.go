@@ -195,7 +195,7 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 func begunFrom(source *restoring.Source, flagsChecksum uint32, streams []backup.Stream) (begun []restoring.Origin) {
 	unfinished := false
 	for _, s := range streams {
-		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.Request == flagsChecksum {
+		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.FlagsChecksum == flagsChecksum {
 			begun = append(begun, o)
 			unfinished = unfinished || s.Restoring
 		}
@@ -287,7 +287,7 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 			continue
 		}
 		plan.LimitOffsets(alignment.Time)
-		origin := restoring.Origin{Cluster: source.Cluster, Request: flagsChecksum, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
+		origin := restoring.Origin{Cluster: source.Cluster, FlagsChecksum: flagsChecksum, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{
 			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{Plan: plan, source: source, origin: origin},
 			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,

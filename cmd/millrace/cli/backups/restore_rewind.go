@@ -65,7 +65,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 			continue
 		}
 		for _, c := range j.bucket.Offsets.Rewound {
-			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.Reference, From: c.From, To: c.To, Messages: c.Messages})
+			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.ConsumerName, From: c.From, To: c.To, Messages: c.Messages})
 		}
 		earlier = earlier || j.bucket.Offsets.Earlier
 		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint

@@ -232,7 +232,7 @@ func (t *takeOver) load(ctx context.Context, cluster *backup.Catalog) (*restore,
 	r := new(t.options)
 	r.retention = newRetentionGuard(r.retention.mayLowerLimits)
 	query := restoring.Query{Bounds: restoring.Bounds{Until: archive.Forever, Before: restoring.NoEnd}, Begun: adoptedBy(cluster)}
-	if slices.ContainsFunc(query.Begun, func(o restoring.Origin) bool { return o.Request != r.ignored.checksum() }) {
+	if slices.ContainsFunc(query.Begun, func(o restoring.Origin) bool { return o.FlagsChecksum != r.ignored.checksum() }) {
 		return nil, nil, terminal.Usage("the take-over has begun with other values of --no-rewind-for").Suggest("repeat the first command")
 	}
 	state, err := t.source.State(ctx, query)

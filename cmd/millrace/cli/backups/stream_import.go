@@ -185,9 +185,9 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.planGap(contents.Gaps)
 	for _, o := range contents.Offsets {
 		if o.AtStart() {
-			j.atStart = append(j.atStart, o.Reference)
+			j.atStart = append(j.atStart, o.ConsumerName)
 		} else if o.Offset >= contents.First {
-			j.consumers = append(j.consumers, o.Reference)
+			j.consumers = append(j.consumers, o.ConsumerName)
 		}
 	}
 	if j.adopts() {
