@@ -54,8 +54,8 @@ func (s *Subscribers) route() Route {
 		for _, conn := range s.broker.Connections() {
 			for _, c := range conn.Consumers {
 				stream, ok := r.View.Stream(conn.VHost, c.Stream)
-				if ok && string(stream.Leader.Node) == leader && c.Reference != "" && c.Position != nil {
-					list = append(list, subscriber{Stream: stream.Incarnation, ConsumerName: []byte(c.Reference), Done: c.Position.Done, Scan: c.Position.Scan})
+				if ok && string(stream.Leader.Node) == leader && c.ConsumerName != "" && c.Position != nil {
+					list = append(list, subscriber{Stream: stream.Incarnation, ConsumerName: []byte(c.ConsumerName), Done: c.Position.Done, Scan: c.Position.Scan})
 				}
 			}
 		}

@@ -226,7 +226,8 @@ func TestAMQP_mirrorRefusesMessages(t *testing.T) {
 		h.do(t, &catalog.ChangeMirror{Stream: stream.Incarnation, Step: catalog.MirrorDemote})
 		h.elect(t, "s")
 		demoted := time.Now()
-		if wantNack(p, 1); time.Since(demoted) > time.Second {
+		wantNack(p, 1)
+		if time.Since(demoted) > time.Second {
 			t.Errorf("the held message fails after %s", time.Since(demoted))
 		}
 		p.publish("s", "late")

@@ -345,7 +345,8 @@ func TestAMQP_hostileClients(t *testing.T) {
 			consume := methods(1, &amqp091.BasicConsume{Queue: "s", NoWait: true, Arguments: table("x-stream-filter", filter)})
 			p := h.openAMQP(t)
 			_, _ = p.Write(append(methods(1, &amqp091.BasicQos{PrefetchCount: 1}), slices.Repeat(consume, 1000)...))
-			if check(); h.broker.Stats().Consumers > 0 {
+			check()
+			if h.broker.Stats().Consumers > 0 {
 				t.Error("the connection is still there")
 			}
 		},
@@ -385,7 +386,8 @@ func TestAMQP_hostileClients(t *testing.T) {
 				sent++
 				healthy.publish("s", "healthy")
 				healthy.wantAcks(sent)
-				if synctest.Wait(); memory.Held() > memoryMax+reservedMax {
+				synctest.Wait()
+				if memory.Held() > memoryMax+reservedMax {
 					t.Fatalf("the node holds %d bytes", memory.Held())
 				}
 			}

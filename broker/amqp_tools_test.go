@@ -39,7 +39,7 @@ func TestResumeTag_resumesAtARequeuedMessage(t *testing.T) {
 		h, replica := serveTool(t, 4)
 		c := h.startTool(t, 0)
 		c.wantDeliveries("0:x", "1:x", "2:x", "3:x")
-		if got := h.onlyConsumer(t); got.Prefetch != 1000 || got.Reference != "user:tool" {
+		if got := h.onlyConsumer(t); got.Prefetch != 1000 || got.ConsumerName != "user:tool" {
 			t.Errorf("the consumer is %+v", got)
 		}
 		if stored, _, _ := replica.QueryOffset("user:tool"); stored != tracking.AtStart {

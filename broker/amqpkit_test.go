@@ -238,7 +238,8 @@ func (p *amqpPeer) publish(stream string, bodies ...string) {
 func (p *amqpPeer) wantAcks(upTo uint64) {
 	p.t.Helper()
 	for tag := uint64(0); tag != upTo; {
-		if tag = want[*amqp091.BasicAck](p).DeliveryTag; tag > upTo {
+		tag = want[*amqp091.BasicAck](p).DeliveryTag
+		if tag > upTo {
 			p.t.Fatalf("got the ack of %d, want that of %d", tag, upTo)
 		}
 	}

@@ -59,11 +59,11 @@ type Consumer struct {
 	OldestUnacked     *uint64 // the offset of an AMQP consumer's oldest unsettled delivery
 	// Offset is the base offset of the last chunk sent plus its entries minus one, or -1 before
 	// the first chunk. Lag counts the committed records from Position.ReadTo on, including deleted ones.
-	Offset     int64
-	Lag        int64
-	Position   *Position // nil for a waiting member, and while the start is unknown
-	Reference  string    // the name under which it may store offsets
-	Properties map[string]string
+	Offset       int64
+	Lag          int64
+	Position     *Position // nil for a waiting member, and while the start is unknown
+	ConsumerName string    // the name under which it may store offsets
+	Properties   map[string]string
 	// Activity is up, or for a single active consumer single_active or waiting.
 	Activity string
 	// Source is the node whose replica it reads. It is empty while the node looks for one.
@@ -143,7 +143,7 @@ func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consume
 	}
 	for _, sub := range us.subscriptions {
 		c := sub.describe()
-		c.Reference = cmp.Or(c.Reference, implied[sub.use.stream.Incarnation])
+		c.ConsumerName = cmp.Or(c.ConsumerName, implied[sub.use.stream.Incarnation])
 		consumers = append(consumers, c)
 		relays = append(relays, sub.relay)
 	}
@@ -161,7 +161,7 @@ func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consume
 
 func (sub *subscription) describe() Consumer {
 	c := Consumer{
-		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, Reference: sub.properties[propertyName],
+		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, ConsumerName: sub.properties[propertyName],
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(), Filter: sub.filter.String(), Skipped: sub.skipped.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
 	}

@@ -181,7 +181,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,
 		Balancing: n.balancing(), Usage: s.usage,
 		Deleting: n.saveBeforeDeletion,
-		Syncs:    func() uint64 { return s.store.Stats().Syncs.Syncs },
+		Syncs:    func() uint64 { return s.store.Stats().Syncs.Count },
 	}
 	if err := n.network.configure(&settings); err != nil {
 		return err

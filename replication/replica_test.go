@@ -382,11 +382,11 @@ func TestFence_manyStreamsShareOneSync(t *testing.T) {
 		f.must(err)
 		requests = append(requests, FenceRequest{Stream: 100 + i, Epoch: 1})
 	}
-	before := f.store.Stats().Syncs.Syncs
+	before := f.store.Stats().Syncs.Count
 	for _, result := range f.node.Fence(f.context(), requests) {
 		f.must(result.Err)
 	}
-	if n := f.store.Stats().Syncs.Syncs - before; n > streams/2 {
+	if n := f.store.Stats().Syncs.Count - before; n > streams/2 {
 		t.Fatalf("%d syncs for %d promises", n, streams)
 	}
 }

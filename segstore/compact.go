@@ -35,7 +35,7 @@ var ErrStale = errors.New("segstore: compaction was overtaken")
 // A Compaction is used by one goroutine at a time.
 type Compaction struct {
 	plan.Compaction
-	rewriting
+	replacementFile
 	counts *compactionCounts
 
 	source *handle // open file of sources[at]
@@ -86,7 +86,8 @@ func (p *CompactionPlanner) Plan() (job *Compaction, until chunk.LSN) {
 		return nil, 0
 	}
 	in := p.input()
-	if in.FreeBytes = math.MaxUint64; plan.Compact(&in).Kind != plan.CompactNone {
+	in.FreeBytes = math.MaxUint64
+	if plan.Compact(&in).Kind != plan.CompactNone {
 		free, err := p.freeSpace()
 		if err != nil {
 			free = 0 // a job that keeps no chunk can still run
@@ -201,7 +202,8 @@ func (c *Compaction) close() error {
 func (c *Compaction) releaseSource() {
 	if c.source != nil {
 		c.folder.handles.release(c.source)
-		c.source, c.walk = nil, nil
+		c.source = nil
+		c.walk = nil
 	}
 }
 
@@ -221,7 +223,8 @@ func (c *Compaction) take(h *chunk.Header, head, data []byte) error {
 		c.out.Drop(h)
 		return nil
 	}
-	c.next, c.digest = h.Next(), h.DigestAfter()
+	c.next = h.Next()
+	c.digest = h.DigestAfter()
 	return c.keepStripped(h, head, data)
 }
 
@@ -275,7 +278,8 @@ func (t *planTrigger) trackingAppended(h *chunk.Header, sequences int64) {
 	if t.spare <= 0 {
 		return
 	}
-	if t.spare -= h.TrackingBytes() - sequences; t.spare <= 0 {
+	t.spare -= h.TrackingBytes() - sequences
+	if t.spare <= 0 {
 		t.now()
 	}
 }
@@ -317,7 +321,8 @@ func (p *CompactionPlanner) Stats() CompactionStats { return p.statsOf(p.segment
 
 func (p *CompactionPlanner) statsOf(infos []SegmentInfo) CompactionStats {
 	st := p.counts.read()
-	st.BytesDroppable, st.BytesPinned = plan.Droppable(p.droppableInput(infos)), p.segments.pinnedBytes.Load()
+	st.BytesDroppable = plan.Droppable(p.droppableInput(infos))
+	st.BytesPinned = p.segments.pinnedBytes.Load()
 	return st
 }
 

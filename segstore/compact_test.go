@@ -185,7 +185,10 @@ func (f *fixture) scanSegment(s *manifest.Summary) manifest.Summary {
 	if s.Generation > 0 {
 		got.DroppedLSN = s.DroppedLSN
 	}
-	got.LastLSN, got.LastEpoch, got.NextOffset, got.Lines = s.LastLSN, s.LastEpoch, max(got.NextOffset, got.BaseOffset), s.Lines
+	got.LastLSN = s.LastLSN
+	got.LastEpoch = s.LastEpoch
+	got.NextOffset = max(got.NextOffset, got.BaseOffset)
+	got.Lines = s.Lines
 	return got
 }
 

@@ -192,7 +192,8 @@ func (c *Compactor) Stop() {
 	if c.busy {
 		job = nil // it is being installed
 	}
-	c.asked, c.ticket = nil, c.ticket+1
+	c.asked = nil
+	c.ticket++
 	if job != nil {
 		c.job = nil
 	}
@@ -218,7 +219,8 @@ func (c *Compactor) state(now time.Time) (job *logJob, asked bool) {
 	defer c.mu.Unlock()
 	c.now = now
 	if c.asked != nil && !c.busy && c.asked.progress.closed() {
-		c.asked, c.ticket = nil, c.ticket+1
+		c.asked = nil
+		c.ticket++
 	}
 	return c.job, c.asked != nil
 }
@@ -255,7 +257,8 @@ func (c *Compactor) begin(ticket uint64) bool {
 
 func (c *Compactor) end() {
 	c.mu.Lock()
-	c.asked, c.busy = nil, false
+	c.asked = nil
+	c.busy = false
 	c.mu.Unlock()
 	c.candidates.signal()
 }

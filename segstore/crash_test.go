@@ -290,7 +290,7 @@ func TestCrash_everyOperation(t *testing.T) {
 	publish(1)
 	w.must(w.log.segments.records.rewrite(w.log.segments.state.Records()))
 	w.must(w.store.journal.Close())
-	w.must(w.store.openJournal(w.store.present(replayed{}))) // rewrites the file
+	w.must(w.store.openJournal(w.store.present(replayResult{}))) // rewrites the file
 	w.syncAll()
 	w.rollTo(true)
 	w.syncAll()

@@ -61,9 +61,9 @@ func (s *Store) Find(name string, inc chunk.Incarnation) error {
 	return nil
 }
 
-// returns watches the folders that an operator is copying back, until they stop changing. If a log
+// returningFolders watches the folders that an operator is copying back, until they stop changing. If a log
 // were opened during the copy, recovery would report the missing part as damage.
-type returns struct {
+type returningFolders struct {
 	after time.Duration
 
 	mu   sync.Mutex // guards seen
@@ -76,7 +76,7 @@ type sighting struct {
 }
 
 // rests reports whether a folder's files have stayed unchanged for long enough.
-func (r *returns) rests(inc chunk.Incarnation, files []vfs.Entry) bool {
+func (r *returningFolders) rests(inc chunk.Incarnation, files []vfs.Entry) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	last, seen := r.seen[inc]

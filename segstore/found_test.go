@@ -122,7 +122,7 @@ func TestGone_journal(t *testing.T) {
 			f := memFixture(t)
 			var mended []string
 			f.store.mended = func(file string) { mended = append(mended, file) }
-			f.must(errors.Join(f.store.journal.Close(), f.store.openJournal(f.store.present(replayed{}))))
+			f.must(errors.Join(f.store.journal.Close(), f.store.openJournal(f.store.present(replayResult{}))))
 			f.must(f.store.Remember(testIncarnation, func(s *journal.StreamState) { s.Promise = 7 }))
 			f.must(f.mem().Rename("data/"+segfile.JournalDir, "away"))
 			remember(f)

@@ -98,10 +98,10 @@ func TestJournal_groupCommit(t *testing.T) {
 			all.Done()
 		})
 	}
-	before := syncer.Stats().Syncs
+	before := syncer.Stats().Count
 	close(release)
 	all.Wait()
-	if n := syncer.Stats().Syncs - before; n > 3 {
+	if n := syncer.Stats().Count - before; n > 3 {
 		t.Errorf("%d syncs for %d promises", n, streams)
 	}
 	if faulty.Hits(slow) != 1 {

@@ -51,12 +51,11 @@ const repairRead = 1 << 20
 //
 // A Repair is used by one goroutine at a time.
 type Repair struct {
-	rewriting
+	replacementFile
 	replan   *planTrigger
 	repaired *atomic.Uint64
-	// strip keeps only user chunks, without their trailers. mayStrip means that the log needs
-	// none of the segment's tracking (stored offsets and publisher sequences), because a later
-	// snapshot has it (rule E1 in replication/PROTOCOL.md).
+	// strip keeps only user chunks, without their trailers. mayStrip means that the log needs none of the
+	// segment's tracking, because a later snapshot has it (rule E1 in replication/PROTOCOL.md).
 	strip, mayStrip bool
 
 	next   chunk.Offset
@@ -115,7 +114,8 @@ func (r *Repair) Fetch(ctx context.Context, source Source) error {
 	if !r.strip {
 		err = r.fetch(ctx, source)
 	}
-	switch r.strip = true; {
+	r.strip = true
+	switch {
 	case !errors.Is(err, errCompacted):
 	case !r.mayStrip:
 		err = fmt.Errorf("%w: %w", ErrNoSnapshot, err)
@@ -137,7 +137,9 @@ var errCompacted = errors.New("segstore: its tracking has been dropped")
 func (r *Repair) fetch(ctx context.Context, source Source) error {
 	old := &r.old[0]
 	r.begin()
-	r.next, r.digest, r.last = old.BaseOffset, old.DigestBefore, 0
+	r.next = old.BaseOffset
+	r.digest = old.DigestBefore
+	r.last = 0
 	r.before = chunk.Tail{Epoch: old.FirstEpoch, LSN: old.FirstLSN - 1}
 	for lsn := old.FirstLSN; lsn <= old.LastLSN; {
 		if r.progress.closed() {
@@ -191,7 +193,10 @@ func (r *Repair) take(head, data []byte) error {
 	if !r.strip && (h.LSN != r.before.LSN+1 || h.Has(chunk.FlagStripped)) {
 		return fmt.Errorf("%w: chunk %d behind %d", errCompacted, h.LSN, r.before.LSN)
 	}
-	r.before, r.next, r.digest, r.last = h.Tail(), h.Next(), h.DigestAfter(), h.Timestamp
+	r.before = h.Tail()
+	r.next = h.Next()
+	r.digest = h.DigestAfter()
+	r.last = h.Timestamp
 	if r.strip && h.Type != chunk.User {
 		r.out.Drop(&h)
 		return nil
@@ -242,7 +247,8 @@ func (r *Repair) complete() error {
 // LSNs in them.
 func sameContent(a, b *manifest.Summary) bool {
 	c := *a
-	c.Generation, c.Chain = b.Generation, b.Chain
+	c.Generation = b.Generation
+	c.Chain = b.Chain
 	return segfile.SameSummary(&c, b)
 }
 

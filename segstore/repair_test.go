@@ -55,7 +55,9 @@ func (k *tracker) replica() *tracker {
 			break
 		}
 		c := NewChunk(len(v.Data))
-		c.Header, c.Head, c.Data = v.Header, bytes.Clone(v.Head), bytes.Clone(v.Data)
+		c.Header = v.Header
+		c.Head = bytes.Clone(v.Head)
+		c.Data = bytes.Clone(v.Data)
 		v.Release()
 		peer.log.Stamp(c)
 		peer.append(c)
@@ -273,11 +275,13 @@ func forged(t *testing.T, chunks []byte, kind chunk.Type) (out []byte) {
 			builder.Reset(nil, nil)
 			builder.AppendRun(content, int(h.Entries), h.Records)
 			head, body, _ := builder.Finish(&meta)
-			out, done = append(append(out, head...), body...), true
+			out = append(append(out, head...), body...)
+			done = true
 		default:
 			meta.Trailer = nil
 			head, _ := chunk.BuildControl(kind, &meta, nil)
-			out, done = append(out, head...), true
+			out = append(out, head...)
+			done = true
 		}
 		b = b[length+data:]
 	}
@@ -359,7 +363,8 @@ func TestReadRange(t *testing.T) {
 			if err != nil || next <= lsn || len(b) == 0 {
 				t.Fatalf("from %d: %d bytes, next %d, %v", lsn, len(b), next, err)
 			}
-			all, lsn = append(all, b...), next
+			all = append(all, b...)
+			lsn = next
 		}
 		var want []byte
 		for _, s := range segments {

@@ -26,7 +26,8 @@ func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved b
 	}
 	r.RetryRemovals()
 	in := r.input()
-	in.Policy, in.Now = policy, now
+	in.Policy = policy
+	in.Now = now
 	n := retention.Retain(&in)
 	if n == 0 {
 		return false, nil
@@ -47,7 +48,8 @@ func (r *Retention) Expired(policy retention.Policy, now chunk.Timestamp) chunk.
 // a run of segments that are deleted together.
 func (r *Retention) Units(policy retention.Policy, now chunk.Timestamp) []retention.Unit {
 	in := r.input()
-	in.Policy, in.Now = policy, now
+	in.Policy = policy
+	in.Now = now
 	return retention.Units(&in)
 }
 

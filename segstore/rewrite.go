@@ -12,10 +12,10 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// rewriting is the new file of a Compaction or a Repair, which will replace sealed segments.
+// replacementFile is the new file of a Compaction or a Repair, which will replace sealed segments.
 // It is complete and synced before install writes the "replaced" record to MANIFEST. A log
 // has one at a time, so that two jobs never write the same file.
-type rewriting struct {
+type replacementFile struct {
 	folder      *folder
 	progress    *progress
 	segments    *segmentList
@@ -31,8 +31,8 @@ type rewriting struct {
 	unsynced int64
 	dropped  int64 // bytes that the file is smaller than what it replaces
 	done     bool
-	// over is set once the file is installed or abandoned.
-	over atomic.Bool
+	// finished is set once the file is installed or abandoned.
+	finished atomic.Bool
 }
 
 const (
@@ -45,21 +45,26 @@ const (
 
 // start begins the rewriting of consecutive sealed segments. Mutator: only the one goroutine
 // that changes the log may call it.
-func (w *rewriting) start(list *segmentList, sources []*segment, old []manifest.Summary) {
-	w.folder, w.progress, w.segments = list.folder, list.progress, list
-	w.sources, w.old = sources, old
-	w.truncations = list.startRewriting(&w.over)
+func (w *replacementFile) start(list *segmentList, sources []*segment, old []manifest.Summary) {
+	w.folder = list.folder
+	w.progress = list.progress
+	w.segments = list
+	w.sources = sources
+	w.old = old
+	w.truncations = list.startRewriting(&w.finished)
 	w.begin()
 }
 
 // begin makes the new file an empty one.
-func (w *rewriting) begin() {
+func (w *replacementFile) begin() {
 	generation := uint32(0)
 	for i := range w.old {
 		generation = max(generation, w.old[i].Generation)
 	}
 	w.out = manifest.Replacing(w.old, generation+1)
-	w.index, w.buffer, w.unsynced = segfile.Sparse{}, w.buffer[:0], 0
+	w.index = segfile.Sparse{}
+	w.buffer = w.buffer[:0]
+	w.unsynced = 0
 	if w.file != nil {
 		w.folder.syncer.Forget(w.file)
 		_ = w.file.Close() // its content is discarded
@@ -69,21 +74,21 @@ func (w *rewriting) begin() {
 
 // keepStripped adds a user chunk without its trailer, which holds stored offsets and
 // sequences.
-func (w *rewriting) keepStripped(h *chunk.Header, head, data []byte) error {
+func (w *replacementFile) keepStripped(h *chunk.Header, head, data []byte) error {
 	var kept chunk.Header
 	w.buffer, kept = chunk.Strip(w.folder.inc, w.buffer, head, h)
 	return w.kept(&kept, data)
 }
 
 // keep adds a chunk of any type as it is.
-func (w *rewriting) keep(h *chunk.Header, head, data []byte) error {
+func (w *replacementFile) keep(h *chunk.Header, head, data []byte) error {
 	w.buffer = append(w.buffer, head...)
 	w.out.AddSequences(h, tracking.SequenceBytes(h, h.TrailerOf(head)))
 	return w.kept(h, data)
 }
 
 // kept counts a chunk whose head is in the buffer.
-func (w *rewriting) kept(h *chunk.Header, data []byte) error {
+func (w *replacementFile) kept(h *chunk.Header, data []byte) error {
 	w.buffer = append(w.buffer, data...)
 	w.index.Note(h, w.out.Size)
 	w.out.Keep(h)
@@ -94,7 +99,7 @@ func (w *rewriting) kept(h *chunk.Header, data []byte) error {
 }
 
 // flush writes what has been collected.
-func (w *rewriting) flush() error {
+func (w *replacementFile) flush() error {
 	if w.file == nil {
 		// A file of this name can only be left from an abandoned job. No record names it.
 		f, err := w.folder.fs.OpenFile(w.path(), os.O_RDWR|os.O_CREATE|os.O_TRUNC, segfile.FilePerm)
@@ -117,12 +122,12 @@ func (w *rewriting) flush() error {
 	return w.sync()
 }
 
-func (w *rewriting) path() string { return w.folder.file(segfile.SegmentFile(w.out.Name())) }
+func (w *replacementFile) path() string { return w.folder.file(segfile.SegmentFile(w.out.Name())) }
 
 // finish makes the new file whole and durable. The chunks are synced before the
 // footer is written, so that a footer vouches for them even where no record does
 // (a lost MANIFEST is rebuilt from footers).
-func (w *rewriting) finish() error {
+func (w *replacementFile) finish() error {
 	if err := errors.Join(w.out.Check(), w.out.Replaces(w.old)); err != nil {
 		return err
 	}
@@ -146,17 +151,18 @@ func (w *rewriting) finish() error {
 	if err = errors.Join(err, w.folder.fs.SyncDir(w.folder.dir)); err != nil {
 		return err
 	}
-	w.buffer, w.done = nil, true
+	w.buffer = nil
+	w.done = true
 	return nil
 }
 
-func (w *rewriting) sync() error {
+func (w *replacementFile) sync() error {
 	w.unsynced = 0
 	return w.folder.syncer.Sync(w.file)
 }
 
 // abandon drops the work and its file, unless it is installed.
-func (w *rewriting) abandon() {
+func (w *replacementFile) abandon() {
 	if w.file != nil {
 		w.folder.syncer.Forget(w.file)
 		_ = w.file.Close()
@@ -166,8 +172,9 @@ func (w *rewriting) abandon() {
 	if (w.file != nil || w.done) && !w.folder.reopened() {
 		_ = w.folder.fs.Remove(w.path())
 	}
-	w.file, w.done = nil, false
-	w.over.Store(true)
+	w.file = nil
+	w.done = false
+	w.finished.Store(true)
 }
 
 // install writes the record, switches the readers to the new file, and removes the old ones.
@@ -175,7 +182,7 @@ func (w *rewriting) abandon() {
 //
 // Errors: ErrStale, then the work was for nothing; I/O errors. The new
 // file is removed unless a record may name it.
-func (w *rewriting) install() error {
+func (w *replacementFile) install() error {
 	if !w.done {
 		panic("segstore: install of a file that is not finished")
 	}
@@ -200,6 +207,6 @@ func (w *rewriting) install() error {
 	}
 	w.segments.replace(w.sources, s)
 	w.done = false
-	w.over.Store(true)
+	w.finished.Store(true)
 	return nil
 }

@@ -154,8 +154,12 @@ func (k *Scrubber) begin(now time.Time) (wait time.Duration) {
 	if began := k.Stats().RoundBegan; !began.IsZero() && now.Before(began.Add(k.period)) {
 		return began.Add(k.period).Sub(now)
 	}
-	k.queue, k.joined = k.queue[:0], map[*Log]bool{}
-	k.updateStats(func(s *ScrubStats) { s.RoundBytes, s.RoundDone = 0, 0 })
+	k.queue = k.queue[:0]
+	k.joined = map[*Log]bool{}
+	k.updateStats(func(s *ScrubStats) {
+		s.RoundBytes = 0
+		s.RoundDone = 0
+	})
 	if !k.addNewLogs() {
 		return min(k.period, scrubLook)
 	}
@@ -168,7 +172,8 @@ func (k *Scrubber) begin(now time.Time) (wait time.Duration) {
 // addNewLogs adds the open logs that the round lacks, and reports whether that added a
 // segment.
 func (k *Scrubber) addNewLogs() bool {
-	total, before := k.Stats().RoundBytes, len(k.queue)
+	total := k.Stats().RoundBytes
+	before := len(k.queue)
 	for _, l := range k.logs() {
 		lay := l.segments.layout.Load()
 		if lay == nil || k.joined[l] {
@@ -192,7 +197,8 @@ func (k *Scrubber) rotate(now time.Time) {
 	part := float64(now.UnixNano()%int64(span)) / float64(span)
 	at := int64(part * float64(k.Stats().RoundBytes))
 	for i, s := range k.queue {
-		if at -= s.synced.Load(); at < 0 {
+		at -= s.synced.Load()
+		if at < 0 {
 			k.queue = slices.Concat(k.queue[i:], k.queue[:i])
 			return
 		}
@@ -209,7 +215,8 @@ func (k *Scrubber) next() bool {
 		}
 		f, err := s.log.Integrity.openFileCheck(s.segment)
 		if err == nil {
-			k.file, k.log = f, s.log
+			k.file = f
+			k.log = s.log
 			return true
 		}
 		if !s.gone.Load() {
@@ -221,7 +228,8 @@ func (k *Scrubber) next() bool {
 
 // finish closes the current file and reports its damage.
 func (k *Scrubber) finish() {
-	f, l := k.file, k.log
+	f := k.file
+	l := k.log
 	k.leave()
 	d := f.damage()
 	if d == nil {
@@ -236,6 +244,7 @@ func (k *Scrubber) finish() {
 func (k *Scrubber) leave() {
 	if k.file != nil {
 		k.file.release()
-		k.file, k.log = nil, nil
+		k.file = nil
+		k.log = nil
 	}
 }

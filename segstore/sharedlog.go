@@ -71,8 +71,8 @@ func (s *Store) openSharedLog(bytes int64) (err error) {
 	return err
 }
 
-// replayed is the result of a replay.
-type replayed struct {
+// replayResult is the result of a replay.
+type replayResult struct {
 	// proven is what the records prove about each stream, such as how far it was durable.
 	proven map[chunk.Incarnation]journal.StreamState
 	// waiting has the streams whose records were not written back. The error is nil if the
@@ -81,9 +81,9 @@ type replayed struct {
 }
 
 // replay writes the records to the streams' files.
-func (s *Store) replay() (replayed, error) {
+func (s *Store) replay() (replayResult, error) {
 	var mu sync.Mutex
-	r := replayed{map[chunk.Incarnation]journal.StreamState{}, map[chunk.Incarnation]error{}}
+	r := replayResult{map[chunk.Incarnation]journal.StreamState{}, map[chunk.Incarnation]error{}}
 	write := func(syncedLater bool) error {
 		return s.shared.Replay(func(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
 			w := writeBack{store: s, inc: inc, starting: true, syncedLater: syncedLater}
@@ -107,26 +107,27 @@ func (s *Store) replay() (replayed, error) {
 }
 
 // present returns the streams that have a folder or waiting records.
-func (s *Store) present(r replayed) []chunk.Incarnation {
+func (s *Store) present(r replayResult) []chunk.Incarnation {
 	return slices.Concat(slices.Sorted(maps.Keys(s.dirs)), slices.Sorted(maps.Keys(r.waiting)), s.Waiting())
 }
 
 // finishReplay tells the journal what the replay has found. Only then may the log be emptied.
-func (s *Store) finishReplay(r replayed) error {
-	inForce, lost := s.journal.InForce(journal.Format3), s.shared.Lost()
+func (s *Store) finishReplay(r replayResult) error {
+	inForce := s.journal.InForce(journal.Format3)
+	lost := s.shared.Lost()
 	if errors.Is(lost, wal.ErrMissing) && !inForce {
 		lost = nil // older formats have no shared log
 	}
 	for _, inc := range slices.Sorted(maps.Keys(r.proven)) {
-		// The journal's durable mark (the highest synced LSN) also reveals a file or a folder that
-		// was lost together with the power.
+		// The journal's durable mark also reveals a file or a folder that was lost together with the power.
 		if _, known := s.journal.State(inc); known || s.Has(inc) || r.waiting[inc] != nil {
 			if err := s.journal.Note(inc, atLeast(r.proven[inc])); err != nil {
 				return err
 			}
 		}
 	}
-	if s.sharedLost = lost; lost != nil {
+	s.sharedLost = lost
+	if lost != nil {
 		// A folder that is away now may return.
 		for _, inc := range slices.Concat(s.journal.Streams(), s.present(r)) {
 			if err := s.journal.Note(inc, func(kept *journal.StreamState) { kept.NonVoting = journal.NonVotingJournalLost }); err != nil {

@@ -646,7 +646,8 @@ func TestSharedLog_failedCreateStaysAway(t *testing.T) {
 	if err := f.store.Create("/other", 7); !errors.Is(err, syscall.ENOSPC) {
 		t.Fatalf("Create returned %v, want ENOSPC", err)
 	}
-	if f.powerOff(); f.store.Has(7) {
+	f.powerOff()
+	if f.store.Has(7) {
 		t.Error("the start has made the stream that was refused")
 	}
 }

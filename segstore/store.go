@@ -70,7 +70,7 @@ type Store struct {
 	damaged    func(*Log, *DamageError)
 	mended     func(string)
 	search     search
-	returns    returns
+	returns    returningFolders
 
 	// names syncs the directory streams/.
 	names vfs.SharedSync
@@ -96,14 +96,17 @@ func NewStore(o Options) (*Store, error) {
 	if s.fs == nil {
 		s.fs = vfs.OS{}
 	}
-	if s.damaged = o.Damaged; s.damaged == nil {
+	s.damaged = o.Damaged
+	if s.damaged == nil {
 		s.damaged = func(*Log, *DamageError) {}
 	}
-	if s.mended = o.Mended; s.mended == nil {
+	s.mended = o.Mended
+	if s.mended == nil {
 		s.mended = func(string) {}
 	}
 	if s.syncer == nil {
-		s.syncer, s.ownsSyncer = vfs.NewSyncer(syncsMax), true
+		s.syncer = vfs.NewSyncer(syncsMax)
+		s.ownsSyncer = true
 	}
 	s.loader = newLoader(o.ReplayBytes)
 	s.returns.after = o.ReturnAfter
@@ -394,7 +397,8 @@ func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 		}
 		return gone()
 	}
-	from, to := s.streamDir(dir), s.streamDir(dir+segfile.RemovedSuffix)
+	from := s.streamDir(dir)
+	to := s.streamDir(dir + segfile.RemovedSuffix)
 	err := s.shared.Abandon(inc, func() error {
 		if err := ignoreMissing(s.fs.Rename(from, to)); err != nil {
 			return err
@@ -460,7 +464,10 @@ func (s *Store) Stats() StoreStats {
 		st.Damaged += l.Integrity.count()
 	}
 	st.OpenFiles = s.handles.count()
-	st.Cache, st.Journal, st.Shared, st.Syncs = s.cache.snapshot(), s.journal.Stats(), s.shared.Stats(), s.syncer.Stats()
+	st.Cache = s.cache.snapshot()
+	st.Journal = s.journal.Stats()
+	st.Shared = s.shared.Stats()
+	st.Syncs = s.syncer.Stats()
 	return st
 }
 

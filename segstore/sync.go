@@ -48,7 +48,8 @@ func (l *Log) Sync(done func(durable chunk.Tail, err error)) { l.writer.sync(don
 // sync passes a copy of the new bytes to the shared log, or else the active segment's file to the
 // syncer. Both call finish.
 func (w *writer) sync(done func(durable chunk.Tail, err error)) {
-	now, s := w.progress.status(), w.segments.active
+	now := w.progress.status()
+	s := w.segments.active
 	if now.err != nil || s == nil || now.durable == now.tail {
 		done(now.durable, now.err)
 		return
@@ -59,7 +60,13 @@ func (w *writer) sync(done func(durable chunk.Tail, err error)) {
 		return
 	}
 	r := newSyncRequest()
-	r.progress, r.handle, r.segment, r.tail, r.end, r.run, r.done = w.progress, h, s, now.tail, w.progress.summary.Size, now.run, done
+	r.progress = w.progress
+	r.handle = h
+	r.segment = s
+	r.tail = now.tail
+	r.end = w.progress.summary.Size
+	r.run = now.run
+	r.done = done
 	if w.syncShared(r) {
 		return
 	}
@@ -83,7 +90,8 @@ func (w *writer) syncShared(r *syncRequest) bool {
 	if at == 0 && w.folder.unsynced {
 		record.Kind = wal.FirstBytes
 	}
-	r.shared, r.isNew = true, w.folder.unsynced
+	r.shared = true
+	r.isNew = w.folder.unsynced
 	if w.folder.shared.Append(&record, r.answer) {
 		return true
 	}
@@ -114,8 +122,7 @@ func (l *Log) syncNow() error {
 	return l.folder.syncer.Await(func(done func(error)) { l.Sync(func(_ chunk.Tail, err error) { done(err) }) })
 }
 
-// SaveProgress writes the durable mark (the highest synced LSN) and the known commit to the
-// journal. done may be nil. Mutator.
+// SaveProgress writes the durable mark and the known commit to the journal. done may be nil. Mutator.
 func (l *Log) SaveProgress(done func(error)) { l.progress.save(done) }
 
 // NoteProgress is like SaveProgress, but does not sync the journal. It is for a log that becomes

@@ -21,7 +21,8 @@ var copies = sync.Pool{New: func() any { return new([]byte) }}
 func (c *copyForLog) add(s *segment, position int64, total int, run []*Chunk) {
 	if c.segment != s {
 		c.drop()
-		c.segment, c.at = s, position
+		c.segment = s
+		c.at = position
 	}
 	if position+int64(total)-c.at > wal.DataBytesMax {
 		return

@@ -202,7 +202,8 @@ func (w *writeBack) openSegment(r *wal.Record) (err error) {
 	if err := w.closeSegment(); err != nil {
 		return err
 	}
-	isNew, flag := r.Kind == wal.FirstBytes, 0
+	isNew := r.Kind == wal.FirstBytes
+	flag := 0
 	if isNew && w.starting {
 		flag = os.O_CREATE
 	}

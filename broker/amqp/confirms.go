@@ -90,7 +90,8 @@ func (o *outbox) appendConfirmsLocked() {
 	for _, ch := range o.confirmable {
 		c := &ch.confirms
 		for c.due = false; c.pending.Len() > 0 && c.pending.At(0).streams == 0; {
-			same, n := *c.pending.At(0), 0
+			same := *c.pending.At(0)
+			n := 0
 			for ; c.pending.Len() > 0 && *c.pending.At(0) == same; n++ {
 				c.pending.Pop()
 			}

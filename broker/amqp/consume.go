@@ -39,17 +39,17 @@ const (
 
 // consumer is one basic.consume.
 type consumer struct {
-	id        int
-	tag       string
-	channel   *channel
-	stream    *catalog.Stream // as it was at the start
-	relay     *route.Relay
-	prefetch  int
-	reference string // the consumer name under which its offset is stored, or ""
-	shown     map[string]string
-	bytes     int // the memory charged for it
-	unfollow  func()
-	redeliver func() // see resume.go
+	id           int
+	tag          string
+	channel      *channel
+	stream       *catalog.Stream // as it was at the start
+	relay        *route.Relay
+	prefetch     int
+	consumerName string // its offset is stored under this name, unless it is empty
+	shown        map[string]string
+	bytes        int // the memory charged for it
+	unfollow     func()
+	redeliver    func() // see resume.go
 	// staysUntil is the earliest time at which the node may send the consumer to another node.
 	staysUntil time.Time
 
@@ -119,7 +119,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		c.tag = "amq.ctag-" + rand.Text()
 	}
 	delete(c.shown, argumentFilter)
-	c.shown["name"] = cmp.Or(c.reference, c.tag)
+	c.shown["name"] = cmp.Or(c.consumerName, c.tag)
 	if c.shown["name"] != c.tag {
 		c.shown["consumer_tag"] = c.tag
 	}
@@ -132,7 +132,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		Resumes:  resumes,
 	})
 	s.out.start(c, q.NoWait)
-	if c.reference != "" {
+	if c.consumerName != "" {
 		s.watchRetention(c)
 	}
 	s.recheck(c) // a change may have come before the consumer was live
@@ -149,10 +149,10 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 		return err
 	}
 	if resumes {
-		c.reference, err = s.storeResumeStart(c.stream)
+		c.consumerName, err = s.storeResumeStart(c.stream)
 		spec = segstore.Spec{Kind: segstore.First}
 	} else {
-		c.reference, err = referenceOf(arguments, c.tag)
+		c.consumerName, err = consumerNameOf(arguments, c.tag)
 	}
 	if err != nil {
 		return err
@@ -171,8 +171,8 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 
 // openCursor places a consumer after its stored offset, or else where spec says.
 func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
-	if c.reference != "" {
-		switch stored, known, err := s.client.StoredOffset(c.stream.Name, c.reference); {
+	if c.consumerName != "" {
+		switch stored, known, err := s.client.StoredOffset(c.stream.Name, c.consumerName); {
 		case err != nil:
 			return err
 		case stored == tracking.AtStart:
@@ -189,7 +189,7 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	if err := c.cursor.Open(c.relay, start, spec.Offset); err != nil {
 		return err
 	}
-	if c.reference == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
+	if c.consumerName == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
 		return nil
 	}
 	if err = s.storeStart(c, start); err != nil {
@@ -218,24 +218,24 @@ func (s *session) storeStart(c *consumer, start route.Start) error {
 			c.resumeAt = min(found, next)
 		}
 	}
-	return s.client.StoreStart(c.stream, c.reference, c.resumeAt)
+	return s.client.StoreStart(c.stream, c.consumerName, c.resumeAt)
 }
 
-// referenceOf returns the consumer name under which offsets are stored, or "" if none are stored.
-func referenceOf(arguments amqp091.Table, tag string) (string, error) {
+// consumerNameOf returns the consumer name under which offsets are stored, or "" if none are stored.
+func consumerNameOf(arguments amqp091.Table, tag string) (string, error) {
 	automatic, err := flagOf(arguments, argumentTracking)
 	_, decided := arguments.Get(argumentTracking)
 	value, named := arguments.Get(argumentReference)
-	reference, _ := value.Text()
+	consumerName, _ := value.Text()
 	switch {
 	case err != nil:
 		return "", err
-	case named && (reference == "" || len(reference) > tracking.ReferenceLengthMax):
+	case named && (consumerName == "" || len(consumerName) > tracking.ReferenceLengthMax):
 		return "", raise(amqp091.PreconditionFailed, "%s must be a string of 1 to %d bytes", argumentReference, tracking.ReferenceLengthMax)
 	case named && decided && !automatic:
 		return "", raise(amqp091.PreconditionFailed, "%s stores offsets, so %s can't be false", argumentReference, argumentTracking)
 	case named || !automatic:
-		return reference, nil
+		return consumerName, nil
 	case tag == "":
 		return "", raise(amqp091.PreconditionFailed, "%s needs a consumer tag that stays the same at each start, or %s", argumentTracking, argumentReference)
 	}

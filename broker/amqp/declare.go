@@ -114,9 +114,11 @@ func (s *session) findStream(name string) (stream *catalog.Stream, err error) {
 // createStream creates a stream, unless it exists with the same arguments.
 func (s *session) createStream(q *amqp091.QueueDeclare) error {
 	queue := declare.Queue{Name: q.Queue, Durable: q.Durable, Exclusive: q.Exclusive, AutoDelete: q.AutoDelete, Arguments: convert.Arguments(q.Arguments)}
-	request, exists := broker.CreateStream{Name: q.Queue}, false
+	request := broker.CreateStream{Name: q.Queue}
+	exists := false
 	decision := func(r declare.Rules) (err error) {
-		request.VHost, request.Creator = r.VHost, r.User
+		request.VHost = r.VHost
+		request.Creator = r.User
 		request.Arguments, exists, err = r.DeclareStream(queue)
 		return err
 	}
@@ -185,7 +187,8 @@ func (s *session) deleteExchange(q *amqp091.ExchangeDelete) error {
 // the key is empty too, that queue's name is also the key.
 func (ch *channel) binding(exchange, queue, key string, arguments amqp091.Table) declare.Binding {
 	if queue == "" {
-		queue, key = ch.lastQueue, cmp.Or(key, ch.lastQueue)
+		queue = ch.lastQueue
+		key = cmp.Or(key, ch.lastQueue)
 	}
 	return declare.Binding{Source: exchange, Destination: queue, Key: key, Arguments: convert.Arguments(arguments)}
 }

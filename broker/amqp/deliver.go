@@ -113,13 +113,17 @@ func (d *deliverer) forgetMessage() {
 
 // appendDelivery adds a message to the output. It leaves out a large body, and returns that.
 func (d *deliverer) appendDelivery(c *consumer, stored []byte, offset chunk.Offset) (large []byte) {
-	ch, m, frameMax := c.channel, &d.message, d.agreed.frameMax
+	ch := c.channel
+	m := &d.message
+	frameMax := d.agreed.frameMax
 	m.Read(stored, c.stream.Name, uint64(offset))
 	ch.delivered++
 	d.method = amqp091.BasicDeliver{Tag: c.tag, DeliveryTag: ch.delivered, Exchange: m.Exchange, RoutingKey: m.RoutingKey}
 	buf := d.encoder.Method(d.socket.Buf, ch.id, &d.method)
-	headerAt, body := len(buf), m.Body
-	if buf = amqp091.AppendHeader(buf, ch.id, uint64(len(body)), &m.Properties); len(buf)-headerAt > int(frameMax) {
+	headerAt := len(buf)
+	body := m.Body
+	buf = amqp091.AppendHeader(buf, ch.id, uint64(len(body)), &m.Properties)
+	if len(buf)-headerAt > int(frameMax) {
 		// A header can't be split, and clients close the connection at a frame that is too large.
 		headers := amqp091.Table(nil).With(convert.OffsetHeader, amqp091.Number(amqp091.Int64, uint64(offset)))
 		body = stored

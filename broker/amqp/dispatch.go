@@ -38,7 +38,8 @@ func (s *session) handle(frame amqp091.Frame) (err error) {
 	case frame.Type == amqp091.FrameHeartbeat:
 		return raise(amqp091.FrameError, "a heartbeat is on channel %d", frame.Channel)
 	case frame.Type == amqp091.FrameMethod:
-		method, err = amqp091.IDOf(frame.Payload), s.method(frame, ch)
+		method = amqp091.IDOf(frame.Payload)
+		err = s.method(frame, ch)
 	case ch == nil:
 		return raise(amqp091.ChannelError, "channel %d is not open", frame.Channel)
 	case !ch.closing:

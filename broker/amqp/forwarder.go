@@ -127,7 +127,8 @@ func (f *forwarder) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
 		return false
 	}
 	l.inFlight++
-	p.lease, p.batch.Unstored = l, false
+	p.lease = l
+	p.batch.Unstored = false
 	f.setProbeLocked(l)
 	return true
 }
@@ -354,13 +355,16 @@ func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 // has gone without writing the batch, so that nothing is stored twice. There must also be no newer lease, whose
 // batches would have overtaken this one.
 func (p *pendingBatch) answered(leaderGone bool) (held bool) {
-	f, l := p.forwarder, p.lease
+	f := p.forwarder
+	l := p.lease
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l.ended, l.heard = l.ended || leaderGone, true
+	l.ended = l.ended || leaderGone
+	l.heard = true
 	l.refusing = time.Time{}
 	l.leaveLocked()
-	if held = leaderGone && p.batch.Unstored && f.lease == l && !f.closed; held {
+	held = leaderGone && p.batch.Unstored && f.lease == l && !f.closed
+	if held {
 		f.holdLocked(p)
 	}
 	return held
@@ -368,7 +372,8 @@ func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 
 // finish confirms a batch, or fails it with an error.
 func (p *pendingBatch) finish(err error) {
-	f, confirmed := p.forwarder, err == nil
+	f := p.forwarder
+	confirmed := err == nil
 	count := &f.errored
 	if confirmed {
 		count = &f.confirmed

@@ -45,7 +45,9 @@ type forwarders struct {
 }
 
 func (set *forwarders) init(client *broker.Client, out *outbox) {
-	set.client, set.out, set.byStream = client, out, map[chunk.Incarnation]*forwarder{}
+	set.client = client
+	set.out = out
+	set.byStream = map[chunk.Incarnation]*forwarder{}
 }
 
 func (set *forwarders) of(stream *catalog.Stream) *forwarder {
@@ -104,7 +106,8 @@ func (set *forwarders) flush(tellBlocked bool) (failure error) {
 		failure = wait.ErrClosed // the node needs this connection's memory now
 	}
 	for i, o := range set.filling {
-		p, told := set.stage.batchOf(o.open, i == len(set.filling)-1), false
+		p := set.stage.batchOf(o.open, i == len(set.filling)-1)
+		told := false
 		p.forwarder = o
 		p.name = o.name
 		o.open = emptied(o.open)
@@ -148,7 +151,8 @@ func (set *forwarders) prune() {
 	if view == set.prunedIn || time.Since(set.prunedAt) < pruneEvery {
 		return
 	}
-	set.prunedIn, set.prunedAt = view, time.Now()
+	set.prunedIn = view
+	set.prunedAt = time.Now()
 	for stream, o := range set.byStream {
 		if _, exists := view.Incarnation(stream); !exists {
 			set.remove(o)

@@ -38,7 +38,10 @@ type agreement struct {
 }
 
 func (a *agreement) describe(c *broker.Connection) {
-	c.Properties, c.Mechanism, c.FrameMax, c.Heartbeat = maps.Clone(a.properties), a.mechanism, a.frameMax, a.heartbeat
+	c.Properties = maps.Clone(a.properties)
+	c.Mechanism = a.mechanism
+	c.FrameMax = a.frameMax
+	c.Heartbeat = a.heartbeat
 }
 
 // open takes the connection from the protocol header into a virtual host.
@@ -130,7 +133,8 @@ func (s *session) logIn() error {
 	if err != nil {
 		return err
 	}
-	s.agreed.mechanism, s.agreed.properties = q.Mechanism, shown(q.Properties)
+	s.agreed.mechanism = q.Mechanism
+	s.agreed.properties = shown(q.Properties)
 	delete(s.agreed.properties, "capabilities")
 	capabilities, _ := q.Properties.Get("capabilities")
 	blocked, _ := capabilities.Table().Get("connection.blocked")
@@ -204,7 +208,8 @@ func (s *session) tune() error {
 		return err
 	}
 	a := &s.agreed
-	a.channelMax, a.frameMax = cmp.Or(q.ChannelMax, channelsMax), cmp.Or(q.FrameMax, frameMax)
+	a.channelMax = cmp.Or(q.ChannelMax, channelsMax)
+	a.frameMax = cmp.Or(q.FrameMax, frameMax)
 	a.heartbeat = time.Duration(q.Heartbeat) * time.Second
 	switch {
 	case a.channelMax > channelsMax:

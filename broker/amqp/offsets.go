@@ -39,7 +39,7 @@ func (o *offsetStore) init(client *broker.Client) {
 
 // advance notes where a consumer should resume. The caller flushes.
 func (o *offsetStore) advance(c *consumer, resumeAt chunk.Offset) {
-	if c.reference == "" {
+	if c.consumerName == "" {
 		return
 	}
 	o.mu.Lock()
@@ -75,7 +75,7 @@ func (o *offsetStore) flush() {
 	o.mu.Unlock()
 	for c, resumeAt := range o.spare {
 		if o.client.May(catalog.Read, c.stream.Name) {
-			o.client.StoreOffset(c.stream, c.reference, resumeAt-1)
+			o.client.StoreOffset(c.stream, c.consumerName, resumeAt-1)
 			o.streams[c.stream.Incarnation] = true
 		}
 	}
@@ -94,6 +94,6 @@ func (o *offsetStore) await() {
 // VisitNames implements broker.Session.
 func (s *session) VisitNames(visit func(chunk.Incarnation, string, tracking.Use)) {
 	for _, c := range s.out.consumersOf(nil) {
-		visit(c.stream.Incarnation, c.reference, tracking.Subscribed)
+		visit(c.stream.Incarnation, c.consumerName, tracking.Subscribed)
 	}
 }

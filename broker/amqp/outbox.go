@@ -38,7 +38,9 @@ type outbox struct {
 }
 
 func (o *outbox) init() {
-	o.wake, o.space, o.consumers = make(chan struct{}, 1), make(chan struct{}, 1), map[*consumer]struct{}{}
+	o.wake = make(chan struct{}, 1)
+	o.space = make(chan struct{}, 1)
+	o.consumers = map[*consumer]struct{}{}
 }
 
 // answer queues a method.
@@ -92,7 +94,9 @@ func (o *outbox) closeChannel(ch *channel, last amqp091.Method) {
 		o.settledLocked(c.window.unsettled)
 		o.forgetLocked(c)
 	}
-	ch.closed, ch.confirms, ch.consumers = true, confirms{}, nil
+	ch.closed = true
+	ch.confirms = confirms{}
+	ch.consumers = nil
 	o.appendLocked(ch.id, last)
 	o.mu.Unlock()
 	wait.Signal(o.wake)

@@ -40,7 +40,9 @@ func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 		return raise(amqp091.NotImplemented, "the flag immediate is not supported")
 	}
 	m := incomings.Get().(*incoming)
-	m.exchange, m.key, m.mandatory = append(m.exchange[:0], q.Exchange...), append(m.key[:0], q.RoutingKey...), q.Mandatory
+	m.exchange = append(m.exchange[:0], q.Exchange...)
+	m.key = append(m.key[:0], q.RoutingKey...)
+	m.mandatory = q.Mandatory
 	*q = amqp091.BasicPublish{} // the decoder keeps q, which would keep the read buffer
 	ch.incoming = m
 	s.charge(m)
@@ -102,7 +104,8 @@ func (s *session) reserveForwarders(m *incoming, body []byte, streams []*catalog
 
 // content takes a header or a body frame, and passes the message on after its last frame.
 func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
-	m, body := ch.incoming, []byte(nil)
+	m := ch.incoming
+	body := []byte(nil)
 	switch {
 	case m == nil || (frame.Type == amqp091.FrameHeader) != (len(m.header) == 0):
 		return raise(amqp091.UnexpectedFrame, "a frame of type %d is out of turn on channel %d", frame.Type, ch.id)
@@ -144,7 +147,8 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 
 // accept checks and routes a whole message, and adds it to the stage, where messages wait for the next flush.
 func (s *session) accept(ch *channel, m *incoming, body []byte) error {
-	id, filter := s.client.Login().Identity(), convert.FilterValue(m.properties.Headers)
+	id := s.client.Login().Identity()
+	filter := convert.FilterValue(m.properties.Headers)
 	copies, errCopies := convert.CopyKeys(m.properties.Headers)
 	streams, err := s.route(id, m, copies)
 	switch user := m.properties.UserID; {
@@ -219,7 +223,8 @@ func (s *session) route(id logins.Identity, m *incoming, copies []string) ([]*ca
 		return streams, err
 	}
 	behind := s.client.CatchUp()
-	s.routes.caughtUp, s.routes.behind = time.Now(), behind != nil
+	s.routes.caughtUp = time.Now()
+	s.routes.behind = behind != nil
 	if behind != nil && err != nil {
 		return nil, behind
 	}
@@ -227,13 +232,18 @@ func (s *session) route(id logins.Identity, m *incoming, copies []string) ([]*ca
 }
 
 func (s *session) routeNow(id logins.Identity, m *incoming, copies []string) ([]*catalog.Stream, error) {
-	r, view, vhost := &s.routes, s.client.Directory().View(), s.client.VHost()
+	r := &s.routes
+	view := s.client.Directory().View()
+	vhost := s.client.VHost()
 	if view != r.view || id != r.id || r.exchange != string(m.exchange) {
 		exchange := string(m.exchange)
 		if err := s.rules().Require(catalog.Write, declare.RightName(exchange)); err != nil {
 			return nil, err
 		}
-		r.view, r.id, r.exchange, r.topic = view, id, exchange, isTopic(view, vhost, exchange)
+		r.view = view
+		r.id = id
+		r.exchange = exchange
+		r.topic = isTopic(view, vhost, exchange)
 	}
 	if r.key != string(m.key) {
 		r.key = string(m.key)

@@ -41,19 +41,19 @@ func (s *session) resumes(arguments amqp091.Table) bool {
 
 // storeResumeStart returns a tool's consumer name. If that has no offset, it stores the stream's start, so
 // that a tool that fails at its first message has a lag between its connections too.
-func (s *session) storeResumeStart(stream *catalog.Stream) (reference string, _ error) {
-	reference = resumePrefix + s.client.Login().Identity().Name
-	if len(reference) > tracking.ReferenceLengthMax {
+func (s *session) storeResumeStart(stream *catalog.Stream) (consumerName string, _ error) {
+	consumerName = resumePrefix + s.client.Login().Identity().Name
+	if len(consumerName) > tracking.ReferenceLengthMax {
 		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(resumePrefix))
 	}
-	if _, known, err := s.client.StoredOffset(stream.Name, reference); known || err != nil {
-		return reference, err
+	if _, known, err := s.client.StoredOffset(stream.Name, consumerName); known || err != nil {
+		return consumerName, err
 	}
 	first, err := s.client.FirstOffset(stream)
 	if err != nil {
 		return "", err
 	}
-	return reference, s.client.StoreStart(stream, reference, first)
+	return consumerName, s.client.StoreStart(stream, consumerName, first)
 }
 
 // redeliver closes the connection of a consumer that has requeued a message, unless it has ended since.

@@ -22,7 +22,7 @@ func (s *session) watchRetention(c *consumer) {
 			return
 		}
 		if first, err := s.client.FirstOffset(c.stream); err == nil && first > before {
-			s.client.Lost("retention has deleted a message that a consumer has not acknowledged", "stream", c.stream.Name, "reference", c.reference, "offset", before)
+			s.client.Lost("retention has deleted a message that a consumer has not acknowledged", "stream", c.stream.Name, "reference", c.consumerName, "offset", before)
 			s.out.expired(c, first, s.offsets.advanceSoon)
 		}
 	})

@@ -36,7 +36,8 @@ const unsettledMax = 1 << 18
 // start registers a consumer, and queues its consume-ok.
 func (o *outbox) start(c *consumer, noWait bool) {
 	o.mu.Lock()
-	c.id, c.live = o.made, true
+	c.id = o.made
+	c.live = true
 	c.activeAt = time.Now()
 	o.made++
 	o.consumers[c] = struct{}{}
@@ -136,7 +137,8 @@ func (o *outbox) hasWaited(c *consumer, atLeast time.Duration) bool {
 // advanced queues a consumer whose stream has new committed messages. The replica calls it.
 func (o *outbox) advanced(c *consumer) {
 	o.mu.Lock()
-	c.advanced, c.caughtUp = true, false
+	c.advanced = true
+	c.caughtUp = false
 	woken := o.enqueueLocked(c)
 	o.mu.Unlock()
 	if woken {
@@ -169,7 +171,8 @@ func (o *outbox) next() (c *consumer, credit int) {
 		return nil, 0
 	}
 	c = o.ready.Pop()
-	c.phase, c.advanced = running, false
+	c.phase = running
+	c.advanced = false
 	return c, o.creditLocked(c)
 }
 
@@ -186,7 +189,8 @@ func (o *outbox) favour(c *consumer) {
 func (o *outbox) served(c *consumer, firstTag uint64, offsets []chunk.Offset, atEnd, caughtUp bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	c.phase, c.caughtUp = idle, caughtUp && !c.advanced
+	c.phase = idle
+	c.caughtUp = caughtUp && !c.advanced
 	if c.channel.closed {
 		return
 	}
@@ -229,7 +233,8 @@ func (o *outbox) settle(ch *channel, q settlement, moved func(c *consumer, resum
 	to := from + 1
 	switch {
 	case q.multiple && (from >= 0 || q.tag == 0):
-		from, to = 0, len(ch.consumers)
+		from = 0
+		to = len(ch.consumers)
 	case from < 0:
 		return false
 	}
@@ -267,9 +272,10 @@ func (o *outbox) settledLocked(count int) {
 func (o *outbox) describe() (all []broker.Consumer) {
 	for _, c := range o.consumersOf(nil) {
 		o.mu.Lock()
-		live, sentEnd := c.live, c.window.sentEnd
+		live := c.live
+		sentEnd := c.window.sentEnd
 		d := broker.Consumer{
-			SubscriptionID: c.id, Stream: c.stream.Name, Channel: int(c.channel.id), Prefetch: c.prefetch, Reference: c.reference,
+			SubscriptionID: c.id, Stream: c.stream.Name, Channel: int(c.channel.id), Prefetch: c.prefetch, ConsumerName: c.consumerName,
 			Credits: c.prefetch - c.window.unsettled, Consumed: c.consumed, Offset: int64(sentEnd) - 1, Properties: c.shown, Activity: "up",
 			Filter: c.cursor.Filter.String(), Skipped: c.skipped,
 		}

@@ -119,13 +119,16 @@ func (s *session) flush() error {
 func (s *session) end(err error) error {
 	c := s.client
 	_ = s.flush() // it fails only if the connection is stopped, and then refuses the messages
-	timeout, answerWait := c.Config().RequestTimeout, c.Config().CloseTimeout
+	timeout := c.Config().RequestTimeout
+	answerWait := c.Config().CloseTimeout
 	e, _ := errors.AsType[*exception](err)
 	if errors.Is(err, wait.ErrStopping) {
 		<-c.Waiter().Stopping
 		s.frames.Resume()
-		timeout, answerWait = broker.FlushTimeout, broker.FlushTimeout
-		if e = s.dismissal.Load(); e == nil {
+		timeout = broker.FlushTimeout
+		answerWait = broker.FlushTimeout
+		e = s.dismissal.Load()
+		if e == nil {
 			e = raise(amqp091.ConnectionForced, "the node stops")
 		}
 	}
@@ -218,6 +221,8 @@ func (s *session) dismissFor(stream, why string) {
 // Describe implements broker.Session.
 func (s *session) Describe(c *broker.Connection) {
 	s.agreed.describe(c)
-	c.Protocol, c.Channels = broker.ProtocolAMQP, int(s.channelCount.Load())
-	c.Publishers, c.Consumers = s.forwarders.describe(), s.out.describe()
+	c.Protocol = broker.ProtocolAMQP
+	c.Channels = int(s.channelCount.Load())
+	c.Publishers = s.forwarders.describe()
+	c.Consumers = s.out.describe()
 }

@@ -32,7 +32,8 @@ func TestStage_batchHasItsMessagesFiltersAndReceipts(t *testing.T) {
 		for _, r := range p.receipts {
 			got += fmt.Sprintf(" %d+%d", r.first, r.count)
 		}
-		if got += fmt.Sprint(" untold ", p.untold); got != row.want {
+		got += fmt.Sprint(" untold ", p.untold)
+		if got != row.want {
 			t.Errorf("spans %v: got %q, want %q", row.spans, got, row.want)
 		}
 	}

@@ -40,7 +40,8 @@ func (w *writer) run() error {
 		}
 		buf, heartbeat, finishing := w.out.take(w.socket.Buf)
 		if heartbeat > 0 && w.heartbeats == nil {
-			w.heartbeats, w.quiet = time.Tick(heartbeat), true
+			w.heartbeats = time.Tick(heartbeat)
+			w.quiet = true
 		}
 		w.socket.Buf = buf
 		w.socket.Wrote = false

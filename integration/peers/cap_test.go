@@ -44,7 +44,9 @@ func newCappedGroups(c caps) (cappedGroups, error) {
 		own, version1 := ownGroup(limit.controller)
 		parent, file, rule := "/sys/fs/cgroup", limit.file, limit.rule
 		if version1 {
-			parent, file, rule = own, limit.file1, limit.rule1
+			parent = own
+			file = limit.file1
+			rule = limit.rule1
 		}
 		if groups[own] == "" {
 			groups[own], err = os.MkdirTemp(parent, "millrace-bench-")

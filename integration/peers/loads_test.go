@@ -18,7 +18,8 @@ func lasting(l bench.Load, span time.Duration) bench.Load {
 // paced returns a load that publishes at a fixed rate for a time, equally to all streams.
 func paced(l bench.Load, perSecond int, span time.Duration) bench.Load {
 	each := max(1, int(span.Seconds()*float64(perSecond))/l.Streams)
-	l.Rate, l.Messages = perSecond, uint64(each*l.Streams)
+	l.Rate = perSecond
+	l.Messages = uint64(each * l.Streams)
 	return l
 }
 
@@ -99,7 +100,8 @@ func spread(writesMax int) load {
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams
 		case writesMax > 0 && !r.subject.isOtherBroker():
-			streams, span = r.manyStreams(), 2*r.span
+			streams = r.manyStreams()
+			span = 2 * r.span
 		default:
 			streams = r.manyStreams()
 		}

@@ -141,7 +141,8 @@ func (natsDriver) publish(r *round, l bench.Load) work {
 		for i, c := range clients {
 			publishers.Go(func() {
 				for time.Since(begin) < l.Time {
-					if errs[i] = c.send(streams[i], body); errs[i] != nil {
+					errs[i] = c.send(streams[i], body)
+					if errs[i] != nil {
 						return
 					}
 					sent.Add(1)

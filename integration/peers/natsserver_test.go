@@ -33,7 +33,8 @@ func natsSyncing(interval string) func(*testing.T, *run, *subject) *broker {
 		b := &broker{driver: natsDriver{}}
 		var links, routes []string
 		for i := range s.nodes {
-			b.addrs, links = append(b.addrs, loopback(freePort(t))), append(links, loopback(freePort(t)))
+			b.addrs = append(b.addrs, loopback(freePort(t)))
+			links = append(links, loopback(freePort(t)))
 			routes = append(routes, strconv.Quote("nats://"+links[i]))
 		}
 		begin := time.Now()

@@ -72,7 +72,9 @@ func (r *round) play(l load) {
 	defer r.limitTime(expected)()
 	if !l.cold {
 		warmUp := *r
-		warmUp.span, warmUp.measurements, warmUp.startProfiler = r.span/warmUpShare, measurements{}, nil
+		warmUp.span = r.span / warmUpShare
+		warmUp.measurements = measurements{}
+		warmUp.startProfiler = nil
 		warmUp.isWarmUp = true
 		l.round(&warmUp)
 		flushDisk(r.t)

@@ -130,7 +130,8 @@ func pickRows(t *testing.T) []row {
 func (run *run) measureRow(t *testing.T, result *result) {
 	defer func() { result.failed = t.Failed() }()
 	if needs := result.load.needs; needs != nil {
-		if result.skipped = needs(); result.skipped != nil {
+		result.skipped = needs()
+		if result.skipped != nil {
 			t.Skip(result.skipped)
 		}
 	}

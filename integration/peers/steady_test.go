@@ -56,7 +56,8 @@ func (s steady) round(r *round) {
 	due, confirmedAt := make([]int64, measured.Messages), make([]int64, measured.Messages)
 	confirms := make(chan struct{}, len(due))
 	send, drain := driver.sendersInTurn(r, streams, func(i int) {
-		if i -= int(warmUp.Messages); i >= 0 {
+		i -= int(warmUp.Messages)
+		if i >= 0 {
 			confirmedAt[i] = time.Now().UnixNano()
 			confirms <- struct{}{}
 		}

@@ -92,7 +92,8 @@ func startMillraceTLS(t *testing.T, _ *run, s *subject) *broker {
 func millraceOf(nodes ...*harness.Node) *broker {
 	b := &broker{driver: streamDriver{}, nodes: nodes, startup: nodes[0].Ready, dataDir: nodes[0].DataDir}
 	for _, n := range nodes {
-		b.addrs, b.pids = append(b.addrs, n.Stream), append(b.pids, n.PID())
+		b.addrs = append(b.addrs, n.Stream)
+		b.pids = append(b.pids, n.PID())
 	}
 	return b
 }
@@ -152,7 +153,8 @@ func logTo(t *testing.T, cmd *exec.Cmd, name string) {
 	file, err := os.Create(filepath.Join(*outDir, name+".log"))
 	check(t, err)
 	t.Cleanup(func() { file.Close() })
-	cmd.Stdout, cmd.Stderr = file, file
+	cmd.Stdout = file
+	cmd.Stderr = file
 }
 
 var streamsNamed int

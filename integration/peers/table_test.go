@@ -111,7 +111,8 @@ func (r *result) markdown() (text string) {
 			goal = l.goal.text(l.metric) + ": "
 		}
 		text += "| " + strings.Join([]string{id, work, l.metric.name, r.cell(r.subject, l.metric), peer, quotient, goal + r.verdict(l)}, " | ") + " |\n"
-		id, work = "", ""
+		id = ""
+		work = ""
 	}
 	return text
 }

@@ -119,7 +119,8 @@ func (s *referenceStream) serve() {
 func (s *referenceStream) publish(entries []byte) {
 	for len(entries) > 0 { // each has an id, a length and a body
 		end := 12 + be.Uint32(entries[8:])
-		s.confirm, s.chunk = append(s.confirm, entries[:8]...), append(s.chunk, entries[8:end]...)
+		s.confirm = append(s.confirm, entries[:8]...)
+		s.chunk = append(s.chunk, entries[8:end]...)
 		entries = entries[end:]
 	}
 	messages := len(s.confirm[entriesAt:]) / 8
@@ -138,7 +139,8 @@ func (s *referenceStream) publish(entries []byte) {
 	}
 	be.PutUint32(s.confirm[countAt:], uint32(messages))
 	must(s.conn.Write(seal(s.confirm, keyConfirm)))
-	s.chunk, s.confirm = s.chunk[:dataAt], s.confirm[:entriesAt]
+	s.chunk = s.chunk[:dataAt]
+	s.confirm = s.confirm[:entriesAt]
 }
 
 func verify(chunk []byte) {

@@ -23,6 +23,8 @@ func (l *Limiter) Allow(pause time.Duration) (dropped int, ok bool) {
 		l.dropped++
 		return 0, false
 	}
-	dropped, l.dropped, l.next = l.dropped, 0, now.Add(pause)
+	dropped = l.dropped
+	l.dropped = 0
+	l.next = now.Add(pause)
 	return dropped, true
 }

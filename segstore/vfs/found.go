@@ -98,7 +98,8 @@ func (l osLock) Found() error {
 
 // prove writes something new to the file and reads it under the file's name.
 func (l osLock) prove() error {
-	token, read := make([]byte, 16), make([]byte, 16)
+	token := make([]byte, 16)
+	read := make([]byte, 16)
 	_, _ = rand.Read(token) // never fails
 	if _, err := l.WriteAt(token, 0); err != nil {
 		return err

@@ -76,7 +76,8 @@ func (s *Syncer) submitInline(fs *fileSyncs) {
 	case s.later != nil:
 		s.deferOne(fs)
 	case s.hold && s.held == nil:
-		s.hold, s.held = false, fs
+		s.hold = false
+		s.held = fs
 	default:
 		s.runInline(fs)
 	}

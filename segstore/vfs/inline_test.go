@@ -49,7 +49,7 @@ func TestInlineSyncer_holdsOneRequest(t *testing.T) {
 	if want := []string{"b1", "a1", "a2", "b2"}; !slices.Equal(order, want) {
 		t.Errorf("answered %v, want %v", order, want)
 	}
-	if st := s.Stats(); st.Syncs != 3 || st.Requests != 4 || st.Waiting != 0 {
+	if st := s.Stats(); st.Count != 3 || st.Requests != 4 || st.Waiting != 0 {
 		t.Errorf("stats %+v", st)
 	}
 }

@@ -184,7 +184,8 @@ func (f *osFile) WriteVAt(bufs [][]byte, off int64) (int, error) {
 func (f *osFile) pwritev(bufs [][]byte, off int64) (int, error) {
 	c := takeCall(pwritev)
 	defer c.give()
-	c.bufs, c.off = bufs, off
+	c.bufs = bufs
+	c.off = off
 	if err := f.conn.Control(c.run); err != nil {
 		return 0, err
 	}
@@ -258,7 +259,8 @@ func (c *call) give() {
 
 func (c *call) do(fd uintptr) {
 	for {
-		if c.make(c, int(fd)); !errors.Is(c.err, unix.EINTR) {
+		c.make(c, int(fd))
+		if !errors.Is(c.err, unix.EINTR) {
 			return
 		}
 	}

@@ -139,7 +139,8 @@ func (f *Reclaimer) Run(ctx context.Context) {
 		var due <-chan time.Time
 		wake := f.wake
 		if len(f.queue) > 0 {
-			due, wake = time.After(max(took, pauseMin)), nil
+			due = time.After(max(took, pauseMin))
+			wake = nil
 		}
 		select {
 		case <-ctx.Done():

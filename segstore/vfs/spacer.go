@@ -118,5 +118,7 @@ func (s *Spacer) Appended(now time.Duration) {
 	default:
 		s.pause /= 4
 	}
-	s.waiting, s.joined, s.stalled = false, false, false
+	s.waiting = false
+	s.joined = false
+	s.stalled = false
 }

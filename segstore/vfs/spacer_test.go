@@ -32,10 +32,13 @@ func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
 		}
 		if unsent > 0 && open+syncing < f.window {
 			s.Arrived(now, open+syncing > 0)
-			unsent, open, turn = unsent-1, open+1, true
+			unsent--
+			open++
+			turn = true
 		}
 		if now == syncEnd {
-			syncing, turn = 0, true
+			syncing = 0
+			turn = true
 		}
 		switch {
 		case !turn || open == 0 || syncing > 0:
@@ -48,7 +51,10 @@ func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
 			s.Appended(now)
 			s.SyncBegan(now)
 			r.syncs++
-			open, syncing, syncEnd, timer = 0, open, now+150*microsecond, 0
+			syncing = open
+			open = 0
+			syncEnd = now + 150*microsecond
+			timer = 0
 		}
 	}
 	return r
@@ -118,7 +124,7 @@ func TestSyncer_spacesASteadyFlow(t *testing.T) {
 		}
 		open.Wait()
 		_ = s.Close()
-		if syncs := s.Stats().Syncs; syncs > 340 {
+		if syncs := s.Stats().Count; syncs > 340 {
 			t.Errorf("%d syncs in 100 ms", syncs)
 		}
 	})
@@ -189,7 +195,8 @@ func TestSyncer_letsTheDiskSetTheSpacing(t *testing.T) {
 			{"1,000 syncs a second", 100, 1000 * microsecond, 10 * time.Millisecond},
 			{"the fast disk again", 1000, 400 * microsecond, 500 * microsecond},
 		} {
-			f.allowed, f.used = disk.allowed, 0
+			f.allowed = disk.allowed
+			f.used = 0
 			if median, p99 := waitsOf(s, f); median > disk.medianMax || p99 > disk.p99Max {
 				t.Errorf("%s: the median wait is %v and the p99 is %v", disk.name, median, p99)
 			}

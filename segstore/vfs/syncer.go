@@ -74,7 +74,7 @@ type fileSyncs struct {
 // SyncStats counts a Syncer's work since its start.
 type SyncStats struct {
 	Requests uint64
-	Syncs    uint64 // system calls made
+	Count    uint64 // system calls made
 	Failures uint64 // system calls failed
 	Waiting  int    // requests not yet answered
 	Running  int    // workers at work now
@@ -206,7 +206,8 @@ func (s *Syncer) Stats() SyncStats {
 func (s *Syncer) take(f File) *fileSyncs {
 	var fs *fileSyncs
 	if n := len(s.spare); n > 0 {
-		fs, s.spare = s.spare[n-1], s.spare[:n-1]
+		fs = s.spare[n-1]
+		s.spare = s.spare[:n-1]
 	} else {
 		fs = new(fileSyncs)
 	}
@@ -232,7 +233,8 @@ func (s *Syncer) push(fs *fileSyncs) {
 	if len(s.queue) == cap(s.queue) && s.first > 0 {
 		n := copy(s.queue, s.queue[s.first:])
 		clear(s.queue[n:])
-		s.queue, s.first = s.queue[:n], 0
+		s.queue = s.queue[:n]
+		s.first = 0
 	}
 	s.queue = append(s.queue, fs)
 }
@@ -246,7 +248,8 @@ func (s *Syncer) work() {
 		s.queue[s.first] = nil
 		s.first++
 		if s.first == len(s.queue) {
-			s.queue, s.first = s.queue[:0], 0
+			s.queue = s.queue[:0]
+			s.first = 0
 		}
 		if spaced, ok := fs.file.(Spaced); ok {
 			s.gather(spaced.Spacer())
@@ -304,7 +307,7 @@ func (s *Syncer) syncOne(fs *fileSyncs) {
 	if spaced, ok := fs.file.(Spaced); ok {
 		spaced.Spacer().Synced(time.Since(s.started), took)
 	}
-	s.stats.Syncs++
+	s.stats.Count++
 	s.stats.Busy += took
 	s.stats.Longest = max(s.stats.Longest, took)
 	if err != nil {
@@ -323,7 +326,8 @@ func (s *Syncer) retire(fs *fileSyncs) {
 		return // remembered until Forget
 	}
 	delete(s.files, fs.file)
-	fs.file, fs.poison = nil, nil
+	fs.file = nil
+	fs.poison = nil
 	if len(s.spare) < spareMax {
 		s.spare = append(s.spare, fs)
 	}

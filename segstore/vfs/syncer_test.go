@@ -62,7 +62,7 @@ func TestSyncer_joinsRequestsMadeDuringASync(t *testing.T) {
 			t.Fatalf("answered %q", got)
 		}
 		st := s.Stats()
-		if st.Requests != 3 || st.Syncs != 2 || st.Waiting != 0 || st.Running != 0 || st.Failures != 0 {
+		if st.Requests != 3 || st.Count != 2 || st.Waiting != 0 || st.Running != 0 || st.Failures != 0 {
 			t.Fatalf("stats %+v", st)
 		}
 	})
@@ -176,7 +176,7 @@ func TestSyncer_queueStaysSmallUnderSteadyLoad(t *testing.T) {
 		s.Submit(f, again[i])
 	}
 	must(t, s.Close())
-	if n := s.Stats().Syncs; n < 5000 {
+	if n := s.Stats().Count; n < 5000 {
 		t.Fatalf("%d syncs", n)
 	}
 	if n := s.QueueCapacity(); n > 4*len(files) {

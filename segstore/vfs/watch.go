@@ -33,8 +33,10 @@ func (w *Watch) Read() (waiting time.Duration, synced bool, fastest time.Duratio
 	for _, since := range w.running {
 		waiting = max(waiting, now.Sub(since))
 	}
-	synced, fastest = w.synced, w.fastest
-	w.synced, w.fastest = false, 0
+	synced = w.synced
+	fastest = w.fastest
+	w.synced = false
+	w.fastest = 0
 	return waiting, synced, fastest
 }
 
@@ -66,7 +68,8 @@ func (w *Watch) endSync(operation uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if took := max(time.Since(w.running[operation]), 0); !w.synced || took < w.fastest {
-		w.synced, w.fastest = true, took
+		w.synced = true
+		w.fastest = took
 	}
 	delete(w.running, operation)
 }

@@ -41,7 +41,8 @@ func (a *appender) add(r *Record) (at int64, err error) {
 	if last < 0 || a.waiting[last].file != l.current || len(a.waiting[last].bytes)+r.length() > batchBytesMax {
 		l.batches++
 		a.waiting = append(a.waiting, batch{l.current, f.end, l.batches, append(a.spare, zeros[:batchHeadLength]...)})
-		a.spare, last = nil, last+1
+		a.spare = nil
+		last++
 		f.end += batchHeadLength
 	}
 	at = f.end

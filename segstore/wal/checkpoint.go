@@ -43,7 +43,8 @@ func (l *Log) Look() {
 	l.emptying.RLock()
 	defer l.emptying.RUnlock()
 	l.mu.Lock()
-	files, out := l.files, l.out
+	files := l.files
+	out := l.out
 	l.mu.Unlock()
 	var gone error
 	for i := range files {
@@ -77,7 +78,8 @@ func (l *Log) Checkpoint() (Progress, error) {
 	l.emptying.RLock()
 	defer l.emptying.RUnlock()
 	l.mu.Lock()
-	older, out := 1-l.current, l.out
+	older := 1 - l.current
+	out := l.out
 	f := l.files[older]
 	busy, anyBusy := l.busy.pruneAndPeek(l.streams)
 	l.busy.offered = 0

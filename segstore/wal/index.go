@@ -65,7 +65,8 @@ func (x index) sorted() []chunk.Incarnation { return slices.Sorted(maps.Keys(x))
 func (x index) forget(file int) {
 	for inc, s := range x {
 		s.locations = slices.DeleteFunc(s.locations, func(p recordLocation) bool { return int(p.file) == file })
-		if s.in[file] = false; !s.in[1-file] {
+		s.in[file] = false
+		if !s.in[1-file] {
 			delete(x, inc)
 		}
 	}

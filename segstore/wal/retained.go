@@ -162,7 +162,9 @@ func readRetainedDir(fsys vfs.FS, dir string) (map[chunk.Incarnation]*waiter, er
 	if err != nil {
 		return nil, err
 	}
-	s, order, waiters := &retainedDir{fs: fsys, dir: dir}, []int{0, 1}, map[chunk.Incarnation]*waiter{}
+	s := &retainedDir{fs: fsys, dir: dir}
+	order := []int{0, 1}
+	waiters := map[chunk.Incarnation]*waiter{}
 	for _, e := range found {
 		if inc, err := strconv.ParseUint(e.Name, 16, 64); err == nil && chunk.Incarnation(inc).String() == e.Name {
 			waiters[chunk.Incarnation(inc)] = &waiter{retainedDir: s}
@@ -222,8 +224,8 @@ func (s *retainedDir) unmark(inc chunk.Incarnation) error {
 	return ignoreMissing(cmp.Or(ignoreMissing(s.fs.Remove(path.Join(s.dir, inc.String()))), s.fs.SyncDir(s.dir)))
 }
 
-// erase overwrites all but the records of some streams. Their cancelling records (voids) stay
-// too, because a crash may leave a record that they cancel.
+// erase overwrites all but the records of some streams. Their cancelling records stay too, because a crash
+// may leave a record that they cancel.
 func (s *retainedDir) erase(waiters []*waiter) error {
 	if s.erased {
 		return nil

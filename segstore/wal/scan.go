@@ -63,7 +63,8 @@ func (l *Log) loadFile(i int, s *scanner) error {
 			l.streams.doubt()
 		}
 		s.records(func(r *Record, at int64) { l.streams.load(r, i, at) })
-		l.batches, f.end = s.number(), s.at+int64(len(s.batch))
+		l.batches = s.number()
+		f.end = s.at + int64(len(s.batch))
 		f.synced = f.end
 		if err := s.next(); err != nil {
 			return err

@@ -62,7 +62,9 @@ func (l *Log) restart(unwanted *appender) error {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.out, l.started, l.round = &appender{log: l}, true, round{}
+	l.out = &appender{log: l}
+	l.started = true
+	l.round = round{}
 	return nil
 }
 
@@ -165,7 +167,8 @@ func (l *Log) cancel(inc chunk.Incarnation, first func(*stream) error) error {
 // and then be cancelled, which would lose its chunk in a power loss.
 func (l *Log) awaitRecords(s *stream) {
 	l.mu.Lock()
-	out, waiting := l.out, false
+	out := l.out
+	waiting := false
 	if n := len(s.locations); n > 0 {
 		waiting = int64(s.locations[n-1].at) >= l.files[s.locations[n-1].file].synced
 	}
@@ -183,7 +186,8 @@ func (l *Log) void(inc chunk.Incarnation) (out *appender, failed bool) {
 	for range 2 {
 		l.mu.Lock()
 		out = l.out
-		if failed = out == nil || out.err != nil; !failed {
+		failed = out == nil || out.err != nil
+		if !failed {
 			_, err := out.add(&Record{Kind: void, Stream: inc})
 			failed = err != nil
 		}
@@ -255,7 +259,8 @@ func recordsAt(files *[2]file, inc chunk.Incarnation, locations []recordLocation
 			if r, ok = decodeRecord(buffer, f.salt, int64(p.at)); !ok {
 				r = Record{Kind: Rotted, Stream: inc}
 			}
-			if r.Doubtful = p.doubtful; !yield(&r, nil) {
+			r.Doubtful = p.doubtful
+			if !yield(&r, nil) {
 				return
 			}
 		}

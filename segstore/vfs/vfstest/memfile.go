@@ -68,7 +68,8 @@ func (m *Mem) apply(n *node, c change) {
 	m.sequence++
 	c.sequence = m.sequence
 	if n.seenShared {
-		n.seen, n.seenShared = slices.Clone(n.seen), false
+		n.seen = slices.Clone(n.seen)
+		n.seenShared = false
 	}
 	before := len(n.seen)
 	n.seen = c.applyTo(n.seen)
@@ -82,7 +83,8 @@ func (c *content) makeDurable() {
 		return
 	}
 	if c.keptShared {
-		c.kept, c.keptShared = slices.Clone(c.kept), false
+		c.kept = slices.Clone(c.kept)
+		c.keptShared = false
 	}
 	for _, p := range c.pending {
 		if !p.lost {
@@ -101,7 +103,8 @@ func (c *content) failSync(how SyncFailure) {
 			c.pending[i].lost = true
 		}
 	case BytesDropped:
-		c.seen, c.seenShared = slices.Clone(c.kept), false
+		c.seen = slices.Clone(c.kept)
+		c.seenShared = false
 		c.pending = nil
 	}
 }

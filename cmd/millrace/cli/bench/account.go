@@ -112,7 +112,8 @@ func find(dir, logName, name string) (folder, error) {
 			return err
 		}
 		if at := info.ModTime().UnixNano(); best.read == nil || at > changed {
-			best, changed = folder{path, read}, at
+			best = folder{path, read}
+			changed = at
 		}
 		return filepath.SkipDir
 	})

@@ -36,6 +36,7 @@ func readMillrace(dir string) (Account, error) {
 		a.SnapshotBytes += s.SnapshotBytes
 	}
 	_, all, of, err := sizes(dir, ".seg")
-	a.DiskBytes, a.IndexBytes = all, of[".idx"]
+	a.DiskBytes = all
+	a.IndexBytes = of[".idx"]
 	return a, err
 }

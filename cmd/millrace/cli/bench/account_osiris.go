@@ -146,7 +146,8 @@ func (a *Account) addOsiris(file string) error {
 			return &formatError{file, at, fmt.Sprintf("chunk begins with %02x, want %02x", head[0], osirisMagic)}
 		}
 		filter := int64(head[44])
-		data, trailer := int64(binary.BigEndian.Uint32(head[36:])), int64(binary.BigEndian.Uint32(head[40:]))
+		data := int64(binary.BigEndian.Uint32(head[36:]))
+		trailer := int64(binary.BigEndian.Uint32(head[40:]))
 		length := osirisHeader + filter + data + trailer
 		if at+length > info.Size() {
 			return nil

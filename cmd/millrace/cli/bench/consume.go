@@ -37,7 +37,9 @@ func (r *Runner) collect(ctx context.Context, consumers []*consumer, result *Res
 			failure = ctx.Err()
 		}
 	}
-	elapsed, bytes, latency := time.Since(begin), uint64(0), newHistogram()
+	elapsed := time.Since(begin)
+	bytes := uint64(0)
+	latency := newHistogram()
 	for _, c := range consumers {
 		hangUp(c.conn, failure)
 		result.Messages += c.taken
@@ -107,7 +109,8 @@ func (c *consumer) deliver(d *client.Delivery) {
 	if c.begun && d.Header.BaseOffset != c.next {
 		c.disorder++
 	}
-	c.begun, c.next = true, d.Header.Next()
+	c.begun = true
+	c.next = d.Header.Next()
 	n := uint64(d.Header.Records)
 	c.bytes += uint64(d.Header.DataLength)
 	if c.latency != nil {

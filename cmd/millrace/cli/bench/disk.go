@@ -36,7 +36,8 @@ func Disk(ctx context.Context, dir string, size int, span time.Duration) (result
 	defer func() {
 		err = errors.Join(err, f.Close(), os.Remove(path))
 	}()
-	block, latency := make([]byte, size), newHistogram()
+	block := make([]byte, size)
+	latency := newHistogram()
 	for i := range block {
 		block[i] = byte(i * 7)
 	}
@@ -53,7 +54,9 @@ func Disk(ctx context.Context, dir string, size int, span time.Duration) (result
 		result.Appends++
 	}
 	seconds := time.Since(begin).Seconds()
-	result.Kind, result.Size, result.Latency = "disk", size, summary(latency)
+	result.Kind = "disk"
+	result.Size = size
+	result.Latency = summary(latency)
 	result.PerSecond = float64(result.Appends) / seconds
 	result.MBPerSec = result.PerSecond * float64(size) / 1e6
 	return result, nil

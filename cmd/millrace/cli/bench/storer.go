@@ -12,8 +12,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A storer stores offsets for its references (consumer names) round-robin, on its own connection. StoreOffset
-// has no response, so the storer regularly queries the last offset to learn that the stores arrived.
+// A storer stores offsets for its consumer names round-robin, on its own connection. StoreOffset has no
+// response, so the storer regularly queries the last offset to learn that the stores arrived.
 type storer struct {
 	conn    *client.Conn
 	stream  string
@@ -69,7 +69,8 @@ func storeAll(ctx context.Context, storers []*storer, span time.Duration) error 
 }
 
 func (s *storer) run(ctx context.Context, span time.Duration) error {
-	begin, sent := time.Now(), 0
+	begin := time.Now()
+	sent := 0
 	for elapsed := time.Duration(0); elapsed < span; elapsed = time.Since(begin) {
 		n := min(storesAtOnce, s.every-s.unanswered)
 		if s.rate > 0 {
@@ -107,7 +108,8 @@ func (s *storer) store(n int) error {
 	for range n {
 		s.turn = (s.turn + 1) % len(s.refs)
 		s.offsets[s.turn] = max(s.offsets[s.turn]+1, confirmed)
-		command.Reference, command.Offset = s.refs[s.turn], s.offsets[s.turn]
+		command.Reference = s.refs[s.turn]
+		command.Offset = s.offsets[s.turn]
 		s.frames = wire.Append(s.frames, &command)
 	}
 	s.unanswered += n
@@ -170,7 +172,9 @@ func (r *reading) subscribe(ctx context.Context, conn *client.Conn, stream strin
 
 func (r *reading) deliver(d *client.Delivery) {
 	if !r.begun {
-		r.begun, r.first, r.next = true, uint64(d.Header.BaseOffset), d.Header.BaseOffset
+		r.begun = true
+		r.first = uint64(d.Header.BaseOffset)
+		r.next = d.Header.BaseOffset
 	}
 	r.gaps += uint64(d.Header.BaseOffset - r.next)
 	r.next = d.Header.Next()

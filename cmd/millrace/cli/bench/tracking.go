@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/client"
 )
 
-// TrackingLoad describes a run in which many references (consumer names) store offsets during publishing.
+// TrackingLoad describes a run in which many consumer names store offsets during publishing.
 type TrackingLoad struct {
 	References  int `json:"references"`  // 0: nothing is stored, a control run
 	Connections int `json:"connections"` // the references are spread over them
@@ -102,7 +102,9 @@ func (r *Runner) Tracking(ctx context.Context, load TrackingLoad) (TrackingResul
 
 func (r *Runner) fillTracking(ctx context.Context, result *TrackingResult) error {
 	load := result.Load.Publish
-	load.Producers, load.Messages, load.Rate = 1, result.Load.Fill, 0
+	load.Producers = 1
+	load.Messages = result.Load.Fill
+	load.Rate = 0
 	if load.Messages == 0 {
 		return nil
 	}
@@ -160,7 +162,8 @@ func (r *Runner) measured(p *Publish, f func() error) error {
 	if p == nil {
 		return f()
 	}
-	begin, confirmed := time.Now(), r.Confirmed.Load()
+	begin := time.Now()
+	confirmed := r.Confirmed.Load()
 	cpu, err := r.Server.cpuTime()
 	if err != nil {
 		return err
@@ -190,11 +193,13 @@ func (result *TrackingResult) take(storers []*storer) {
 		result.Wrong += s.wrong
 		result.Forgotten += s.forgotten
 	}
-	result.Queries, result.Query = uint64(queries.TotalCount()), summary(queries)
+	result.Queries = uint64(queries.TotalCount())
+	result.Query = summary(queries)
 	if result.Seconds > 0 {
 		result.StoresPerSecond = float64(result.Stores) / result.Seconds
 	}
-	with, without := result.With, result.Without
+	with := result.With
+	without := result.Without
 	if with != nil && without != nil && without.Messages > 0 {
 		result.ThroughputRatio = with.PerSecond / without.PerSecond
 		if without.ServerCPU > 0 {
@@ -215,7 +220,8 @@ func (r *Runner) publishing(ctx context.Context, load Load) (*publishing, error)
 	if load.Producers == 0 {
 		return nil, nil
 	}
-	load.Messages, load.Time = 0, time.Duration(1<<62)
+	load.Messages = 0
+	load.Time = time.Duration(1 << 62)
 	producers, err := r.producers(ctx, load, &Result{})
 	if err != nil {
 		return nil, err
@@ -279,6 +285,8 @@ func (r *Runner) readBack(ctx context.Context, result *TrackingResult) error {
 		}
 	}
 	conn.Close() // deliver is not called after Close
-	result.Readable, result.FirstOffset, result.OffsetGaps = reading.records, reading.first, reading.gaps
+	result.Readable = reading.records
+	result.FirstOffset = reading.first
+	result.OffsetGaps = reading.gaps
 	return nil
 }
