@@ -16,8 +16,8 @@ import (
 // slowestShown is how many seconds a round lists with their background work.
 const slowestShown = 6
 
-// steady publishes single messages at a fixed rate to its streams in turn, and times every confirm.
-type steady struct {
+// fixedRate publishes single messages at a fixed rate to its streams in turn, and times every confirm.
+type fixedRate struct {
 	streams         int // 0 means as many as -streams says
 	size, perSecond int
 	span            time.Duration
@@ -27,11 +27,11 @@ type steady struct {
 
 // aMinute takes Millrace through five checkpoints.
 func aMinute(streams int, beside *job) load {
-	return steady{streams: streams, size: 3000, perSecond: 1000, span: time.Minute, beside: beside}.load()
+	return fixedRate{streams: streams, size: 3000, perSecond: 1000, span: time.Minute, beside: beside}.load()
 }
 
 // load has the slower watcher of freezes, because the wake-ups of the fast one use up a small machine's CPU quota.
-func (s steady) load() load { return load{round: s.round, cold: true, many: true} }
+func (s fixedRate) load() load { return load{round: s.round, cold: true, many: true} }
 
 // A confirmingDriver reports each confirm with the number of its message. Message i goes to stream i % len(streams).
 type confirmingDriver interface {
@@ -39,7 +39,7 @@ type confirmingDriver interface {
 	sendersInTurn(r *round, streams []string, confirmed func(i int)) (send func(stream int, body []byte) error, drain func() error)
 }
 
-func (s steady) round(r *round) {
+func (s fixedRate) round(r *round) {
 	if s.streams == 0 {
 		s.streams = *streamCount
 	}
@@ -86,7 +86,7 @@ func (s steady) round(r *round) {
 
 // medianOverStreams also times the disk's syncs, which the other brokers don't make.
 func medianOverStreams(r *round) {
-	steady{streams: 200, size: 100, perSecond: 5000, span: defaultSpan}.round(r)
+	fixedRate{streams: 200, size: 100, perSecond: 5000, span: defaultSpan}.round(r)
 	r.measurements[lessSyncs] = r.measurements[confirmP50]
 	if !r.subject.isOtherBroker() {
 		appended := r.complete(diskDriver{}.endToEnd(r, paced(single, 1000, time.Second))())
