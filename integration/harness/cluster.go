@@ -177,7 +177,7 @@ func prepareCluster(t testing.TB, places []nodeLocation, prove identity, args []
 		}
 		c.Nodes = append(c.Nodes, &Node{
 			t: t, Name: name, DataDir: cmp.Or(p.dir, filepath.Join(dir, name)), log: &lockedBuffer{}, command: "server",
-			Stream: p.stream, HTTP: "http://" + p.http, Management: "http://localhost:0", Peers: p.node, Gossip: p.gossip,
+			Stream: p.stream, HTTP: "http://" + p.http, Management: "http://" + freePorts(t, 1)[0], Peers: p.node, Gossip: p.gossip,
 			enter: p.enter, where: where, args: slices.Concat(common, proof(name), args),
 		})
 	}
@@ -331,10 +331,10 @@ func (c *Cluster) MetaLeader() *Node {
 // data directory.
 func (c *Cluster) Twin(of *Node, dir string) *Node {
 	c.t.Helper()
-	at := freePorts(c.t, 4)
+	at := freePorts(c.t, 5)
 	twin := &Node{
 		t: c.t, Name: of.Name, DataDir: dir, log: &lockedBuffer{}, command: of.command, args: of.args,
-		Stream: at[0], HTTP: "http://" + at[1], Management: "http://localhost:0", Peers: at[2], Gossip: at[3],
+		Stream: at[0], HTTP: "http://" + at[1], Management: "http://" + at[4], Peers: at[2], Gossip: at[3],
 	}
 	host, _, _ := net.SplitHostPort(at[2])
 	twin.where = []string{"--node-addr", at[2], "--node-advertised", at[2], "--gossip-addr", at[3], "--advertised-host", host}
