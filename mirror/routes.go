@@ -218,11 +218,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	}
 	report, err := s.report(r, f.Name)
 	for i := range report.Mirrors {
-		if m := &report.Mirrors[i]; m.State == Unknown { // its worker is starting
-			m.State = Copying
-			m.Reason = ""
-			m.Next = m.First
-		}
+		report.Mirrors[i].assumeStarted()
 	}
 	noteKept(report.Mirrors, o, before, r.View)
 	return admin.Reply{Status: http.StatusCreated, Body: report}, err

@@ -3,6 +3,7 @@ package mirror
 import (
 	"cmp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -89,6 +90,17 @@ func describe(s *catalog.Stream, hasFeed bool) Mirror {
 		m.Skipped = s.Gaps.Between(s.Origin.FirstOffset, s.Mirror.Halt.Next)
 	}
 	return m
+}
+
+const notReported = "its leader has not reported yet"
+
+// assumeStarted shows a new mirror as copying, even if its worker has not reported yet.
+func (m *Mirror) assumeStarted() {
+	if m.State == Unknown {
+		m.State = Copying
+		m.Reason = strings.TrimPrefix(strings.TrimPrefix(m.Reason, notReported), "; ")
+		m.Next = m.First
+	}
 }
 
 // Feed describes a feed without its secrets.
@@ -189,10 +201,10 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 		if at >= 0 {
 			m = led[k][at]
 		} else if m.State == Unknown {
-			m.Reason = "its leader has not reported yet"
+			m.Reason = notReported
 		}
-		if note := notes[k]; note.Feed == m.Feed {
-			m.Reason = cmp.Or(m.Reason, note.Reason)
+		if note := notes[k]; note.Feed == m.Feed && !strings.Contains(m.Reason, note.Reason) {
+			m.Reason = strings.TrimPrefix(m.Reason+"; "+note.Reason, "; ")
 		}
 		report.Mirrors = append(report.Mirrors, m)
 	}
