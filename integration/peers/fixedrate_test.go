@@ -129,9 +129,10 @@ func (r *round) reportTail(all periods, beside *job) {
 	r.measurements[confirmP99] = speed.Quantile(whole, 0.99)
 	r.measurements[confirmP999] = speed.Quantile(whole, 0.999)
 	r.measurements[confirmMax] = slices.Max(whole)
-	r.measurements[goalP999] = r.measurements[confirmP999]
-	if calm := all.latencies(func(p period) bool { return !slices.Contains(p.jobs, checkpointJob) }); r.subject.isTailBaseline {
-		r.measurements[goalP999] = speed.Quantile(calm, 0.999)
+	counts := func(p period) bool { return !r.subject.isTailBaseline || !slices.Contains(p.jobs, checkpointJob) }
+	r.measurements[goalP999] = speed.Quantile(all.latencies(counts), 0.999)
+	if steady := all.latencies(func(p period) bool { return counts(p) && !r.freezes.hasLongStall(p.begin, p.end) }); len(steady) > 0 {
+		r.measurements[steadyP999] = speed.Quantile(steady, 0.999)
 	}
 	if beside != nil && !slices.ContainsFunc(all, func(p period) bool { return slices.Contains(p.jobs, beside.name) }) {
 		r.t.Errorf("the round has met no %s", beside.name)

@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"runtime"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -20,8 +21,9 @@ import (
 // it from running, so it wakes late only if its CPU stood still. The threads live in a child
 // process, where the benchmark's own goroutines and garbage collections can't delay them.
 const (
-	stallMin       = time.Millisecond // shorter delays are ordinary jitter
-	watchedCPUsMax = 4                // each one costs up to 2,000 wake-ups a second
+	stallMin       = time.Millisecond     // shorter delays are ordinary jitter
+	longStall      = 5 * time.Millisecond // one such stall can decide a p99.9
+	watchedCPUsMax = 4                    // each one costs up to 2,000 wake-ups a second
 )
 
 type stall struct {
@@ -74,6 +76,18 @@ func (w *freezeWatcher) stalledShare(begin, end time.Time) float64 {
 	return float64(worst) / float64(end.Sub(begin))
 }
 
+// hasLongStall reports whether a long stall overlaps a period.
+func (w *freezeWatcher) hasLongStall(begin, end time.Time) bool {
+	if w == nil {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.ContainsFunc(w.stalls, func(s stall) bool {
+		return time.Duration(s.End-s.Begin) >= longStall && s.Begin < end.UnixNano() && s.End > begin.UnixNano()
+	})
+}
+
 // reportStalls is the child process. It prints stalls until it fails or is killed.
 func reportStalls(interval time.Duration) error {
 	cpus, err := speed.AllowedCPUs()
@@ -109,5 +123,15 @@ func TestStalledShare_countsTheWorstCPUWithinThePeriod(t *testing.T) {
 	w := &freezeWatcher{stalls: []stall{{0, 10, 50}, {0, 90, 110}, {1, 120, 140}, {0, 185, 300}}}
 	if got := w.stalledShare(time.Unix(0, 100), time.Unix(0, 200)); got != 0.25 {
 		t.Errorf("the share is %v, want 0.25", got)
+	}
+}
+
+func TestHasLongStall_marksEveryPeriodThatItOverlaps(t *testing.T) {
+	w := &freezeWatcher{stalls: []stall{{0, 10e6, 12e6}, {1, 1990e6, 2010e6}}}
+	for second, want := range []bool{false, true, true, false} {
+		begin := time.Unix(int64(second), 0)
+		if got := w.hasLongStall(begin, begin.Add(time.Second)); got != want {
+			t.Errorf("second %d: got %v, want %v", second, got, want)
+		}
 	}
 }

@@ -34,7 +34,7 @@ func pageLines(results []*result) iter.Seq2[*result, pageLine] {
 				continue
 			}
 			for _, l := range results[at].lines {
-				if l.metric != h.metric {
+				if l.metric != h.metric || !l.peer.isOtherBroker() {
 					continue
 				}
 				if !yield(results[at], pageLine{l, h.text}) {

@@ -89,7 +89,8 @@ var pageRows = []row{
 	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
 	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), append(flatTail(calm1),
-		line{confirmP999, rabbit1, noGoal}, line{confirmP999, nats1, noGoal}, line{confirmMax, rabbit1, noGoal}, line{confirmMax, nats1, noGoal})},
+		line{confirmP999, rabbit1, noGoal}, line{confirmP999, nats1, noGoal}, line{steadyP999, rabbit1, noGoal}, line{steadyP999, nats1, noGoal},
+		line{confirmMax, rabbit1, noGoal}, line{confirmMax, nats1, noGoal})},
 	{"T2", "3 MB/s for a minute over 1,000 streams", millrace1, once(aMinute(0, nil)), flatTail(calm1)},
 	{"T3", "3 MB/s for a minute, 3 nodes", millrace3, once(aMinute(1, nil)), flatTail(calm3)},
 	retentionJob.row("T4"),
@@ -100,7 +101,8 @@ var pageRows = []row{
 
 // flatTail compares a whole minute with the baseline's seconds between checkpoints.
 func flatTail(baseline *subject) []line {
-	return []line{{goalP999, baseline, ratioAtMost(2)}, {confirmMax, baseline, noGoal}, {confirmP50, baseline, noGoal}}
+	return []line{{goalP999, baseline, ratioAtMost(2)}, {steadyP999, baseline, ratioAtMost(2)},
+		{confirmP999, baseline, noGoal}, {confirmMax, baseline, noGoal}, {confirmP50, baseline, noGoal}}
 }
 
 // fullReplay shows that the live stream is not fast at the replay's cost.
@@ -170,5 +172,6 @@ var headlines = []headline{
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
 	{"T1", confirmP999, "p99.9 of confirms over a minute, at 1,000 messages of 3 KB a second"},
+	{"T1", steadyP999, "the same without the seconds in which the machine stalled"},
 	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }
