@@ -28,6 +28,7 @@ var (
 	errReferenceInUse    = errors.New("the connection already has a publisher with this name on the stream")
 	errPublisherInUse    = errors.New("publisher id is in use on this connection")
 	errSubscriptionInUse = errors.New("subscription id is in use on this connection")
+	errGroupActive       = errors.New("a consumer group of this name has members")
 	errPartitions        = errors.New("partitions of the super stream are wrong")
 	errNameMissing       = errors.New("a single active consumer needs a name")
 	errDiskAlarm         = errors.New("a disk alarm stops publishers")
@@ -60,6 +61,7 @@ var codes = []struct {
 	{catalog.ErrVHostMissing, wire.CodeVirtualHostAccessFailure},
 
 	{errSubscriptionInUse, wire.CodeSubscriptionIDExists},
+	{errGroupActive, wire.CodeGroupActive},
 	{errTooMany, wire.CodePreconditionFailed},
 	{errReferenceTooLong, wire.CodePreconditionFailed},
 	{errReferenceInUse, wire.CodePreconditionFailed},

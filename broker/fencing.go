@@ -25,6 +25,11 @@ func (s *session) admit(sub *subscription, q *wire.Subscribe) (err error) {
 			return fmt.Errorf("%w: %s is not a number", catalog.ErrBadArgument, wire.PropertyTimeline)
 		}
 	}
+	if name, given := q.Properties.Get(wire.PropertyUnlessGroup); given {
+		if group, ok := s.broker.directory.View().Group(sub.use.stream.VHost, q.Stream, name); ok && len(group.Members) > 0 {
+			return errGroupActive
+		}
+	}
 	if stream, ok := s.access.stream(q.Stream); ok {
 		return sub.fence(stream)
 	}

@@ -39,6 +39,12 @@ const (
 	// replaces the same user's earlier subscription at once, so the client must have stopped reading from that.
 	PropertyMemberJoins = "millrace.member-joins"
 
+	// PropertyUnlessGroup is a property of Subscribe, with a consumer name. The broker answers CodeGroupActive if a
+	// consumer group of that name has members on the stream.
+	PropertyUnlessGroup = "millrace.unless-group"
+	// CodeGroupActive answers only a Subscribe with PropertyUnlessGroup.
+	CodeGroupActive ResponseCode = 0x4D43
+
 	// PropertyExpressions is a peer property. A broker sets it to "true" if a filter value may be an expression.
 	PropertyExpressions = "millrace.expressions"
 	// PropertyCoalesce is a property of Subscribe. "true" asks the broker to send small chunks as one, and "false" forbids it.

@@ -87,25 +87,6 @@ func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
 	}
 }
 
-// noteConnected warns that a running consumer will store its own offset again. super is nil for
-// a plain stream.
-func (q *vhostCall) noteConnected(ctx context.Context, stream string, super *admin.SuperStream, reference string) {
-	streams := []string{stream}
-	if super != nil {
-		streams = nil
-		for _, p := range partitionsOf(super) {
-			streams = append(streams, p.Name)
-		}
-	}
-	var all admin.Across[admin.Consumer]
-	_ = q.Call(ctx, "GET", "/api/v1/consumers", nil, &all)
-	if slices.ContainsFunc(all.Items, func(c admin.Consumer) bool {
-		return c.VHost == q.vhost && c.Reference == reference && slices.Contains(streams, c.Stream)
-	}) {
-		q.note("the consumer %s is connected, and its next store undoes this change; stop it first", reference)
-	}
-}
-
 // noteLoggedIn says that a user's connections outlive its password.
 func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 	var all admin.Across[admin.Connection]

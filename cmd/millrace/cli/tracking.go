@@ -37,8 +37,8 @@ publishers.
 
 A stored offset names the last message that was read, so the consumer continues at
 the next one. first, last, next and @TIME name the message to read next. Stop a
-consumer before you move it, or it will overwrite your change with its own
-position.
+consumer before you move it. The commands refuse while it is connected, because it
+would overwrite the change.
 
 STREAM may be a super stream. The command then applies to all of its partitions.`
 	return g
@@ -207,6 +207,7 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
+	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "set STREAM CONSUMER OFFSET|first|last|next|@TIME", Short: "reset a consumer's stored offset", Args: command.Arguments(3, 3),
 		Long: `Stores an offset under a consumer name, and answers once a quorum has it on disk.
@@ -225,6 +226,7 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 	}
 	c.addFlags(cmd, t)
 	encoded.addFlag(cmd)
+	connected.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		body, err := parsePlace(args[2])
 		if err != nil {
@@ -237,7 +239,9 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 		if err != nil {
 			return err
 		}
-		c.noteConnected(cmd.Context(), args[0], super, args[1])
+		if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[1]); err != nil {
+			return err
+		}
 		if super != nil {
 			return c.setSuper(cmd.Context(), super, args[1], body)
 		}
@@ -374,12 +378,14 @@ func did(dry bool, done, would string) string {
 func trackingCopy(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
+	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "copy STREAM FROM TO", Short: "copy one consumer's stored offset to another", Args: command.Arguments(3, 3),
 		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
 	}
 	c.addFlags(cmd, t)
 	encoded.addFlag(cmd)
+	connected.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1], &args[2]); err != nil {
 			return err
@@ -388,7 +394,9 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		c.noteConnected(cmd.Context(), args[0], super, args[2])
+		if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[2]); err != nil {
+			return err
+		}
 		if super != nil {
 			return c.copySuper(cmd.Context(), super, args[1], args[2])
 		}
@@ -403,6 +411,7 @@ func trackingDelete(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var kind string
 	var encoded inBase64
+	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "delete STREAM CONSUMER", Short: "delete a consumer's stored offset, or a disconnected publisher's sequence", Args: command.Arguments(2, 2),
 		Long: `Deletes the offset stored under a consumer name. Its consumer then chooses where to
@@ -416,6 +425,7 @@ must not be connected.`,
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
 	encoded.addFlag(cmd)
+	connected.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
@@ -425,7 +435,9 @@ must not be connected.`,
 			return err
 		}
 		if kind != admin.KindWriter {
-			c.noteConnected(cmd.Context(), args[0], super, args[1])
+			if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[1]); err != nil {
+				return err
+			}
 		}
 		if super != nil {
 			return c.deleteSuper(cmd.Context(), super, cmp.Or(kind, admin.KindOffset), args[1])

@@ -220,8 +220,10 @@ func TestChanges_sayWhatStays(t *testing.T) {
 		Stream: "orders", Offset: wire.FromOffset(0), Properties: map[string]string{"name": "billing"}, Deliver: func(*client.Delivery) {},
 	})
 	harness.Must(t, err)
-	for _, line := range []string{"tracking set orders billing 0", "tracking delete orders billing --dry-run"} {
-		o.expect(0, "its next store undoes this change", line)
+	o.run("tracking set orders audit 0")
+	for _, line := range []string{"tracking set orders billing 0", "tracking copy orders audit billing", "tracking delete orders billing --dry-run"} {
+		o.expect(terminal.Conflict, "--force", line)
+		o.expect(0, "", line, "--force")
 	}
 	o.fill("orders", 1, 100)
 	_, err = conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: filler})
@@ -229,7 +231,7 @@ func TestChanges_sayWhatStays(t *testing.T) {
 	o.expect(terminal.Conflict, "close the publisher", "tracking delete orders --kind writer --dry-run", filler)
 
 	o.run("user add ada --tags monitoring")
-	for _, line := range []string{"stream delete orders", "vhost delete /", "tracking delete orders billing"} {
+	for _, line := range []string{"stream delete orders", "vhost delete /", "tracking delete orders audit"} {
 		args := append([]string{"MILLRACE_PASSWORD=secret"}, strings.Fields(line+" --dry-run --user ada --addr "+o.HTTP)...)
 		same(t, line, harness.StartCommand(t, nil, args...).Wait(waitTimeout), terminal.NotAllowed)
 	}

@@ -100,9 +100,9 @@ func (p *programs) want(named, unnamed string) {
 
 // storeFirstOffset makes the named consumers' stored offsets lower than their positions.
 func storeFirstOffset(site rig.Site) {
-	site.Run("tracking set s group 0 --yes")
-	site.Run("tracking set s batches 0 --yes")
-	site.Run("tracking set s command 0 --yes")
+	site.Run("tracking set s group 0 --yes --force")
+	site.Run("tracking set s batches 0 --yes --force")
+	site.Run("tracking set s command 0 --yes --force")
 }
 
 // Programs keep their positions through a switch and back. The old site serves no group meanwhile.

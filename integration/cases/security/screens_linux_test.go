@@ -89,7 +89,7 @@ func TestScreens_showText(t *testing.T) {
 	commands := [][]string{
 		{"consume", "orders"}, {"consume", "orders", "--raw"}, {"consume", "orders", "-o", "json"}, {"consume", turned}, {"consume", "not there" + hostile},
 		{"stream", "describe", turned, "-o", "wide"}, {"stream", "describe", "not there" + hostile}, {"stream", "retention", turned},
-		{"tracking", "get", turned, hostile}, {"tracking", "set", turned, hostile, "0", "--yes"}, {"consumer", "lag"}, {"consumer", "groups"},
+		{"tracking", "get", turned, hostile}, {"tracking", "set", turned, hostile, "0", "--yes", "--force"}, {"consumer", "lag"}, {"consumer", "groups"},
 		{"replica", "list", turned}, {"segment", "list", turned}, {"check", "lag", hostile}, {"status"}, {"millrace" + hostile}, {"stream", "list", "--" + hostile},
 		{"publish", "not there" + hostile, os.DevNull},
 	}

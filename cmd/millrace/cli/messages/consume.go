@@ -53,7 +53,8 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 it begins after the offset that is stored under that name, and stores how far it got, also
 past messages that it hides. --offset, --last and --since then only apply if no offset is
 stored, and the start is stored at once. Across runs, delivery is
-at-least-once: after a crash, the messages since the last stored offset come again.
+at-least-once: after a crash, the messages since the last stored offset come again. The
+command refuses the name of a running consumer group.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.

@@ -96,6 +96,9 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 	r.position.Started(spec)
 	newName := false
 	if r.o.name != "" {
+		if err := r.refuseGroupName(ctx, conn); err != nil {
+			return spec, err
+		}
 		stored, known, err := conn.QueryPosition(ctx, r.o.name, r.name)
 		if err != nil {
 			return spec, err
@@ -151,6 +154,24 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		return spec, r.endAt(ctx, conn, spec, next)
 	}
 	return spec, nil
+}
+
+// refuseGroupName fails if a running consumer group has the reader's name. The group would skip the printed
+// messages at its next rebalance. Other brokers and older nodes ignore the question.
+func (r *reader) refuseGroupName(ctx context.Context, conn *client.Conn) error {
+	probe, err := conn.Subscribe(ctx, client.ConsumerConfig{
+		Stream: r.name, Offset: wire.OffsetSpec{Type: wire.OffsetNext}, Deliver: func(*client.Delivery) {},
+		Properties: map[string]string{wire.PropertyUnlessGroup: r.o.name},
+	})
+	if client.Code(err) == wire.CodeGroupActive {
+		return terminal.Fail(terminal.Conflict, "the consumer group %q is reading %q", r.o.name, r.name).
+			Because("--name would move its stored offset, and the group could skip messages").
+			Suggest("--offset N without --name; millrace tracking list shows the group's offset")
+	}
+	if err != nil {
+		return err
+	}
+	return probe.Close(ctx)
 }
 
 func resolvesOffsets(conn *client.Conn) bool {
