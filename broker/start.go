@@ -1,9 +1,11 @@
 package broker
 
 import (
+	"math"
 	"strings"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -12,21 +14,20 @@ import (
 
 // No offset comes before 0, so QueryOffset answers "no offset" for a consumer that was rewound to the start
 // (tracking.AtStart). Many applications then subscribe at "next", and would skip all that they
-// should repeat. This file starts such a subscription at the first message. It leaves other starts alone,
-// because they must work without a leader.
+// should repeat. This file starts such a subscription at the first message. Some clients always answer "next" when
+// they become their group's active member, so a member starts after the group's stored offset instead.
+//
+// Other starts stay as they are, because they must work without a leader.
 
 // openReader opens a subscription's reader. name is its property of that name, or empty.
 func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpec) (*segstore.Reader, route.Start, error) {
-	stream := sub.use.stream.Name
 	spec := specOf(from)
 	consumerName := s.uses.takeReference(sub.use, name)
 	if spec.Kind == segstore.Next && consumerName != "" {
-		atStart, err := awaitLeader(&s.streams, func() (bool, error) { return s.streams.isAtStart(stream, consumerName) })
+		var err error
+		spec, err = awaitLeader(&s.streams, func() (segstore.Spec, error) { return s.insteadOfNext(sub, consumerName) })
 		if err != nil {
 			return nil, route.Start{}, err
-		}
-		if atStart {
-			spec = segstore.Spec{Kind: segstore.First}
 		}
 	}
 	reader, start, err := s.streams.openReader(sub.relay, spec)
@@ -34,14 +35,26 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 	return reader, start, err
 }
 
-// isAtStart asks the leader whether a reference has the value tracking.AtStart.
-func (l *locator) isAtStart(stream, consumerName string) (bool, error) {
-	leader, err := l.leader(stream)
+// insteadOfNext asks the leader where a consumer starts that has asked for "next".
+func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstore.Spec, error) {
+	leader, err := s.streams.leader(sub.use.stream.Name)
 	if err != nil {
-		return false, err
+		return segstore.Spec{}, err
 	}
-	offset, known, err := leader.QueryOffset(consumerName)
-	return known && offset == tracking.AtStart, err
+	resumes := sub.member != nil && s.broker.directory.View().Agreed() >= catalog.Release06
+	query := leader.QueryOffset
+	if resumes {
+		query = leader.Resume
+	}
+	switch stored, known, err := query(consumerName); {
+	case err != nil:
+		return segstore.Spec{}, err
+	case known && stored == tracking.AtStart:
+		return segstore.Spec{Kind: segstore.First}, nil
+	case known && resumes:
+		return segstore.Spec{Kind: segstore.AtOffset, Offset: min(stored, math.MaxInt64) + 1}, nil
+	}
+	return segstore.Spec{Kind: segstore.Next}, nil
 }
 
 // noteHiddenStart records the reference whose start the stream's latest QueryOffset has answered with

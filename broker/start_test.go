@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -153,4 +154,49 @@ func TestSubscribe_hasReadNothingWhileItsReplicaLags(t *testing.T) {
 			t.Errorf("read_to is not 0 in %v", stats)
 		}
 	})
+}
+
+// A first member starts at "next" and leaves. Its successor asks for "next" too, two messages later.
+func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
+	next := wire.OffsetSpec{Type: wire.OffsetNext}
+	query := func(p *peer) { p.ask(&wire.QueryOffset{Correlation: p.next(), Reference: "app", Stream: "s"}) }
+	for name, c := range map[string]struct {
+		before func(otherConnection *peer)
+		want   uint64
+	}{
+		"has an offset": {want: 2, before: func(p *peer) {
+			p.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 1})
+			query(p)
+		}},
+		"has looked for one": {want: 4, before: query},
+		"uses none":          {want: 6, before: func(*peer) {}},
+		"was looked up long ago": {want: 6, before: func(p *peer) {
+			query(p)
+			time.Sleep(20 * time.Second)
+		}},
+	} {
+		for member, other := range map[string]string{"n1": "n2", "n2": "n1"} {
+			t.Run(name+" on "+member, func(t *testing.T) {
+				inMesh(t, nil, func(t *testing.T, m *mesh) {
+					m.catalog.do(t, &catalog.RaiseVersion{To: catalog.Version})
+					activate := func() *peer {
+						p := m.nodes[member].open(t)
+						p.join(0, "s")
+						p.answers(p.wantUpdate(0, true), next)
+						time.Sleep(time.Second)
+						return p
+					}
+					m.append(4, 8)
+					c.before(m.nodes[other].open(t))
+					activate().Close()
+					m.append(2, 8)
+					successor := activate()
+					m.append(1, 8)
+					if d := successor.wantDeliver(); d.first != c.want {
+						t.Errorf("the successor starts at %d, want %d", d.first, c.want)
+					}
+				})
+			})
+		}
+	}
 }

@@ -63,6 +63,8 @@ const (
 	methodAdvanced
 	// methodClaim: stream u64, epoch u64, reference text, instance u64, replaces u64. Answer: the owner u64.
 	methodClaim
+	// methodResume has the layout of methodOffset. See Target.Resume.
+	methodResume
 )
 
 // declaration is the body of methodDeclare.

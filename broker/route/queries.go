@@ -25,6 +25,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 
 	methodStoreFirst: (*Server).storeFirst,
 	methodClaim:      (*Server).claim,
+	methodResume:     (*Server).resume,
 }
 
 // Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.
@@ -48,15 +49,17 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 }
 
 // await waits for the answer of the local replica.
-func (t *Target) await(done <-chan error) error {
-	ctx, cancel := context.WithTimeout(t.router.context, t.router.config.RequestTimeout)
+func (t *Target) await(done <-chan error) error { return t.router.await(done, t.waiter.Closed) }
+
+func (r *Router) await(done <-chan error, closed <-chan struct{}) error {
+	ctx, cancel := context.WithTimeout(r.context, r.config.RequestTimeout)
 	defer cancel()
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 		return ErrUnavailable
-	case <-t.waiter.Closed:
+	case <-closed:
 		return wait.ErrClosed
 	}
 }
@@ -69,6 +72,13 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 // has yet to forward a store for that name, it waits for that first. The value may be
 // tracking.AtStart, for a consumer that begins at offset 0.
 func (t *Target) QueryOffset(consumerName string) (offset chunk.Offset, known bool, err error) {
+	return t.askOffset(methodOffset, t.router.queryHere, consumerName)
+}
+
+// An offsetQuery runs on the leader's node, and may block.
+type offsetQuery func(Replica, nameQuery) (offset chunk.Offset, known bool, err error)
+
+func (t *Target) askOffset(method Method, here offsetQuery, consumerName string) (offset chunk.Offset, known bool, err error) {
 	config := &t.router.config
 	if !t.router.offsets.await(t.Stream.Incarnation, consumerName, false, config.RequestTimeout, t.waiter.Closed) {
 		return 0, false, unreached(errPeerTimeout)
@@ -77,16 +87,20 @@ func (t *Target) QueryOffset(consumerName string) (offset chunk.Offset, known bo
 		return 0, false, ErrUnavailable // that store may have gone to the next leader
 	}
 	if t.peer == nil {
-		return t.replica.QueryOffset(consumerName)
+		return here(t.replica, nameQuery{t.Stream.Incarnation, t.Stream.Epoch, consumerName})
 	}
-	value, known, err := t.askLeader(methodOffset, consumerName)
+	value, known, err := t.askLeader(method, consumerName)
 	return chunk.Offset(value), known, err
 }
 
 func (s *Server) offset(body []byte, reply replyFunc) {
+	s.answerOffset(body, reply, s.router.queryHere)
+}
+
+func (s *Server) answerOffset(body []byte, reply replyFunc, here offsetQuery) {
 	s.asLeader(body, reply, func(replica Replica, q nameQuery) {
 		go func() {
-			offset, known, err := replica.QueryOffset(q.reference)
+			offset, known, err := here(replica, q)
 			reply.known(uint64(offset), known, err)
 		}()
 	})

@@ -45,6 +45,7 @@ type Router struct {
 	config  Config
 	context context.Context // ends when the broker closes
 	holders holders
+	misses  misses
 	offsets *offsetSender
 	relays  *relays
 
