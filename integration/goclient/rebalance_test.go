@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
+	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/ha"
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/stream"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -88,7 +89,8 @@ func missedAtRebalance(t *testing.T, batch int, autoCommit bool) (missed int) {
 			handler = func(_ stream.ConsumerContext, m *amqp.Message) { handle(m) }
 			options.SetAutoCommit(stream.NewAutoCommitStrategy().SetCountBeforeStorage(100))
 		}
-		must(env.NewSuperStreamConsumer("all", handler, options))
+		consumer := must(ha.NewReliableSuperStreamConsumer(env, "all", handler, options))
+		t.Cleanup(func() { _ = consumer.Close() })
 	}
 	join(time.Millisecond)
 	rig.Within(t, "the first member works", time.Minute, handled[joinAt].Load)

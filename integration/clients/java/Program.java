@@ -4,6 +4,7 @@ import io.netty.handler.ssl.SslContextBuilder;
 import java.io.File;
 import java.util.Scanner;
 import java.util.concurrent.atomic.AtomicBoolean;
+import java.util.concurrent.atomic.AtomicLong;
 
 /** Plays one role with the official Java client. ../doc.go describes the roles. */
 public class Program {
@@ -54,7 +55,7 @@ public class Program {
       case "consume" -> consumer.stream(STREAM).build();
       case "consume-failing" -> consumer.stream(STREAM).messageHandler(guarded(Program::printOrFail)).build();
       case "consume-unguarded" -> consumer.stream(STREAM).messageHandler(Program::printOrFail).build();
-      case "consume-reconnecting" -> consumer.stream(STREAM).subscriptionListener(Program::skipLastHandled).build();
+      case "consume-reconnecting" -> consumer.stream(STREAM).messageHandler(withoutRepeats(guarded(Program::print))).build();
       case "consume-filtered" -> consumer.stream(STREAM).filter().values(System.getenv("FILTER")).postFilter(m -> true).builder().build();
       case "consume-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer()
           .noTrackingStrategy().consumerUpdateListener(context -> OffsetSpecification.first()).build();
@@ -96,11 +97,13 @@ public class Program {
   }
 
   /** The client resubscribes at the last offset that it handled, which would repeat that message. */
-  static void skipLastHandled(SubscriptionListener.SubscriptionContext context) {
-    var start = context.offsetSpecification();
-    if (start.isOffset()) {
-      context.offsetSpecification(OffsetSpecification.offset(start.getOffset() + 1));
-    }
+  static MessageHandler withoutRepeats(MessageHandler handler) {
+    var last = new AtomicLong(-1);
+    return (context, message) -> {
+      if (last.getAndSet(context.offset()) != context.offset()) {
+        handler.handle(context, message);
+      }
+    };
   }
 
   /** The client drops the rest of a chunk if a handler throws. */
