@@ -221,6 +221,7 @@ func (v *HealthView) collect() *Seen {
 	leader.Wait()
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.Cluster.sharedOffsets = sharedOffsetsText(seen.Nodes)
+	seen.Cluster.mixedFilters = mixedFiltersText(seen.Nodes)
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.markStale()
 	seen.blameOddKeys()

@@ -1672,6 +1672,16 @@ components:
               vhost: {type: string}
               stream: {type: string}
               user: {type: string}
+        group_filters:
+          type: array
+          description: the distinct filters of the node's group members; only nodes get it
+          items:
+            type: object
+            properties:
+              vhost: {type: string}
+              stream: {type: string}
+              group: {type: string}
+              digest: {type: integer}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}

@@ -55,7 +55,8 @@ type Health struct {
 	StuckConsumers int                  `json:"stuck_consumers,omitempty"`
 	StuckMembers   []broker.StuckMember `json:"stuck_members,omitempty"`
 	// Resuming has the consumers that the tag resume has named.
-	Resuming []broker.Resuming `json:"resuming,omitempty"`
+	Resuming     []broker.Resuming    `json:"resuming,omitempty"`
+	GroupFilters []broker.GroupFilter `json:"group_filters,omitempty"`
 
 	OffsetsAhead int      `json:"offsets_ahead,omitempty"` // stored offsets beyond the end of a stream that the node leads
 	Ahead        []string `json:"ahead,omitempty"`         // some of them
@@ -419,6 +420,10 @@ var clusterConditions = []condition[Cluster]{{
 	kind: "offset_shared", level: LevelWarning,
 	text:   func(c *Cluster) string { return c.sharedOffsets },
 	remedy: "give each pipeline its own user with the tag resume, and only one consumer for each stream",
+}, {
+	kind: "filters_differ", level: LevelWarning,
+	text:   func(c *Cluster) string { return c.mixedFilters },
+	remedy: "give each filter its own consumer name, and replay what was skipped; millrace consumer list shows the filters",
 }, {
 	kind: "cluster_replaced", level: LevelCritical,
 	text:   func(c *Cluster) string { return c.bucket.replaced },

@@ -3,6 +3,7 @@ package cursor
 import (
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"math/bits"
 	"strings"
 
@@ -22,6 +23,7 @@ type Filter struct {
 	expression *sqlfilter.Expression
 	bytes      int
 	shown      string
+	digest     uint32
 }
 
 // A parsed expression is charged tokenBytes for each token that it may have, and textWeight times its text.
@@ -32,6 +34,7 @@ const tokenBytes, textWeight = 128, 4
 func NewFilter(values []string, unfiltered bool, view *catalog.State) (f Filter, _ error) {
 	var ordinary [][]byte
 	for _, value := range values {
+		f.digest += crc32.ChecksumIEEE([]byte(value))
 		if !sqlfilter.IsExpression(value) {
 			ordinary = append(ordinary, []byte(value))
 		} else if err := f.parse(value, view); err != nil {
@@ -40,6 +43,9 @@ func NewFilter(values []string, unfiltered bool, view *catalog.State) (f Filter,
 	}
 	if ordinary != nil {
 		f.matcher = new(chunk.NewMatcher(ordinary, unfiltered))
+		if unfiltered {
+			f.digest++
+		}
 	}
 	f.shown = abridge(values)
 	return f, nil
@@ -72,6 +78,9 @@ func (f *Filter) parse(text string, view *catalog.State) (err error) {
 	f.expression, err = sqlfilter.ParseValue(strings.Clone(text)) // the text may alias a frame
 	return err
 }
+
+// Digest is the same for filters with the same values in any order, on every node. It is 0 for the zero Filter.
+func (f *Filter) Digest() uint32 { return f.digest }
 
 // HasValues reports whether the Filter has ordinary filter values.
 func (f *Filter) HasValues() bool { return f.matcher != nil }

@@ -35,6 +35,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceOffsetAhead"}', value: 1}
 
+  - name: a group's filters differ for longer than a deploy
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="filters_differ"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="MillraceOffsetShared"}', value: 1}
+
   - name: a dead node does not hide a second failed scrape
     interval: 1m
     input_series:

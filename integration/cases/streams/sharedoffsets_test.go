@@ -1,0 +1,68 @@
+//go:build cases
+
+package streams
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+func TestConsume_leavesTheOffsetOfARunningGroupAlone(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\nb\nc\n"), "publish", "orders").Finish().Want(0)
+	_, err := site.Connect().Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {},
+		Properties: map[string]string{"name": "billing", "single-active-consumer": "true"},
+	})
+	harness.Must(t, err)
+
+	site.Expect(terminal.Conflict, "billing", "consume orders --name billing --offset next")
+	site.Expect(terminal.NotFound, "", "tracking get orders billing")
+
+	site.Run("tracking set orders billing 0 --force")
+	site.Expect(terminal.Conflict, "billing", "consume orders --name billing")
+	site.Expect(0, `"value": 0`, "tracking get orders billing -o json")
+	site.Expect(0, "a\nb\nc\n", "consume orders --name audit")
+}
+
+func TestStatus_reportsAGroupWithDifferentFilters(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3)
+	rig.Site{T: t, Node: cluster.Nodes[0]}.Run("stream create orders")
+	for group, members := range map[string][][]string{
+		"alike":   {{"eu", "us"}, {"us", "eu"}},
+		"regions": {{"eu"}, {"us"}},
+		"widened": {{"x-sql:total > 1"}, nil},
+	} {
+		for i, values := range members {
+			properties := map[string]string{"name": group, "single-active-consumer": "true"}
+			for j, value := range values {
+				properties[fmt.Sprint("filter.", j)] = value
+			}
+			conn := rig.Site{T: t, Node: cluster.Nodes[i]}.Connect()
+			rig.Eventually(t, "the member joins", func() bool {
+				_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Properties: properties})
+				return err == nil
+			})
+		}
+	}
+	var problems string
+	rig.Eventually(t, "both groups are reported", func() bool {
+		problems = fmt.Sprint(rig.GetJSON[admin.Cluster](t, cluster.Nodes[2], "/api/v1/cluster").Problems)
+		return strings.Contains(problems, "regions") && strings.Contains(problems, "widened")
+	})
+	if strings.Contains(problems, "alike") {
+		t.Errorf("the order of filter values counts: %s", problems)
+	}
+	rig.AwaitProblem(t, cluster.Nodes[2], "filters_differ").Run("consumer list", "total > 1")
+}
