@@ -4,9 +4,11 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/wire"
 )
 
 const (
@@ -32,6 +34,38 @@ type displacedPublishers struct {
 	mu       sync.Mutex   // guards the fields below
 	waiting  []*publisher // at most one for each id, because declaring an id forgets the old one
 	watching bool         // the goroutine of watch is running
+}
+
+// sentIDs describes the publishing ids that a publisher has sent, including those after it was displaced.
+type sentIDs struct {
+	highest atomic.Uint64
+	resends atomic.Bool // it has repeated a refused id
+}
+
+// canFollow reports whether a displaced publisher may go on after a stored sequence. A client that just counts its
+// messages must have passed that, or they would be confirmed and dropped. One that resends an id takes its ids from the
+// messages, so these are true duplicates.
+func (s *sentIDs) canFollow(sequence uint64) bool {
+	return s.highest.Load() >= sequence || s.resends.Load()
+}
+
+// noteRefused records the ids of a frame if its publisher is displaced.
+func (f *displacedPublishers) noteRefused(frame *wire.Publish) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	at := slices.IndexFunc(f.waiting, func(p *publisher) bool { return p.id == frame.PublisherID })
+	if at < 0 {
+		return
+	}
+	sent := &f.waiting[at].sent
+	entries := frame.Entries()
+	for entry, ok := entries.Next(); ok; entry, ok = entries.Next() {
+		if entry.PublishingID > sent.highest.Load() {
+			sent.highest.Store(entry.PublishingID)
+		} else {
+			sent.resends.Store(true)
+		}
+	}
 }
 
 // displace removes a publisher whose reference was taken over.
@@ -92,14 +126,17 @@ func (f *displacedPublishers) watch() {
 	}
 }
 
-// isFree reports whether no other publisher holds p's reference. It is false if the leader can't tell.
+// isFree reports whether no other publisher holds p's reference or has used its next ids. It is false if the leader can't tell.
 func isFree(streams *locator, p *publisher) bool {
 	leader, err := streams.leader(p.use.stream.Name)
 	if err != nil {
 		return errors.Is(err, route.ErrStreamMissing)
 	}
-	inUse, err := leader.InUse(p.publisherName)
-	return err == nil && !inUse
+	if inUse, err := leader.InUse(p.publisherName); err != nil || inUse {
+		return false
+	}
+	sequence, err := leader.Sequence(p.publisherName)
+	return err == nil && p.sent.canFollow(sequence)
 }
 
 // notify sends one MetadataUpdate for a stream. It also drops the connection's other publishers on that stream,

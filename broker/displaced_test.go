@@ -81,3 +81,40 @@ func TestDisplaced_whenTheClientIsNotified(t *testing.T) {
 		})
 	}
 }
+
+// A client that numbers its own messages would come back with used ids, and get confirms for messages that are dropped.
+func TestDisplaced_staysOutWhileItsIDsAreTaken(t *testing.T) {
+	for name, c := range map[string]struct {
+		ids     []uint64
+		notices int
+	}{
+		"it is silent":          {nil, 0},
+		"it counts on":          {[]uint64{2, 9}, 0},
+		"it has caught up":      {[]uint64{2, 10}, 1},
+		"it resends by its ids": {[]uint64{2, 1}, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				h := serveReal(t, vfstest.NewMem(), "data", nil)
+				older := h.dialWithoutDeadline(t)
+				older.advance(5, "guest", "guest", &wire.Tune{})
+				older.create("s")
+				newer := h.open(t)
+				takeOver(older, newer, "s")
+				newer.publish(1, 10, "stored")
+				newer.wantConfirms(1, 10, 1)
+				newer.Close()
+				for _, id := range c.ids {
+					older.publish(1, id, "refused")
+					older.wantErrors(1, wire.CodePublisherDoesNotExist, id)
+				}
+				pass(t, 30*time.Second)
+				older.skip[wire.KeyMetadataUpdate] = true
+				older.ask(&wire.DeletePublisher{PublisherID: 2})
+				if len(older.skipped) != c.notices {
+					t.Errorf("%d MetadataUpdates, want %d", len(older.skipped), c.notices)
+				}
+			})
+		})
+	}
+}

@@ -21,6 +21,7 @@ func (s *session) publish(payload []byte) error {
 	p := s.uses.publisher(frame.PublisherID)
 	switch {
 	case p == nil:
+		s.displaced.noteRefused(&frame)
 		s.refuseEntries(&frame, 0, wire.CodePublisherDoesNotExist)
 		return nil
 	case p.hasGap.Load():
@@ -37,6 +38,9 @@ func (s *session) publish(payload []byte) error {
 	if frame.Accepted > 0 {
 		payload = s.frames.JoinPublishes(payload, &frame, joinedBytesMax)
 		b := route.NewBatch(&frame)
+		if p.publisherName != "" {
+			p.sent.highest.Store(b.IDs[len(b.IDs)-1])
+		}
 		b.Sink = p
 		b.Received = received
 		s.flow.add(b)

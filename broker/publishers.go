@@ -27,6 +27,7 @@ type publisher struct {
 	slot          slot
 	flow          *flow   // counts its batches
 	out           *outbox // takes them back
+	sent          sentIDs // only of a named publisher
 
 	closed    atomic.Bool // the id no longer means this publisher
 	displaced atomic.Bool // a newer publisher has taken the reference over
