@@ -456,3 +456,17 @@ func TestUnreached_refusesAtOnce(t *testing.T) {
 		}
 	})
 }
+
+// The join would wait for the metadata, and a client that has given up by then leaves a member without a handler.
+func TestService_cutOffNodeRefusesAJoin(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		n := m.nodes["n2"]
+		p := n.open(t)
+		n.broker.SetObstacles(broker.Obstacles{Stale: true, Unreached: []string{"n1", "n3"}})
+		if code := p.subscribe(0, "s", first, 1, "single-active-consumer", "true", "name", "app"); code != wire.CodeStreamNotAvailable {
+			t.Fatalf("the join gets %s", code)
+		}
+		n.broker.SetObstacles(broker.Obstacles{})
+		p.join(0, "s")
+	})
+}

@@ -29,6 +29,9 @@ func (s *session) newMember(sub *subscription, q *wire.Subscribe) (*member, erro
 	if err := catalog.GroupName(name); err != nil {
 		return nil, err
 	}
+	if _, service := s.Service(sub.use.stream.Incarnation); service.CutOff {
+		return nil, errOutOfReach // a join would block the connection, and might succeed after the client has given up
+	}
 	instance, err := s.instanceOf(q)
 	if err != nil {
 		return nil, err
