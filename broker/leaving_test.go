@@ -117,6 +117,9 @@ func TestSubscription_whoseLogEndsIsTakenAway(t *testing.T) {
 	if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
 		t.Fatalf("got %+v", update)
 	}
+	p.send(&wire.Credit{SubscriptionID: 0, Credit: 1})
+	p.await(new(wire.CreditResponse).Key()) // only an error is answered
+	p.wantCode(p.ask(&wire.Unsubscribe{Correlation: 1, SubscriptionID: 0}), wire.CodeOK)
 	p.wantCode(p.ask(&wire.Unsubscribe{Correlation: 1, SubscriptionID: 0}), wire.CodeSubscriptionIDDoesNotExist)
 	p.wantCode(p.ask(&wire.Unsubscribe{Correlation: 1, SubscriptionID: 1}), wire.CodeOK)
 	h.fill(t, "other", 1)

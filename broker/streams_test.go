@@ -258,7 +258,8 @@ func TestReplica_takenAway(t *testing.T) {
 			t.Fatalf("got %+v", update)
 		}
 		for id := range uint8(2) {
-			reader.wantCode(reader.ask(&wire.Unsubscribe{Correlation: reader.next(), SubscriptionID: id}), wire.CodeSubscriptionIDDoesNotExist)
+			reader.send(&wire.Credit{SubscriptionID: id, Credit: 1})
+			reader.await(new(wire.CreditResponse).Key()) // only an error is answered
 		}
 		h.fill(t, "t", 1)
 		reader.wantDeliver()

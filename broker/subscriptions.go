@@ -262,6 +262,9 @@ func (s *session) unsubscribe(q *wire.Unsubscribe) error {
 		s.uses.close(nil, []*subscription{sub})
 		code = wire.CodeOK
 	}
+	if s.uses.forgetDropped(q.SubscriptionID) {
+		code = wire.CodeOK
+	}
 	s.respond(q.Key(), q.Correlation, code)
 	return nil
 }

@@ -50,7 +50,8 @@ type streamUses struct {
 	publishers    map[uint8]*publisher
 	subscriptions map[uint8]*subscription
 	names         accessedNames
-	account       *admission.Account // is charged for all four
+	account       *admission.Account          // is charged for all four
+	dropped       map[uint8]chunk.Incarnation // the subscriptions that the node has ended, with their streams
 }
 
 // The memory that each entry of the table counts as.

@@ -34,12 +34,28 @@ func (us *streamUses) drop(stream chunk.Incarnation, which selection) bool {
 		return false
 	}
 	pubs, subs, notify := us.takeLocked(use, which)
+	for _, sub := range subs {
+		if us.dropped == nil {
+			us.dropped = map[uint8]chunk.Incarnation{}
+		}
+		us.dropped[sub.id] = stream
+	}
 	us.mu.Unlock()
 	us.close(pubs, subs)
 	if notify {
 		us.sendUpdate(use.stream.Name)
 	}
 	return notify
+}
+
+// forgetDropped reports, once, that the node has ended a subscription to a stream that still exists. The JavaScript
+// client then unsubscribes, and an error would end its process.
+func (us *streamUses) forgetDropped(id uint8) bool {
+	us.mu.Lock()
+	stream, ok := us.dropped[id]
+	delete(us.dropped, id)
+	us.mu.Unlock()
+	return ok && us.streams.exists(stream)
 }
 
 func (us *streamUses) sendUpdate(stream string) {
