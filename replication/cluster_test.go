@@ -469,7 +469,7 @@ func TestCluster_readingEndsTheEpoch(t *testing.T) {
 		return acks == 2
 	})
 	c.mu.Lock()
-	// What is sent from here on is never acked.
+	// The followers acknowledge nothing from here on.
 	c.cut["n2"] = true
 	c.cut["n3"] = true
 	c.mu.Unlock()
