@@ -217,13 +217,34 @@ func (r *reader) startOfTurn(ctx context.Context, own position.Position) (from w
 			return err
 		case saved.Next > 0:
 			from = wire.FromOffset(saved.Next)
-		case r.options.Resume != nil && !isRelative(r.options.Start): // only the broker remembers what "next" meant
-			from = r.options.Start
+		case r.options.Resume != nil:
+			if from, err = r.startWithoutCheckpoint(ctx, conn, own.Start(), from); err != nil {
+				return err
+			}
 		}
 		r.expectStart(ctx, conn, from)
 		return nil
 	})
 	return from, err
+}
+
+// startWithoutCheckpoint returns the earlier of the start and the stored position. The start may have moved on since
+// the consumer's first run, and the position may cover work that the application has lost. pinned is what "next" meant
+// when the reader began.
+func (r *reader) startWithoutCheckpoint(ctx context.Context, conn *Conn, pinned, stored wire.OffsetSpec) (start wire.OffsetSpec, err error) {
+	switch start = r.options.Start; {
+	case isRelative(start):
+		start = pinned
+	case start.Type == wire.OffsetTimestamp:
+		start, err = conn.resolve(ctx, r.stream, start)
+	default:
+		return start, nil
+	}
+	movedOn := start.Type == wire.OffsetAt && stored.Type == wire.OffsetAt && start.Offset > stored.Offset
+	if movedOn || isRelative(start) {
+		return stored, err
+	}
+	return start, err
 }
 
 // loadCheckpoint asks the application for its position, which replaces the reader's own.
