@@ -212,7 +212,7 @@ func (c *Conn) receive(payload []byte) error {
 			return err
 		}
 		if s := c.consumers[c.deliver.SubscriptionID].Load(); s != nil {
-			return s.receive(&c.deliver)
+			return s.receiveInOrder(&c.deliver)
 		}
 		return nil
 	}
@@ -233,11 +233,11 @@ func (c *Conn) receiveCommand(command wire.Command, payload []byte) error {
 	case *wire.MetadataUpdate:
 		c.streamGone(x)
 	case *wire.ConsumerUpdate:
-		answer := &wire.ConsumerUpdateResponse{Correlation: x.Correlation, Code: wire.CodeOK}
 		if s := c.consumers[x.SubscriptionID].Load(); s != nil {
-			answer.Offset = s.update(x.Active)
+			s.receiveUpdate(x)
+		} else {
+			c.sendSoon(&wire.ConsumerUpdateResponse{Correlation: x.Correlation, Code: wire.CodeOK})
 		}
-		c.sendSoon(answer)
 	case *wire.Close:
 		_ = c.raw.SetDeadline(time.Now().Add(time.Second))
 		_ = c.SendCommand(&wire.Response{To: wire.KeyClose, Correlation: x.Correlation, Code: wire.CodeOK})

@@ -51,6 +51,9 @@ type ConsumerConfig struct {
 	// when the consumer ends other than by its Close. It gets ErrClosed if the Conn was closed.
 	CreditRefused func(wire.ResponseCode)
 	Ended         func(error)
+
+	// turn replaces Update for a reader. When a turn begins, it may wait for responses on via's connection.
+	turn func(via *Consumer, active bool) wire.OffsetSpec
 }
 
 // Consumer is a subscription.
@@ -61,9 +64,10 @@ type Consumer struct {
 	ended atomic.Bool
 	// requested is closed when Subscribe returns.
 	requested chan struct{}
-	// delivery belongs to the reading goroutine, which reuses it for every chunk. delivery.from is
+	// delivery belongs to the running callback, and is reused for every chunk. delivery.from is
 	// the requested start offset.
-	delivery Delivery
+	delivery   Delivery
+	activation activation
 }
 
 // Subscribe opens a consumer.
@@ -167,7 +171,9 @@ func (s *Consumer) readFrom(spec wire.OffsetSpec) {
 // update answers a ConsumerUpdate.
 func (s *Consumer) update(active bool) wire.OffsetSpec {
 	var spec wire.OffsetSpec
-	if s.cfg.Update != nil {
+	if s.cfg.turn != nil {
+		spec = s.cfg.turn(s, active)
+	} else if s.cfg.Update != nil {
 		spec = s.cfg.Update(active)
 	}
 	switch {

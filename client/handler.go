@@ -163,8 +163,7 @@ func (r *reader) limitCall(ctx context.Context, via *Consumer) (_ context.Contex
 	}
 	leave := sync.OnceFunc(func() {
 		r.client.options.Log.Warn("the consumer leaves its group until the handler returns", "stream", r.stream, "consumer", r.name, "error", errHandlerTimeout)
-		via.end(errHandlerTimeout)
-		via.conn.fail(errHandlerTimeout)
+		via.leave(errHandlerTimeout)
 	})
 	deadline := time.Now().Add(r.options.HandlerTimeout)
 	timer := time.AfterFunc(r.options.HandlerTimeout, leave)

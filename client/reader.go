@@ -104,7 +104,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes, self member) error {
 			r.restart(start)
 			return start, err
 		}
-		cfg.Update = func(active bool) wire.OffsetSpec { return r.update(ctx, active) }
+		cfg.turn = func(via *Consumer, active bool) wire.OffsetSpec { return r.update(ctx, via, active) }
 	}
 	r.jumps.expect(r.options.Start)
 	r.consumer = new(ReliableConsumer) // update needs it before begin returns
@@ -147,7 +147,7 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 }
 
 // update begins or ends the reader's turn. It waits for a running handler.
-func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
+func (r *reader) update(ctx context.Context, via *Consumer, active bool) wire.OffsetSpec {
 	r.active.Store(active)
 	r.turn.Add(1)
 	r.mu.Lock()
@@ -164,13 +164,36 @@ func (r *reader) update(ctx context.Context, active bool) wire.OffsetSpec {
 	if !active {
 		return wire.OffsetSpec{}
 	}
-	from, err := r.startOfTurn(ctx, own)
-	if errors.Is(err, errForked) {
-		r.consumer.place.disconnect(err) // the next subscription rewinds
-	} else if err != nil {
+	var saved Checkpoint
+	if r.options.Resume != nil {
+		var err error
+		if saved, err = r.loadCheckpoint(ctx, via, own.Start()); err != nil {
+			r.stop(err)
+			return own.Start()
+		}
+		own.Started(own.Start())
+		own.Handled(saved.Next)
+	}
+	if via.ended.Load() {
+		return own.Start()
+	}
+	from, err := r.startOfTurn(ctx, via.conn, own, saved)
+	switch {
+	case err == nil:
+		return from
+	case ctx.Err() != nil: // close still needs the connection
+	case isRetriable(err), errors.Is(err, errForked):
+		via.leave(err) // the next subscription tries again, or rewinds
+	default:
 		r.stop(err)
 	}
-	return from
+	return own.Start()
+}
+
+// leave takes a reader out of its group. It rejoins as soon as its worker is idle.
+func (s *Consumer) leave(cause error) {
+	s.conn.fail(cause)
+	s.end(cause) // another goroutine may be in the middle of fail
 }
 
 // announce tells the application that its last turn is over, and whether a new one begins. The caller holds mu.
@@ -186,45 +209,30 @@ func (r *reader) announce(assigned bool) {
 }
 
 // startOfTurn returns where the reader goes on. own is how far it has come itself.
-func (r *reader) startOfTurn(ctx context.Context, own position.Position) (from wire.OffsetSpec, err error) {
-	from = own.Start()
-	var saved Checkpoint
-	if r.options.Resume != nil {
-		if saved, err = r.loadCheckpoint(ctx, from); err != nil {
-			return from, err
-		}
-		own.Started(from)
-		own.Handled(saved.Next)
+func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Position, saved Checkpoint) (from wire.OffsetSpec, err error) {
+	if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
+		return from, err
 	}
-	// A callback can't wait for an answer on its own connection.
-	err = r.client.ask(ctx, r.client.timeout(forever), func(conn *Conn) error {
-		if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
-			return err
-		}
-		stored, known, err := r.reconcile(ctx, conn, own.Next(), *r.consumer.timeline.Load())
-		if err != nil {
-			return err
-		}
-		var isNew bool
-		from, isNew = own.Resume(stored, known)
-		if pinned := isRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
-			_, _, err = conn.storeAndQuery(ctx, r.name, r.stream, from.Offset) // even if this broker's replica is behind it
-		} else if isNew {
-			from, err = conn.StoreStart(ctx, r.name, r.stream, from)
-		}
-		switch {
-		case err != nil:
-			return err
-		case saved.Next > 0:
-			from = wire.FromOffset(saved.Next)
-		case r.options.Resume != nil:
-			if from, err = r.startWithoutCheckpoint(ctx, conn, own.Start(), from); err != nil {
-				return err
-			}
-		}
+	stored, known, err := r.reconcile(ctx, conn, own.Next(), *r.consumer.timeline.Load())
+	if err != nil {
+		return from, err
+	}
+	from, isNew := own.Resume(stored, known)
+	if pinned := isRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
+		_, _, err = conn.storeAndQuery(ctx, r.name, r.stream, from.Offset) // even if this broker's replica is behind it
+	} else if isNew {
+		from, err = conn.StoreStart(ctx, r.name, r.stream, from)
+	}
+	switch {
+	case err != nil:
+	case saved.Next > 0:
+		from = wire.FromOffset(saved.Next)
+	case r.options.Resume != nil:
+		from, err = r.startWithoutCheckpoint(ctx, conn, own.Start(), from)
+	}
+	if err == nil {
 		r.expectStart(ctx, conn, from)
-		return nil
-	})
+	}
 	return from, err
 }
 
@@ -247,13 +255,16 @@ func (r *reader) startWithoutCheckpoint(ctx context.Context, conn *Conn, pinned,
 	return start, err
 }
 
-// loadCheckpoint asks the application for its position, which replaces the reader's own.
-func (r *reader) loadCheckpoint(ctx context.Context, start wire.OffsetSpec) (saved Checkpoint, err error) {
+// loadCheckpoint asks the application for its position, which replaces the reader's own. It gives up once via has ended.
+func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.OffsetSpec) (saved Checkpoint, err error) {
 	if ctx.Err() != nil {
 		return saved, context.Cause(ctx)
 	}
 	r.restart(start)
 	err = r.retry(ctx, func() (err error) {
+		if via.ended.Load() {
+			return nil
+		}
 		if saved, err = r.options.Resume(ctx, r.stream); err != nil {
 			return fmt.Errorf("resume %q: %w", r.stream, err)
 		}

@@ -42,13 +42,6 @@ func (p *readPosition) newest() *session {
 	return p.owner
 }
 
-// disconnect ends the newest session.
-func (p *readPosition) disconnect(cause error) {
-	if s := p.newest(); s != nil {
-		s.conn.fail(cause)
-	}
-}
-
 // handTo ends the deliveries of earlier sessions, and returns where s goes on.
 func (p *readPosition) handTo(s *session) (next uint64) {
 	p.mu.Lock()

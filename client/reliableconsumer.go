@@ -121,6 +121,18 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 			return update(active)
 		}
 	}
+	if turn := cfg.turn; turn != nil {
+		cfg.turn = func(via *Consumer, active bool) wire.OffsetSpec {
+			if !c.beginCall(s.conn) {
+				return wire.OffsetSpec{}
+			}
+			defer c.endCall()
+			if via.ended.Load() { // the next subscription may have begun its turn
+				return wire.OffsetSpec{}
+			}
+			return turn(via, active)
+		}
+	}
 	current, err := s.conn.Subscribe(ctx, cfg)
 	if err != nil {
 		return err
