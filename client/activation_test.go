@@ -65,3 +65,23 @@ func TestConsumeBatch_activationOutlastsAFailedQuery(t *testing.T) {
 		}
 	})
 }
+
+func TestConsumeBatch_hungResume(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		release := make(chan struct{})
+		end := g.consumeBatch(BatchOptions{HandlerTimeout: time.Second, Resume: func(ctx context.Context, _ string) (Checkpoint, error) {
+			<-release
+			return Checkpoint{}, ctx.Err()
+		}}, failBatch)
+		g.expectJoins(2*time.Minute, 2)
+		if (<-g.members).connected() {
+			t.Error("the member is still connected")
+		}
+		close(release)
+		time.Sleep(time.Minute)
+		if log, err := end(); !errors.Is(err, errHandled) || !strings.Contains(log, "running_for") {
+			t.Errorf("got %v, and the log:\n%s", err, log)
+		}
+	})
+}

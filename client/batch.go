@@ -30,8 +30,8 @@ type BatchOptions struct {
 	// DrainTimeout is how long running handlers may take once ConsumeBatch is ending; default 20 s.
 	// Their context ends after that.
 	DrainTimeout time.Duration
-	// HandlerTimeout, if set, bounds a call of the handler, including the confirms of what it sends. After that its context
-	// ends, and the consumer leaves the partition to other members until the call returns. The batch is delivered again.
+	// HandlerTimeout, if set, bounds a call of Resume, or of the handler including the confirms of what it sends. After that its
+	// context ends, and the consumer leaves the partition to other members until the call returns. The messages come again.
 	HandlerTimeout time.Duration
 
 	// Filter is an SQL expression, such as "region = 'eu' AND total > 100". The broker delivers only the

@@ -125,14 +125,23 @@ func newWorker(chunks int) *worker {
 // beginWork locks the reader for its worker.
 func (r *reader) beginWork() {
 	r.mu.Lock()
+	r.beginCall()
+}
+
+func (r *reader) endWork() {
+	r.endCall()
+	r.mu.Unlock()
+}
+
+// beginCall notes that the handler or Resume runs. The reader does not rejoin its group meanwhile.
+func (r *reader) beginCall() {
 	r.worker.busy <- struct{}{}
 	r.steps.Add(1)
 }
 
-func (r *reader) endWork() {
+func (r *reader) endCall() {
 	r.steps.Add(1)
 	<-r.worker.busy
-	r.mu.Unlock()
 }
 
 // slowHandlerAfter is how long a broker waits for a member to hand a partition over.
@@ -154,7 +163,7 @@ func (r *reader) watchHandler(ctx context.Context) {
 	}
 }
 
-var errHandlerTimeout = fmt.Errorf("the handler did not finish within HandlerTimeout: %w", context.DeadlineExceeded)
+var errHandlerTimeout = fmt.Errorf("the handler or Resume did not finish within HandlerTimeout: %w", context.DeadlineExceeded)
 
 // limitCall applies options.HandlerTimeout to a call. The reader leaves its group by ending the subscription via.
 func (r *reader) limitCall(ctx context.Context, via *Consumer) (_ context.Context, end func() (timedOut bool)) {

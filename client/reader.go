@@ -34,7 +34,7 @@ type reader struct {
 	jumps      jumps
 	lastQueued atomic.Pointer[received] // without its delivery; only for a named reader with a filter
 	watching   sync.WaitGroup           // for watchHandler and watchUndelivered
-	steps      atomic.Uint64            // odd between beginWork and endWork
+	steps      atomic.Uint64            // odd between beginCall and endCall
 	out        bool                     // an outage was logged
 
 	mu       sync.Mutex // held while the handler runs; guards what follows
@@ -265,7 +265,13 @@ func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.O
 		if via.ended.Load() {
 			return nil
 		}
-		if saved, err = r.options.Resume(ctx, r.stream); err != nil {
+		r.beginCall()
+		defer r.endCall()
+		limited, end := r.limitCall(ctx, via)
+		saved, err = r.options.Resume(limited, r.stream)
+		if timedOut := end(); timedOut {
+			pause(ctx, retryPauseMax) // or else it would take the partition back before another member has made progress
+		} else if err != nil {
 			return fmt.Errorf("resume %q: %w", r.stream, err)
 		}
 		return nil
