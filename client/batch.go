@@ -31,7 +31,8 @@ type BatchOptions struct {
 	// Their context ends after that.
 	DrainTimeout time.Duration
 	// HandlerTimeout, if set, bounds a call of Resume, or of the handler including the confirms of what it sends. After that its
-	// context ends, and the consumer leaves the partition to other members until the call returns. The messages come again.
+	// context ends, and the consumer leaves the partition to other members until the call returns. The messages come again,
+	// in batches of half the size. Fast calls restore the size.
 	HandlerTimeout time.Duration
 
 	// Filter is an SQL expression, such as "region = 'eu' AND total > 100". The broker delivers only the
@@ -115,7 +116,7 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 	defer cancel(nil)
 	results := make(chan error)
 	for _, r := range readers {
-		b := &batcher{reader: r, handle: handle, handling: handling}
+		b := &batcher{reader: r, handle: handle, handling: handling, size: r.options.Size}
 		go func() {
 			err := b.run(running)
 			r.stop(err)
@@ -135,6 +136,7 @@ type batcher struct {
 	reader   *reader
 	handle   BatchHandler
 	handling context.Context // outlasts the consumer by DrainTimeout
+	size     int             // of a full batch; below options.Size after a timeout
 
 	batch []Message
 	bytes int              // of batch
@@ -170,7 +172,6 @@ func (b *batcher) run(ctx context.Context) (err error) {
 // add takes a chunk's messages. It returns the credit although some of them still wait, because a batch
 // may need more chunks than there are credits.
 func (b *batcher) add(ctx context.Context, c received) error {
-	options := &b.reader.options
 	if len(b.batch) > 0 && !c.sameTurn(b.from) {
 		if err := b.flush(ctx); err != nil {
 			return err
@@ -183,7 +184,7 @@ func (b *batcher) add(ctx context.Context, c received) error {
 		}
 		b.batch = append(b.batch, messageOf(b.reader.stream, record))
 		b.bytes += len(record.Message)
-		if len(b.batch) == options.Size || b.bytes >= batchBytesMax {
+		if len(b.batch) >= b.size || b.bytes >= batchBytesMax {
 			if err := b.flush(ctx); err != nil {
 				return err
 			}
@@ -227,13 +228,18 @@ func (b *batcher) flush(ctx context.Context) error {
 		if r.options.Retry {
 			attempt = slices.Clone(batch) // the handler may sort or shorten it
 		}
+		began := time.Now()
 		limited, end := r.limitCall(b.handling, b.from.via)
 		err := b.call(limited, attempt)
 		if timedOut := end(); timedOut {
+			b.size = max(1, len(batch)/2)
 			return nil // the batch is void
 		}
 		if err != nil {
 			return fmt.Errorf("offsets %d to %d of %q: %w", first, last, r.stream, err)
+		}
+		if time.Since(began) < r.options.HandlerTimeout/4 { // twice as many would still leave a margin
+			b.size = min(max(b.size, 2*len(batch)), r.options.Size)
 		}
 		r.advance(b.from.via, last)
 		r.store()
