@@ -28,7 +28,7 @@ type BatchOptions struct {
 	// Only that partition waits. Without Retry, the error ends ConsumeBatch.
 	Retry bool
 	// DrainTimeout is how long running handlers may take once ConsumeBatch is ending; default 20 s.
-	// Their context ends after that.
+	// After that their context ends, and other members get their partitions.
 	DrainTimeout time.Duration
 	// HandlerTimeout, if set, bounds a call of Resume, or of the handler including the confirms of what it sends. After that its
 	// context ends, and the consumer leaves the partition to other members until the call returns. The messages come again,
@@ -110,7 +110,8 @@ func (o *BatchOptions) filterProperties() map[string]string {
 	return properties
 }
 
-// serveBatches runs a batcher for each reader, until running ends or one of them fails. It waits for them all.
+// serveBatches runs a batcher for each reader, until running ends or one of them fails. It waits for them all,
+// but each gives up its partition as soon as it has ended.
 func serveBatches(running context.Context, readers []*reader, drainTimeout time.Duration, handle BatchHandler) (err error) {
 	handling, cancel := context.WithCancelCause(context.WithoutCancel(running))
 	defer cancel(nil)
@@ -118,8 +119,12 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 	for _, r := range readers {
 		b := &batcher{reader: r, handle: handle, handling: handling, size: r.options.Size}
 		go func() {
+			ended := make(chan struct{})
+			r.watching.Go(func() { r.watchDrain(running, ended) })
 			err := b.run(running)
+			close(ended)
 			r.stop(err)
+			_ = r.close(context.WithoutCancel(running)) // consume reports the result
 			results <- err
 		}()
 	}
@@ -129,6 +134,16 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 		err = errors.Join(err, <-results)
 	}
 	return cmp.Or(err, context.Cause(running))
+}
+
+// watchDrain logs why the consumer is ending if a handler delays that, because the handler may never return.
+func (r *reader) watchDrain(running context.Context, ended <-chan struct{}) {
+	<-running.Done()
+	select {
+	case <-ended:
+	case <-time.After(stallCheckEvery):
+		r.client.options.Log.Warn("the consumer is ending, and waits for a handler", "stream", r.stream, "consumer", r.name, "error", context.Cause(running))
+	}
 }
 
 // batcher collects the chunks of one reader into batches, and calls the handler.
@@ -230,6 +245,8 @@ func (b *batcher) flush(ctx context.Context) error {
 		}
 		began := time.Now()
 		limited, end := r.limitCall(b.handling, b.from.via)
+		via := b.from.via
+		defer context.AfterFunc(b.handling, func() { via.leave(errDrainTimeout) })()
 		err := b.call(limited, attempt)
 		if timedOut := end(); timedOut {
 			b.size = max(1, len(batch)/2)

@@ -33,9 +33,11 @@ type reader struct {
 	active     atomic.Bool
 	jumps      jumps
 	lastQueued atomic.Pointer[received] // without its delivery; only for a named reader with a filter
-	watching   sync.WaitGroup           // for watchHandler and watchUndelivered
+	watching   sync.WaitGroup           // for watchHandler, watchUndelivered and watchDrain
 	steps      atomic.Uint64            // odd between beginCall and endCall
 	out        bool                     // an outage was logged
+	closing    sync.Once
+	closeErr   error
 
 	mu       sync.Mutex // held while the handler runs; guards what follows
 	position position.Position
@@ -414,8 +416,13 @@ var errUnconfirmed = errors.New("the messages that its handler has sent are not 
 
 var errNotStored = errors.New("the broker has dropped it; check the user's permissions and the limit on stored offsets")
 
-// close makes sure that the offset is stored, and only then leaves the group.
+// close makes sure that the offset is stored, and only then leaves the group. Further calls return the same result.
 func (r *reader) close(ctx context.Context) error {
+	r.closing.Do(func() { r.closeErr = r.storeAndLeave(ctx) })
+	return r.closeErr
+}
+
+func (r *reader) storeAndLeave(ctx context.Context) error {
 	defer r.consumer.Close()
 	r.watching.Wait()
 	r.explainJump(ctx)
