@@ -74,8 +74,8 @@ func (c *Client) ConsumeBatch(ctx context.Context, stream, name string, options 
 	options.Start = cmp.Or(options.Start, First())
 	options.Size = cmp.Or(options.Size, batchSizeDefault)
 	options.DrainTimeout = cmp.Or(options.DrainTimeout, drainTimeoutDefault)
-	return c.consume(ctx, stream, name, options, queuePerPartition, func(running context.Context, readers []*reader) error {
-		return serveBatches(running, readers, options.DrainTimeout, handle)
+	return c.consume(ctx, stream, name, options, queuePerPartition, func(running context.Context, p *partitions) error {
+		return serveBatches(running, p, handle)
 	})
 }
 
@@ -112,11 +112,11 @@ func (o *BatchOptions) filterProperties() map[string]string {
 
 // serveBatches runs a batcher for each reader, until running ends or one of them fails. It waits for them all,
 // but each gives up its partition as soon as it has ended.
-func serveBatches(running context.Context, readers []*reader, drainTimeout time.Duration, handle BatchHandler) (err error) {
+func serveBatches(running context.Context, p *partitions, handle BatchHandler) (err error) {
 	handling, cancel := context.WithCancelCause(context.WithoutCancel(running))
 	defer cancel(nil)
 	results := make(chan error)
-	for _, r := range readers {
+	start := func(r *reader) {
 		b := &batcher{reader: r, handle: handle, handling: handling, size: r.options.Size}
 		go func() {
 			ended := make(chan struct{})
@@ -128,9 +128,16 @@ func serveBatches(running context.Context, readers []*reader, drainTimeout time.
 			results <- err
 		}()
 	}
-	<-running.Done()
-	defer time.AfterFunc(drainTimeout, func() { cancel(errDrainTimeout) }).Stop()
-	for range readers {
+	for _, r := range p.readers {
+		start(r)
+	}
+	for pause(running, discoverEvery) {
+		for _, r := range p.discover(running) {
+			start(r)
+		}
+	}
+	defer time.AfterFunc(p.options.DrainTimeout, func() { cancel(errDrainTimeout) }).Stop()
+	for range p.readers {
 		err = errors.Join(err, <-results)
 	}
 	return cmp.Or(err, context.Cause(running))

@@ -15,7 +15,8 @@ type Handler func(context.Context, Message) error
 
 // Consume calls handle for each message of a stream or a super stream, until ctx ends. It then
 // stores its offset and returns nil. It returns an error if handle does, or if the stream is deleted
-// or forbidden. It outlasts restarts of brokers and changes of the leader, also when it starts.
+// or forbidden. It outlasts restarts of brokers and changes of the leader, also when it starts. It finds a
+// partition that is added meanwhile, and reads it from its first message.
 //
 // The calls run one at a time on the caller's goroutine, in the order of each stream, and may take
 // any time. A consumer that loses a connection rejoins its group only after the running call has returned.
@@ -31,8 +32,8 @@ func (c *Client) Consume(ctx context.Context, stream, name string, handle Handle
 // ConsumeFrom is Consume with another start, such as Next() or Since(t). An offset stored under the consumer name
 // takes precedence over start.
 func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
-	return c.consume(ctx, stream, name, BatchOptions{Start: start}, sharedQueue, func(running context.Context, readers []*reader) error {
-		return serve(running, readers, readers[0].worker.queue, handle)
+	return c.consume(ctx, stream, name, BatchOptions{Start: start}, sharedQueue, func(running context.Context, p *partitions) error {
+		return serve(running, p, handle)
 	})
 }
 
@@ -45,41 +46,34 @@ const (
 )
 
 // consume subscribes a reader to each partition, and closes them all when run returns.
-func (c *Client) consume(ctx context.Context, stream, name string, options BatchOptions, queues queueing, run func(context.Context, []*reader) error) error {
+func (c *Client) consume(ctx context.Context, stream, name string, options BatchOptions, queues queueing, run func(context.Context, *partitions) error) error {
 	running, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	defer context.AfterFunc(c.life, func() { stop(ErrClosed) })()
-	var readers []*reader
+	p := &partitions{client: c, name: name, options: options, stop: stop, self: newMember()}
 	err := func() (err error) {
 		defer func() { // also after a panic of the handler, so that the group goes on
 			stop(err)
 			if ctx.Err() != nil && (errors.Is(err, ctx.Err()) || errors.Is(err, context.Cause(ctx))) {
 				err = nil
 			}
-			err = errors.Join(err, closeReaders(context.WithoutCancel(ctx), readers))
+			err = errors.Join(err, closeReaders(context.WithoutCancel(ctx), p.readers))
 		}()
 		if err := checkReference(name); err != nil {
 			return err
 		}
-		r, err := c.awaitRoutes(running, stream, name)
-		if err != nil {
+		if p.routes, err = c.awaitRoutes(running, stream, name); err != nil {
 			return err
 		}
-		self := newMember()
-		w := newWorker(readerCredit * len(r.Partitions))
-		for _, partition := range r.Partitions {
-			if queues == queuePerPartition {
-				w = newWorker(int(options.credit()) + 1) // one more for enqueueSkipped
-			}
-			next := &reader{client: c, stream: partition, name: name, options: options, worker: w, stop: stop}
-			if err := next.subscribe(running, r, self); err != nil {
+		if queues == sharedQueue {
+			p.shared = newWorker(readerCredit * (len(p.routes.Partitions) + sparePartitions))
+		}
+		for _, partition := range p.routes.Partitions {
+			if err := p.add(running, partition, options.Start); err != nil {
 				return causeOr(running, err)
 			}
-			readers = append(readers, next)
-			next.watching.Go(func() { next.watchHandler(running) })
-			next.watching.Go(func() { next.watchUndelivered(running) })
 		}
-		return run(running, readers)
+		return run(running, p)
 	}()
 	if err != nil {
 		return consumeError(stream, err)
@@ -109,15 +103,19 @@ func causeOr(ctx context.Context, err error) error {
 }
 
 // serve handles the chunks of all readers until ctx ends or handle fails.
-func serve(ctx context.Context, readers []*reader, work <-chan received, handle Handler) error {
+func serve(ctx context.Context, p *partitions, handle Handler) error {
+	work := p.shared.queue
+	discover := time.Tick(discoverEvery)
 	tick := time.NewTicker(stallCheckEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
+		case <-discover:
+			p.discover(ctx)
 		case <-tick.C:
-			for _, r := range readers {
+			for _, r := range p.readers {
 				r.noticeOutage()
 			}
 		case chunk := <-work:
@@ -128,7 +126,7 @@ func serve(ctx context.Context, readers []*reader, work <-chan received, handle 
 				continue
 			}
 		}
-		for _, r := range readers {
+		for _, r := range p.readers {
 			if err := r.storeWhenConfirmed(ctx); err != nil {
 				return err
 			}

@@ -1,0 +1,69 @@
+package client
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/millrace/millrace/wire"
+)
+
+// partitions holds the readers of one Consume or ConsumeBatch. Only that call's goroutine uses it.
+type partitions struct {
+	client  *Client
+	name    string // of the consumer
+	options BatchOptions
+	stop    context.CancelCauseFunc
+	self    member
+	routes  *routes
+	shared  *worker // nil if each reader has its own
+	readers []*reader
+}
+
+const (
+	// discoverEvery is how often a consumer asks for new partitions, because brokers don't announce them.
+	discoverEvery = 10 * time.Second
+	// discoverTimeout bounds how long that question can delay the handler of Consume.
+	discoverTimeout = time.Second
+	// sparePartitions is how many new partitions fit into a shared queue. With more, a handover may wait behind chunks.
+	sparePartitions = 64
+)
+
+// add subscribes a reader to a partition.
+func (p *partitions) add(ctx context.Context, partition string, start wire.OffsetSpec) error {
+	r := &reader{client: p.client, stream: partition, name: p.name, options: p.options, worker: p.shared, stop: p.stop}
+	r.options.Start = start
+	if r.worker == nil {
+		r.worker = newWorker(int(p.options.credit()) + 1) // one more for enqueueSkipped
+	}
+	if err := r.subscribe(ctx, p.routes, p.self); err != nil {
+		return err
+	}
+	p.readers = append(p.readers, r)
+	r.watching.Go(func() { r.watchHandler(ctx) })
+	r.watching.Go(func() { r.watchUndelivered(ctx) })
+	return nil
+}
+
+// discover adds a reader for each new partition of a super stream. It starts at the first message, because
+// publishers may have found the partition earlier.
+func (p *partitions) discover(ctx context.Context) (added []*reader) {
+	known := len(p.readers)
+	conn := p.readers[rand.IntN(known)].consumer.Conn()
+	if !p.routes.super || conn == nil {
+		return nil
+	}
+	asking, cancel := context.WithTimeout(ctx, discoverTimeout)
+	defer cancel()
+	found, _ := conn.Partitions(asking, p.routes.Name) // the readers report an outage
+	for _, partition := range found {
+		if slices.ContainsFunc(p.readers, func(r *reader) bool { return r.stream == partition }) {
+			continue
+		}
+		if err := p.add(ctx, partition, First()); err != nil && ctx.Err() == nil {
+			p.client.options.Log.Warn("the consumer can't read a new partition and keeps trying", "stream", partition, "consumer", p.name, "error", err)
+		}
+	}
+	return p.readers[known:]
+}
