@@ -43,7 +43,8 @@ type BatchOptions struct {
 	FilterValues []string
 
 	// Resume, if set, returns the position that the application has saved for a partition. It is called each
-	// time the consumer gets the partition, and takes precedence over the broker's stored offset.
+	// time the consumer gets the partition, and takes precedence over the broker's stored offset. With Retry, it is
+	// also called after the handler has returned ErrMessagesLost or the error of Checkpoint.Unsaved.
 	Resume func(ctx context.Context, partition string) (Checkpoint, error)
 	// Rebalanced, if set, is called when the consumer gets a partition, and when it loses it. Neither it nor Resume
 	// runs during that partition's handler. After a lost connection, another member may have the partition already.
@@ -88,6 +89,12 @@ func (o *BatchOptions) check(name string) error {
 		return errors.New("the options Resume, Rebalanced and HandlerTimeout need a consumer name")
 	}
 	return checkNames(o.FilterValues...)
+}
+
+// resumesAfter reports whether a handler's error calls for a new turn, because the results of earlier batches are lost.
+func (o *BatchOptions) resumesAfter(err error) bool {
+	lost := errors.Is(err, errCheckpointBehind) || errors.Is(err, ErrMessagesLost)
+	return lost && o.Retry && o.Resume != nil
 }
 
 // credit returns how many chunks of a stream may be on their way or queued.
@@ -259,13 +266,18 @@ func (b *batcher) flush(ctx context.Context) error {
 			b.size = max(1, len(batch)/2)
 			return nil // the batch is void
 		}
+		if r.options.resumesAfter(err) {
+			via.leave(err)
+			pause(ctx, pauseLongest) // delays the rejoin, because the error may persist
+		}
 		if err != nil {
 			return fmt.Errorf("offsets %d to %d of %q: %w", first, last, r.stream, err)
 		}
 		if time.Since(began) < r.options.HandlerTimeout/4 { // twice as many would still leave a margin
 			b.size = min(max(b.size, 2*len(batch)), r.options.Size)
 		}
-		r.advance(b.from.via, last)
+		r.checkpoint.Store(last + 1)
+		r.advance(via, last)
 		r.store()
 		return nil
 	})
@@ -274,6 +286,7 @@ func (b *batcher) flush(ctx context.Context) error {
 // call runs the handler. If there is an offset to store, it waits for what the handler has sent.
 func (b *batcher) call(ctx context.Context, batch []Message) error {
 	call := newHandlerCall(ctx, b.reader.stream, new(sendFailure))
+	call.checkpoint = b.reader.checkpoint.Load()
 	err := b.handle(call, batch)
 	sends := call.end()
 	if err == nil && b.reader.name != "" {

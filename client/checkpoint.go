@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/wire"
@@ -16,6 +17,23 @@ type Checkpoint struct {
 	Next uint64
 	// Timestamp is that message's. Without it, ErrCheckpoint covers only a position beyond the stream's end.
 	Timestamp time.Time
+}
+
+var errCheckpointBehind = errors.New("the application has lost results, as after a restore of its database")
+
+// Unsaved returns the messages of a batch that the checkpoint does not cover. Call it with the handler's context, in the
+// transaction that has locked and read the checkpoint. The handler must save a checkpoint for every batch.
+//
+// It fails if the checkpoint has gone back, because saving the batch would skip the messages in between. Return
+// that error from the handler. With BatchOptions.Retry, the consumer then calls Resume again.
+func (c Checkpoint) Unsaved(ctx context.Context, batch []Message) ([]Message, error) {
+	switch call := runningCall(ctx); {
+	case call == nil:
+		return nil, errors.New("Checkpoint.Unsaved needs the context of a running handler")
+	case c.Next < call.checkpoint:
+		return nil, fmt.Errorf("the checkpoint has gone back from offset %d to %d: %w", call.checkpoint, c.Next, errCheckpointBehind)
+	}
+	return slices.DeleteFunc(slices.Clone(batch), func(m Message) bool { return m.Offset < c.Next }), nil
 }
 
 // ErrCheckpoint means that a Checkpoint would skip new messages, because the stream reuses its offsets.

@@ -11,7 +11,8 @@ import (
 // handlerCall is the context of one call of a handler. It collects what the handler sends with it, through any Client.
 type handlerCall struct {
 	context.Context
-	partition string
+	partition  string
+	checkpoint uint64 // see reader
 	// failure is for Flush. The calls of one Consume share it, because a handler may flush only now and then.
 	failure *sendFailure
 	// toldUntil is the time, by failureClock, after which the failures of sends with other contexts are new to the call.

@@ -36,6 +36,9 @@ type reader struct {
 	watching   sync.WaitGroup           // for watchHandler, watchUndelivered and watchDrain
 	steps      atomic.Uint64            // odd between beginCall and endCall
 	out        bool                     // an outage was logged
+	// checkpoint is the lowest Checkpoint.Next that the application can have, unless it has lost results. Unlike
+	// position, it does not pass the messages that a filter has skipped.
+	checkpoint atomic.Uint64
 	closing    sync.Once
 	closeErr   error
 
@@ -175,6 +178,7 @@ func (r *reader) update(ctx context.Context, via *Consumer, active bool) wire.Of
 		}
 		own.Started(own.Start())
 		own.Handled(saved.Next)
+		r.checkpoint.Store(saved.Next)
 	}
 	if via.ended.Load() {
 		return own.Start()

@@ -115,14 +115,15 @@ func (w *worker) saveBatch(ctx context.Context, batch []client.Message) error {
 	if err != nil {
 		return err
 	}
-	if last.Offset < saved.Next {
+	unsaved, err := saved.Unsaved(ctx, batch) // fails if the database has lost earlier batches, which then come again
+	if err != nil {
+		return err
+	}
+	if len(unsaved) == 0 {
 		slog.Info("the batch is saved already", "partition", last.Stream)
 		return nil
 	}
-	for _, m := range batch {
-		if m.Offset < saved.Next {
-			continue
-		}
+	for _, m := range unsaved {
 		if err := w.saveOrder(ctx, tx, m); err != nil {
 			return err
 		}

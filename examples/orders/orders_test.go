@@ -137,3 +137,20 @@ func (s *shop) deadLetters() (bodies []string) {
 	s.must(s.ctx.Err())
 	return bodies
 }
+
+func TestOrders_databaseGoesBackUnderAWorker(t *testing.T) {
+	t.Parallel()
+	s := newShop(t, millracetest.Start(t).URL)
+	s.startWorker()
+	s.must(publish(s.ctx, s.url, "monday", strings.NewReader(orderLines(1, 100))))
+	s.awaitOrders(100)
+	s.exec(`CREATE TABLE backup AS SELECT * FROM checkpoints`)
+	s.must(publish(s.ctx, s.url, "monday", strings.NewReader(orderLines(1, 200))))
+	s.awaitOrders(200)
+	s.exec(`BEGIN IMMEDIATE; DELETE FROM orders WHERE id > 100; REPLACE INTO checkpoints SELECT * FROM backup; COMMIT`)
+	s.must(publish(s.ctx, s.url, "monday", strings.NewReader(orderLines(1, 300))))
+	s.await("the new orders are saved", func() bool { return s.number(`SELECT count(*) FROM orders WHERE id > 200`) >= 100 })
+	if rows := s.number(`SELECT count(*) FROM orders`); rows != 300 {
+		t.Errorf("the table has %d rows", rows)
+	}
+}
