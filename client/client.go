@@ -48,7 +48,7 @@ type Options struct {
 	// from another client. The broker's last id decides which messages are new.
 	//
 	// Every message needs an id, and new ids must still be sent in rising order. An id that would overtake a failed one
-	// gets ErrOrder. So do the handlers of a second partition: give each partition a Client with a Reference of its own.
+	// gets ErrOrder. So does a handler, unless Reference ends with the name of its stream or partition: each needs its own Client.
 	//
 	// A message that is too large blocks no other id, so it may be skipped or dead-lettered. Send itself returns that
 	// ErrTooLarge, because it waits for a message that may not fit. The call's later messages must be sent again.

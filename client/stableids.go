@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -176,6 +177,10 @@ func (c *Client) checkStable(name string, call *handlerCall, messages []Message)
 	if call == nil || len(messages) == 0 {
 		return nil
 	}
+	if !strings.HasSuffix(c.options.Reference, call.partition) { // no Client can see what other processes use the name for
+		return fmt.Errorf("%w: each input has its own ids, so a handler of %q needs a Client whose Reference ends with that name", ErrOrder, call.partition)
+	}
+	// One input's name may end with another's.
 	if first, _ := c.sources.LoadOrStore(name, call.partition); first != call.partition {
 		return fmt.Errorf("%w: the ids from %q would collide with those from %q; give each partition a Client with its own Reference", ErrOrder, call.partition, first)
 	}

@@ -90,7 +90,7 @@ func TestStableIDs_goesOnAfterTooLarge(t *testing.T) {
 	f := newFront(t, client.Options{})
 	f.must(errors.Join(f.DeclareStream(f.ctx, "out", nil), f.DeclareStream(f.ctx, "dead", nil)))
 	f.must(f.Publish(f.ctx, "s", numbered(0, 6)...))
-	out := f.open(stable)
+	out := f.open(client.Options{Reference: "r-s", StableIDs: true, Compression: stable.Compression})
 	ctx, cancel := context.WithCancel(f.ctx)
 	defer cancel()
 	f.must(f.ConsumeBatch(ctx, "s", "app", client.BatchOptions{}, func(ctx context.Context, batch []client.Message) error {
@@ -151,4 +151,15 @@ func TestStableIDs_nothingOvertakesAQueuedFailure(t *testing.T) {
 	}
 	f.must(f.Publish(f.ctx, "s", identified(0, 2)...))
 	f.expect(f.take("s", "", 2), 0, 2)
+}
+
+// Another process may use the same name for another partition, so the first message must fail already.
+func TestStableIDs_referenceMustNameThePartition(t *testing.T) {
+	f := newFront(t, stable)
+	f.must(f.Publish(f.ctx, "s", identified(0, 1)...))
+	if err := f.Consume(f.ctx, "s", "app", func(ctx context.Context, _ client.Message) error {
+		return errors.Join(errBroken, f.Publish(ctx, "s", identified(1, 1)...))
+	}); !errors.Is(err, client.ErrOrder) {
+		t.Error(err)
+	}
 }
