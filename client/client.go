@@ -47,8 +47,9 @@ type Options struct {
 	// input's offset plus one. The Client may then repeat earlier ids, go on after a failure, and take its Reference back
 	// from another client. The broker's last id decides which messages are new.
 	//
-	// Every message needs an id, and new ids must still be sent in rising order. An id that would overtake a failed one
-	// gets ErrOrder. So does a handler, unless Reference ends with the name of its stream or partition: each needs its own Client.
+	// Every message needs an id, and new ids must still be sent in rising order. ErrOrder refuses an id that this Client
+	// has skipped, and one that would overtake a failed one. It also refuses a handler unless Reference ends with the
+	// name of the handler's stream or partition, because each input needs its own Client.
 	//
 	// A message that is too large blocks no other id, so it may be skipped or dead-lettered. Send itself returns that
 	// ErrTooLarge, because it waits for a message that may not fit. The call's later messages must be sent again.

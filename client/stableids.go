@@ -13,7 +13,7 @@ import (
 
 // This file implements Options.StableIDs. An outbox then outlives its publishers. Each declaration returns the broker's
 // last id, and the messages up to it count as confirmed. That is true only as long as no id overtakes a message
-// that is not stored, because it has failed or because a restore has lost it.
+// that is not stored, because it has failed, comes late, or was lost in a restore.
 
 // errRedeclare ends a publisher whose messages need a new one, as after a take-over.
 var errRedeclare = fmt.Errorf("the publisher must be declared again: %w", ErrTakenOver)
@@ -22,6 +22,7 @@ var errRedeclare = fmt.Errorf("the publisher must be declared again: %w", ErrTak
 type stableIDs struct {
 	redeclare bool     // the unsent messages need a new publisher
 	failed    []uint64 // ascending
+	skipped   skippedIDs
 	// stored is the highest id that a broker has confirmed or reported on timeline.
 	stored   uint64
 	timeline timeline
@@ -51,6 +52,12 @@ func (s *stableIDs) admit(messages []outgoing, last uint64) error {
 			s.failed = s.failed[1:]
 		}
 	}
+	for _, m := range messages {
+		if s.skipped.contains(m.id) {
+			return fmt.Errorf("%w: %d can't be stored, because a higher id was sent first; send from one goroutine", ErrOrder, m.id)
+		}
+		s.skipped.sent(m.id)
+	}
 	return nil
 }
 
@@ -74,6 +81,9 @@ func (o *outbox) addChecked(ctx context.Context, m outgoing, confirmation *Confi
 	if o.stable == nil || int64(size) <= cmp.Or(o.frameMax.Load(), frameMaxAssumed) {
 		return o.add(ctx, m, confirmation)
 	}
+	if o.hasSkipped(m.id) { // a retried batch must be able to leave it out again
+		return &tooLargeError{id: m.id, err: ErrTooLarge}
+	}
 	m.skippable = true
 	own := &Confirmation{done: make(chan struct{}), failures: confirmation.failures}
 	own.open.Store(1)
@@ -90,6 +100,12 @@ func (o *outbox) addChecked(ctx context.Context, m outgoing, confirmation *Confi
 	return nil
 }
 
+func (o *outbox) hasSkipped(id uint64) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.stable.skipped.contains(id)
+}
+
 // blocksAfter reports whether higher ids must wait for a message that has failed.
 func (m *outgoing) blocksAfter(err error) bool { return !m.skippable || !errors.Is(err, ErrTooLarge) }
 
@@ -101,6 +117,7 @@ func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
 	stored, now := p.lastStored()
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	s.skipped.resumeAfter(stored)
 	s.lost = stored < s.stored && errors.Is(now.continues(s.timeline), errForked)
 	return func() {
 		p.mute()
@@ -140,7 +157,9 @@ func (o *outbox) restart(cause error) {
 	slices.Sort(s.failed)
 	s.failed = slices.Compact(s.failed)
 	s.failed = s.failed[:min(len(s.failed), outboxMessagesMax)] // a caller may ignore its errors for ever
-	if !resend {
+	if resend {
+		s.skipped.resumeAfter(s.stored) // another client may have sent the ids that this one seemed to skip
+	} else {
 		o.lastID = 0
 	}
 	o.advance()
