@@ -35,6 +35,7 @@ type Client struct {
 	closed   bool
 	routes   map[string]*routes
 	outboxes map[string]*outbox
+	reported map[string]uint64 // each stream's id at the last LastPublishingID; a restore may precede the first message
 }
 
 // Options adjust a Client. The zero value is valid.
@@ -98,7 +99,7 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 	}
 	conn.closeQuickly()
 	options.Log = cmp.Or(options.Log, slog.Default())
-	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}}
+	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
 	c.life, c.end = context.WithCancel(context.Background())
 	return c, nil
 }

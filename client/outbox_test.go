@@ -105,9 +105,17 @@ func TestStableIDs_afterARestore(t *testing.T) {
 			}
 		}
 		publish(9, nil)
+		resumed := server.client()
+		resumed.options = c.options
+		if last, err := resumed.LastPublishingID(t.Context(), "s"); last != 9 {
+			t.Fatal(last, err)
+		}
 		synctest.Wait()
 		server.stream("s").sequences["r"] = 4
 		forks.Store(1)
+		if err := resumed.Publish(t.Context(), "s", Message{PublishingID: 10}); !errors.Is(err, ErrMessagesLost) {
+			t.Fatalf("a client that has only asked for the last id: %v", err)
+		}
 		publish(9, ErrMessagesLost)
 		publish(10, ErrMessagesLost)
 		publish(5, nil)

@@ -169,6 +169,9 @@ func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, e
 	if err != nil {
 		return 0, publishError(stream, err)
 	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	maps.Copy(c.reported, ids)
 	return slices.Min(slices.Collect(maps.Values(ids))), nil
 }
 
@@ -201,7 +204,7 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	}
 	o := newOutbox(stream)
 	if c.options.StableIDs {
-		o.stable = new(stableIDs)
+		o.stable = &stableIDs{stored: c.reported[stream]}
 	} else if c.options.Reference != "" {
 		kept, _ := c.claims.LoadOrStore(stream, newClaim())
 		o.claim = kept.(*claim)

@@ -36,7 +36,7 @@ func (s *stableIDs) admit(messages []outgoing, last uint64) error {
 	}
 	if s.lost && len(messages) > 0 {
 		if messages[0].id > last+1 {
-			return fmt.Errorf("%w; send all after id %d again, or open a new Client", ErrMessagesLost, last)
+			return fmt.Errorf("%w; send all after id %d again", ErrMessagesLost, last)
 		}
 		s.lost = false
 		s.failed = nil // the source may have lost them too

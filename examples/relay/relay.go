@@ -14,12 +14,9 @@ import (
 func relay(ctx context.Context, c *client.Client, cfg client.Config, invoice func(order []byte) ([]byte, error)) error {
 	out := publishers{cfg: cfg}
 	defer out.close()
-	options := client.BatchOptions{Size: 100, Retry: true}
+	options := client.BatchOptions{Size: 100, Retry: true, Resume: out.resume}
 	return c.ConsumeBatch(ctx, "orders", "invoicing", options, func(ctx context.Context, batch []client.Message) error {
-		publisher, err := out.of(ctx, batch[0].Stream)
-		if err != nil {
-			return err
-		}
+		publisher := out.of(batch[0].Stream)
 		for _, m := range batch {
 			body, err := invoice(m.Body)
 			if err != nil {
@@ -43,10 +40,13 @@ type publishers struct {
 	clients sync.Map
 }
 
-func (p *publishers) of(ctx context.Context, partition string) (*client.Client, error) {
-	if c, ok := p.clients.Load(partition); ok {
-		return c.(*client.Client), nil
-	}
+func (p *publishers) of(partition string) *client.Client {
+	c, _ := p.clients.Load(partition)
+	return c.(*client.Client)
+}
+
+// resume opens the partition's publisher. Its last id is the offset of the next order.
+func (p *publishers) resume(ctx context.Context, partition string) (client.Checkpoint, error) {
 	name := "invoicing-" + partition // the same in every worker
 	c, err := client.Open(ctx, p.cfg, client.Options{
 		Reference: name,
@@ -54,14 +54,13 @@ func (p *publishers) of(ctx context.Context, partition string) (*client.Client, 
 		Patience:  3 * time.Second, // after that, Retry logs the outage and repeats the batch
 	})
 	if err != nil {
-		return nil, err
+		return client.Checkpoint{}, err
 	}
-	if err := checkInput(ctx, p.cfg, partition, c); err != nil {
-		c.Close()
-		return nil, err
+	if old, ok := p.clients.Swap(partition, c); ok {
+		old.(*client.Client).Close()
 	}
-	p.clients.Store(partition, c)
-	return c, nil
+	next, err := c.LastPublishingID(ctx, "invoices")
+	return client.Checkpoint{Next: next}, errors.Join(err, checkInput(ctx, p.cfg, partition, c))
 }
 
 func (p *publishers) close() {
@@ -78,17 +77,14 @@ func checkInput(ctx context.Context, cfg client.Config, partition string, publis
 		return err
 	}
 	defer conn.Close()
-	relayed, relayedErr := publisher.LastPublishingID(ctx, "invoices")
 	recorded, recordedErr := publisher.LastPublishingID(ctx, "invoicing-inputs")
 	stats, err := conn.Stats(ctx, partition)
-	if err := errors.Join(relayedErr, recordedErr, err); err != nil {
+	if err := errors.Join(recordedErr, err); err != nil {
 		return err
 	}
 	timeline := uint64(stats["timeline"])
 	recreated := recorded != 0 && recorded != timeline && stats["forked"] == 0 // a restore forks, and keeps the offsets
-	last, known := stats["committed_offset"]
-	shorter := known && int64(relayed) > max(last+1, stats["gap_end"])
-	if recreated || shorter {
+	if recreated {
 		return fmt.Errorf("%s reuses offsets that were relayed; choose new publisher names", partition)
 	}
 	if recorded == 0 && timeline != 0 {

@@ -137,6 +137,21 @@ func TestRelay_refusesARecreatedInput(t *testing.T) {
 	})
 }
 
+// The stored offsets are ahead of the output, as after its restore.
+func TestRelay_resumesAfterItsLastResult(t *testing.T) {
+	s := newSite(t)
+	s.order(100)
+	conn, err := client.Dial(s.ctx, client.Config{Addr: s.node.Addr})
+	s.must(err)
+	defer conn.Close()
+	_, err = conn.StoreStart(s.ctx, "invoicing", "orders-0", client.Next())
+	s.must(err)
+	s.order(100)
+	s.startWorker()
+	s.awaitInvoices()
+	s.checkInvoices(200)
+}
+
 func TestRelay_isTheGuidesRecipe(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/go.md")
 	if err != nil {
