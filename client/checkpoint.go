@@ -66,7 +66,7 @@ func (c *Conn) verifyCheckpoint(ctx context.Context, stream string, saved Checkp
 	case err != nil:
 		return err
 	case unseen < saved.Next:
-		return fmt.Errorf("the checkpoint of %q is at offset %d, but new messages begin at %d or earlier: %w", stream, saved.Next, unseen, ErrCheckpoint)
+		return fmt.Errorf("the checkpoint of %q is at offset %d, but new messages begin at %d or earlier: %w; delete the checkpoint, or move it back", stream, saved.Next, unseen, ErrCheckpoint)
 	}
 	return nil
 }

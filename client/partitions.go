@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -28,6 +30,7 @@ const (
 	discoverTimeout = time.Second
 	// sparePartitions is how many new partitions fit into a shared queue. With more, a handover may wait behind chunks.
 	sparePartitions = 64
+	logNewPartition = "the consumer can't read a new partition and keeps trying"
 )
 
 // add subscribes a reader to a partition.
@@ -38,12 +41,21 @@ func (p *partitions) add(ctx context.Context, partition string, start wire.Offse
 		r.worker = newWorker(int(p.options.credit()) + 1) // one more for enqueueSkipped
 	}
 	if err := r.subscribe(ctx, p.routes, p.self); err != nil {
-		return err
+		return p.explain(partition, err)
 	}
 	p.readers = append(p.readers, r)
 	r.watching.Go(func() { r.watchHandler(ctx) })
 	r.watching.Go(func() { r.watchUndelivered(ctx) })
 	return nil
+}
+
+// explain adds the likely causes to a refused subscription, for which a broker gives only a code.
+func (p *partitions) explain(partition string, err error) error {
+	refused, ok := errors.AsType[*CodeError](err)
+	if ok && p.name != "" && refused.Command == wire.KeySubscribe && refused.Code == wire.CodePreconditionFailed {
+		return fmt.Errorf("%w; check the limits, and that all consumers named %q read %q alike: all directly, or all through one super stream", err, p.name, partition)
+	}
+	return err
 }
 
 // discover adds a reader for each new partition of a super stream. It starts at the first message, because
@@ -56,13 +68,16 @@ func (p *partitions) discover(ctx context.Context) (added []*reader) {
 	}
 	asking, cancel := context.WithTimeout(ctx, discoverTimeout)
 	defer cancel()
-	found, _ := conn.Partitions(asking, p.routes.Name) // the readers report an outage
+	found, err := conn.Partitions(asking, p.routes.Name)
+	if Code(err) == wire.CodeAccessRefused { // the readers report other errors
+		p.client.options.Log.Warn(logNewPartition, "stream", p.routes.Name, "consumer", p.name, "error", err)
+	}
 	for _, partition := range found {
 		if slices.ContainsFunc(p.readers, func(r *reader) bool { return r.stream == partition }) {
 			continue
 		}
 		if err := p.add(ctx, partition, First()); err != nil && ctx.Err() == nil {
-			p.client.options.Log.Warn("the consumer can't read a new partition and keeps trying", "stream", partition, "consumer", p.name, "error", err)
+			p.client.options.Log.Warn(logNewPartition, "stream", partition, "consumer", p.name, "error", err)
 		}
 	}
 	return p.readers[known:]

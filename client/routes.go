@@ -28,6 +28,9 @@ func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error)
 			if failed != nil && isRetriable(failed) {
 				return failed
 			}
+			if Code(failed) == wire.CodeAccessRefused {
+				return fmt.Errorf("%w, or the user's permissions omit it or one of its partitions", err)
+			}
 			if len(partitions) == 0 {
 				return err
 			}
