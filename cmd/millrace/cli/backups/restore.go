@@ -107,6 +107,7 @@ type restore struct {
 
 	// load sets these.
 	definitions *definitions.File
+	routing     *definitions.File // all exchanges and bindings, selected or not
 	jobs        []*importJob
 	entries     []archive.Entry // one for each job, unless they read a bucket
 	unsaved     []*streamReport // of the streams that a bucket only defines
@@ -205,7 +206,7 @@ func (r *restore) load(path string) error {
 	if r.definitions, err = definitions.Parse(manifest.Definitions); err != nil {
 		return fmt.Errorf("the definitions in %s: %w", filepath.Join(path, manifestName), err)
 	}
-	targets, err := r.chosen.apply(r.definitions)
+	targets, err := r.selectDefinitions()
 	r.saved = nil
 	r.behind = lackedStreams(manifest.Skipped)
 	for _, entry := range manifest.Streams {
@@ -252,6 +253,7 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if _, err := r.keepAvailable(ctx, r.definitions, available); err != nil {
 		return err
 	}
+	r.addInboundBindings(cluster.Definitions)
 	supers, err := r.tryExchanges(ctx, existing)
 	if err != nil {
 		return err

@@ -249,7 +249,7 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 	for _, q := range r.definitions.Queues {
 		names = append(names, key{q.VHost, q.Name})
 	}
-	targets, err := r.chosen.apply(r.definitions)
+	targets, err := r.selectDefinitions()
 	r.noteOthers(source, state, targets)
 	if err != nil {
 		return err
