@@ -76,7 +76,33 @@ func (s *service) fetch(r *admin.Request) (any, error) {
 		})
 	}
 	all.Wait()
-	return binary(encodeFetchResults(results)), nil
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set(NewestStreamHeader, strconv.FormatInt(s.newest.in(s.Cluster.View()), 10))
+		binary(encodeFetchResults(results)).ServeHTTP(w, r)
+	}), nil
+}
+
+// NewestStreamHeader is in the answer to a fetch. It has the time at which the newest stream was created, in
+// milliseconds. A standby learns from it that the answer's offsets may depend on a stream that it lacks.
+const NewestStreamHeader = "Millrace-Newest-Stream"
+
+// newestStream caches that time for one catalog.
+type newestStream struct {
+	mu      sync.Mutex
+	view    *catalog.State
+	created int64
+}
+
+func (n *newestStream) in(view *catalog.State) int64 {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.view != view {
+		n.view = view
+		for s := range view.Streams() {
+			n.created = max(n.created, int64(s.Created))
+		}
+	}
+	return n.created
 }
 
 // groupByLeader resolves the names in the requests, and returns their indexes by node. It sets the results of the others.

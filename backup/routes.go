@@ -119,6 +119,7 @@ type service struct {
 	slots               *semaphore.Weighted
 	fetchSlots          map[time.Duration]*semaphore.Weighted // by how long the fetch waits
 	mirrorRestorePoints *mirrorRestorePoints
+	newest              newestStream
 }
 
 // Extend adds the calls to a server that is not serving yet.

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup"
 )
 
 // request is an idempotent HTTP call to a source. It has no total deadline, because a slow link may need any time
@@ -130,6 +131,7 @@ func (s *source) roundTrip(ctx context.Context, base string, q request, read fun
 	}
 	silence := time.AfterFunc(sourceTimeout, func() { cancel(errSilent) })
 	defer silence.Stop()
+	sent := time.Now()
 	res, err := s.http.Do(req)
 	if failed, ok := errors.AsType[*url.Error](err); ok {
 		return fmt.Errorf("%s: %w", base, failed.Err)
@@ -144,6 +146,7 @@ func (s *source) roundTrip(ctx context.Context, base string, q request, read fun
 		_ = json.Unmarshal(text, &failure) // the status is enough
 		return fmt.Errorf("%s answers %w %s %.200q", base, statusError(res.StatusCode), http.StatusText(res.StatusCode), failure.Message+failure.Reason)
 	}
+	s.inventory.announce(res.Header.Get(backup.NewestStreamHeader), sent)
 	if err := read(res); err != nil {
 		return fmt.Errorf("%s: %w", base, cmp.Or(context.Cause(ctx), err))
 	}

@@ -58,9 +58,10 @@ type sourceCommon struct {
 	// takesStarts reports whether all nodes of this cluster know tracking.AtStart.
 	takesStarts func() bool
 	// lasts ends when the source is closed.
-	lasts    context.Context
-	end      context.CancelFunc
-	upstream sourceMirrors
+	lasts     context.Context
+	end       context.CancelFunc
+	upstream  sourceMirrors
+	inventory inventory
 
 	mu     sync.Mutex
 	vhosts map[string]*source // by their names here

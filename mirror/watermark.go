@@ -26,6 +26,14 @@ type watermark struct {
 	partial bool // it leaves out a mirror that has stopped
 }
 
+func (w watermark) atMost(limit watermark) watermark {
+	if limit.at.Before(w.at) {
+		w.at = limit.at
+	}
+	w.partial = w.partial || limit.partial
+	return w
+}
+
 // mirrorLag is what a mirror's leader tells other nodes. It holds no time of day, because their clocks differ.
 type mirrorLag struct {
 	Lag   time.Duration `json:"lag,omitempty"`   // since it was caught up; 0 if it never was
@@ -121,8 +129,10 @@ func (s *Service) advanceCheckpoints(ctx context.Context) {
 	}
 	lags := s.gatherLags(ctx, mirrors)
 	byFeed := map[*catalog.Feed]func(chunk.Incarnation) watermark{}
+	limits := map[*catalog.Feed]watermark{}
 	for _, w := range workers {
 		if f := w.source.feed; byFeed[f] == nil {
+			limits[f] = w.source.unmirroredLimit(view, now)
 			byFeed[f] = watermarks(without(mirrors, func(m *catalog.Stream) bool { return !sameSource(f, view.FeedOf(m)) }), lags, now)
 		}
 	}
@@ -130,8 +140,27 @@ func (s *Service) advanceCheckpoints(ctx context.Context) {
 	defer cancel()
 	each(len(workers), func(i int) {
 		w := workers[i]
-		w.advanceCheckpoint(ctx, byFeed[w.source.feed](w.stream.Incarnation))
+		w.advanceCheckpoint(ctx, byFeed[w.source.feed](w.stream.Incarnation).atMost(limits[w.source.feed]))
 	})
+}
+
+// unmirroredLimit asks the inventory, and refreshes it in the background.
+func (s *source) unmirroredLimit(view *catalog.State, now time.Time) watermark {
+	f, ok := view.Feed(s.feed.Name)
+	if !ok {
+		return watermark{}
+	}
+	if finish := s.inventory.beginListing(now); finish != nil {
+		list := s.narrowOffer
+		if f.All {
+			list = s.in(f.VHost).offer
+		}
+		go func() {
+			o, _ := list(s.lasts, f) // the feed's own reading reports a failure
+			finish(o)
+		}()
+	}
+	return s.inventory.limit(view, f, now)
 }
 
 // gatherLags asks the leaders of some mirrors. It leaves out those that don't answer.

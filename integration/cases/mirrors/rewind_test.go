@@ -96,3 +96,47 @@ func TestPromote_namesConsumersThatMayBeAheadOfAStoppedMirror(t *testing.T) {
 	b.Run(strings.TrimPrefix(rows[0].Ahead[0].Rewind, "millrace "))
 	awaitOffset(b, "c", 6)
 }
+
+func TestPromote_rewindsOffsetsThatAreAheadOfANewStream(t *testing.T) {
+	t.Parallel()
+	a := rig.Site{T: t, Node: harness.Start(t)}
+	b := rig.Site{T: t, Node: harness.Start(t)}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	a.Run("stream create orders")
+	for id := range uint64(2) {
+		publish(t, a.Connect(), "orders", "", id)
+	}
+	a.Run("tracking set orders worker 0")
+	way := wayTo(a)
+	b.Run("mirror create dr", way.flag)
+	awaitOffset(b, "worker", 0)
+	awaitCheckpoint(b, "dr")
+
+	way.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/catalog" })
+	a.Run("stream create invoices")
+	a.Run("tracking set orders worker 1 --yes")
+	awaitOffset(b, "worker", 1)
+	a.Kill()
+	b.Run("mirror promote dr --force")
+	same(t, "the offsets", rig.Tracking(t, b.Connect(), "orders", "worker"), "worker stored 0")
+}
+
+func TestPromote_namesConsumersThatMayBeAheadOfATakenName(t *testing.T) {
+	t.Parallel()
+	a := rig.Site{T: t, Node: harness.Start(t)}
+	b := rig.Site{T: t, Node: harness.Start(t)}
+	addUser(a, "mover", rig.SourcePassword, "administrator")
+	a.Run("stream create orders")
+	a.Run("stream create invoices")
+	b.Run("stream create invoices")
+	b.Expect(8, "invoices", "mirror create dr", from(a))
+	conn := a.Connect()
+	var offset uint64
+	rig.Eventually(t, "the worker is named", func() bool {
+		publish(t, conn, "orders", "", offset)
+		harness.Must(t, conn.StoreOffset("worker", "orders", offset))
+		awaitOffset(b, "worker", offset)
+		offset++
+		return strings.Contains(b.Run("mirror promote dr --force --dry-run --stream orders -o json"), "consumers_ahead")
+	})
+}
