@@ -139,3 +139,36 @@ func TestResumeTag_boundsTheReport(t *testing.T) {
 		}
 	})
 }
+
+// A tool that works in batches acks long after a requeue. An early close would repeat its batch for ever.
+func TestResumeTag_waitsForTheAcksBeforeARequeuedMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveTool(t, 4)
+		c := h.startTool(t, 9)
+		c.wantDeliveries("0:x", "1:x", "2:x", "3:x")
+		c.send(1, &amqp091.BasicNack{DeliveryTag: 3, Requeue: true})
+		time.Sleep(2 * time.Second)
+		c.send(1, &amqp091.BasicAck{DeliveryTag: 2, Multiple: true})
+		c.wantClose(amqp091.ConnectionForced, "requeued")
+		h.startTool(t, 9).wantDeliveries("2:x", "3:x")
+	})
+}
+
+// Many handlers requeue a message once, and reject it when it comes as redelivered.
+func TestResumeTag_marksOnlyTheRequeuedMessageAsRedelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveTool(t, 2)
+		for _, flags := range [][]bool{{false, false}, {true, false}} {
+			c := h.startTool(t, 9)
+			for offset, flag := range flags {
+				if got := want[*amqp091.BasicDeliver](c).Redelivered; got != flag {
+					t.Errorf("offset %d has redelivered = %v", offset, got)
+				}
+				c.frame(amqp091.FrameHeader)
+				c.frame(amqp091.FrameBody)
+			}
+			c.send(1, &amqp091.BasicNack{DeliveryTag: 1, Requeue: true})
+			c.wantClose(amqp091.ConnectionForced, "requeued")
+		}
+	})
+}

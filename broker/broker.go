@@ -36,6 +36,7 @@ type Broker struct {
 	flow           nodeFlow
 	users          streamUsers
 	resuming       sync.Map // maps the *Follower of each consumer with the tag resume to its Resuming
+	requeues       Requeues
 	groups         *groups
 	waker          socket.Waker
 	changes        changeQueue

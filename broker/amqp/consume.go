@@ -49,7 +49,8 @@ type consumer struct {
 	shown        map[string]string
 	bytes        int // the memory charged for it
 	unfollow     func()
-	redeliver    func() // see resume.go
+	redeliver    func()       // see resume.go
+	requeuedEnd  chunk.Offset // follows the message that its last connection has requeued, or is 0
 	// staysUntil is the earliest time at which the node may send the consumer to another node.
 	staysUntil time.Time
 
@@ -110,11 +111,14 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(cmp.Or(ch.prefetch, resumePrefetch)), shown: shown(q.Arguments)}
 	c.cursor.Wake = func() { s.out.advanced(c) }
 	c.window.redelivers = resumes
-	c.redeliver = func() { s.redeliver(c) }
+	c.redeliver = func() { s.redeliver(c, 0) }
 	if err := s.place(c, q.Arguments, resumes); err != nil {
 		return err
 	}
 	c.window.scan.From = c.resumeAt
+	if offset, ok := s.client.Requeues().Take(stream.Incarnation, c.consumerName); ok {
+		c.requeuedEnd = offset + 1
+	}
 	if c.tag == "" {
 		c.tag = "amq.ctag-" + rand.Text()
 	}

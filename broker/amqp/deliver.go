@@ -118,7 +118,7 @@ func (d *deliverer) appendDelivery(c *consumer, stored []byte, offset chunk.Offs
 	frameMax := d.agreed.frameMax
 	m.Read(stored, c.stream.Name, uint64(offset))
 	ch.delivered++
-	d.method = amqp091.BasicDeliver{Tag: c.tag, DeliveryTag: ch.delivered, Exchange: m.Exchange, RoutingKey: m.RoutingKey}
+	d.method = amqp091.BasicDeliver{Tag: c.tag, DeliveryTag: ch.delivered, Redelivered: offset+1 == c.requeuedEnd, Exchange: m.Exchange, RoutingKey: m.RoutingKey}
 	buf := d.encoder.Method(d.socket.Buf, ch.id, &d.method)
 	headerAt := len(buf)
 	body := m.Body

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire/amqp091"
 )
@@ -24,9 +25,14 @@ const (
 	// requeueGrace lies between a requeue and the close. It lets in the acks that are on their way, and
 	// the cancel of a library that first requeues its prefetched messages.
 	requeueGrace = 200 * time.Millisecond
+	// earlierAcksTimeout covers the flush interval of a tool that acks in batches.
+	earlierAcksTimeout = time.Minute
 )
 
-var errRequeued = errors.New("a message was requeued: connect again to get it")
+var (
+	errRequeued      = errors.New("a message was requeued: connect again to get it")
+	errRequeuedEarly = errors.New("a message was requeued while earlier ones have no ack: skipping it would skip those too")
+)
 
 // resumes reports whether the tag applies to a consumer.
 func (s *session) resumes(arguments amqp091.Table) bool {
@@ -56,17 +62,31 @@ func (s *session) storeResumeStart(stream *catalog.Stream) (consumerName string,
 	return consumerName, s.client.StoreStart(stream, consumerName, first)
 }
 
-// redeliver closes the connection of a consumer that has requeued a message, unless it has ended since.
-func (s *session) redeliver(c *consumer) {
-	if s.out.end(c, nil) {
-		c.unfollow()
-		s.client.Warn(errRequeued, "stream", c.stream.Name, "offset", s.out.requeuedOffset(c), "user", s.client.Login().Identity().Name)
-		s.Dismiss(errRequeued.Error())
+// redeliver closes the connection of a consumer that has requeued a message, unless it has ended since. It first
+// waits for the earlier deliveries to be settled, so that the stored offset reaches that message.
+func (s *session) redeliver(c *consumer, waited time.Duration) {
+	requeued, unsettledBefore := s.out.requeuedOffset(c)
+	if unsettledBefore && waited < earlierAcksTimeout {
+		time.AfterFunc(requeueGrace, func() { s.redeliver(c, waited+requeueGrace) })
+		return
 	}
+	if !s.out.end(c, nil) {
+		return
+	}
+	c.unfollow()
+	s.client.Requeues().Note(c.stream.Incarnation, c.consumerName, requeued)
+	cause := errRequeued
+	if unsettledBefore {
+		cause = errRequeuedEarly
+	}
+	s.client.Warn(cause, "stream", c.stream.Name, "offset", uint64(requeued), "user", s.client.Login().Identity().Name)
+	s.Dismiss(errRequeued.Error())
 }
 
-func (o *outbox) requeuedOffset(c *consumer) uint64 {
+func (o *outbox) requeuedOffset(c *consumer) (requeued chunk.Offset, unsettledBefore bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return uint64(c.window.requeued[0].offset)
+	requeued = c.window.requeued[0].offset
+	oldest, ok := c.window.oldestRetained()
+	return requeued, c.live && ok && oldest < requeued
 }
