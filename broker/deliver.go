@@ -96,7 +96,7 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	switch {
 	case stale || end.broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub):
 		reader.Rest()
-	case sub.filter.Exact():
+	case sub.filter.Exact() || sub.start.Trims:
 		end, err = d.sendMatches(sub, &f)
 	default:
 		end, err = d.sendChunks(sub, &f)

@@ -5,7 +5,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// sendMatches is the turn of a subscription with an expression. Each run of adjacent matches leaves as a chunk
+// sendMatches is the turn of a subscription with an expression or a trimmed start. Each run of adjacent matches leaves as a chunk
 // at its true offset, so clients need no change. Matches from a sub-batch leave as plain messages.
 func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err error) {
 	if sub.cursor == nil {

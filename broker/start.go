@@ -32,6 +32,10 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 	}
 	reader, start, err := s.streams.openReader(sub.relay, spec)
 	start.Requested = spec.Offset
+	if resumed := from.Type == wire.OffsetNext && spec.Kind == segstore.AtOffset; resumed && err == nil {
+		_, end := sub.relay.Committed()
+		start.Trims = spec.Offset < end || start.Ahead
+	}
 	return reader, start, err
 }
 
@@ -41,9 +45,9 @@ func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstor
 	if err != nil {
 		return segstore.Spec{}, err
 	}
-	resumes := sub.member != nil && s.broker.directory.View().Agreed() >= catalog.Release06
+	upgraded := s.broker.directory.View().Agreed() >= catalog.Release06
 	query := leader.QueryOffset
-	if resumes {
+	if upgraded {
 		query = leader.Resume
 	}
 	switch stored, known, err := query(consumerName); {
@@ -51,7 +55,7 @@ func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstor
 		return segstore.Spec{}, err
 	case known && stored == tracking.AtStart:
 		return segstore.Spec{Kind: segstore.First}, nil
-	case known && resumes:
+	case known && upgraded && sub.member != nil:
 		return segstore.Spec{Kind: segstore.AtOffset, Offset: min(stored, math.MaxInt64) + 1}, nil
 	}
 	return segstore.Spec{Kind: segstore.Next}, nil

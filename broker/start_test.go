@@ -200,3 +200,40 @@ func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
 		}
 	}
 }
+
+// A client that has asked for "next" drops no message of its first chunk, so it could never pass a bad one.
+func TestSubscribe_aGroupResumesInsideAChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.agree(t)
+		p := h.open(t)
+		p.create("s")
+		h.fill(t, "s", 5)
+		p.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 2})
+		p.join(0, "s")
+		p.answers(p.wantUpdate(0, true), wire.OffsetSpec{Type: wire.OffsetNext})
+		if d := p.wantDeliver(); d.first != 3 || len(d.messages) != 2 {
+			t.Errorf("got %+v, want the offsets 3 and 4", d)
+		}
+		h.fill(t, "s", 1)
+		if d := p.wantDeliver(); d.first != 5 {
+			t.Errorf("got %+v, want offset 5", d)
+		}
+	})
+}
+
+func TestSubscribe_storesTheStartOfANamedConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		h.agree(t)
+		p := h.open(t)
+		p.create("s")
+		h.fill(t, "s", 5)
+		query := &wire.QueryOffset{Reference: "app", Stream: "s"}
+		p.wantCode(p.ask(query), wire.CodeNoOffset)
+		p.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1, "name", "app")
+		if got := p.ask(query).(*wire.QueryOffsetResponse); got.Code != wire.CodeOK || got.Offset != 4 {
+			t.Errorf("got %+v, want offset 4", got)
+		}
+	})
+}

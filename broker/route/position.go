@@ -79,6 +79,8 @@ func startOffset(replica Replica, spec segstore.Spec) (chunk.Offset, error) {
 
 // Start is where a subscription starts.
 type Start struct {
+	// Trims means that the node drops the messages before Requested, because the client does not know that offset.
+	Trims bool
 	Spec  segstore.Spec
 	Ahead bool // the source (the replica that consumers read) has not reached Spec yet
 	// Requested is the offset that a stream client has asked for, or 0. Spec may name the start of its chunk.

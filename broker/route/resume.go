@@ -14,10 +14,10 @@ import (
 // return to that start for ever. The two differ in that the first looks for its offset just before it starts. Its
 // client may ask through another connection and node, so only the leader can tell.
 
-// Resume is QueryOffset for a group that asks to start at "next". If a query has just found no offset under its
+// Resume is QueryOffset for a named consumer that asks to start at "next". If a query has just found no offset under its
 // name, the leader first stores the stream's end as its start. All nodes must run release 0.6.
-func (t *Target) Resume(group string) (offset chunk.Offset, known bool, err error) {
-	return t.askOffset(methodResume, t.router.resumeHere, group)
+func (t *Target) Resume(consumerName string) (offset chunk.Offset, known bool, err error) {
+	return t.askOffset(methodResume, t.router.resumeHere, consumerName)
 }
 
 func (s *Server) resume(body []byte, reply replyFunc) {
