@@ -49,6 +49,7 @@ type member struct {
 	// correlation identifies the pending ConsumerUpdate, and due is its deadline. due is zero if none is pending.
 	correlation uint32
 	due         time.Time
+	askedAt     time.Time // of the last ConsumerUpdate
 }
 
 type memberStage uint8
@@ -87,6 +88,12 @@ func (m *member) end() {
 	defer m.mu.Unlock()
 	m.ended = true
 	m.cancelUpdateLocked()
+}
+
+func (m *member) lastAsked() time.Time {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.askedAt
 }
 
 func (m *member) isActive() bool {
@@ -171,6 +178,7 @@ func (m *member) propose(do catalog.GroupAct) {
 func (m *member) sendUpdateLocked(activate bool) (unused *segstore.Reader) {
 	m.cancelUpdateLocked()
 	m.correlation, m.due = m.updates.expect(m)
+	m.askedAt = time.Now()
 	update := &wire.ConsumerUpdate{Correlation: m.correlation, SubscriptionID: m.sub.id, Active: activate}
 	if activate {
 		m.stage = activating

@@ -45,17 +45,17 @@ func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstor
 	if err != nil {
 		return segstore.Spec{}, err
 	}
-	upgraded := s.broker.directory.View().Agreed() >= catalog.Release06
+	resumes := sub.member != nil && s.broker.directory.View().Agreed() >= catalog.Release06
 	query := leader.QueryOffset
-	if upgraded {
-		query = leader.Resume
+	if resumes {
+		query = func(group string) (chunk.Offset, bool, error) { return leader.Resume(group, sub.member.lastAsked()) }
 	}
 	switch stored, known, err := query(consumerName); {
 	case err != nil:
 		return segstore.Spec{}, err
 	case known && stored == tracking.AtStart:
 		return segstore.Spec{Kind: segstore.First}, nil
-	case known && upgraded && sub.member != nil:
+	case known && resumes:
 		return segstore.Spec{Kind: segstore.AtOffset, Offset: min(stored, math.MaxInt64) + 1}, nil
 	}
 	return segstore.Spec{Kind: segstore.Next}, nil

@@ -160,20 +160,19 @@ func TestSubscribe_hasReadNothingWhileItsReplicaLags(t *testing.T) {
 func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
 	next := wire.OffsetSpec{Type: wire.OffsetNext}
 	query := func(p *peer) { p.ask(&wire.QueryOffset{Correlation: p.next(), Reference: "app", Stream: "s"}) }
+	nothing := func(*peer) {}
 	for name, c := range map[string]struct {
-		before func(otherConnection *peer)
-		want   uint64
+		// These run on another connection, before the member subscribes and while it chooses its start.
+		before, choosing func(*peer)
+		want             uint64
 	}{
-		"has an offset": {want: 2, before: func(p *peer) {
+		"has an offset": {want: 2, choosing: nothing, before: func(p *peer) {
 			p.send(&wire.StoreOffset{Reference: "app", Stream: "s", Offset: 1})
 			query(p)
 		}},
-		"has looked for one": {want: 4, before: query},
-		"uses none":          {want: 6, before: func(*peer) {}},
-		"was looked up long ago": {want: 6, before: func(p *peer) {
-			query(p)
-			time.Sleep(20 * time.Second)
-		}},
+		"looks for one":          {want: 4, before: nothing, choosing: query},
+		"uses none":              {want: 6, before: nothing, choosing: nothing},
+		"only its library looks": {want: 6, before: query, choosing: nothing},
 	} {
 		for member, other := range map[string]string{"n1": "n2", "n2": "n1"} {
 			t.Run(name+" on "+member, func(t *testing.T) {
@@ -182,7 +181,9 @@ func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
 					activate := func() *peer {
 						p := m.nodes[member].open(t)
 						p.join(0, "s")
-						p.answers(p.wantUpdate(0, true), next)
+						update := p.wantUpdate(0, true)
+						c.choosing(m.nodes[other].open(t))
+						p.answers(update, next)
 						time.Sleep(time.Second)
 						return p
 					}
@@ -218,22 +219,6 @@ func TestSubscribe_aGroupResumesInsideAChunk(t *testing.T) {
 		h.fill(t, "s", 1)
 		if d := p.wantDeliver(); d.first != 5 {
 			t.Errorf("got %+v, want offset 5", d)
-		}
-	})
-}
-
-func TestSubscribe_storesTheStartOfANamedConsumer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := serve(t, nil)
-		h.agree(t)
-		p := h.open(t)
-		p.create("s")
-		h.fill(t, "s", 5)
-		query := &wire.QueryOffset{Reference: "app", Stream: "s"}
-		p.wantCode(p.ask(query), wire.CodeNoOffset)
-		p.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1, "name", "app")
-		if got := p.ask(query).(*wire.QueryOffsetResponse); got.Code != wire.CodeOK || got.Offset != 4 {
-			t.Errorf("got %+v, want offset 4", got)
 		}
 	})
 }

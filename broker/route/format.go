@@ -63,7 +63,7 @@ const (
 	methodAdvanced
 	// methodClaim: stream u64, epoch u64, reference text, instance u64, replaces u64. Answer: the owner u64.
 	methodClaim
-	// methodResume has the layout of methodOffset. See Target.Resume.
+	// methodResume: nanoseconds since the member was asked u64, and then as methodOffset. See Target.Resume.
 	methodResume
 )
 

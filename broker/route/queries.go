@@ -72,35 +72,31 @@ func (s *Server) sequence(body []byte, reply replyFunc) {
 // has yet to forward a store for that name, it waits for that first. The value may be
 // tracking.AtStart, for a consumer that begins at offset 0.
 func (t *Target) QueryOffset(consumerName string) (offset chunk.Offset, known bool, err error) {
-	return t.askOffset(methodOffset, t.router.queryHere, consumerName)
-}
-
-// An offsetQuery runs on the leader's node, and may block.
-type offsetQuery func(Replica, nameQuery) (offset chunk.Offset, known bool, err error)
-
-func (t *Target) askOffset(method Method, here offsetQuery, consumerName string) (offset chunk.Offset, known bool, err error) {
-	config := &t.router.config
-	if !t.router.offsets.await(t.Stream.Incarnation, consumerName, false, config.RequestTimeout, t.waiter.Closed) {
-		return 0, false, unreached(errPeerTimeout)
-	}
-	if now, ok := config.Catalog.View().Incarnation(t.Stream.Incarnation); !ok || now.Epoch != t.Stream.Epoch {
-		return 0, false, ErrUnavailable // that store may have gone to the next leader
+	if err := t.awaitOwnStore(consumerName); err != nil {
+		return 0, false, err
 	}
 	if t.peer == nil {
-		return here(t.replica, nameQuery{t.Stream.Incarnation, t.Stream.Epoch, consumerName})
+		return t.router.queryHere(t.replica, nameQuery{t.Stream.Incarnation, t.Stream.Epoch, consumerName})
 	}
-	value, known, err := t.askLeader(method, consumerName)
+	value, known, err := t.askLeader(methodOffset, consumerName)
 	return chunk.Offset(value), known, err
 }
 
-func (s *Server) offset(body []byte, reply replyFunc) {
-	s.answerOffset(body, reply, s.router.queryHere)
+func (t *Target) awaitOwnStore(consumerName string) error {
+	config := &t.router.config
+	if !t.router.offsets.await(t.Stream.Incarnation, consumerName, false, config.RequestTimeout, t.waiter.Closed) {
+		return unreached(errPeerTimeout)
+	}
+	if now, ok := config.Catalog.View().Incarnation(t.Stream.Incarnation); !ok || now.Epoch != t.Stream.Epoch {
+		return ErrUnavailable // that store may have gone to the next leader
+	}
+	return nil
 }
 
-func (s *Server) answerOffset(body []byte, reply replyFunc, here offsetQuery) {
+func (s *Server) offset(body []byte, reply replyFunc) {
 	s.asLeader(body, reply, func(replica Replica, q nameQuery) {
 		go func() {
-			offset, known, err := here(replica, q)
+			offset, known, err := s.router.queryHere(replica, q)
 			reply.known(uint64(offset), known, err)
 		}()
 	})

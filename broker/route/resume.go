@@ -1,6 +1,7 @@
 package route
 
 import (
+	"cmp"
 	"hash/maphash"
 	"sync"
 	"time"
@@ -11,17 +12,42 @@ import (
 
 // A consumer group without a stored offset starts at "next" again after each handover, and misses the messages in
 // between. Storing its start fixes that. But a group that wants only live messages never stores an offset, and would
-// return to that start for ever. The two differ in that the first looks for its offset just before it starts. Its
-// client may ask through another connection and node, so only the leader can tell.
+// return to that start for ever. The two differ in that the first looks for its offset when it is asked where to start.
+// An earlier query means nothing, because the Java client makes one for every named consumer. The query may come
+// through another connection and node, so only the leader can tell.
 
-// Resume is QueryOffset for a named consumer that asks to start at "next". If a query has just found no offset under its
-// name, the leader first stores the stream's end as its start. All nodes must run release 0.6.
-func (t *Target) Resume(consumerName string) (offset chunk.Offset, known bool, err error) {
-	return t.askOffset(methodResume, t.router.resumeHere, consumerName)
+// Resume is QueryOffset for a group that has answered "next". If a query has found no offset since the member was
+// asked, the leader first stores the stream's end as the group's start. All nodes must run release 0.6.
+func (t *Target) Resume(group string, asked time.Time) (offset chunk.Offset, known bool, err error) {
+	if err := t.awaitOwnStore(group); err != nil {
+		return 0, false, err
+	}
+	q := nameQuery{t.Stream.Incarnation, t.Stream.Epoch, group}
+	if t.peer == nil {
+		return t.router.resumeHere(t.replica, q, asked)
+	}
+	body, err := t.peer.call(t.waiter, methodResume, q.append(appendU64(nil, uint64(time.Since(asked)+transitTime))))
+	if err != nil {
+		return 0, false, err
+	}
+	value, known, err := decodeKnown(body)
+	return chunk.Offset(value), known, err
 }
 
 func (s *Server) resume(body []byte, reply replyFunc) {
-	s.answerOffset(body, reply, s.router.resumeHere)
+	const ageLength = 8
+	age, err := decodeU64(body[:min(len(body), ageLength)])
+	if err != nil {
+		reply.with(nil, err)
+		return
+	}
+	asked := time.Now().Add(-time.Duration(age))
+	s.asLeader(body[ageLength:], reply, func(replica Replica, q nameQuery) {
+		go func() {
+			offset, known, err := s.router.resumeHere(replica, q, asked)
+			reply.known(uint64(offset), known, err)
+		}()
+	})
 }
 
 func (r *Router) queryHere(replica Replica, q nameQuery) (chunk.Offset, bool, error) {
@@ -32,9 +58,9 @@ func (r *Router) queryHere(replica Replica, q nameQuery) (chunk.Offset, bool, er
 	return offset, known, err
 }
 
-func (r *Router) resumeHere(replica Replica, q nameQuery) (chunk.Offset, bool, error) {
+func (r *Router) resumeHere(replica Replica, q nameQuery, asked time.Time) (chunk.Offset, bool, error) {
 	offset, known, err := replica.QueryOffset(q.reference)
-	if err != nil || known || !r.misses.isRecent(q) {
+	if err != nil || known || r.misses.last(q).Before(asked) {
 		return offset, known, err
 	}
 	bounds, err := boundsOf(replica)
@@ -50,8 +76,8 @@ func (r *Router) resumeHere(replica Replica, q nameQuery) (chunk.Offset, bool, e
 }
 
 const (
-	// missAgeMax is the longest time between a client's query and its start.
-	missAgeMax = 10 * time.Second
+	// transitTime allows for a request's way to the leader. It is below the hold on a subscription's first frame.
+	transitTime = 5 * time.Millisecond
 	// missesMax lets a group start on every stream of a large node at once.
 	missesMax = 10_000
 )
@@ -74,9 +100,9 @@ func (m *misses) add(q nameQuery) {
 	m.newer[maphash.Comparable(missSeed, q)] = time.Now()
 }
 
-func (m *misses) isRecent(q nameQuery) bool {
+func (m *misses) last(q nameQuery) time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	key := maphash.Comparable(missSeed, q)
-	return time.Since(m.newer[key]) < missAgeMax || time.Since(m.older[key]) < missAgeMax
+	return cmp.Or(m.newer[key], m.older[key])
 }
