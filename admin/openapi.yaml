@@ -1674,7 +1674,7 @@ components:
               user: {type: string}
         group_filters:
           type: array
-          description: the distinct filters of the node's group members; only nodes get it
+          description: the distinct filters of the node's named consumers; only nodes get it
           items:
             type: object
             properties:

@@ -39,5 +39,5 @@ func mixedFiltersText(nodes []Health) string {
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)
-	return because("members of a consumer group have different filters, so each skips messages that another wants", some(names[:min(len(names), namedMax)], len(names)))
+	return because("consumers of one name have different filters, so each skips messages that another wants", some(names[:min(len(names), namedMax)], len(names)))
 }

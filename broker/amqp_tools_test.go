@@ -172,3 +172,38 @@ func TestResumeTag_marksOnlyTheRequeuedMessageAsRedelivered(t *testing.T) {
 		}
 	})
 }
+
+func TestResumeTag_waitsForTheAcksOfTheOtherConsumers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, replica := serveTool(t, 1)
+		c := h.startTool(t, 9)
+		c.wantDeliveries("0:x")
+		c.consume("s", "other", 9, offsetReference, "app", "x-stream-offset", "first")
+		c.wantDeliveries("0:x")
+		if stored, _, _ := replica.QueryOffset("app"); stored != tracking.AtStart {
+			t.Errorf("%d is stored, so a consumer that fails at its first message would show no lag", stored)
+		}
+		c.send(1, &amqp091.BasicNack{DeliveryTag: 1, Requeue: true})
+		time.Sleep(2 * time.Second)
+		c.send(1, &amqp091.BasicAck{DeliveryTag: 2})
+		c.wantClose(amqp091.ConnectionForced, "requeued")
+	})
+}
+
+func TestGroupFilters_includeNamedConsumersOutsideGroups(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveStream(t, nil)
+		c := h.openAMQP(t)
+		c.consume("s", "c", 9, offsetReference, "app", "x-stream-filter", "eu")
+		c.consume("s", "unnamed", 9, "x-stream-filter", "asia")
+		h.open(t).subscribe(0, "s", first, 1, "name", "app", "filter.0", "us")
+		if got := h.broker.GroupFilters(); len(got) != 2 {
+			t.Errorf("got %+v, want two filters", got)
+		}
+		c.Close()
+		synctest.Wait()
+		if got := h.broker.GroupFilters(); len(got) != 1 {
+			t.Errorf("got %+v, want one filter", got)
+		}
+	})
+}

@@ -36,6 +36,7 @@ type Broker struct {
 	flow           nodeFlow
 	users          streamUsers
 	resuming       sync.Map // maps the *Follower of each consumer with the tag resume to its Resuming
+	filters        sync.Map // maps each named *Follower to its GroupFilter
 	requeues       Requeues
 	groups         *groups
 	waker          socket.Waker

@@ -162,6 +162,9 @@ type Follower struct {
 	Advanced func() // messages were committed
 	Changed  func() // the catalog has changed or deleted the stream, or its Relay has found no usable replica
 	Resumes  bool   // catalog.ResumeTag has named it
+	// ConsumerName is empty unless it stores offsets.
+	ConsumerName string
+	FilterDigest uint32
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
@@ -172,13 +175,17 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 	b := c.broker
 	b.users.add(stream, f)
 	b.stats.consumers.Add(1)
-	if s, ok := b.directory.View().Incarnation(stream); ok && f.Resumes {
-		b.resuming.Store(f, Resuming{VHost: s.VHost, Stream: s.Name, User: c.access.user()})
+	if s, ok := b.directory.View().Incarnation(stream); ok && f.ConsumerName != "" {
+		b.filters.Store(f, GroupFilter{VHost: s.VHost, Stream: s.Name, Group: f.ConsumerName, Digest: f.FilterDigest})
+		if f.Resumes {
+			b.resuming.Store(f, Resuming{VHost: s.VHost, Stream: s.Name, User: c.access.user()})
+		}
 	}
 	unwatch := b.waker.Watch(stream, relay.Watch, f.Advanced)
 	return func() {
 		unwatch()
 		b.resuming.Delete(f)
+		b.filters.Delete(f)
 		b.stats.consumers.Add(-1)
 		b.users.remove(stream, f)
 		relay.Release()

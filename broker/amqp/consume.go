@@ -111,7 +111,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(cmp.Or(ch.prefetch, resumePrefetch)), shown: shown(q.Arguments)}
 	c.cursor.Wake = func() { s.out.advanced(c) }
 	c.window.redelivers = resumes
-	c.redeliver = func() { s.redeliver(c, 0) }
+	c.redeliver = func() { s.redeliver(c, s.out.sentEnds(), 0) }
 	if err := s.place(c, q.Arguments, resumes); err != nil {
 		return err
 	}
@@ -134,6 +134,9 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		Advanced: c.cursor.Wake,
 		Changed:  func() { s.recheck(c) },
 		Resumes:  resumes,
+
+		ConsumerName: c.consumerName,
+		FilterDigest: c.cursor.Filter.Digest(),
 	})
 	s.out.start(c, q.NoWait)
 	if c.consumerName != "" {
@@ -153,7 +156,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 		return err
 	}
 	if resumes {
-		c.consumerName, err = s.storeResumeStart(c.stream)
+		c.consumerName, err = s.resumeName()
 		spec = segstore.Spec{Kind: segstore.First}
 	} else {
 		c.consumerName, err = consumerNameOf(arguments, c.tag)
@@ -184,6 +187,10 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 		case known:
 			c.resumeAt = min(stored, math.MaxInt64) + 1
 			spec = segstore.Spec{Kind: segstore.AtOffset, Offset: c.resumeAt}
+		case spec.Kind == segstore.First:
+			if err := s.storeFirstAsStart(c); err != nil {
+				return err
+			}
 		}
 	}
 	start, err := s.client.FindStart(c.relay, spec)
@@ -200,6 +207,15 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 		c.cursor.Drop()
 	}
 	return err
+}
+
+// storeFirstAsStart gives a consumer that fails at its first message a lag between its connections too.
+func (s *session) storeFirstAsStart(c *consumer) error {
+	first, err := s.client.FirstOffset(c.stream)
+	if err != nil {
+		return err
+	}
+	return s.client.StoreStart(c.stream, c.consumerName, first)
 }
 
 // storeStart stores the start offset for a relative start such as "next", which would resolve to a

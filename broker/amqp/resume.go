@@ -45,31 +45,25 @@ func (s *session) resumes(arguments amqp091.Table) bool {
 	return slices.Contains(tags, catalog.ResumeTag)
 }
 
-// storeResumeStart returns a tool's consumer name. If that has no offset, it stores the stream's start, so
-// that a tool that fails at its first message has a lag between its connections too.
-func (s *session) storeResumeStart(stream *catalog.Stream) (consumerName string, _ error) {
+// resumeName returns a tool's consumer name.
+func (s *session) resumeName() (consumerName string, _ error) {
 	consumerName = resumePrefix + s.client.Login().Identity().Name
 	if len(consumerName) > tracking.ReferenceLengthMax {
 		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(resumePrefix))
 	}
-	if _, known, err := s.client.StoredOffset(stream.Name, consumerName); known || err != nil {
-		return consumerName, err
-	}
-	first, err := s.client.FirstOffset(stream)
-	if err != nil {
-		return "", err
-	}
-	return consumerName, s.client.StoreStart(stream, consumerName, first)
+	return consumerName, nil
 }
 
 // redeliver closes the connection of a consumer that has requeued a message, unless it has ended since. It first
-// waits for the earlier deliveries to be settled, so that the stored offset reaches that message.
-func (s *session) redeliver(c *consumer, waited time.Duration) {
-	requeued, unsettledBefore := s.out.requeuedOffset(c)
-	if unsettledBefore && waited < earlierAcksTimeout {
-		time.AfterFunc(requeueGrace, func() { s.redeliver(c, waited+requeueGrace) })
+// waits for the earlier deliveries to be settled, so that the stored offset reaches that message, and the
+// other consumers of the connection make progress.
+func (s *session) redeliver(c *consumer, sent map[*consumer]chunk.Offset, waited time.Duration) {
+	if s.out.hasUnsettled(sent) && waited < earlierAcksTimeout {
+		time.AfterFunc(requeueGrace, func() { s.redeliver(c, sent, waited+requeueGrace) })
 		return
 	}
+	requeued := s.out.requeuedOffset(c)
+	unsettledBefore := s.out.hasUnsettled(map[*consumer]chunk.Offset{c: requeued})
 	if !s.out.end(c, nil) {
 		return
 	}
@@ -83,10 +77,34 @@ func (s *session) redeliver(c *consumer, waited time.Duration) {
 	s.Dismiss(errRequeued.Error())
 }
 
-func (o *outbox) requeuedOffset(c *consumer) (requeued chunk.Offset, unsettledBefore bool) {
+func (o *outbox) requeuedOffset(c *consumer) chunk.Offset {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	requeued = c.window.requeued[0].offset
-	oldest, ok := c.window.oldestRetained()
-	return requeued, c.live && ok && oldest < requeued
+	return c.window.requeued[0].offset
+}
+
+// sentEnds returns the offset after each consumer's last delivery, or that of its requeued message.
+func (o *outbox) sentEnds() map[*consumer]chunk.Offset {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	ends := map[*consumer]chunk.Offset{}
+	for c := range o.consumers {
+		ends[c] = c.window.sentEnd
+		if c.window.awaitsRedelivery() {
+			ends[c] = c.window.requeued[0].offset
+		}
+	}
+	return ends
+}
+
+// hasUnsettled reports whether a live consumer has an unsettled delivery below its offset in ends.
+func (o *outbox) hasUnsettled(ends map[*consumer]chunk.Offset) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for c, end := range ends {
+		if oldest, ok := c.window.oldestRetained(); c.live && ok && oldest < end {
+			return true
+		}
+	}
+	return false
 }
