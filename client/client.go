@@ -21,6 +21,7 @@ import (
 // reconnects by itself, and is safe for concurrent use. It opens a connection for each stream
 // that it publishes to, and for each that it consumes.
 type Client struct {
+	cfg      Config
 	options  Options
 	life     context.Context // ends with Close
 	end      context.CancelFunc
@@ -31,7 +32,6 @@ type Client struct {
 	sources  sync.Map // with StableIDs: for each stream or super stream, the partition whose handlers publish to it
 
 	mu       sync.Mutex // guards what follows
-	cfg      Config     // Addrs grows by the brokers that the cluster names
 	closed   bool
 	routes   map[string]*routes
 	outboxes map[string]*outbox
@@ -98,6 +98,7 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 		return nil, err
 	}
 	conn.closeQuickly()
+	cfg.book = new(addressBook)
 	options.Log = cmp.Or(options.Log, slog.Default())
 	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
 	c.life, c.end = context.WithCancel(context.Background())
@@ -124,7 +125,7 @@ func (c *Client) Close() error {
 	for _, o := range outboxes {
 		o.seal()
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.config().Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), c.cfg.Timeout)
 	defer cancel()
 	err := c.Flush(ctx)
 	c.end()
@@ -180,18 +181,12 @@ func (c *Client) timeout(otherwise time.Duration) time.Duration {
 	return otherwise
 }
 
-func (c *Client) config() Config {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.cfg
-}
-
 // ask runs a rare request on a connection of its own, and repeats it during an outage. Each attempt
 // begins with another broker, because one that answers may be cut off from the rest.
 func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*Conn) error) error {
 	began := time.Now()
 	for attempt, wait := 0, pauseFirst; c.life.Err() == nil; attempt, wait = attempt+1, min(2*wait, pauseLongest) {
-		cfg := c.config()
+		cfg := c.cfg.withLearned("")
 		addrs := cfg.addresses()
 		cfg.Addr = addrs[attempt%len(addrs)]
 		cfg.Addrs = addrs
@@ -217,15 +212,4 @@ func isRetriable(err error) bool {
 	code := Code(err)
 	return !isPermanent(err) && !errors.Is(err, ErrName) && !errors.Is(err, errForked) && !errors.Is(err, ErrCheckpoint) &&
 		(code == 0 || code == wire.CodeStreamNotAvailable || code == wire.CodeInternalError || errors.Is(err, ErrAlarm))
-}
-
-// learn adds a stream's brokers to the known ones, if their advertised addresses work from here.
-func (c *Client) learn(ctx context.Context, conn *Conn, found topology) {
-	var s seeker
-	s.learn(conn, found)
-	more := s.known(ctx).Addrs
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.cfg.Addrs = slices.Concat(c.cfg.Addrs, more)
-	c.cfg.Addrs = c.cfg.addresses()
 }

@@ -154,7 +154,7 @@ func greetOne(ctx context.Context, cfg Config) (*greeting, error) {
 		return nil, err
 	}
 	g := &greeting{cfg: cfg, raw: raw}
-	if err := g.within(ctx, func() error { return raw.shakeHands(cfg, &g.server, raw.introduceExtended) }); err != nil {
+	if err := g.within(ctx, func() error { return raw.shakeHands(cfg, &g.server, raw.introduceExtended, checkCluster) }); err != nil {
 		return nil, err
 	}
 	return g, nil
@@ -216,7 +216,7 @@ func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 		}
 		var leader *Conn
 		if err == nil {
-			leader, err = Dial(ctx, cfg.at(addr))
+			leader, err = Dial(ctx, cfg.atPeer(c, addr))
 		}
 		if !errors.Is(err, syscall.ECONNREFUSED) || !pause(ctx, leaderPause) {
 			c.Close()

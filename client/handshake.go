@@ -51,6 +51,9 @@ type Config struct {
 	DeliverV1 bool
 	// MetadataUpdate, if set, is called when a stream becomes unavailable.
 	MetadataUpdate func(stream string, code wire.ResponseCode)
+
+	book      *addressBook      // shared by a Client's connections; may be nil
+	clusterAt map[string]string // the cluster id that each learned address must have
 }
 
 func (c Config) withDefaults() Config {

@@ -113,7 +113,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes, self member) error {
 	}
 	r.jumps.expect(r.options.Start)
 	r.consumer = new(ReliableConsumer) // update needs it before begin returns
-	return r.consumer.begin(ctx, r.client.config(), how, cfg)
+	return r.consumer.begin(ctx, r.client.cfg, how, cfg)
 }
 
 // rewound forgets what was handled, so that the next turn begins at the stored offset. It waits for a running handler.
@@ -430,7 +430,7 @@ func (r *reader) storeAndLeave(ctx context.Context) error {
 	defer r.consumer.Close()
 	r.watching.Wait()
 	r.explainJump(ctx)
-	confirming, cancel := context.WithTimeoutCause(ctx, r.client.config().Timeout, errUnconfirmed)
+	confirming, cancel := context.WithTimeoutCause(ctx, r.client.cfg.Timeout, errUnconfirmed)
 	defer cancel()
 	r.mu.Lock()
 	err := r.awaitConfirms(confirming)
@@ -450,7 +450,7 @@ func (r *reader) storeLast(ctx context.Context) error {
 	if ended := r.consumer.Err(); via == nil || isPermanent(ended) {
 		return nil
 	}
-	timeout := r.client.config().Timeout
+	timeout := r.client.cfg.Timeout
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var stored uint64

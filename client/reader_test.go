@@ -58,7 +58,7 @@ func closeOnAnotherTimeline(t *testing.T, forked int64) {
 	r := &reader{client: server.client(), stream: "s", name: "app", via: &Consumer{conn: server.dial(nil)}}
 	r.position.Handled(5)
 	var err error
-	r.consumer, err = NewReliableConsumer(t.Context(), r.client.config(), Recovery{}, ConsumerConfig{
+	r.consumer, err = NewReliableConsumer(t.Context(), r.client.cfg, Recovery{}, ConsumerConfig{
 		Stream: "s", Offset: wire.FromOffset(0), Deliver: func(*Delivery) {},
 	})
 	if err != nil {

@@ -116,7 +116,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 // connectFirst fails at once if no broker is reachable. With retry, it waits for a leader, or for the
 // end of an alarm, until ctx ends.
 func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, error) {
-	conn, err := Dial(ctx, r.seek.cfg)
+	conn, err := Dial(ctx, r.seek.cfg.withLearned(""))
 	if err != nil {
 		return nil, err
 	}
@@ -213,6 +213,9 @@ func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 	if s == nil {
 		return nil, r.outage
 	}
+	watching, stop := context.WithCancel(ctx)
+	defer stop()
+	go r.seek.cfg.book.refresh(watching, s.conn, r.seek.stream)
 	tick := time.NewTicker(stallCheckEvery)
 	defer tick.Stop()
 	for {

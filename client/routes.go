@@ -39,7 +39,7 @@ func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error)
 			found, err = conn.topology(ctx, partitions[0])
 		}
 		if err == nil {
-			c.learn(ctx, conn, found)
+			c.cfg.book.enter(ctx, conn, found)
 		}
 		return err
 	})

@@ -26,15 +26,9 @@ type seeker struct {
 	stream string
 	reads  bool // any replica will do; publishers need the leader or a broker that forwards
 
-	entry       brokerAddress        // the broker that was asked last
+	cluster     string               // the id at the broker that was asked last
 	found       topology             // that broker's metadata for the stream
 	unreachable map[string]time.Time // when each advertised address last failed to answer
-}
-
-// brokerAddress holds the address at which a broker was reached and the one that it advertises.
-type brokerAddress struct {
-	at         net.Addr
-	advertised string
 }
 
 const (
@@ -60,7 +54,7 @@ type opener func(context.Context, *Conn) error
 func (s *seeker) connect(ctx context.Context, present *Conn, open opener) (*Conn, error) {
 	if present == nil || present.Err() != nil {
 		var err error
-		if present, err = Dial(ctx, s.known(ctx)); err != nil {
+		if present, err = Dial(ctx, s.cfg.withLearned(s.cluster)); err != nil {
 			return nil, err
 		}
 	}
@@ -79,7 +73,7 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 		if err != nil {
 			return nil, err
 		}
-		s.learn(entry, found)
+		s.learn(ctx, entry, found)
 		if first && found.leader == "" { // entry may be cut off from its cluster
 			if other := s.elsewhere(ctx, entry); other != nil {
 				return s.connect(ctx, other, open)
@@ -106,8 +100,9 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 	if !s.reads || isPermanent(err) {
 		return nil, err
 	}
-	for _, addr := range s.cfg.addresses() {
-		conn, err := s.dial(ctx, addr)
+	known := s.cfg.withLearned(s.cluster)
+	for _, addr := range known.addresses() {
+		conn, err := dialBriefly(ctx, known.at(addr))
 		if err != nil {
 			continue
 		}
@@ -157,7 +152,7 @@ func (s *seeker) reach(ctx context.Context, entry *Conn, addr string) (*Conn, er
 	if time.Since(s.unreachable[addr]) < unreachableFor || onLoopback(addr) && !remoteOnLoopback(entry) {
 		return nil, fmt.Errorf("%w: %s", errUnreachable, addr)
 	}
-	conn, err := s.dial(ctx, addr)
+	conn, err := dialBriefly(ctx, s.cfg.atPeer(entry, addr))
 	if err == nil || refusal(err) != 0 || errors.Is(err, syscall.ECONNREFUSED) || ctx.Err() != nil {
 		return conn, err
 	}
@@ -168,41 +163,32 @@ func (s *seeker) reach(ctx context.Context, entry *Conn, addr string) (*Conn, er
 	return nil, fmt.Errorf("%w: %w", errUnreachable, err)
 }
 
-func (s *seeker) dial(ctx context.Context, addr string) (*Conn, error) {
+func dialBriefly(ctx context.Context, cfg Config) (*Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, reachWithin)
 	defer cancel()
-	return Dial(ctx, s.cfg.at(addr))
+	return Dial(ctx, cfg)
 }
 
 // learn records the stream's metadata and the broker that supplied it. A broker that names no leader
 // may see only itself, so the earlier addresses are kept.
-func (s *seeker) learn(entry *Conn, found topology) {
+func (s *seeker) learn(ctx context.Context, entry *Conn, found topology) {
 	if found.leader == "" {
 		all := slices.Concat(found.replicas, s.found.replicas, []string{s.found.leader})
 		slices.Sort(all)
 		found.replicas = slices.DeleteFunc(slices.Compact(all), func(addr string) bool { return addr == "" })
 	}
-	s.entry = brokerAddress{entry.raw.conn.RemoteAddr(), entry.Server.AdvertisedAddr}
+	s.cluster = entry.Server.clusterID()
 	s.found = found
-}
-
-// known returns the configuration extended by the advertised addresses, if they can be trusted.
-func (s *seeker) known(ctx context.Context) Config {
-	cfg := s.cfg
-	if s.entry.at == nil || !s.entry.matchesAdvertised(ctx) {
-		return cfg
+	if s.cfg.book == nil {
+		s.cfg.book = new(addressBook)
 	}
-	cfg.Addrs = slices.Concat(cfg.Addrs, s.found.replicas)
-	if s.found.leader != "" {
-		cfg.Addrs = append(cfg.Addrs, s.found.leader)
-	}
-	return cfg
+	s.cfg.book.enter(ctx, entry, found)
 }
 
 // elsewhere is called when a broker stalls or names no leader, for example because it is partitioned.
 // It returns a connection to another broker if the stream works there, or else nil.
 func (s *seeker) elsewhere(ctx context.Context, present *Conn) *Conn {
-	cfg := s.known(ctx)
+	cfg := s.cfg.withLearned(s.cluster)
 	cfg.Addrs = slices.DeleteFunc(cfg.addresses(), func(addr string) bool {
 		return addr == present.cfg.Addr || addr == present.Server.AdvertisedAddr
 	})
@@ -238,10 +224,13 @@ func reachesLeader(ctx context.Context, c *Conn, stream string) bool {
 	return err == nil
 }
 
-// matchesAdvertised reports whether the advertised address resolves to the one that was reached.
-func (g brokerAddress) matchesAdvertised(ctx context.Context) bool {
-	host, port, err := net.SplitHostPort(g.advertised)
-	at, ok := g.at.(*net.TCPAddr)
+// atAdvertised reports whether the broker's advertised address resolves to the one that was reached.
+func (c *Conn) atAdvertised(ctx context.Context) bool {
+	if c.cfg.Addr == c.Server.AdvertisedAddr {
+		return true
+	}
+	host, port, err := net.SplitHostPort(c.Server.AdvertisedAddr)
+	at, ok := c.raw.conn.RemoteAddr().(*net.TCPAddr)
 	if err != nil || !ok || port != fmt.Sprint(at.Port) {
 		return false
 	}

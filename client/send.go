@@ -216,7 +216,7 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 
 // runOutbox returns when the outbox has ended. With StableIDs, only Close ends it.
 func (c *Client) runOutbox(o *outbox) {
-	err := o.run(c.life, c.config(), c.options)
+	err := o.run(c.life, c.cfg, c.options)
 	for o.stable != nil {
 		c.mu.Lock()
 		clear(c.routes)
@@ -226,7 +226,7 @@ func (c *Client) runOutbox(o *outbox) {
 			err = ErrClosed
 			break
 		}
-		err = o.run(c.life, c.config(), c.options)
+		err = o.run(c.life, c.cfg, c.options)
 	}
 	o.fail(err, func() {
 		c.mu.Lock()
