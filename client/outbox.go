@@ -290,7 +290,7 @@ func (o *outbox) awaitPublisher(ctx context.Context, cfg Config, timeout time.Du
 	}
 	began := time.Now()
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
-		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, attempt: &o.attempt}, publisher)
+		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, awaitsToken: true, attempt: &o.attempt}, publisher)
 		switch {
 		case err == nil || !isRetriable(err):
 			return p, err

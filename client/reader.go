@@ -95,7 +95,7 @@ func (r *reader) subscribe(ctx context.Context, of *routes, self member) error {
 		Expression: r.options.Filter, Properties: r.options.filterProperties(),
 		Deliver: func(d *Delivery) { r.enqueue(ctx, d) }, Ended: r.stop, Rewound: r.rewound,
 	}
-	how := Recovery{Patience: r.client.timeout(forever), startsInOutage: true}
+	how := Recovery{Patience: r.client.timeout(forever), startsInOutage: true, awaitsToken: true}
 	if r.name != "" {
 		how.busy = r.worker.busy
 		how.member = self

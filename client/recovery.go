@@ -19,6 +19,8 @@ type Recovery struct {
 
 	// startsInOutage treats a first attempt that fails like a lost session, unless the failure is permanent.
 	startsInOutage bool
+	// awaitsToken treats a refused token at a reconnect as an outage, because Config.Token may soon have a new one.
+	awaitsToken bool
 	// busy, if set, delays a reconnect while it holds a token; see worker.
 	busy chan struct{}
 	// member identifies the consumer in its group. Set busy too, because the broker takes a reconnect to mean that the handler has returned.
@@ -55,6 +57,8 @@ type recovery struct {
 	stalled func(context.Context, *Conn) bool     // polled every second; true: try another broker
 	onEnd   func(error)                           // called once, when recovery ends for good
 	attempt *lastAttempt                          // may be nil
+
+	awaitsToken bool // see Recovery
 
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
@@ -97,6 +101,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	r.busy = how.busy
+	r.awaitsToken = how.awaitsToken && cfg.Token != nil
 	r.attempt = how.attempt
 	s, err := r.connectFirst(first, !how.startsInOutage)
 	switch {
@@ -263,11 +268,12 @@ func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *ba
 		t.pause = min(max(2*t.pause, pauseFirst), pauseLongest)
 		asked := present != nil && present.Err() == nil // this broker has not just started, so its refusal is believed
 		s, err := r.connect(within, present)
+		lateToken := r.awaitsToken && refusal(err) == wire.CodeAuthenticationFailure
 		switch {
 		case err == nil:
 			t.restored = time.Now()
 			return s, nil
-		case !isPermanent(err):
+		case lateToken, !isPermanent(err):
 			refused = time.Time{}
 		case asked, errors.Is(err, ErrTakenOver), !refused.IsZero() && time.Since(refused) > refusedFor:
 			return nil, err
