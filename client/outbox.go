@@ -29,6 +29,7 @@ type outbox struct {
 	unsent []outgoing
 	// waiting begins with the oldest unsettled message, and its ids rise.
 	waiting  []awaited
+	busyAt   time.Time     // when a message last found waiting empty
 	passed   uint64        // how many messages have left waiting
 	ownIDs   bool          // the caller chooses the publishing ids; the first message decides
 	lastID   uint64        // of the last message that was added
@@ -89,6 +90,9 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 	if err := o.number(&m); err != nil {
 		return err
 	}
+	if len(o.waiting) == 0 {
+		o.busyAt = time.Now()
+	}
 	o.waiting = append(o.waiting, awaited{confirmation: confirmation, bytes: len(m.encoded), id: m.id})
 	if o.stable != nil {
 		o.waiting[len(o.waiting)-1].kept = new(m)
@@ -100,6 +104,16 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 		o.wakeUp()
 	}
 	return nil
+}
+
+// neededSince implements Recovery.neededSince.
+func (o *outbox) neededSince() time.Time {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.waiting) == 0 {
+		return time.Now()
+	}
+	return o.busyAt
 }
 
 // mustWait reports whether the outbox is full, is about to restart, or must drain because an id goes back.
@@ -290,7 +304,7 @@ func (o *outbox) awaitPublisher(ctx context.Context, cfg Config, timeout time.Du
 	}
 	began := time.Now()
 	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
-		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, awaitsToken: true, attempt: &o.attempt}, publisher)
+		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, awaitsToken: true, attempt: &o.attempt, neededSince: o.neededSince}, publisher)
 		switch {
 		case err == nil || !isRetriable(err):
 			return p, err

@@ -27,6 +27,8 @@ type Recovery struct {
 	member member
 	// attempt, if set, gets the result of each attempt to connect.
 	attempt *lastAttempt
+	// neededSince, if set, returns since when messages have waited, or the present time. Patience counts only from then.
+	neededSince func() time.Time
 }
 
 const (
@@ -58,7 +60,8 @@ type recovery struct {
 	onEnd   func(error)                           // called once, when recovery ends for good
 	attempt *lastAttempt                          // may be nil
 
-	awaitsToken bool // see Recovery
+	awaitsToken bool             // see Recovery
+	neededSince func() time.Time // see Recovery
 
 	cancel   context.CancelFunc
 	done     chan struct{} // closed when keep has returned
@@ -101,6 +104,7 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	first, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
 	r.busy = how.busy
+	r.neededSince = how.neededSince
 	r.awaitsToken = how.awaitsToken && cfg.Token != nil
 	r.attempt = how.attempt
 	s, err := r.connectFirst(first, !how.startsInOutage)
@@ -196,6 +200,14 @@ func (r *recovery) keep(ctx context.Context) {
 		r.awaitIdle(ctx)
 		backoff.begin(r.progress.Swap(false))
 		next, err := r.restore(ctx, present, cause, &backoff)
+		for errors.Is(err, ErrNoBroker) && r.neededSince != nil {
+			if backoff.since = r.neededSince(); time.Since(backoff.since) >= r.timeout {
+				break
+			}
+			backoff.pause = 0 // a short Patience would otherwise end before the next attempt
+			cause, _ = r.why()
+			next, err = r.restore(ctx, nil, cause, &backoff)
+		}
 		if err != nil {
 			r.finish(err)
 			return
