@@ -30,7 +30,7 @@ func (c *Client) Consume(ctx context.Context, stream, name string, handle Handle
 }
 
 // ConsumeFrom is Consume with another start, such as Next() or Since(t). An offset stored under the consumer name
-// takes precedence over start.
+// takes precedence over start. On Millrace, a partition that was added since the name's last run begins at its first message.
 func (c *Client) ConsumeFrom(ctx context.Context, stream, name string, start wire.OffsetSpec, handle Handler) error {
 	return c.consume(ctx, stream, name, BatchOptions{Start: start}, sharedQueue, func(running context.Context, p *partitions) error {
 		return serve(running, p, handle)
@@ -62,7 +62,7 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 		if err := checkReference(name); err != nil {
 			return err
 		}
-		if p.routes, err = c.awaitRoutes(running, stream, name); err != nil {
+		if err := p.awaitRoutes(running, stream); err != nil {
 			return err
 		}
 		if queues == sharedQueue {
@@ -81,14 +81,17 @@ func (c *Client) consume(ctx context.Context, stream, name string, options Batch
 	return nil
 }
 
-// awaitRoutes is lookUp with the timeout of a running consumer.
-func (c *Client) awaitRoutes(ctx context.Context, stream, name string) (*routes, error) {
+// awaitRoutes finds the partitions and the group's state, with the timeout of a running consumer.
+func (p *partitions) awaitRoutes(ctx context.Context, stream string) (err error) {
+	c := p.client
 	for {
-		r, err := c.lookUp(ctx, stream)
-		if !errors.Is(err, ErrNoBroker) || c.options.Patience > 0 {
-			return r, err
+		if p.routes, err = c.lookUp(ctx, stream); err == nil {
+			err = p.findEarlierRun(ctx)
 		}
-		c.options.Log.Warn(logNoBroker, "stream", stream, "consumer", name, "error", err)
+		if !errors.Is(err, ErrNoBroker) || c.options.Patience > 0 {
+			return err
+		}
+		c.options.Log.Warn(logNoBroker, "stream", stream, "consumer", p.name, "error", err)
 	}
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -21,6 +22,8 @@ type partitions struct {
 	routes  *routes
 	shared  *worker // nil if each reader has its own
 	readers []*reader
+	// ranBefore means that the group has used up its start, so a partition without a position was added since.
+	ranBefore bool
 }
 
 const (
@@ -28,14 +31,41 @@ const (
 	discoverEvery = 10 * time.Second
 	// discoverTimeout bounds how long that question can delay the handler of Consume.
 	discoverTimeout = time.Second
+	// startGrace is how long a new group's first member gets to store its start on the remaining partitions.
+	startGrace = 3 * time.Second
 	// sparePartitions is how many new partitions fit into a shared queue. With more, a handover may wait behind chunks.
 	sparePartitions = 64
 	logNewPartition = "the consumer can't read a new partition and keeps trying"
 )
 
+// findEarlierRun sets ranBefore if any partition has a position. It must precede the readers, which store theirs.
+func (p *partitions) findEarlierRun(ctx context.Context) error {
+	skips := isRelative(p.options.Start) || p.options.Start.Type == wire.OffsetTimestamp
+	if !skips || !p.routes.super || p.name == "" {
+		return nil
+	}
+	return p.client.ask(ctx, p.client.timeout(timeoutDefault), func(conn *Conn) (failure error) {
+		if !conn.Server.extended() { // other brokers can't store every start
+			return nil
+		}
+		missing := false
+		for _, partition := range p.routes.Partitions {
+			_, known, err := conn.QueryPosition(ctx, p.name, partition)
+			failure = cmp.Or(failure, err)
+			missing = missing || !known
+			p.ranBefore = p.ranBefore || known
+			if p.ranBefore && missing {
+				pause(ctx, startGrace)
+				return ctx.Err()
+			}
+		}
+		return failure
+	})
+}
+
 // add subscribes a reader to a partition.
 func (p *partitions) add(ctx context.Context, partition string, start wire.OffsetSpec) error {
-	r := &reader{client: p.client, stream: partition, name: p.name, options: p.options, worker: p.shared, stop: p.stop}
+	r := &reader{client: p.client, stream: partition, name: p.name, options: p.options, worker: p.shared, stop: p.stop, ranBefore: p.ranBefore}
 	r.options.Start = start
 	if r.worker == nil {
 		r.worker = newWorker(int(p.options.credit()) + 1) // one more for enqueueSkipped

@@ -25,6 +25,7 @@ type reader struct {
 	client       *Client
 	stream, name string
 	options      BatchOptions
+	ranBefore    bool // see partitions
 	worker       *worker
 	stop         context.CancelCauseFunc // ends Consume
 
@@ -224,6 +225,10 @@ func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Posit
 		return from, err
 	}
 	from, isNew := own.Resume(stored, known)
+	if isNew && r.ranBefore {
+		r.client.options.Log.Info("the partition is new to the group, which reads it from its first message", "stream", r.stream, "consumer", r.name)
+		from = First()
+	}
 	if pinned := isRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
 		_, _, err = conn.storeAndQuery(ctx, r.name, r.stream, from.Offset) // even if this broker's replica is behind it
 	} else if isNew {
