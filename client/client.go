@@ -19,7 +19,8 @@ import (
 
 // Client publishes to and consumes from the streams and super streams of one virtual host. It
 // reconnects by itself, and is safe for concurrent use. It opens a connection for each stream
-// that it publishes to, and for each that it consumes.
+// that it publishes to, and for each that it consumes. Without Options.Reference, it closes idle publishing
+// connections within two minutes, except for the last one.
 type Client struct {
 	cfg      Config
 	options  Options

@@ -70,6 +70,12 @@ const (
 	subBatchBytesMax    = 256 << 10
 )
 
+// idleAfter is how long an outbox must have had no messages before it gives up its connection.
+const idleAfter = time.Minute
+
+// errIdle ends an outbox that has no messages. A caller that still has it takes a new one.
+var errIdle = errors.New("the publisher was idle")
+
 func newOutbox(stream string) *outbox { return &outbox{stream: stream, wake: make(chan struct{}, 1)} }
 
 // add queues a message as soon as the outbox is below its limits.
@@ -189,8 +195,19 @@ func (o *outbox) await(ctx context.Context) error {
 	}
 }
 
-// run publishes until ctx ends or the publisher fails for good, and returns the reason.
-func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
+// endIfIdle ends an idle outbox, provided that release takes it from the Client.
+func (o *outbox) endIfIdle(release func() bool) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if len(o.waiting) > 0 || time.Since(o.busyAt) < idleAfter || !release() {
+		return false
+	}
+	o.err = errIdle
+	return true
+}
+
+// run publishes until ctx ends, the publisher fails for good or the outbox is released, and returns the reason.
+func (o *outbox) run(ctx context.Context, cfg Config, options Options, release func() bool) error {
 	var base atomic.Uint64 // a publishing id less the message's id
 	ended := make(chan error, 1)
 	p, err := o.awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
@@ -213,12 +230,18 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options) error {
 	defer context.AfterFunc(ctx, p.Close)() // ends a write that is blocked
 	stored := p.Last()
 	var batch []outgoing
+	idleCheck := time.Tick(idleAfter)
 	for {
 		select {
 		case <-ctx.Done():
 			return ErrClosed
 		case err := <-ended:
 			return err
+		case <-idleCheck:
+			if o.endIfIdle(release) {
+				return errIdle
+			}
+			continue
 		case <-o.wake:
 		}
 		o.mu.Lock()

@@ -131,6 +131,11 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, flus
 		if err == nil {
 			err = o.addChecked(ctx, m.outgoing, confirmation)
 		}
+		for errors.Is(err, errIdle) {
+			if o, err = c.outbox(m.stream); err == nil {
+				err = o.addChecked(ctx, m.outgoing, confirmation)
+			}
+		}
 		if err != nil {
 			if c.options.StableIDs && errors.Is(err, ErrTooLarge) {
 				queued++ // the caller may leave this one out
@@ -214,9 +219,30 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	return o, nil
 }
 
+// release forgets an idle outbox unless its connection is still of use. A broker may evict the name of a publisher
+// that is not connected, and the last outbox keeps the address book fresh.
+func (c *Client) release(o *outbox) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.options.Reference != "" || len(c.outboxes) == 1 {
+		return false
+	}
+	delete(c.outboxes, o.stream)
+	// Nothing would notice any more if the stream was deleted.
+	maps.DeleteFunc(c.routes, func(_ string, r *routes) bool { return !slices.ContainsFunc(r.Partitions, c.hasOutbox) })
+	return true
+}
+
+// hasOutbox needs mu.
+func (c *Client) hasOutbox(stream string) bool { return c.outboxes[stream] != nil }
+
 // runOutbox returns when the outbox has ended. With StableIDs, only Close ends it.
 func (c *Client) runOutbox(o *outbox) {
-	err := o.run(c.life, c.cfg, c.options)
+	release := func() bool { return c.release(o) }
+	err := o.run(c.life, c.cfg, c.options, release)
+	if errors.Is(err, errIdle) {
+		return
+	}
 	for o.stable != nil {
 		c.mu.Lock()
 		clear(c.routes)
@@ -226,7 +252,7 @@ func (c *Client) runOutbox(o *outbox) {
 			err = ErrClosed
 			break
 		}
-		err = o.run(c.life, c.cfg, c.options)
+		err = o.run(c.life, c.cfg, c.options, release)
 	}
 	o.fail(err, func() {
 		c.mu.Lock()
