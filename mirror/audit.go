@@ -29,8 +29,10 @@ type audit struct {
 	vhost string
 	// switching means that the promotion is part of a planned switchover, so the source must take no messages.
 	switching bool
-	caller    string
-	now       time.Time
+	// rehearsing means that a switchover is about to demote the sources of the mirrors.
+	rehearsing bool
+	caller     string
+	now        time.Time
 
 	findingList
 }
@@ -146,7 +148,11 @@ func (a *audit) leftOut(vhost string, section *definitions.File, offers map[qual
 		at := qualifiedName{vhost, name}
 		twin, exists := a.here.Stream(vhost, name)
 		switch {
-		case promoted[at] || a.feed.Released(vhost, name):
+		case promoted[at]:
+		case a.here.Released(a.feed, vhost, name) && a.unmirrored[at] == "":
+			if offers[at] != nil && !offers[at].mirrored {
+				a.add(refusesIf(a.switching || a.rehearsing), KindLeftOut, at, "it was promoted earlier, and its source is not demoted, so both sides take its messages")
+			}
 		case exists && a.here.FeedOf(twin) == a.feed:
 			a.add(Refuses, KindChanging, at, "it got its mirror during the promotion check; try again")
 		case offers[at] != nil && a.unmirrored[at] == "":

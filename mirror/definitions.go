@@ -137,7 +137,7 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 		there[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
 	}
 	for s := range view.Streams() {
-		if !s.Mirrored() && s.Created <= f.Created && !there[qualifiedNameOf(s)] && !f.Released(s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
+		if !s.Mirrored() && s.Created <= f.Created && !there[qualifiedNameOf(s)] && !view.Released(f, s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
 			list = append(list, Definition{"stream", s.VHost, s.Name, "the source does not have it, so its messages are only here; export or delete it"})
 		}
 	}
@@ -152,7 +152,7 @@ type promotedScope struct{ vhosts, users map[string]bool }
 func liveOf(view *catalog.State, f *catalog.Feed) promotedScope {
 	l := promotedScope{map[string]bool{}, map[string]bool{}}
 	if now, ok := view.Feed(f.Name); ok { // a promotion may have come since the reading began
-		for _, vhost := range now.PromotedVHosts() {
+		for _, vhost := range view.PromotedVHosts(now) {
 			l.vhosts[vhost] = true
 			for p := range view.PermissionsIn(vhost) {
 				l.users[p.User] = true

@@ -196,6 +196,7 @@ type auditRequest struct {
 	Feed, VHost             string
 	Streams                 []chunk.Incarnation
 	Named, Switching, Force bool
+	Rehearsing              bool `json:",omitempty"`
 }
 
 // auditAnswer is the result of that audit.
@@ -212,7 +213,7 @@ func (p *promotion) compareDefinitions() (sourceAnswers bool, err error) {
 	if p.feed == nil {
 		return false, nil
 	}
-	q := auditRequest{Feed: p.feed.Name, Named: len(p.q.Streams) > 0, Switching: p.purpose == toSwitch, Force: p.q.Force}
+	q := auditRequest{Feed: p.feed.Name, Named: len(p.q.Streams) > 0, Switching: p.purpose == toSwitch, Rehearsing: p.purpose == toRehearse, Force: p.q.Force}
 	if p.feed.All {
 		q.VHost = p.q.VHost
 	}
@@ -247,7 +248,7 @@ func (s *Service) serveAudit(r *admin.Request) (any, error) {
 }
 
 func (s *Service) auditDefinitions(r *admin.Request, q auditRequest) (answer auditAnswer, err error) {
-	a := &audit{streamsChosen: q.Named, vhost: q.VHost, switching: q.Switching, caller: r.User, now: time.Now(), unmirrored: map[qualifiedName]string{}}
+	a := &audit{streamsChosen: q.Named, vhost: q.VHost, switching: q.Switching, rehearsing: q.Rehearsing, caller: r.User, now: time.Now(), unmirrored: map[qualifiedName]string{}}
 	if a.feed, err = s.currentFeed(r.Context(), q.Feed); err != nil {
 		return answer, err
 	}

@@ -133,8 +133,12 @@ func (a adoption) run(ctx context.Context) Mirror {
 		defer cancel()
 		mirror, err = a.follow(ctx, mirror, created)
 	}
+	if view := a.parts.Cluster.View(); errors.Is(err, errReleased) || a.released(view) {
+		if err = a.checkReleased(ctx, view); err == nil {
+			return row
+		}
+	}
 	switch {
-	case errors.Is(err, errReleased), a.released(a.parts.Cluster.View()):
 	case errors.Is(err, errLimitsKept):
 		row.Reason = err.Error()
 	case err != nil:
@@ -188,7 +192,29 @@ func nameConflict(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o
 // released reports whether the feed has ended or the stream was promoted, maybe since the reading began.
 func (a adoption) released(view *catalog.State) bool {
 	now, ok := view.Feed(a.feed.Name)
-	return !ok || idOf(now) != idOf(a.feed) || now.Released(a.stream.VHost, a.stream.Name)
+	return !ok || idOf(now) != idOf(a.feed) || view.Released(now, a.stream.VHost, a.stream.Name)
+}
+
+// checkReleased returns an error if the source of a promoted stream has messages that were not copied.
+func (a adoption) checkReleased(ctx context.Context, view *catalog.State) error {
+	if !view.Released(a.feed, a.stream.VHost, a.stream.Name) {
+		return nil
+	}
+	own, _ := view.Stream(a.stream.VHost, a.stream.Name)
+	recorded := own.Promotion.Timeline != 0
+	if !recorded && own.Creator == "" { // a feed has created it, and a release before 0.6 has promoted it
+		return nil
+	}
+	const remedy = "delete the one that you don't need, here or on the source"
+	switch goneOn, err := a.source.hasGoneOn(ctx, own.Name, own.Promotion.Next); {
+	case err != nil:
+		return fmt.Errorf("it was promoted, and its source can't be checked for later messages: %w", err)
+	case !goneOn:
+		return nil
+	case !recorded: // a user has created it again
+		return fmt.Errorf("%w, and may lack messages of the source; %s", errNameTaken, remedy)
+	}
+	return fmt.Errorf("%w: it was promoted at offset %d, and lacks the source's later messages; %s", errNameTaken, own.Promotion.Next, remedy)
 }
 
 // mirror finds or creates the mirror. A new mirror is not attached to the feed yet, so that the caller can set its

@@ -97,7 +97,7 @@ func (v *inventory) limit(view *catalog.State, f *catalog.Feed, now time.Time) w
 	for name, created := range v.streams {
 		here, exists := view.Stream(name.vhost, name.name)
 		switch {
-		case exists && view.FeedOf(here) != nil, f.Released(name.vhost, name.name):
+		case exists && view.FeedOf(here) != nil, view.Released(f, name.vhost, name.name):
 		case exists && !here.Mirrored(), now.Sub(created.before) > mirrorWithin:
 			limit.partial = true
 		default:

@@ -285,7 +285,11 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 	}
 	if err == nil {
 		forced := m.Force && !undoesDemotion(w.stream, m.Undo) && w.parts.Cluster.View().Agreed() >= catalog.Release05
-		err = w.change(ctx, catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Gaps: w.planGap(&m), LiftMaxAge: m.Lift})
+		change := catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Gaps: w.planGap(&m), LiftMaxAge: m.Lift}
+		if w.parts.Cluster.View().Agreed() >= catalog.Release06 {
+			change.Next = m.Next
+		}
+		err = w.change(ctx, change)
 	}
 	if err != nil {
 		return m, err

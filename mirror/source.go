@@ -199,3 +199,17 @@ func (s *source) firstOffset(ctx context.Context, name string) (chunk.Offset, er
 	}
 	return point.Description.First, nil
 }
+
+// hasGoneOn reports whether a stream has messages that a copy which ends at next lacks.
+func (s *source) hasGoneOn(ctx context.Context, name string, next chunk.Offset) (bool, error) {
+	if s.rabbit != nil {
+		end, err := s.rabbit.messagesEnd(ctx, name)
+		return end > next, err
+	}
+	point, err := s.restorePointByName(ctx, name)
+	if err != nil {
+		return false, err
+	}
+	there := point.Description
+	return there.First < there.Next && there.Next != next, nil // it ends earlier if it was created again
+}

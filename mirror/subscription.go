@@ -208,20 +208,36 @@ func (p *pool) peek(ctx context.Context, conn *client.Conn, config client.Consum
 
 // firstOffset returns the offset of a stream's first message. It tries again on a connection of
 // its own if the connection breaks, because another stream may have caused that.
-func (p *pool) firstOffset(ctx context.Context, stream string) (first chunk.Offset, err error) {
+func (p *pool) firstOffset(ctx context.Context, stream string) (chunk.Offset, error) {
+	return p.findOffset(ctx, stream, p.firstOn)
+}
+
+// messagesEnd returns the offset after a stream's last message, or 0 if it has none.
+func (p *pool) messagesEnd(ctx context.Context, stream string) (chunk.Offset, error) {
+	return p.findOffset(ctx, stream, func(ctx context.Context, conn *client.Conn, stream string) (chunk.Offset, error) {
+		seen, err := p.peek(ctx, conn, client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetLast}, Credit: 1})
+		if len(seen.headers) == 0 {
+			return 0, err
+		}
+		return seen.headers[0].Next(), nil
+	})
+}
+
+// findOffset calls find with a shared connection to a stream's leader, and with one of its own if that breaks.
+func (p *pool) findOffset(ctx context.Context, stream string, find func(context.Context, *client.Conn, string) (chunk.Offset, error)) (offset chunk.Offset, err error) {
 	for _, lane := range []lane{looking, alone} {
 		var conn *client.Conn
 		if conn, err = p.leaderIn(ctx, stream, lane); err != nil {
 			return 0, err
 		}
-		first, err = p.firstOn(ctx, conn, stream)
+		offset, err = find(ctx, conn, stream)
 		p.release(conn)
 		if err == nil || conn.Err() == nil {
 			break
 		}
 		err = explainClose(conn, lane, err)
 	}
-	return first, err
+	return offset, err
 }
 
 // firstOn returns the offset of a stream's first message. If retention has left only tracking

@@ -17,12 +17,13 @@ const twinsTimeout = 10 * time.Second
 func (s *Service) SourceStreams(ctx context.Context) func(vhost, name string) (feed string) {
 	ctx, cancel := context.WithTimeout(ctx, twinsTimeout)
 	defer cancel()
-	feeds := slices.Collect(s.parts.Cluster.View().Feeds())
+	view := s.parts.Cluster.View()
+	feeds := slices.Collect(view.Feeds())
 	has := make([]func(vhost, name string) bool, len(feeds))
 	each(len(feeds), func(i int) { has[i] = s.streamsOf(ctx, feeds[i]) })
 	return func(vhost, name string) string {
 		for i, f := range feeds {
-			if has[i](vhost, name) && !f.Released(vhost, name) {
+			if has[i](vhost, name) && !view.Released(f, vhost, name) {
 				return f.Name
 			}
 		}

@@ -24,21 +24,34 @@ func (f *Feed) SourceVHost(vhost string) string {
 func (f *Feed) Taker() func(vhost, name string) bool {
 	matcher, err := f.Matcher()
 	return func(vhost, name string) bool {
-		return err == nil && f.Covers(vhost) && matcher.MatchString(name) && !f.Released(vhost, name)
+		return err == nil && f.Covers(vhost) && matcher.MatchString(name) && !f.hasPromoted(vhost, name)
 	}
 }
 
-// Released reports whether a stream of the feed was promoted from a mirror to an ordinary
-// stream. The feed then leaves it alone.
-func (f *Feed) Released(vhost, name string) bool {
+func (f *Feed) hasPromoted(vhost, name string) bool {
 	return f.Covers(vhost) && slices.Contains(f.Promoted, f.promotedName(vhost, name))
 }
 
+// Released reports whether a stream of a feed was promoted from a mirror to an ordinary
+// stream. The feed leaves it alone while it exists, and copies it again after its deletion.
+func (s *State) Released(f *Feed, vhost, name string) bool {
+	return s.hasOwnStream(vhost, name) && f.hasPromoted(vhost, name)
+}
+
+// hasOwnStream reports whether a stream exists, and is no copy of another one.
+func (s *State) hasOwnStream(vhost, name string) bool {
+	stream, ok := s.Stream(vhost, name)
+	return ok && !stream.isCopy()
+}
+
+func (s *Stream) isCopy() bool { return s.Mirrored() && !s.Mirror.Demoted }
+
 // PromotedVHosts returns the virtual hosts in which a feed of a whole cluster has released streams.
-func (f *Feed) PromotedVHosts() (vhosts []string) {
-	for _, name := range f.Promoted {
-		vhost, _, _ := strings.Cut(name, keySeparator)
-		vhosts = append(vhosts, vhost)
+func (s *State) PromotedVHosts(f *Feed) (vhosts []string) {
+	for _, promoted := range f.Promoted {
+		if vhost, name, _ := strings.Cut(promoted, keySeparator); s.hasOwnStream(vhost, name) {
+			vhosts = append(vhosts, vhost)
+		}
 	}
 	slices.Sort(vhosts)
 	return slices.Compact(vhosts)

@@ -36,7 +36,7 @@ func TestWholeFeed_ownsItsItemsUntilTheLastPromotion(t *testing.T) {
 	user := Item{Kind: UserItem, Name: "app"}
 	w.ok(&MarkItems{Feed: "f", Mark: []Item{user}})
 	w.ok(promotions[0])
-	if f := w.state.WholeFeed(); !f.Released("/", "a") || f.Released("v", "a") || !w.state.Copied(user) {
+	if f := w.state.WholeFeed(); !w.state.Released(f, "/", "a") || w.state.Released(f, "v", "a") || !w.state.Copied(user) {
 		t.Fatalf("after one promotion the feed is %+v", f)
 	}
 	w.refused(&FollowSource{Stream: promotions[0].Stream, Limits: &RetentionChange{MaxAge: new("1s")}}, ErrNoMirror)

@@ -29,7 +29,7 @@ type Feed struct {
 	// Replace lets the feed rename the older streams that have the names of its mirrors.
 	Replace bool            `json:"replace,omitempty"`
 	Created chunk.Timestamp `json:"created,omitempty"`
-	// Promoted names the streams that the feed no longer follows. Read it with Released. release replaces
+	// Promoted names the streams that were promoted. Read it with State.Released. release replaces
 	// the slice, and never changes it in place.
 	Promoted []string `json:"promoted,omitempty"`
 	Switch   Switch   `json:"switch,omitzero" since:"5"`
@@ -69,6 +69,12 @@ type Mirror struct {
 	// Switched means that a switch has demoted it, so another site may have continued it. It then
 	// serves no consumer group until it is promoted.
 	Switched bool `json:"switched,omitempty" since:"5"`
+}
+
+// Promotion records where a former mirror has left its source.
+type Promotion struct {
+	Timeline int64        `json:"timeline,string"` // the Timeline.ID that it had as a mirror
+	Next     chunk.Offset `json:"next,omitempty"`  // the end of the copy
 }
 
 // Halt says why a mirror has stopped copying. Only an operator lets it continue.
@@ -239,6 +245,8 @@ type ChangeMirror struct {
 	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
 	// Forced marks a promotion that may lack messages of the source.
 	Forced bool `json:"forced,omitempty" since:"6"`
+	// Next is the end of a promoted mirror.
+	Next chunk.Offset `json:"next,omitempty" since:"7"`
 	// Switched marks a demotion as that of a switch.
 	Switched bool `json:"switched,omitempty" since:"5"`
 }
@@ -303,6 +311,9 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 	case c.Step == MirrorGaps && c.Gaps != nil:
 		return s.setGaps(*c.Gaps)
 	case c.Step == MirrorPromote:
+		if !m.Demoted && e.Agreed() >= Release06 {
+			s.Promotion = Promotion{Timeline: s.Timeline().ID, Next: c.Next}
+		}
 		*m = Mirror{}
 		if c.Forced {
 			e.fork(s)

@@ -169,6 +169,8 @@ type Stream struct {
 	Origin Origin `json:"origin,omitzero" since:"3"`
 	// Mirror is set while the stream takes no publishers, because it copies another one.
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
+	// Promotion is set if the stream was a mirror.
+	Promotion Promotion `json:"promotion,omitzero" since:"7"`
 	// Gaps are the stream's offset gaps. It skips these offsets because a lost copy may have assigned them.
 	Gaps chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LaterTimeline is set once the stream has left the timeline that it began with. Read it with Timeline.

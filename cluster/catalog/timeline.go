@@ -26,8 +26,7 @@ func (s *Stream) Timeline() Timeline {
 // fork begins a new timeline. The time tells two recoveries from copies of one data directory apart.
 // A stream that follows a source keeps its timeline, because it copies the lost messages again.
 func (e *edit) fork(s *Stream) {
-	follows := s.Mirrored() && !s.Mirror.Demoted
-	if follows || e.Agreed() < Release05 {
+	if s.isCopy() || e.Agreed() < Release05 {
 		return
 	}
 	sum := fnv.New64a()

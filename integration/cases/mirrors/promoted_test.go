@@ -1,0 +1,56 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// partlyMoved returns a source with the user "app", and a standby that has promoted "orders" and still follows "other".
+func partlyMoved(t *testing.T) (a, b rig.Site) {
+	a, b = twoSites(t)
+	addUser(a, "app", "app", "management")
+	put(a, "permissions/%2F/app", object{"configure": "", "write": ".*", "read": ".*"})
+	a.Run("stream create orders")
+	a.Run("stream create other")
+	harness.Must(t, send(a, "app", "%2F", "orders", "first"))
+	b.Run("mirror create dr --all", from(a))
+	b.Run("mirror status dr --wait")
+	b.Run("mirror promote dr --stream orders --accept publisher")
+	return a, b
+}
+
+func TestPromoted_isReportedUntilItIsCopiedAgain(t *testing.T) {
+	t.Parallel()
+	a, b := partlyMoved(t)
+	b.Expect(7, "its source is not demoted", "mirror switch dr --dry-run")
+	b.Run("mirror status dr --wait")
+
+	harness.Must(t, send(a, "app", "%2F", "orders", "second"))
+	b.Expect(7, "promoted at offset 1", "mirror promote dr")
+	b.Expect(8, "name taken", "mirror status dr")
+
+	b.Run("stream delete orders --yes")
+	remove(a, "users/app")
+	readNow(b, "dr")
+	b.Await("orders", mirror.CaughtUp, 2)
+	same(t, "app exists", strings.Contains(defined(b), `"app"`), false)
+}
+
+func TestPromoted_isReportedIfRabbitGoesOn(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.Replace("s", user(0, "a"))
+	source.Replace("other", user(0, "a"))
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	site.Run("mirror promote old --stream s")
+	site.Run("mirror promote old --dry-run")
+	source.Replace("s", user(0, "a"), user(1, "b"))
+	site.Expect(7, "promoted at offset 1", "mirror promote old")
+}
