@@ -392,6 +392,9 @@ func (a adoption) awaitCaughtUp(ctx context.Context, mirror *catalog.Stream) err
 func preview(view *catalog.State, f *catalog.Feed, o *sourceListing) (rows []Mirror) {
 	for i := range o.streams {
 		s := &o.streams[i]
+		if view.Released(f, s.VHost, s.Name) {
+			continue
+		}
 		mirror := &catalog.Stream{Name: s.Name, Arguments: s.AsDeclared()}
 		view.PoliciesOf(s.VHost).Govern(mirror)
 		row := Mirror{Feed: f.Name, VHost: s.VHost, Stream: s.Name, State: Copying, Reason: s.noteFor(mirror.With(limitsFor(mirror, &s.Stream)))}

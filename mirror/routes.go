@@ -185,6 +185,8 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err := cmp.Or(r.View.Permits(catalog.Command{Body: command}), result.Err()); err != nil {
 		return nil, err
 	}
+	created, _ := after.Feed(f.Name)
+	f.Promoted = created.Promoted
 	o, err := s.try(ctx, f)
 	if err != nil {
 		return nil, err

@@ -140,7 +140,10 @@ func (e *edit) adoptItems(except string) {
 	}
 }
 
-func (e *edit) forgetItems() { e.copied = tree[string, Item]{} }
+func (e *edit) forgetItems() {
+	e.copied = tree[string, Item]{}
+	e.promoted = nil
+}
 
 // MarkItems changes which definitions count as copied. A feed marks an item before it creates that, so
 // no crash leaves one that the feed would never delete.

@@ -168,14 +168,29 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 	case e.feeds.len() >= FeedsMax:
 		return singleResult(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
 	}
+	f.Promoted = nil
+	if f.All {
+		f.Promoted = e.inheritPromoted(c.Adopt)
+	}
 	if f.All && c.Adopt {
 		e.adoptItems(c.Caller)
 	}
 	f.Created = e.at
-	f.Promoted = nil
 	f.Switch = Switch{}
 	e.feeds = e.feeds.put(f.Name, &f)
 	return singleResult(nil)
+}
+
+// inheritPromoted returns the streams that the last feed of a whole cluster has promoted, so that the next one
+// leaves them and their users alone too. A feed that adopts everything starts afresh, unless mirrors wait for it.
+func (e *edit) inheritPromoted(adopts bool) []string {
+	promoted := e.promoted
+	e.promoted = nil
+	waits := func(s *Stream) bool { return s.isCopy() && e.FeedOf(s) == nil }
+	if adopts && !slices.ContainsFunc(slices.Collect(e.Streams()), waits) {
+		return nil
+	}
+	return promoted
 }
 
 // DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
@@ -198,6 +213,9 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 		e.putStream(&s)
 	}
 	e.dropFeed(f)
+	if f.All && e.Agreed() >= Release06 {
+		e.promoted = f.Promoted
+	}
 	if c.Promoted && f.All {
 		e.forgetItems()
 	}

@@ -31,6 +31,8 @@ type snapshot struct {
 	Copied []Item             `json:"copied,omitempty" since:"5"`
 	Bucket *Bucket            `json:"bucket,omitempty" since:"5"`
 
+	Promoted []string `json:"promoted,omitempty" since:"7"`
+
 	Balancing Balancing `json:"balancing,omitzero" since:"5"`
 	Founded   int       `json:"founded,omitempty" since:"6"`
 
@@ -70,6 +72,7 @@ func (s *State) snapshot() *snapshot {
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
+		Promoted:    s.promoted,
 		Topics:      slices.Collect(s.TopicPermissions()),
 		Bucket:      s.bucket,
 		Events:      slices.Collect(s.Events()),
@@ -170,6 +173,7 @@ func (shot *snapshot) state() (*State, error) {
 		}
 		e.feeds = e.feeds.put(f.Name, f)
 	}
+	e.promoted = shot.Promoted
 	for _, i := range shot.Copied {
 		e.copied = e.copied.put(i.key(), i)
 	}

@@ -36,6 +36,7 @@ type State struct {
 	deleted     tree[chunk.Incarnation, *Deleted]
 	feeds       tree[string, *Feed]
 	copied      tree[string, Item] // by Item.key
+	promoted    []string           // Feed.Promoted of a deleted feed of a whole cluster, for the next one
 	requests    recentResults
 	gossipKey   []byte
 	bucket      *Bucket

@@ -54,3 +54,14 @@ func TestPromoted_isReportedIfRabbitGoesOn(t *testing.T) {
 	source.Replace("s", user(0, "a"), user(1, "b"))
 	site.Expect(7, "promoted at offset 1", "mirror promote old")
 }
+
+func TestPromoted_keepsItsUsersUnderANewFeed(t *testing.T) {
+	t.Parallel()
+	a, b := partlyMoved(t)
+	remove(a, "users/app")
+	for _, create := range []string{"mirror create dr --all", "mirror create dr --all --replace"} {
+		b.Run("mirror delete dr")
+		b.Run(create, from(a))
+		harness.Must(t, send(b, "app", "%2F", "orders", "moved"))
+	}
+}
