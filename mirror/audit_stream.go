@@ -26,6 +26,7 @@ type streamAudit struct {
 	// goingLifted what it does without max-age.
 	going, goingLifted expiringRange
 	liftMaxAge         bool         // the operator allows that
+	mayDefer           bool         // see promotion.mayDefer
 	trimmed            chunk.Offset // see inspection
 	skipped            uint64       // see worker.countSkipped
 
@@ -133,6 +134,11 @@ func (o storedOffsets) text(consumerName string) string {
 	}
 }
 
+// defers reports whether the promotion makes max-age count from now.
+func (a *streamAudit) defers() bool {
+	return a.mayDefer && a.goingLifted.messages < a.going.messages
+}
+
 // retention adds a finding for the messages that retention would delete right after the promotion, and reports
 // whether max-age is lifted to keep them. A mirror can exceed its limits because it keeps all that its source has,
 // and RabbitMQ never deletes its newest segment.
@@ -145,6 +151,12 @@ func (a *streamAudit) retention() (lifts bool) {
 		a.add(Noted, KindRetention, at, "its max-age of %s is lifted, which keeps %s", a.stream.Retention().MaxAge, counted(g.messages-a.goingLifted.messages, "message"))
 		g = a.goingLifted
 	}
+	if a.defers() {
+		a.add(Noted, KindRetention, at, "its max-age of %s counts from the promotion, which keeps %s for that long; millrace stream trim frees the space earlier",
+			a.stream.Retention().MaxAge, counted(g.messages-a.goingLifted.messages, "expired message"))
+		g = a.goingLifted
+	}
+	liftHelps := a.goingLifted.messages < g.messages
 	if g.messages == 0 {
 		return lifts
 	}
@@ -158,12 +170,14 @@ func (a *streamAudit) retention() (lifts bool) {
 	if len(readers) > 0 {
 		text += ", unread by " + quoted(readers)
 	}
-	if liftable && !lifts {
+	if liftHelps {
 		text += "; --lift-max-age prevents that"
 	} else if capping := a.stream.OperatorPolicy; g.limit == "max-age" && capping.MaxAge != "" {
 		text += fmt.Sprintf("; operator policy %q sets that limit", capping.Name)
 	}
-	a.add(refusesIf(len(readers) > 0), KindRetention, at, "%s", text)
-	a.findingList[len(a.findingList)-1].LiftHelps = liftable && !lifts
+	// Not every reader stores an offset. RabbitMQ would keep these messages for it, while Millrace deletes them too.
+	sourceKeeps := a.fromRabbit && g.limit == "max-age"
+	a.add(refusesIf(len(readers) > 0 || sourceKeeps), KindRetention, at, "%s", text)
+	a.findingList[len(a.findingList)-1].LiftHelps = liftHelps
 	return lifts
 }

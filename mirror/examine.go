@@ -152,7 +152,7 @@ func (p *promotion) inspect(sourceAnswers bool) {
 	}
 	for i, stream := range p.streams {
 		p.mirrorStates[i].Error = ""
-		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge, Trimmed: p.trims[stream.Incarnation]}
+		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge, MayDefer: p.mayDefer(), Trimmed: p.trims[stream.Incarnation]}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
@@ -169,10 +169,18 @@ func (p *promotion) inspect(sourceAnswers bool) {
 		}
 		if m.failed() { // nobody knows what max-age would delete
 			m.Lift = p.q.LiftMaxAge && stream.Retention().MaxAge != ""
+			m.Defer = p.mayDefer()
 		}
 		m.Error = ""
 		m.Inspection = nil
 	}
+}
+
+// mayDefer reports whether max-age counts from the promotion where it would delete messages at once. A forced
+// promotion can't refuse, so it keeps them unless the operator has decided.
+func (p *promotion) mayDefer() bool {
+	decided := p.q.LiftMaxAge || p.q.ShortenRetention
+	return p.q.Force && !p.q.Undo && !decided && p.r.View.Agreed() >= catalog.Release06
 }
 
 // compared keeps the oldest time of a comparison.

@@ -21,6 +21,7 @@ import (
 type inspection struct {
 	Ask        bool // the source is worth asking
 	LiftMaxAge bool
+	MayDefer   bool         `json:",omitempty"` // see promotion.mayDefer
 	Trimmed    chunk.Offset // the source has trimmed the messages before it
 
 	Findings   findingList
@@ -53,6 +54,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 	in := m.Inspection
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
 	a.trimmed = in.Trimmed
+	a.mayDefer = in.MayDefer
 	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
 		a.stream = stream // a worker outlives a change of limits
 	}
@@ -79,6 +81,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 	}
 	in.CaughtUpAt = w.seen().caughtUpAt
 	in.Findings, m.Lift = a.run()
+	m.Defer = a.defers()
 	return nil
 }
 

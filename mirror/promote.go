@@ -28,6 +28,7 @@ type mirrorState struct {
 	ContinuesAt chunk.Offset // the offset of the first message published after the promotion
 	Warning     string
 	Lift        bool // the promotion lifts max-age
+	Defer       bool `json:",omitempty"` // it makes max-age count from now
 	// Rewound and Ahead are those of the Outcome.
 	Rewound []string `json:",omitempty"`
 	Ahead   [][]byte `json:",omitempty"`
@@ -288,6 +289,7 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 		change := catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Gaps: w.planGap(&m), LiftMaxAge: m.Lift}
 		if w.parts.Cluster.View().Agreed() >= catalog.Release06 {
 			change.Next = m.Next
+			change.DeferMaxAge = m.Defer
 		}
 		err = w.change(ctx, change)
 	}

@@ -75,6 +75,8 @@ type Mirror struct {
 type Promotion struct {
 	Timeline int64        `json:"timeline,string"` // the Timeline.ID that it had as a mirror
 	Next     chunk.Offset `json:"next,omitempty"`  // the end of the copy
+	// AgeFrom, if set, is the time from which max-age counts at the earliest.
+	AgeFrom chunk.Timestamp `json:"age-from,omitempty"`
 }
 
 // Halt says why a mirror has stopped copying. Only an operator lets it continue.
@@ -261,6 +263,8 @@ type ChangeMirror struct {
 	Gaps *chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LiftMaxAge sets the max-age of a promoted stream to none, before retention can use it.
 	LiftMaxAge bool `json:"lift-max-age,omitempty" since:"5"`
+	// DeferMaxAge makes max-age count from the promotion.
+	DeferMaxAge bool `json:"defer-max-age,omitempty" since:"7"`
 	// Forced marks a promotion that may lack messages of the source.
 	Forced bool `json:"forced,omitempty" since:"6"`
 	// Next is the end of a promoted mirror.
@@ -331,6 +335,9 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 	case c.Step == MirrorPromote:
 		if !m.Demoted && e.Agreed() >= Release06 {
 			s.Promotion = Promotion{Timeline: s.Timeline().ID, Next: c.Next}
+		}
+		if c.DeferMaxAge {
+			s.Promotion.AgeFrom = e.at
 		}
 		*m = Mirror{}
 		if c.Forced {

@@ -59,7 +59,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring = s.Restoring()
-			settings.Restored = s.Origin.Finished
+			settings.Restored = max(s.Origin.Finished, s.Promotion.AgeFrom)
 			settings.Mirror = s.Mirrored()
 			settings.Gaps = s.Gaps
 			if s.Saved() {

@@ -72,12 +72,12 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	site.Run("mirror status old --wait")
 
 	report := site.Expect(7, "--lift-max-age", "mirror promote old")
-	for _, part := range []string{`unread    max-age deletes 3 messages before offset 3, unread by "c"`, "note     retention  /      read      max-age deletes 3 messages"} {
+	for _, part := range []string{`unread    max-age deletes 3 messages before offset 3, unread by "c"`, "refuses  retention  /      read      max-age deletes 3 messages"} {
 		if !strings.Contains(report, part) {
 			t.Errorf("the report lacks %q:\n%s", part, report)
 		}
 	}
-	site.Expect(0, "accepted  retention", "mirror promote old --force --dry-run")
+	site.Expect(0, "counts from the promotion", "mirror promote old --force --dry-run")
 	site.Expect(0, "accepted  retention", "mirror promote old --stream given-up --shorten-retention")
 	site.Expect(0, "its max-age of 10m is lifted, which keeps 3 messages", "mirror promote old --lift-max-age")
 	for name, want := range map[string]string{"unread": "3 ", "read": "3 ", "given-up": "0 10m", "young": "1 10m"} {

@@ -65,3 +65,17 @@ func TestPromoted_keepsItsUsersUnderANewFeed(t *testing.T) {
 		harness.Must(t, send(b, "app", "%2F", "orders", "moved"))
 	}
 }
+
+func TestPromoted_keepsMessagesBeyondMaxAge(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.SetMaxAge("10m")
+	source.Replace("s", user(0, "a"))
+	site.Run("mirror create old", source.Flags...)
+	site.Run("mirror status old --wait")
+	site.Expect(7, "--lift-max-age", "mirror promote old")
+	site.Expect(0, "max-age deletes 1 message", "mirror promote old --force --shorten-retention --dry-run")
+	site.Expect(0, "counts from the promotion", "mirror promote old --force")
+	harness.Must(t, site.Call("POST", "/api/v1/streams/%2F/s/retention/run", nil, nil))
+	same(t, "the messages", int(describe(site, "s").Messages), 1)
+}
