@@ -47,6 +47,12 @@ func (o *listedStream) succeeds(s *catalog.Stream) bool {
 	return o.Incarnation == s.Incarnation && o.adopted != nil && o.adopted.At > s.Created
 }
 
+// precedes reports whether a writable stream of this cluster was promoted from this one.
+func (o *listedStream) precedes(s *catalog.Stream) bool {
+	// RabbitMQ has no timeline, so its mirrors keep the one that they began with.
+	return !s.Mirrored() && !o.succeeds(s) && s.Promotion.Timeline == cmp.Or(o.Timeline().ID, int64(s.Incarnation))
+}
+
 // canReuse reports whether a stream of this cluster can be the mirror. A mirror that the source has replaced
 // may hold messages that the source lacks.
 func (o *listedStream) canReuse(s *catalog.Stream) bool { return s.Mirrored() && !o.succeeds(s) }

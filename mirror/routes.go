@@ -49,6 +49,7 @@ type NewFeed struct {
 	Cert      string   `json:"from_cert,omitempty"`
 	Key       string   `json:"from_key,omitempty"`
 	Replace   bool     `json:"replace,omitempty"`
+	Force     bool     `json:"force,omitempty"` // follow a source that streams here were promoted from
 	DryRun    bool     `json:"dry_run,omitempty"`
 }
 
@@ -196,6 +197,9 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 			return nil, err
 		}
 	}
+	if err := refuseFormerSource(r.View, f, o); err != nil && !body.Force {
+		return nil, err
+	}
 	if body.DryRun {
 		f.Created = chunk.Timestamp(time.Now().UnixMilli())
 		feed := describeFeed(f)
@@ -234,6 +238,22 @@ func refuseReplacedSource(view *catalog.State, o *sourceListing) error {
 		own, exists := view.Stream(source.VHost, source.Name)
 		if exists && own.Incarnation == source.Incarnation && !source.succeeds(own) {
 			return fmt.Errorf("%w: this cluster is the source or has replaced it; create the feed on the other cluster", catalog.ErrUnsafe)
+		}
+	}
+	return nil
+}
+
+// refuseFormerSource keeps the live site from following the one that it has failed over from. The feed would bring
+// back deleted users, or put stale mirrors in the place of live streams.
+func refuseFormerSource(view *catalog.State, f *catalog.Feed, o *sourceListing) error {
+	if !f.All && !f.Replace {
+		return nil
+	}
+	for i := range o.streams {
+		source := &o.streams[i]
+		own, exists := view.Stream(source.VHost, source.Name)
+		if exists && source.precedes(own) && !view.Released(f, own.VHost, own.Name) {
+			return fmt.Errorf("%w: %q was promoted from this source, so this cluster is probably the newer one; create the feed on the other cluster, or add --force to go back to the source's state", catalog.ErrUnsafe, own.Name)
 		}
 	}
 	return nil

@@ -72,6 +72,7 @@ code is 8 if something is left out, such as a stream here that the source of --a
 	flags.StringVar(&s.feed.Match, "match", "", "regular expression for the names of streams and super streams (default: all)")
 	flags.StringArrayVar(&s.streams, "stream", nil, "a stream or super stream to follow, instead of --match; may be repeated")
 	flags.BoolVar(&s.feed.Replace, "replace", false, "keep an existing stream as NAME.before-failback, and mirror the source's; with --all, also adopt the definitions")
+	flags.BoolVar(&s.feed.Force, "force", false, "follow the source even if streams here were promoted from it, as after a drill")
 	flags.BoolVar(&s.feed.DryRun, "dry-run", false, "try the source and show its streams, and create nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s.feed.Name = args[0]

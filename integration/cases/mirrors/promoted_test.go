@@ -79,3 +79,15 @@ func TestPromoted_keepsMessagesBeyondMaxAge(t *testing.T) {
 	harness.Must(t, site.Call("POST", "/api/v1/streams/%2F/s/retention/run", nil, nil))
 	same(t, "the messages", int(describe(site, "s").Messages), 1)
 }
+
+func TestPromoted_doesNotFollowItsFormerSource(t *testing.T) {
+	t.Parallel()
+	a, b := partlyMoved(t)
+	b.Run("mirror promote dr --force")
+	for _, flags := range []string{"--all", "--all --replace", "--replace --stream orders", "--replace --stream other"} {
+		b.Expect(7, "was promoted from this source", "mirror create dr "+flags, from(a))
+	}
+	a.Run("mirror create back --all --replace --dry-run", from(b))
+	b.Run("mirror create dr --all --replace --force", from(a))
+	b.Await("orders", mirror.CaughtUp, 1)
+}
