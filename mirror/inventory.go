@@ -87,7 +87,7 @@ func (v *inventory) beginListing(now time.Time) (finish func(*sourceListing)) {
 }
 
 // limit returns the highest watermark that the streams without a mirror allow.
-func (v *inventory) limit(view *catalog.State, f *catalog.Feed, now time.Time) watermark {
+func (v *inventory) limit(view *catalog.State, now time.Time) watermark {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	limit := watermark{at: now}
@@ -97,7 +97,7 @@ func (v *inventory) limit(view *catalog.State, f *catalog.Feed, now time.Time) w
 	for name, created := range v.streams {
 		here, exists := view.Stream(name.vhost, name.name)
 		switch {
-		case exists && view.FeedOf(here) != nil, view.Released(f, name.vhost, name.name):
+		case exists && view.FeedOf(here) != nil:
 		case exists && !here.Mirrored(), now.Sub(created.before) > mirrorWithin:
 			limit.partial = true
 		default:

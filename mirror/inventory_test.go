@@ -8,7 +8,7 @@ import (
 )
 
 func TestInventory_limitsTheWatermarkWhileAStreamHasNoMirror(t *testing.T) {
-	view, feed := standby(t)
+	view, _ := standby(t)
 	var v inventory
 	at := func(second int64) time.Time { return time.Unix(second, 0) }
 	list := func(second int64, names ...string) {
@@ -20,7 +20,7 @@ func TestInventory_limitsTheWatermarkWhileAStreamHasNoMirror(t *testing.T) {
 	}
 	want := func(when string, second int64, limit watermark) {
 		t.Helper()
-		if got := v.limit(view, feed, at(second)); got != limit {
+		if got := v.limit(view, at(second)); got != limit {
 			t.Errorf("%s: the limit is %v, want %v", when, got, limit)
 		}
 	}
@@ -40,4 +40,11 @@ func TestInventory_limitsTheWatermarkWhileAStreamHasNoMirror(t *testing.T) {
 	want("it gets no mirror", 200, watermark{at: at(200), partial: true})
 	list(300, "s")
 	want("deleted", 300, watermark{at: at(300)})
+}
+
+func TestInventory_countsAnOrdinaryStreamAsUnmirrored(t *testing.T) {
+	v := inventory{streams: map[qualifiedName]inventoryEntry{{"/", "orders"}: {}}}
+	if !v.limit(auditedCluster(t), time.Now()).partial {
+		t.Error("the watermark claims to cover a stream that is no longer copied")
+	}
 }

@@ -160,7 +160,7 @@ func (s *source) unmirroredLimit(view *catalog.State, now time.Time) watermark {
 			finish(o)
 		}()
 	}
-	return s.inventory.limit(view, f, now)
+	return s.inventory.limit(view, now)
 }
 
 // gatherLags asks the leaders of some mirrors. It leaves out those that don't answer.
