@@ -115,7 +115,7 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 	for _, id := range slices.Sorted(maps.Keys(report)) {
 		stream, exists := view.Incarnation(id)
 		for _, c := range report[id].Consumers {
-			if !c.Ahead || !exists {
+			if !c.Ahead || !exists || c.Stored.Offset == lag.Exempt {
 				continue
 			}
 			h.OffsetsAhead++

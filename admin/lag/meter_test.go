@@ -286,10 +286,3 @@ func TestMeter_offsetAhead(t *testing.T) {
 		}
 	}
 }
-
-func TestMeter_anExemptPartitionIsNotAhead(t *testing.T) {
-	log := fakeLog{next: 22, offsets: []chunk.Offset{18446744073709551615}}
-	if new(Meter).Sample([]Stream{{Replica: &log}})[0].Consumers[0].Ahead {
-		t.Error("the highest offset counts as ahead")
-	}
-}

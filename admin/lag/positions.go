@@ -10,9 +10,6 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// exempt is the offset that operators store in a partition that a consumer should not read.
-const exempt = ^chunk.Offset(0)
-
 // positions lists each consumer once, by name and without its lag. Its stored offset counts first, then its
 // subscription. An expected consumer without either has the whole stream to read.
 func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
@@ -25,7 +22,7 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 		at := progress.Position(o.Offset)
 		list[i] = Consumer{
 			Name: o.Name, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
-			Ahead: o.Offset != tracking.AtStart && o.Offset != exempt && o.Offset > m.next && !m.Copying && o.Offset > end(),
+			Ahead: o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end(),
 		}
 	}
 	withOffset := Result{Consumers: list}

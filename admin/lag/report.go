@@ -51,3 +51,6 @@ type Consumer struct {
 	unread chunk.Offset // that message, if Messages is above 0
 	cache
 }
+
+// Exempt is the offset that operators store in a partition that a consumer should not read. It is ahead on purpose.
+const Exempt = 1<<64 - 1

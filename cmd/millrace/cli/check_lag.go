@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -99,7 +100,7 @@ func judgeLag(f *checkResult, list []readerLag, consumerName string, limits lagL
 		if level > 0 {
 			f.because(level, "%s on %s is %s behind, %s", l.Name, l.Stream, output.Plural(*l.Lag, "message"), ageText)
 		}
-		if l.Ahead {
+		if l.Ahead && l.Value != lag.Exempt {
 			f.because(checkWarning, "%s will skip new messages on %s, because its offset %d is beyond the end; move it with millrace tracking set", l.Name, l.Stream, l.Value)
 		}
 		expired += l.Expired

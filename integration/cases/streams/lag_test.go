@@ -169,6 +169,7 @@ func TestLag_offsetBeyondTheEnd(t *testing.T) {
 	r.Publish("orders", 22)
 	asked := c.Others(c.Leader("orders"))[0]
 	rig.WantCommand(t, asked, "tracking set orders level 22", 0, "") // some clients store the offset to read next
+	rig.WantCommand(t, asked, "tracking set orders exempt 18446744073709551615", 0, "")
 	rig.WantCommand(t, asked, "check lag", 0, "")
 	harness.Must(t, r.Conn.StoreOffset("app", "orders", 499))
 
@@ -180,7 +181,7 @@ func TestLag_offsetBeyondTheEnd(t *testing.T) {
 		t.Errorf("the alert's metric is %v: %v", count, err)
 	}
 	rows := rig.GetJSON[admin.Across[struct{ Readers []admin.TrackingEntry }]](t, asked, "/console/streams").Items[0].Readers
-	if len(rows) != 2 || !rows[0].Ahead || rows[1].Ahead {
+	if len(rows) != 3 || !rows[0].Ahead || rows[2].Ahead {
 		t.Errorf("the console has %+v", rows)
 	}
 	remedy.Run("tracking set orders app first --yes", "")
