@@ -182,8 +182,8 @@ func (b *broker) fillCache(with burst) {
 }
 
 // read reads the whole stream with a new subscription. Its CPU time includes the reader's, because
-// the kernel charges the sending of queued bytes to either side. Its time counts from the first
-// delivery, because Millrace holds that one back on purpose, for about as long as the whole read takes.
+// the kernel charges the sending of queued bytes to either side. Before the first delivery, only CPU time
+// counts as time: Millrace holds that one back on purpose, but a broker may also fill the socket before the reader runs.
 func (s *stream) read() cost {
 	s.reads++
 	request := wire.Append(nil, &wire.Subscribe{
@@ -193,9 +193,10 @@ func (s *stream) read() cost {
 	_, err := s.conn.Write(request)
 	check(s.t, err)
 	first := s.receive(keyDeliver, recordsAt, 1)
+	headStart := s.cpuSeconds(os.Getpid()) - before
 	begin := time.Now()
 	s.receive(keyDeliver, recordsAt, s.messages-first)
-	took := time.Since(begin).Seconds()
+	took := headStart + time.Since(begin).Seconds()
 	return cost{s.cpuSeconds(os.Getpid()) - before, took}
 }
 
