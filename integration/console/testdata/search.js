@@ -49,7 +49,7 @@ async function compareWithSort() {
       const got = (way === "older" ? pages.toReversed() : pages).flatMap((p) => p.messages);
       const want = logs.flatMap((log, i) => log.filter((m) => !query.match || m.hit).map((m) => `${i}:${m.offset}`));
       if (got.map((m) => `${m.stream}:${m.offset}`).sort().join() !== want.sort().join()) faults.push(`${name} ${round}: messages are missing or repeated`);
-      if (got.some((m, i) => m.timestamp_ms < got[i - 1]?.timestamp_ms)) faults.push(`${name} ${round}: the order is wrong`);
+      if (got.some((m, i) => i > 0 && (m.timestamp_ms - got[i - 1].timestamp_ms || m.stream - got[i - 1].stream) < 0)) faults.push(`${name} ${round}: the order is wrong`);
       if (pages.slice(0, -1).some((p) => p.messages.length !== Number(query.count))) faults.push(`${name} ${round}: a page is not full`);
     }
     append(random(80));

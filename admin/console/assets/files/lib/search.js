@@ -91,7 +91,8 @@ function joined({ earlier, ...lane }) {
 }
 
 /**
- * Merges the first messages of the lanes by time. Each lane keeps its order.
+ * Merges the first messages of the lanes by time. Each lane keeps its order. Within a millisecond, an earlier
+ * lane counts as older, so that a page is the same from both directions.
  * @param {Lane[]} lanes
  * @param {number} wanted
  * @param {1 | -1} direction
@@ -101,7 +102,8 @@ function merge(lanes, wanted, direction) {
   const rest = lanes.map((lane) => [...lane.found]);
   const shown = [];
   const earlier = (a, b) => (b.length > 0 && (a.length === 0 || direction * (b[0].timestamp_ms - a[0].timestamp_ms) < 0) ? b : a);
-  while (shown.length < wanted && rest.some((list) => list.length > 0)) shown.push(rest.reduce(earlier).shift());
+  const inTurn = direction > 0 ? rest : [...rest].reverse();
+  while (shown.length < wanted && rest.some((list) => list.length > 0)) shown.push(inTurn.reduce(earlier).shift());
   return { shown, rest };
 }
 
@@ -114,8 +116,10 @@ function merge(lanes, wanted, direction) {
 function unfinished(lanes, wanted, direction) {
   const last = merge(lanes, wanted, direction).shown[wanted - 1];
   const reached = (lane) => (lane.reachedMs === undefined ? -Number.MAX_VALUE : direction * lane.reachedMs);
-  const isOpen = (lane) => lane.left !== 0 && lane.found.length < wanted && (!last || reached(lane) < direction * last.timestamp_ms);
-  return lanes.filter((lane) => !lane.error && isOpen(lane)).sort((a, b) => reached(a) - reached(b) || a.searched - b.searched);
+  const lastLane = lanes.findIndex((lane) => lane.stream === last?.stream);
+  const precedesLast = (lane, i) => !last || (reached(lane) - direction * last.timestamp_ms || direction * (i - lastLane)) < 0;
+  const isOpen = (lane, i) => lane.left !== 0 && lane.found.length < wanted && precedesLast(lane, i);
+  return lanes.filter((lane, i) => !lane.error && isOpen(lane, i)).sort((a, b) => reached(a) - reached(b) || a.searched - b.searched);
 }
 
 /**
