@@ -3,7 +3,9 @@ package nettest
 import (
 	"fmt"
 	"net"
+	"runtime"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -50,6 +52,12 @@ func FreeAddress(t testing.TB) string {
 func (p *portPool) take() (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	// A child that is forked during the probe would keep the port open until its exec. On other systems, Listen
+	// may take this lock itself.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	for {
 		if p.next == p.end {
 			if err := p.claim(); err != nil {
