@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestClient_patienceCountsOnlyWhileMessagesWait(t *testing.T) {
+func TestClient_outageTimeoutCountsOnlyWhileMessagesWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newNode(t, "a")
 		c := node.client()
