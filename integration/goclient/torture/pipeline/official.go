@@ -200,3 +200,25 @@ func fileSink(ctx context.Context, a *app) error {
 		return untilClosed(s.ctx, reader.NotifyClose())
 	})
 }
+
+// groupSink relies on the broker to resume its group. It looks for a stored offset as the Java client does, but
+// always answers `next`, as the Python client does.
+func groupSink(ctx context.Context, a *app) error {
+	return a.withSession(ctx, func(s *officialSession) error {
+		listener := stream.NewSingleActiveConsumer(func(string, bool) stream.OffsetSpecification {
+			_, _ = s.env.QueryOffset(a.name, invoices)
+			return stream.OffsetSpecification{}.Next()
+		})
+		reader, err := s.env.NewConsumer(invoices, func(c stream.ConsumerContext, m *amqp.Message) {
+			offset := c.Consumer.GetOffset()
+			s.step(func() error {
+				a.process(m.GetData())
+				return c.Consumer.StoreCustomOffset(offset)
+			})
+		}, stream.NewConsumerOptions().SetConsumerName(a.name).SetManualCommit().SetSingleActiveConsumer(listener))
+		if err != nil {
+			return err
+		}
+		return untilClosed(s.ctx, reader.NotifyClose())
+	})
+}

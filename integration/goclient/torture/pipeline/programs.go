@@ -75,6 +75,7 @@ var programs = []program{
 	{name: "filter-sink", traits: sink | otherConsumer, region: "eu", run: reconnecting(amqpSink)},
 	{name: "next-sink", traits: sink | fromNext, run: ourSink},
 	{name: "late-sink", traits: sink | fromNext | late, run: ourSink},
+	{name: "group-sink", traits: sink | fromNext | otherConsumer, run: reconnecting(groupSink)},
 	{name: "away-sink", traits: sink | fromNext | away | otherConsumer, run: reconnecting(amqpSink)},
 }
 
