@@ -41,6 +41,8 @@ type LogStats struct {
 	StoredOffsetsPending int    `json:"stored_offsets_pending"` // to be written within the window
 	// StaleOffsetsEvicted counts the offsets that this replica has evicted as leader, after tracking.grace.
 	StaleOffsetsEvicted uint64 `json:"stale_offsets_evicted,omitempty"`
+	// Duplicates counts the entries that the replica has confirmed as leader without storing them.
+	Duplicates uint64 `json:"duplicates,omitempty"`
 	// PublishersForgotten counts the publishers that it has forgotten as leader, to free memory.
 	PublishersForgotten uint64 `json:"publishers_forgotten,omitempty"`
 	// TrackingBytes is the disk space of stored offsets, including the 96-byte barrier that
@@ -170,7 +172,7 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Gaps.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
-		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds, StaleOffsetsEvicted: s.StaleEvicted,
+		StoredOffsetsPending: s.PendingOffsets, WindowMS: s.WindowMilliseconds, StaleOffsetsEvicted: s.StaleEvicted, Duplicates: s.Duplicate,
 		Sequences: tracked.Publishers, SequencesMax: tracked.PublishersMax, SequencesEvicted: tracked.PublishersEvicted, PublishersForgotten: s.PublishersForgotten,
 		Bytes: Bytes{
 			User: uint64(log.UserBytes), Trailer: uint64(log.TrailerBytes), Delta: uint64(log.DeltaBytes), Snapshot: uint64(log.SnapshotBytes),

@@ -78,6 +78,7 @@ var streamMetrics = []streamMetric{
 	})},
 	{"stream_publishers_forgotten_total", "Unconnected publishers that this replica has forgotten as leader, because publisher names took too much of a node's memory.", single(func(f *LogStats) uint64 { return f.PublishersForgotten })},
 	{"stream_stale_offsets_evicted_total", "Stored offsets that this replica has evicted as leader, tracking.grace after retention passed them.", single(func(f *LogStats) uint64 { return f.StaleOffsetsEvicted })},
+	{"stream_duplicates_total", "Messages and sub-batches that this replica has confirmed as leader without storing them, because of their publishing ids.", single(func(f *LogStats) uint64 { return f.Duplicates })},
 	{"stream_tracking_pending", "Stored offsets that are not written yet.", single(func(f *LogStats) uint64 { return uint64(f.StoredOffsetsPending) })},
 	{"stream_tracking_bytes", "Bytes of the log that store consumer offsets and publisher sequences, by purpose.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return f.TrackingBytes }},

@@ -1682,6 +1682,8 @@ components:
               stream: {type: string}
               group: {type: string}
               digest: {type: integer}
+        late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
+        late: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
@@ -2046,6 +2048,7 @@ components:
         stored_offsets_max: {type: integer, description: above this limit the least recently stored is evicted}
         stored_offsets_evicted: {type: integer, description: because of that, since the start}
         publishers_forgotten: {type: integer, description: 'by this replica as leader, to free memory'}
+        duplicates: {type: integer, description: 'entries that this replica has confirmed as leader without storing them'}
         stale_offsets_evicted: {type: integer, description: 'by this replica as leader, after tracking.grace'}
         stored_offsets_pending: {type: integer, description: 'not written so far, at most for window_ms'}
         publisher_sequences_max: {type: integer}

@@ -63,6 +63,9 @@ type Health struct {
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
+	// LatePublishers counts the publishers that have lost messages to deduplication. Late has some of them.
+	LatePublishers int      `json:"late_publishers,omitempty"`
+	Late           []string `json:"late,omitempty"`
 
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
@@ -215,6 +218,12 @@ var nodeConditions = []condition[Health]{{
 		return because("connected consumers lose their offsets, because more names are in use than a stream may store", some(h.Crowded, h.CrowdedStreams))
 	},
 	remedy: "raise tracking.stored_offsets on all nodes, or stop the application that keeps inventing names; millrace tracking list STREAM shows them",
+}, {
+	kind: "ids_out_of_order", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("within the last hour, messages were confirmed as duplicates but not stored, because their publishing ids were out of order", some(h.Late, h.LatePublishers))
+	},
+	remedy: "resend them without a publisher name; then drop the name, or let the publisher count from 1 and resend failed messages before new ones",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {

@@ -108,7 +108,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
-		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, PollUsage: s.poller.Poll,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, LateID: s.lateID, PollUsage: s.poller.Poll,
 		History: func(i chunk.Incarnation) replication.History {
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)
@@ -250,4 +250,13 @@ func (s *storage) staleEvicted(stream chunk.Incarnation, consumerName string, ex
 
 func (s *storage) fileRestored(file string) {
 	s.log.Warn("a missing file of the node was written again; check whether another program removes files here", "file", file)
+}
+
+func (s *storage) lateID(stream chunk.Incarnation, publisherName string, id uint64) {
+	s.metadata.tell(func(c *cluster.Cluster) {
+		if entry, ok := c.View().Incarnation(stream); ok {
+			s.log.Warn("a message is confirmed but not stored, because its publishing id is out of order",
+				"stream", entry.Name, "vhost", entry.VHost, "reference", publisherName, "publishing_id", id)
+		}
+	})
 }

@@ -112,6 +112,9 @@ func (a *assembly) take(b *Batch) {
 	placed := false
 	for i := 0; i < len(b.IDs); {
 		if ref != nil && ref.isDuplicate(b.IDs[i]) {
+			if ref.isLate(b.IDs[i]) {
+				c.node.noteLate(c.stream.Incarnation, ref.name, b.IDs[i])
+			}
 			i++
 			c.counters.duplicates.Add(1)
 			continue

@@ -132,6 +132,7 @@ func (d *draft) append(b *Batch, i, j int) {
 	if ref == nil {
 		return
 	}
+	ref.noteGaps(b, i, j)
 	ref.seen = true
 	ref.last = b.IDs[j-1]
 	if !ref.building {

@@ -82,6 +82,8 @@ type Config struct {
 	// StaleEvicted is called for each stored offset that a leader evicts after Settings.Grace. expired
 	// counts the messages that its consumer has missed.
 	StaleEvicted func(stream chunk.Incarnation, reference string, expired uint64)
+	// LateID is called when a publisher enters Node.LatePublishers.
+	LateID func(stream chunk.Incarnation, publisherName string, id uint64)
 	// PollUsage asks all nodes which consumer names of a stream are in use, and must answer later. If it
 	// is nil, no name is in use.
 	PollUsage func(stream chunk.Incarnation, answer func(Usage))
@@ -103,6 +105,7 @@ type Node struct {
 	stopped    chan struct{} // see Stopped
 
 	publisherGrowth atomic.Int64 // see PublisherMemoryGrowth
+	late            latePublishers
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica

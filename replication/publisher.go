@@ -100,6 +100,10 @@ type sequenceState struct {
 	// building is set while last is in the chunk that is still being built. lsn is out of date
 	// until then.
 	building bool
+	// gaps has some of the ids below last that were skipped. A sub-batch has one id for many
+	// messages, so its publisher gets none.
+	gaps            []idGap
+	sendsSubBatches bool
 }
 
 // load reads the reference's sequence from the log's tracking, once.
