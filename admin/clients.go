@@ -63,6 +63,8 @@ type Consumer struct {
 	// Filter has the filter values, up to 256 bytes. Consumed counts their matches, and Skipped the other messages.
 	Filter  string `json:"filter,omitempty"`
 	Skipped uint64 `json:"skipped,omitempty"`
+	// ImpliedReference is set for a subscription without a name, if its connection uses one stored offset of the stream.
+	ImpliedReference string `json:"implied_reference,omitempty"`
 	// Source is the node whose replica it reads. It is empty while its node looks for one.
 	Source string `json:"source,omitempty"`
 	// Only AMQP consumers have these. Their reference is the consumer tag.
@@ -148,6 +150,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,
 				Channel: s.Channel, Prefetch: s.Prefetch, Source: s.Source, Filter: s.Filter, Skipped: s.Skipped, OldestUnacked: s.OldestUnacked,
 			}
+			out.ImpliedReference = when(out.Reference == "", s.ConsumerName)
 			if s.Offset >= 0 {
 				out.Offset = new(uint64(s.Offset))
 			}

@@ -2434,6 +2434,7 @@ components:
         source: {type: string, description: 'the node whose replica it reads; missing while its node looks for one'}
         channel: {type: integer, description: of an AMQP consumer}
         prefetch: {type: integer, description: of an AMQP consumer}
+        implied_reference: {type: string, description: 'of a subscription without a name: the one stored offset that its connection uses'}
         oldest_unacked_offset: {type: integer, description: of an AMQP consumer}
         filter: {type: string, description: 'its filter values and expression, up to 256 bytes; consumed counts the matches'}
         skipped: {type: integer, description: messages that the filter has left out}

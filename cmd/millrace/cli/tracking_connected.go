@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -30,7 +31,13 @@ func (g *connectedGuard) check(ctx context.Context, q *vhostCall, stream string,
 			streams = append(streams, p.Name)
 		}
 	}
-	if g.force || !q.isSubscribed(ctx, streams, name) {
+	if g.force {
+		return nil
+	}
+	if names := q.subscribedNames(ctx, streams); !names[name] {
+		if names[""] {
+			q.note("a subscription without a name reads %q; if that is %q, stop it and repeat this command, because its next store undoes the change", stream, name)
+		}
 		return nil
 	}
 	select {
@@ -38,7 +45,7 @@ func (g *connectedGuard) check(ctx context.Context, q *vhostCall, stream string,
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if !q.isSubscribed(ctx, streams, name) {
+	if !q.subscribedNames(ctx, streams)[name] {
 		return nil
 	}
 	return terminal.Fail(terminal.Conflict, "the consumer %q is connected", name).
@@ -46,11 +53,15 @@ func (g *connectedGuard) check(ctx context.Context, q *vhostCall, stream string,
 		Suggest("stop the consumer first", "--force    if it is stuck and stores nothing; restart it afterwards")
 }
 
-// isSubscribed reports false if the look-up fails, so that a node that is down does not block the change.
-func (q *vhostCall) isSubscribed(ctx context.Context, streams []string, name string) bool {
+// subscribedNames finds none if the look-up fails, so that a node that is down does not block the change.
+func (q *vhostCall) subscribedNames(ctx context.Context, streams []string) map[string]bool {
 	var all admin.Across[admin.Consumer]
 	_ = q.Call(ctx, "GET", "/api/v1/consumers", nil, &all)
-	return slices.ContainsFunc(all.Items, func(c admin.Consumer) bool {
-		return c.VHost == q.vhost && c.Reference == name && slices.Contains(streams, c.Stream)
-	})
+	names := map[string]bool{}
+	for _, c := range all.Items {
+		if c.VHost == q.vhost && slices.Contains(streams, c.Stream) {
+			names[cmp.Or(c.Reference, c.ImpliedReference)] = true
+		}
+	}
+	return names
 }

@@ -66,3 +66,20 @@ func TestStatus_reportsAGroupWithDifferentFilters(t *testing.T) {
 	}
 	rig.AwaitProblem(t, cluster.Nodes[2], "filters_differ").Run("consumer list", "total > 1")
 }
+
+func TestTrackingSet_noticesASubscriptionWithoutAName(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\nb\n"), "publish", "orders").Finish().Want(0)
+	conn, err := client.Dial(t.Context(), client.Config{Addr: site.Stream, Properties: map[string]string{wire.PropertyExtensions: "false"}})
+	harness.Must(t, err)
+	defer conn.Close()
+	_, err = conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}})
+	harness.Must(t, err)
+	site.Expect(0, "without a name", "tracking set orders billing 0")
+
+	_, err = conn.QueryOffset(t.Context(), "billing", "orders")
+	harness.Must(t, err)
+	site.Expect(terminal.Conflict, "--force", "tracking set orders billing 1")
+}
