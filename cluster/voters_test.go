@@ -3,7 +3,10 @@ package cluster
 import (
 	"testing"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
 )
 
 // A removal that is under way does not end while it would cost the metadata its
@@ -32,4 +35,32 @@ func TestRemoveDeparted_keepsTheMajority(t *testing.T) {
 			return !member
 		})
 	})
+}
+
+// Nodes without replicas depart at the same moment, and together they are a majority.
+func TestRemove_aMajorityAtOnce(t *testing.T) {
+	t.Parallel()
+	for _, leaving := range []int{3, 4} {
+		inVirtualTime(t, func(t *testing.T) {
+			sites := newTestbed(t).gather("n1", "n2", "n3", "n4", "n5")
+			voting(t, sites, 5, 0)
+			leader := leaderOf(t, sites)
+			leader.raft.Subscribe(func([]catalog.Change) {
+				for _, s := range leader.raft.Instance().GetConfiguration().Configuration().Servers {
+					if _, member := leader.View().Node(protocol.NodeID(s.ID)); !member && s.Suffrage == raft.Voter {
+						t.Errorf("%s loses its links while it has a vote", s.ID)
+					}
+				}
+			})
+			var names []protocol.NodeID
+			for _, s := range others(sites, leader)[:leaving] {
+				names = append(names, s.name)
+			}
+			if err := leader.Members().Remove(within(t), names...); err != nil {
+				t.Fatal(err)
+			}
+			eventually(t, leader.Cluster, "the nodes are removed", func(v *catalog.State) bool { return v.NodeCount() == 5-leaving })
+			voting(t, append(others(sites, leader)[leaving:], leader), 5-leaving, 0)
+		})
+	}
 }

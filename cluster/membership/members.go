@@ -264,12 +264,11 @@ func (m *Members) FinishRemovals(ctx context.Context) {
 			_ = m.transferHere(ctx, "") // the next leader removes it
 			return
 		}
-		// Other nodes may have failed since Remove checked this. A removed node loses its
-		// connections, so it stops voting even while raft still lists it.
+		// Other nodes may have failed since Remove checked this.
 		if catalog.MajorityWithout(votersOf(m.servers()), node, m.c.Presence.Reachable) != nil {
 			continue
 		}
-		switch err := m.c.Raft.Do(ctx, &catalog.RemoveNode{ID: node}); {
+		switch err := m.endMembership(ctx, node); {
 		case err == nil:
 			m.c.Log.Info("a node was removed", "node", node)
 		case ctx.Err() != nil:
@@ -279,4 +278,15 @@ func (m *Members) FinishRemovals(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// endMembership takes a node's vote away first. A removed node loses its connections, so raft could lack the
+// quorum to drop it afterwards.
+func (m *Members) endMembership(ctx context.Context, node protocol.NodeID) error {
+	if slices.Contains(votersOf(m.servers()), node) {
+		if err := m.c.Raft.With(ctx, voterChange{demote, node}.apply); err != nil {
+			return err
+		}
+	}
+	return m.c.Raft.Do(ctx, &catalog.RemoveNode{ID: node})
 }
