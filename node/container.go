@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"net/netip"
 	"os"
@@ -30,11 +31,27 @@ func resolveAutoHost(c *config.Config, hostName string) bool {
 	return !c.Clustered() && specificHost(c.StreamAddr) == "" && engineHostName.MatchString(hostName)
 }
 
+// checkRabbitVolume notices a deployment in which only RabbitMQ's image was replaced.
+func checkRabbitVolume(c *config.Config) error {
+	volume := c.Image.RabbitData
+	if _, err := os.Stat(volume); err != nil || strings.HasPrefix(c.DataDir+"/", volume+"/") {
+		return nil
+	}
+	return fmt.Errorf("a volume is mounted at %s, but the node keeps its data in %s, which may vanish with the container; "+
+		"mount an empty volume there, and RabbitMQ's files at any other path", volume, c.DataDir)
+}
+
 // inspectContainer adapts the advertised address to a container. It runs before anything reads
 // advertised.host.
 func (n *Node) inspectContainer(context.Context) error {
 	if ignored := n.config.Image.Ignored; len(ignored) > 0 {
 		n.log.Warn("these settings of RabbitMQ have no effect; millrace server --help lists ours", "variables", strings.Join(ignored, " "))
+	}
+	if err := checkRabbitVolume(&n.config); err != nil {
+		if _, missing := identityFile(n.config.DataDir); missing != nil && !n.config.Image.Development {
+			return err
+		}
+		n.log.Warn(err.Error())
 	}
 	hostName, _ := os.Hostname() // takePorts reports the error, if it needs the name
 	if !resolveAutoHost(&n.config, hostName) {

@@ -14,6 +14,8 @@ const AutoHost = "auto"
 // Image is what a node in the container image learns from its environment, apart from settings.
 type Image struct {
 	Development bool
+	// RabbitData is where RabbitMQ's image keeps its data. That folder exists only if a volume is mounted there.
+	RabbitData string
 	// LacksPassword means that only RABBITMQ_DEFAULT_USER is set. That stops a new cluster, but not an existing one.
 	LacksPassword bool
 	Ignored       []string // the names of RabbitMQ's variables that have no effect
@@ -44,6 +46,7 @@ func (l *layers) readImage(environ []string) (image Image) {
 		return Image{}
 	}
 	image.Development = kind == "development"
+	image.RabbitData = "/var/lib/rabbitmq"
 	own, _ := l.over(Config{}) // the caller reports wrong values
 	_, ownPassword := own.FirstAdministrator()
 	_, hasUser := rabbit["bootstrap.admin_user"]
