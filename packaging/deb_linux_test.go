@@ -177,6 +177,10 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 
 	m.uid = "0"
 	m.gid = "0"
+	contains(t, read(t, m.root+settingsPath), "data.dir")
+	if strings.Contains(m.run("dpkg", "--status", "millrace"), settingsPath) {
+		t.Error("the settings are a conffile, so an upgrade would stop at a question")
+	}
 	m.write(settingsPath, "# edited\n", 0o644)
 	// From here on, the package's scripts find a systemd that records their calls.
 	m.run("mkdir", "-p", "/run/systemd/system")

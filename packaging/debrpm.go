@@ -39,7 +39,12 @@ func (r *release) packageContents(format string, p platform) (contents files.Con
 	add(files.TypeFile, r.binary(p), "/usr/bin/millrace", 0o755)
 	add(files.TypeFile, filepath.Join(r.work, "millrace.service"), "/usr/lib/systemd/system/millrace.service", 0o644)
 	add(files.TypeDir, "", "/etc/millrace", 0o755)
-	add(files.TypeConfigNoReplace, filepath.Join(r.work, "millrace.toml"), "/etc/millrace/millrace.toml", 0o644)
+	if settings := filepath.Join(r.work, "millrace.toml"); format == "deb" {
+		// postinstall.sh copies it. For a conffile, dpkg would stop each upgrade to ask which version to keep.
+		add(files.TypeFile, settings, "/usr/share/millrace/millrace.toml", 0o644)
+	} else {
+		add(files.TypeConfigNoReplace, settings, "/etc/millrace/millrace.toml", 0o644)
+	}
 	add(files.TypeConfigNoReplace, "linux/needrestart.conf", "/etc/needrestart/conf.d/millrace.conf", 0o644)
 	add(files.TypeDir, "", "/usr/share/doc/millrace", 0o755)
 	add(files.TypeFile, filepath.Join(r.work, "licences", "NOTICE"), "/usr/share/doc/millrace/copyright", 0o644)

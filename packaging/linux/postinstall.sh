@@ -8,6 +8,9 @@ getent group millrace >/dev/null || groupadd --system millrace
 getent passwd millrace >/dev/null ||
   useradd --system --gid millrace --home-dir /var/lib/millrace --no-create-home --shell /usr/sbin/nologin millrace
 [ -e /var/lib/millrace ] || install -d -o millrace -g millrace -m 0700 /var/lib/millrace
+if [ "$1" = configure ] && [ ! -e /etc/millrace/millrace.toml ]; then
+  install -m 0644 /usr/share/millrace/millrace.toml /etc/millrace/
+fi
 
 if [ -d /run/systemd/system ]; then
   systemctl daemon-reload || true

@@ -5,7 +5,7 @@ set -e
 
 # The unit is gone by now, so systemctl can't disable it.
 if [ "$1" = purge ]; then
-  rm -f /etc/systemd/system/*.wants/millrace.service
+  rm -f /etc/systemd/system/*.wants/millrace.service /etc/millrace/millrace.toml
 fi
 
 if [ -d /run/systemd/system ]; then
