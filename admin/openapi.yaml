@@ -1684,6 +1684,7 @@ components:
               digest: {type: integer}
         late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
         late: {type: array, items: {type: string}, description: some of them}
+        split: {type: string, description: 'a node that should be in this cluster, and is in another'}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}

@@ -21,6 +21,7 @@ type Health struct {
 	Removed     bool   `json:"removed,omitempty"`      // the node has left its cluster
 	Waiting     string `json:"waiting,omitempty"`      // what the start is waiting for
 	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
+	Split       string `json:"split,omitempty"`        // a node that should be in this cluster, and is in another
 	Stale       bool   `json:"stale,omitempty"`        // the node may lack definitions that the others have
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
@@ -160,6 +161,11 @@ var nodeConditions = []condition[Health]{{
 		return when(h.Stale, "it is stale and serves no clients, because it can't reach the metadata's leader or applies its changes too slowly")
 	},
 	remedy: "repair the network between NODE and the metadata's leader, or the disk of NODE; it serves again once it has caught up",
+}, {
+	kind: "cluster_split", level: LevelCritical,
+	text: func(h *Health) string { return because("clients may reach two separate clusters", h.Split) },
+	remedy: "export the streams of the node that has founded a cluster by mistake, set its join list, and start it with an empty data directory; " +
+		"if both clusters are intended, correct the join list, or remove the member whose address is taken",
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },

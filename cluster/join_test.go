@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
@@ -153,6 +154,15 @@ func TestJoin_anotherCluster(t *testing.T) {
 		}
 		if _, stranger := a.View().Node("b"); stranger {
 			t.Error("a knows b")
+		}
+		time.Sleep(time.Minute)
+		if a.Members().Split() == "" || b.Members().Split() == "" {
+			t.Errorf("the split is reported as %q and %q", a.Members().Split(), b.Members().Split())
+		}
+		b.stop()
+		time.Sleep(time.Minute)
+		if split := a.Members().Split(); split != "" {
+			t.Errorf("the report outlasts the other node: %s", split)
 		}
 		half := w.site("half")
 		text, _ := json.Marshal(identity.Identity{Format: 1, Node: "half", Disk: "d", Cluster: id, Joining: true, Together: true})

@@ -97,6 +97,7 @@ type peers struct {
 	entered    atomic.Bool // this node has been admitted and has caught up
 	forgotten  atomic.Bool // this node was leaving, and the others no longer know it
 	neighbours neighbours
+	split      lastSplit
 }
 
 func (p *peers) introduce() introduction {
@@ -169,6 +170,7 @@ func (p *peers) ask(ctx context.Context, node protocol.NodeID, request []byte) (
 func (p *peers) checkCaller(ctx context.Context, other introduction) error {
 	mine := p.Identity.Get()
 	if other.Cluster != "" && mine.Cluster != "" && other.Cluster != mine.Cluster {
+		p.split.note(other)
 		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)
 	}
 	if other.Node == mine.Node {
