@@ -223,6 +223,8 @@ func TestTemplates_upgradeWithAPodDown(t *testing.T) {
 		{"down down down", restart, false},
 		{"down ready ready", "replicas: 4", false},
 		{"down ready ready", restart + "\nupgradeWhileDown: true", false},
+		{"down ready ready", restart + "\nupgradeWhileDown: 3", false},
+		{"down ready ready", restart + "\nupgradeWhileDown: 2", true}, // left by --reuse-values
 	} {
 		_, err := installation{values: row.values, cluster: running(t, strings.Fields(row.states)...)}.run(t, "*.yaml")
 		if (err != nil) != row.refused || err != nil && !strings.Contains(err.Error(), "is not ready") {

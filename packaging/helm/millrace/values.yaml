@@ -62,7 +62,8 @@ stop:
   # How long it may then take to hand its leaders over.
   drainSeconds: 45
 
-# An upgrade is refused if it would stop a pod while another one is down. This allows it.
+# An upgrade is refused if it would stop a pod while another one is down. The refusal names a
+# revision; that number allows the one upgrade. true allows all, also later ones with --reuse-values.
 upgradeWhileDown: false
 
 # With "required", each pod needs a machine of its own. "preferred" lets pods share one.

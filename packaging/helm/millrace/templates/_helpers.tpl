@@ -142,7 +142,7 @@ labels:
   {{- if not (include "millrace.ready" (list $top $pod)) }}
     {{- $down = $pod }}
   {{- else if $down }}
-    {{- fail (printf "%s is not ready, and this upgrade would stop %s too. Bring it back first, or add --set upgradeWhileDown=true" $down $pod) }}
+    {{- fail (printf "%s is not ready, and this upgrade would stop %s too. Bring it back first, or add --set upgradeWhileDown=%d" $down $pod $top.Release.Revision) }}
   {{- end }}
 {{- end }}
 {{- end }}

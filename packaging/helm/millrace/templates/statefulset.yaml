@@ -5,7 +5,8 @@
 {{- $size := .Values.storage.size -}}
 {{- include "millrace.checkSurplus" (list . $running) -}}
 {{- if $running }}
-  {{- if and (ne (sha256sum $pod) (dig "metadata" "annotations" "millrace/pod-checksum" "" $running)) (not .Values.upgradeWhileDown) }}
+  {{- $allowed := has (toString .Values.upgradeWhileDown) (list "true" (toString .Release.Revision)) }}
+  {{- if and (ne (sha256sum $pod) (dig "metadata" "annotations" "millrace/pod-checksum" "" $running)) (not $allowed) }}
     {{- include "millrace.checkPods" (list . $running) }}
   {{- end }}
   {{- /* Kubernetes refuses any change of the claims' template. The notes say how to grow the claims. */}}
