@@ -2,7 +2,9 @@
 # the image's version. Load the image, and then run:
 #   echo "CLUSTER_SECRET=$(openssl rand -hex 32)" > .env
 #   echo "ADMIN_PASSWORD=$(openssl rand -hex 16)" >> .env
+#   echo "COMPOSE_PROJECT_NAME=millrace-$(pwd | cksum | cut -d' ' -f1)" >> .env
 #   docker compose up --wait
+# Folders with the same project name share their containers and volumes. Without the variable, it is this one.
 name: millrace
 
 x-node: &node

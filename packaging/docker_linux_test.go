@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/http/httptest"
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/google/go-containerregistry/pkg/registry"
@@ -71,6 +72,10 @@ func TestDocker_compose(t *testing.T) {
 	s.run(fillOrders)
 	s.run("./millrace check advertised")
 
+	variables, _, _ := strings.Cut(guide(t, "install.md", "docker compose up"), "docker compose up")
+	s.run("mkdir copy; cp compose.yaml copy; cd copy\n" + variables + "docker compose down --volumes")
+	s.run(checkOrders)
+
 	s.run("docker compose down; echo " + documented(t, "install.md", "`(COMPOSE_FILE=.*?)`") + " >>.env; docker compose up --wait")
 	s.run(checkOrders)
 	for port := 5672; port <= 5674; port++ {
@@ -80,7 +85,7 @@ func TestDocker_compose(t *testing.T) {
 	}
 
 	s.run("echo " + documented(t, "install.md", "`(ADVERTISED_HOST=.*?)`") + " >>.env; docker compose up --wait")
-	s.run("docker run --rm --network millrace_default --env MILLRACE_USER --env MILLRACE_PASSWORD localhost/millrace:" + versionOf(t) +
+	s.run(". ./.env; docker run --rm --network ${COMPOSE_PROJECT_NAME}_default --env MILLRACE_USER --env MILLRACE_PASSWORD localhost/millrace:" + versionOf(t) +
 		" consume orders --stream n1:5552 | cmp - <(seq 1000)")
 }
 
