@@ -84,7 +84,7 @@ var statuses = []struct {
 	try    string
 }{
 	{errNoCredentials, http.StatusUnauthorized, "no_credentials", "send a user and password (basic authentication)"},
-	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check the user and password; guest may log in only from loopback"},
+	{errBadCredentials, http.StatusUnauthorized, "bad_credentials", "check the user and password; guest may log in only from loopback; a changed bootstrap password has no effect, so see millrace user reset --help"},
 	{errLoopbackLogin, http.StatusUnauthorized, "loopback_only", "log in as another user, or on the node's own machine"},
 	{errLimitedLogin, http.StatusUnauthorized, "too_many_guesses", "wait for a minute and log in with the right password"},
 	{tokens.ErrExpired, http.StatusUnauthorized, "token_expired", "get a new token from the issuer"},
@@ -139,7 +139,7 @@ var statuses = []struct {
 	{ErrBadQuery, http.StatusBadRequest, "bad_argument", "see /api/v1/openapi.yaml"},
 	{ErrNotLed, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{cluster.ErrNoLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},
-	{errNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more"},
+	{errNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more; if most nodes are lost for good, see millrace cluster recover --help"},
 	{errUsageUnknown, http.StatusConflict, "usage_unknown", "try again when all nodes in millrace cluster members are up, or delete single offsets with millrace tracking delete"},
 	{ErrSilent, http.StatusGatewayTimeout, "node_silent", "see millrace cluster members; another replica of the stream answers with --node"},
 	{hosting.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
