@@ -72,7 +72,7 @@ func (in installation) run(t *testing.T, pattern string) (string, error) {
 	values = overlay(overlay(values, parse(t, "{image: {repository: localhost/millrace}, clusterSecret: cluster}")), parse(t, in.values))
 	top := object{
 		"Values": values, "Chart": object{"AppVersion": versionMark},
-		"Release": object{"Name": cmp.Or(in.release, "millrace"), "Namespace": "shop", "Service": "Helm"},
+		"Release": object{"Revision": 3, "Name": cmp.Or(in.release, "millrace"), "Namespace": "shop", "Service": "Helm"},
 	}
 	files, _ := filepath.Glob(dir + "templates/" + pattern)
 	var all []string
