@@ -335,3 +335,26 @@ func TestJoin_newcomerThatWasRemoved(t *testing.T) {
 		}
 	})
 }
+
+// The first node of a grown cluster has no join list.
+func TestJoin_founderReturnsWithAnEmptyDisk(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3")
+		voting(t, sites, 3, 0)
+		sites[0].stop()
+		sites[0].wipe()
+		if err := sites[0].open(within(t), sites[0].testbed.listen(sites[0].addr), Joins{Expect: 1}); err != nil {
+			t.Fatal(err)
+		}
+		if sites[0].ID() != sites[1].ID() {
+			t.Fatal("the node has founded a second cluster")
+		}
+		voting(t, sites, 3, 0)
+		for _, s := range sites {
+			if split := s.Members().Split(); split != "" {
+				t.Errorf("%s reports: %s", s.name, split)
+			}
+		}
+	})
+}

@@ -36,6 +36,11 @@ const (
 // FindCluster waits until the node has a cluster: the one it is a member of, one that admits
 // it, or one that it founds.
 func (l *Local) FindCluster(ctx context.Context) error {
+	if id := l.Identity.Get(); l.Network != nil && id.Founding && l.Joins.Alone() {
+		if err := l.joinIfMissed(ctx); err != nil {
+			return err
+		}
+	}
 	switch id := l.Identity.Get(); {
 	case l.Network == nil && (id.Joining || id.Together):
 		return fmt.Errorf("%w: node %q is one of several and has no way to talk to them; give it cluster.secret_file or node.tls.cert",

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -56,8 +57,9 @@ type Config struct {
 // Local is this node's own membership.
 type Local struct {
 	*Config
-	peers   *peers
-	members *Members
+	peers    *peers
+	members  *Members
+	missedBy atomic.Pointer[introduction] // the last node that has called this one as its missing member
 
 	advancing sync.Mutex // keeps gap in step with Generations
 	skipped   skippedGenerations
@@ -78,14 +80,22 @@ func New(config Config) (*Local, *Members) {
 func (l *Local) CheckCertificate() error {
 	cluster, err := l.Network.Certified()
 	switch id := l.Identity.Get(); {
-	case err != nil || cluster == "" || id.Cluster == "" || id.Cluster == cluster:
+	case err != nil || cluster == "":
 		return err
 	case id.Founding:
 		return l.Identity.Change(func(id *identity.Identity) { id.Cluster = cluster })
 	default:
-		return fmt.Errorf("%w: node %q is of cluster %s, its certificate of %s; issue one for its cluster (millrace cert issue)",
-			metaraft.ErrOtherCluster, id.Node, id.Cluster, cluster)
+		return CheckCertified(id, cluster)
 	}
+}
+
+// CheckCertified refuses the cluster that a certificate names, unless a node with that identity may be in it.
+func CheckCertified(id identity.Identity, cluster string) error {
+	if cluster == "" || id.Cluster == "" || id.Cluster == cluster || id.Founding {
+		return nil
+	}
+	return fmt.Errorf("%w: node %q is of cluster %s, its certificate of %s; issue one with millrace cert issue --cluster %[3]s",
+		metaraft.ErrOtherCluster, id.Node, id.Cluster, cluster)
 }
 
 // self is this node as the catalog should list it.

@@ -121,6 +121,9 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	if q.Me.Boot == l.peers.boot {
 		return response{}, nil // this process has dialed its own address
 	}
+	if q.Missed == l.Node {
+		l.missedBy.Store(&q.Me)
+	}
 	if err := l.peers.checkCaller(ctx, q.Me); err != nil {
 		if l.peers.neighbours.mayLog() {
 			l.Log.Warn("a node was turned away", "node", q.Me.Node, "address", q.Me.Address, "error", err)

@@ -55,6 +55,8 @@ type question struct {
 	Ask  string           `json:"ask"`
 	Me   introduction     `json:"me"`
 	Join *catalog.PutNode `json:"join,omitempty"`
+	// Missed is the member that the asker expects at this address, and has no link to.
+	Missed protocol.NodeID `json:"missed,omitempty"`
 }
 
 type response struct {
@@ -170,7 +172,9 @@ func (p *peers) ask(ctx context.Context, node protocol.NodeID, request []byte) (
 func (p *peers) checkCaller(ctx context.Context, other introduction) error {
 	mine := p.Identity.Get()
 	if other.Cluster != "" && mine.Cluster != "" && other.Cluster != mine.Cluster {
-		p.split.note(other)
+		if other.Member && p.entered.Load() {
+			p.split.note(other)
+		}
 		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)
 	}
 	if other.Node == mine.Node {
