@@ -9,6 +9,8 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication/link"
 )
@@ -23,9 +25,20 @@ import (
 func checkKeys(c config.Config) error {
 	_, err := loadCertificates(c, hclog.NewNullLogger())
 	if s := newPeerSecurity(c, hclog.NewNullLogger()); s != nil {
-		err = errors.Join(err, s.load())
+		err = errors.Join(err, s.load(), checkCertifiedCluster(s, c.DataDir))
 	}
 	return err
+}
+
+// checkCertifiedCluster compares a node's certificate with its data directory, if it has both.
+func checkCertifiedCluster(s *peerSecurity, dir string) error {
+	id, errID := identity.Load(dir)
+	pair, _, errPair := s.Certificate()
+	if errID != nil || errPair != nil || pair == nil {
+		return nil
+	}
+	cluster, err := link.ClusterIn(pair, id.Node)
+	return errors.Join(err, membership.CheckCertified(id, cluster))
 }
 
 // describeKeys lists the certificates that the node presents.

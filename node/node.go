@@ -121,6 +121,9 @@ func (n *Node) takePorts(context.Context) (err error) {
 		}
 	}
 	n.config.ExpandNodeName()
+	if c := &n.config; n.certificates != nil && c.AdvertisedHost == "" && c.AdvertisedTLSHost == "" {
+		c.AdvertisedTLSHost = n.ports.remoteTLSHost(c.StreamTLSAddr, n.certificates.current().leaf)
+	}
 	return n.ports.Advertise(&n.config)
 }
 

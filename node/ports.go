@@ -3,6 +3,7 @@ package node
 import (
 	"cmp"
 	"context"
+	"crypto/x509"
 	"fmt"
 	"net"
 	"os"
@@ -155,6 +156,16 @@ func (l *portSet) Advertise(c *config.Config) (err error) {
 		c.AdvertisedTLSPort = cmp.Or(c.AdvertisedTLSPort, portNumber(l.StreamTLS[0]))
 	}
 	return nil
+}
+
+// remoteTLSHost returns the host for TLS clients if the plain port's host is of no use to them, or "".
+func (l *portSet) remoteTLSHost(tlsAddr string, certificate *x509.Certificate) string {
+	hostName, _ := os.Hostname()
+	host := cmp.Or(specificHost(tlsAddr), hostName)
+	if slices.ContainsFunc(l.Stream, exposed) || !slices.ContainsFunc(l.StreamTLS, exposed) || certificate.VerifyHostname(host) != nil {
+		return ""
+	}
+	return host
 }
 
 // Exposed reports whether any port is open beyond loopback.

@@ -69,7 +69,7 @@ func (m *Mux) credentials() (c credentials, err error) {
 	}
 	c.cluster = m.belongs()
 	if c.cluster == "" && c.cert != nil {
-		c.cluster, err = clusterIn(c.cert, m.config.Node)
+		c.cluster, err = ClusterIn(c.cert, m.config.Node)
 	}
 	return c, err
 }

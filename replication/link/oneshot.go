@@ -107,11 +107,11 @@ func (m *Mux) Certified() (string, error) {
 	if err != nil || c.cert == nil {
 		return "", err
 	}
-	return clusterIn(c.cert, m.config.Node)
+	return ClusterIn(c.cert, m.config.Node)
 }
 
-// clusterIn returns the cluster that a node's certificate names.
-func clusterIn(cert *tls.Certificate, node protocol.NodeID) (string, error) {
+// ClusterIn returns the cluster that a node's certificate names.
+func ClusterIn(cert *tls.Certificate, node protocol.NodeID) (string, error) {
 	_, others := nodesIn(cert.Leaf, "")
 	for _, cluster := range others {
 		if nodes, _ := nodesIn(cert.Leaf, cluster); slices.Contains(nodes, node) {
