@@ -1727,6 +1727,7 @@ components:
         safe: {type: boolean, description: metadata and all streams would keep their quorum}
         metadata: {type: string, description: why the metadata could not change any more}
         streams: {type: array, items: {type: string}, description: 'NAME: why it would be without a quorum in sync'}
+        restart: {type: string, description: why the node could not come back}
         checked: {type: integer, description: streams that have a replica there}
     Joining:
       type: object

@@ -17,6 +17,7 @@ type StopCheck struct {
 	Metadata string   `json:"metadata,omitempty"` // why the metadata would lose its majority
 	Streams  []string `json:"streams"`            // the streams that would lose theirs, with reasons
 	Checked  int      `json:"checked"`            // the number of streams with a replica on the node
+	Restart  string   `json:"restart,omitempty"`  // why the node could not come back
 }
 
 // stopCheck counts only the nodes and replicas that are known to work.
@@ -28,11 +29,8 @@ func (a clusterAPI) stopCheck(r *Request) (any, error) {
 	seen := a.health.collect()
 	unfit := unfitNodes(seen)
 	check := StopCheck{Node: node, Streams: []string{}, Metadata: metadataWithout(seen.Cluster, node, unfit)}
-	for _, h := range seen.Nodes {
-		if h.DiskLevel == levelAlarm && unfit[h.Node] == "" {
-			unfit[h.Node] = "its disk is nearly full" // this affects streams, but not the metadata
-		}
-	}
+	check.Restart = restartObstacle(seen.Nodes, node)
+	addFullDisks(unfit, seen.Nodes) // that affects streams, but not the metadata
 	var affected []*catalog.Stream
 	for stream := range a.cluster.View().Streams() {
 		if votes(stream, node) {
@@ -45,8 +43,32 @@ func (a clusterAPI) stopCheck(r *Request) (any, error) {
 		}
 	}
 	check.Checked = len(affected)
-	check.Safe = check.Metadata == "" && len(check.Streams) == 0
+	check.Safe = check.Metadata == "" && check.Restart == "" && len(check.Streams) == 0
 	return check, nil
+}
+
+// restartObstacle returns why a node could not start again or link to the others, or "".
+func restartObstacle(nodes []Health, node string) string {
+	for _, h := range nodes {
+		switch {
+		case h.Node == node && h.Keys.Unloadable != "":
+			return because("it could not start again", h.Keys.Unloadable)
+		case h.Node == node && len(h.Keys.Mismatched) > 0, slices.Contains(h.Keys.Mismatched, node):
+			return "its secret or certificates don't match another node's, so it could not link to that again"
+		}
+	}
+	return ""
+}
+
+// addFullDisks adds the nodes that can confirm no message. If all disks are full, a stop makes nothing worse, and the
+// remedy may need a restart.
+func addFullDisks(unfit map[string]string, nodes []Health) {
+	hasSpace := func(h Health) bool { return h.DiskLevel != levelAlarm }
+	for _, h := range nodes {
+		if !hasSpace(h) && unfit[h.Node] == "" && slices.ContainsFunc(nodes, hasSpace) {
+			unfit[h.Node] = "its disk is nearly full"
+		}
+	}
 }
 
 func votes(stream *catalog.Stream, node string) bool {

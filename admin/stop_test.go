@@ -117,3 +117,22 @@ func TestStop_metadata(t *testing.T) {
 		}
 	}
 }
+
+func TestStop_keysThatPreventARestart(t *testing.T) {
+	nodes := []Health{{Node: "a", Keys: Keys{Unloadable: "no such file"}}, {Node: "b", Keys: Keys{Mismatched: []string{"c"}}}, {Node: "c"}, {Node: "d"}}
+	for node, refused := range map[string]bool{"a": true, "b": true, "c": true, "d": false} {
+		if why := restartObstacle(nodes, node); (why != "") != refused {
+			t.Errorf("%s: %q", node, why)
+		}
+	}
+}
+
+func TestStop_allowsRestartsWhileAllDisksAreFull(t *testing.T) {
+	for level, want := range map[string]int{"ok": 2, levelAlarm: 0} {
+		unfit := map[string]string{}
+		addFullDisks(unfit, []Health{{Node: "a", DiskLevel: level}, {Node: "b", DiskLevel: levelAlarm}, {Node: "c", DiskLevel: levelAlarm}})
+		if len(unfit) != want {
+			t.Errorf("with a third disk that is %s: %v", level, unfit)
+		}
+	}
+}

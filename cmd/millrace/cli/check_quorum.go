@@ -68,6 +68,9 @@ func showStop(w io.Writer, c *admin.StopCheck) error {
 	if c.Metadata != "" {
 		lines = append(lines, "metadata: "+c.Metadata)
 	}
+	if c.Restart != "" {
+		lines = append(lines, "keys: "+c.Restart)
+	}
 	for i, s := range c.Streams {
 		if i == 10 {
 			lines = append(lines, fmt.Sprintf("and %d more streams", len(c.Streams)-i))
