@@ -101,11 +101,7 @@ func unfitNodes(seen *Seen) map[string]string {
 func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	var voters []string
 	isVoter := false
-	answering := 0
 	for _, m := range c.Members {
-		if m.State != memberDown || m.Node == node {
-			answering++
-		}
 		if m.Voter {
 			voters = append(voters, m.Node)
 			isVoter = isVoter || m.Node == node
@@ -114,8 +110,6 @@ func metadataWithout(c *Cluster, node string, unfit map[string]string) string {
 	switch {
 	case !c.Seen:
 		return "the metadata has no leader now"
-	case 2*answering <= len(c.Members):
-		return fmt.Sprintf("it could not start again, because that takes a quorum of all %d members; remove those that are gone for good", len(c.Members))
 	case !isVoter:
 		return ""
 	}

@@ -31,10 +31,11 @@ import (
 
 // testbed is a set of nodes on a network in memory. Use it in virtual time.
 type testbed struct {
-	t       *testing.T
-	network nettest.Network
-	faults  linkFaults
-	secret  byte
+	replaceAfter time.Duration
+	t            *testing.T
+	network      nettest.Network
+	faults       linkFaults
+	secret       byte
 	// groupTimeout is its nodes'; 0 is the default.
 	groupTimeout time.Duration
 	// Without usage, its nodes report no sizes.
@@ -132,7 +133,7 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
 		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
-		GroupTimeout: s.testbed.groupTimeout, Balancing: s.testbed.balancing, Usage: usage,
+		GroupTimeout: s.testbed.groupTimeout, Balancing: s.testbed.balancing, Usage: usage, ReplaceAfter: s.testbed.replaceAfter,
 		Timed: func(write func() error) error {
 			time.Sleep(time.Duration(s.syncTime.Load()))
 			return write()

@@ -1,7 +1,9 @@
 package cluster
 
 import (
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -63,4 +65,49 @@ func TestRemove_aMajorityAtOnce(t *testing.T) {
 			voting(t, append(others(sites, leader)[leaving:], leader), 5-leaving, 0)
 		})
 	}
+}
+
+func TestStart_afterHalfOfTheMembersHaveLeft(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3", "n4", "n5", "n6")
+		voting(t, sites, 5, 1)
+		time.Sleep(time.Second)
+		sites[2].stop()
+		if err := sites[0].Members().Remove(within(t), "n4", "n5", "n6"); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, sites[0].Cluster, "the nodes are removed", func(v *catalog.State) bool { return v.NodeCount() == 3 })
+		for _, s := range sites[3:] {
+			s.stop()
+		}
+		sites[2].start(Joins{})
+	})
+}
+
+// Dead nodes were replaced one by one, and nobody has removed them.
+func TestStart_withoutTheMembersThatLostTheirVotes(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		w.replaceAfter = 2 * time.Second
+		sites := w.gather("n1", "n2", "n3", "n4", "n5", "n6")
+		voting(t, sites, 5, 1)
+		for _, s := range sites[3:] {
+			s.stop()
+			time.Sleep(5 * w.replaceAfter)
+		}
+		for _, s := range sites[:3] {
+			s.stop()
+		}
+		var starts sync.WaitGroup
+		for _, s := range sites[:3] {
+			starts.Go(func() {
+				if err := s.open(within(t), w.listen(s.addr), Joins{}); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		starts.Wait()
+	})
 }

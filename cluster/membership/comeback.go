@@ -43,6 +43,49 @@ type record struct {
 	outdated   bool // that node can't vote, because its data directory is an old copy or new
 	generation identity.Generation
 	address    string // of that node
+	roster     roster
+}
+
+// roster has the members that are not absent, as of a version of the catalog.
+type roster struct {
+	Nodes   []protocol.NodeID `json:"nodes"`
+	Version uint64            `json:"version"`
+}
+
+// roster is empty until this node has caught up with the catalog.
+func (p *peers) roster() roster {
+	if !p.entered.Load() {
+		return roster{}
+	}
+	return roster{Version: p.Raft.View().Version(), Nodes: append(rosterOf(p.Addresses.Peers()).Nodes, p.Node)}
+}
+
+func rosterOf(book map[protocol.NodeID]identity.Peer) (r roster) {
+	for node, p := range book {
+		r.Version = max(r.Version, p.Version)
+		if !p.Absent {
+			r.Nodes = append(r.Nodes, node)
+		}
+	}
+	return r
+}
+
+// witnesses returns the other members of which a start needs a majority. Members may have left while this node was
+// down, so it takes a newer roster if that is shorter. A node that has answered always counts.
+func (l *Local) witnesses(records map[protocol.NodeID]record) []protocol.NodeID {
+	others := func(r roster) []protocol.NodeID {
+		nodes := slices.AppendSeq(slices.Clone(r.Nodes), maps.Keys(records))
+		slices.Sort(nodes)
+		return slices.DeleteFunc(slices.Compact(nodes), func(n protocol.NodeID) bool { return n == l.Node })
+	}
+	own := rosterOf(l.Addresses.Peers())
+	newest := own
+	for _, r := range records {
+		if r.roster.Version > newest.Version {
+			newest = r.roster
+		}
+	}
+	return slices.MinFunc([][]protocol.NodeID{l.Addresses.Others(l.Node), others(own), others(newest)}, func(a, b []protocol.NodeID) int { return len(a) - len(b) })
 }
 
 // dirFreshness says whether a data directory is its node's newest one.
@@ -98,13 +141,16 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 // name.
 func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id := l.Identity.Get()
-	others := l.Addresses.Others(l.Node)
 	records := map[protocol.NodeID]record{}
-	enough := func() bool { return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure }
+	enough := func() bool {
+		others := l.witnesses(records)
+		return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure
+	}
 	for reported := time.Now(); ; {
 		if err := l.peers.collectRecords(ctx, records, enough); err != nil {
 			return unsure, err
 		}
+		others := l.witnesses(records)
 		switch judge(id, records, len(others)) {
 		case replaced:
 			return replaced, nil
@@ -154,13 +200,13 @@ func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]
 			if errors.Is(err, metaraft.ErrOtherCluster) {
 				p.Log.Error("another cluster's node is at an address that was given for this one's; it is left alone", "address", addr, "error", err)
 			}
-			answers <- answer{r.Me.Node, record{r.You, r.Me.Member, r.Me.Outdated, r.YourGeneration, addr}, err}
+			answers <- answer{r.Me.Node, record{r.You, r.Me.Member, r.Me.Outdated, r.YourGeneration, addr, r.Roster}, err}
 		}()
 	}
 	for _, node := range linked {
 		go func() {
 			s, err := p.status(ctx, node)
-			answers <- answer{node, record{s.You, s.Entered, s.Outdated, s.YourGeneration, p.Addresses.Address(node)}, err}
+			answers <- answer{node, record{s.You, s.Entered, s.Outdated, s.YourGeneration, p.Addresses.Address(node), s.Roster}, err}
 		}()
 	}
 	var late <-chan time.Time
@@ -237,7 +283,7 @@ func (l *Local) WatchReplacement(ctx context.Context) {
 		}
 		records := map[protocol.NodeID]record{}
 		err := l.peers.collectRecords(ctx, records, func() bool { return false })
-		if err == nil && judge(l.Identity.Get(), records, len(l.Addresses.Others(l.Node))) == replaced {
+		if err == nil && judge(l.Identity.Get(), records, len(l.witnesses(records))) == replaced {
 			err = ErrReplaced
 		}
 		if err != nil {

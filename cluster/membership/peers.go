@@ -69,6 +69,8 @@ type response struct {
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
 	Index   uint64                            `json:"index,omitempty"`
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
+	// Roster answers askHello, if the responder has caught up with the catalog.
+	Roster roster `json:"roster,omitzero"`
 	// You is the asker's entry in the responder's address book.
 	You identity.Peer `json:"you,omitzero"`
 	// YourGeneration is the newest generation that the asker has announced to the responder. A
@@ -87,6 +89,7 @@ type status struct {
 	You     identity.Peer `json:"you,omitzero"`
 	// Members is the node's address book. Release 0.1 neither sends nor reads it.
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
+	Roster  roster                            `json:"roster,omitzero"`
 	// These are as in a one-shot RPC's response. YourGeneration is the one from before this request.
 	Outdated       bool                `json:"outdated,omitempty"`
 	YourGeneration identity.Generation `json:"your_generation,omitzero"`

@@ -200,6 +200,16 @@ func (m *Members) servers() []raft.Server {
 	return m.c.Raft.Instance().GetConfiguration().Configuration().Servers
 }
 
+// absent returns the members that are down and have no vote.
+func (m *Members) absent() (nodes []protocol.NodeID) {
+	for _, s := range m.servers() {
+		if node := protocol.NodeID(s.ID); s.Suffrage == raft.Nonvoter && !m.c.Presence.Up(node) {
+			nodes = append(nodes, node)
+		}
+	}
+	return nodes
+}
+
 func votersOf(servers []raft.Server) []protocol.NodeID {
 	var voters []protocol.NodeID
 	for _, s := range servers {
