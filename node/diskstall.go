@@ -67,6 +67,14 @@ func (n *Node) watchStalls() {
 	})
 }
 
+// timedWrites returns what shows a hanging write to the stallWatch, or nil if there is none.
+func (n *Node) timedWrites() func(write func() error) error {
+	if n.config.DiskStallAfter == 0 {
+		return nil
+	}
+	return n.storage.times.Time
+}
+
 // withdraw closes this node to clients and other nodes, or opens it again. Clients go first: other nodes
 // replace its single active consumers as soon as its links are gone.
 func (n *Node) withdraw(on bool) {

@@ -178,7 +178,7 @@ func (n *Node) openCluster(ctx context.Context) error {
 		Endpoints: catalog.Endpoints{Stream: addresses.Advertised, StreamTLS: addresses.AdvertisedTLS, HTTP: addresses.HTTP},
 		Users:     users, VHost: n.config.BootstrapVHost,
 		Joins:  cluster.Joins{Addresses: n.config.Join, Expect: n.config.BootstrapExpect},
-		Fencer: fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: s.times.Time,
+		Fencer: fencer, LowChanged: s.peerDisksChanged, Time: s.replicas.Time, Timed: n.timedWrites(),
 		Waiting: n.startup.wait, GroupTimeout: n.config.Broker.GroupPatience, Log: n.log,
 		Rack: n.config.NodeRack, BalanceDelay: n.config.BalanceDelay(), UndeleteWindow: n.config.UndeleteWindow,
 		ReplaceAfter: n.config.ReplicasReplaceAfter, Format3: s.hasFormat3, Inspector: &n.inspector,

@@ -21,8 +21,9 @@ import (
 //
 // A full disk is different: the write fails before any sync, and bbolt rolls its
 // transaction back. A single voter retries until there is space, so that consumers can
-// keep reading. One of several voters stops instead. If it waited as the leader, its
-// heartbeats would keep the others from replacing it.
+// keep reading. If one of several voters waited as the leader, its heartbeats would keep the
+// others from replacing it. So its wait counts as one write that hangs, for which the node
+// withdraws. Without Timed it stops instead.
 type FailStop struct {
 	raft.LogStore
 	raft.StableStore
@@ -56,15 +57,16 @@ func (l *FailStop) guard(what string, write func() error) error {
 	if l.broken.Load() {
 		return fmt.Errorf("%s: %w", what, ErrFailed)
 	}
-	if untimed := write; l.Timed != nil {
-		write = func() error { return l.Timed(untimed) }
-	}
-	err := write()
-	if l.isOnlyVoter.Load() && noSpace(err) {
-		l.log.Error("disk full: the metadata waits for space", "error", err)
-		if err = l.await(write); err == nil {
-			l.log.Info("the metadata has space again")
-		}
+	var err error
+	switch {
+	case l.Timed == nil && !l.Alone():
+		err = write()
+	case l.Timed == nil:
+		err = l.withSpace(write)
+	case l.Alone():
+		err = l.withSpace(func() error { return l.Timed(write) })
+	default:
+		err = l.Timed(func() error { return l.withSpace(write) })
 	}
 	if err == nil {
 		err = l.found()
@@ -75,6 +77,18 @@ func (l *FailStop) guard(what string, write func() error) error {
 	err = fmt.Errorf("%s: %w", what, err)
 	if l.broken.CompareAndSwap(false, true) && !errors.Is(err, errReleased) {
 		l.failed(err)
+	}
+	return err
+}
+
+// withSpace runs a write, and waits for space if it needs to.
+func (l *FailStop) withSpace(write func() error) error {
+	err := write()
+	if noSpace(err) {
+		l.log.Error("disk full: the metadata waits for space", "error", err)
+		if err = l.await(write); err == nil {
+			l.log.Info("the metadata has space again")
+		}
 	}
 	return err
 }

@@ -131,3 +131,18 @@ func TestFailStop_releasedWhileItWaits(t *testing.T) {
 		}
 	})
 }
+
+func TestFailStop_aFullDiskStallsOneOfSeveralVoters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &brokenStore{full: &fs.PathError{Op: "write", Err: syscall.ENOSPC}, after: 50}
+		l := newFailStop(s, s, hclog.NewNullLogger(), func(err error) { t.Errorf("told to stop: %v", err) })
+		var stalled time.Duration
+		l.Timed = func(write func() error) error {
+			defer func(began time.Time) { stalled = time.Since(began) }(time.Now())
+			return write()
+		}
+		if err := l.StoreLogs(nil); err != nil || stalled != 50*spacePause {
+			t.Errorf("the node sees a stall of %v: %v", stalled, err)
+		}
+	})
+}
