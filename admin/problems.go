@@ -127,7 +127,7 @@ func (c *condition[T]) remedyFor(t *T) string {
 	return cmp.Or(c.particular(t), c.remedy)
 }
 
-const shortDiskRemedy = "free or add space on NODE, shorten a stream with millrace stream retention, or delete its oldest messages with millrace stream trim"
+const shortDiskRemedy = "free or add space on NODE, shorten a stream with millrace stream retention, or delete its oldest messages with millrace stream trim; a stream with one segment shrinks only with trim --all"
 
 const certificateRemedy = "replace the certificate's files on NODE, which then loads them by itself; for an authority, trust a new one everywhere first, and remove the old one last"
 
@@ -169,7 +169,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },
-	remedy: "repair or replace the disk of NODE, and restart it",
+	remedy: "follow the remedy in the log of NODE, such as freeing space or inodes; otherwise repair or replace its disk, and restart it",
 }, {
 	kind: "disk_stalled", level: LevelCritical,
 	text:   func(h *Health) string { return when(h.DiskPace == paceStalled, stalledDisk(h.DiskPace)) },
