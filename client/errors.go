@@ -31,7 +31,8 @@ var (
 	// ErrTakenOver: another publisher now uses the same reference.
 	ErrTakenOver = errors.New("another publisher has taken over the publisher name")
 	// ErrMessagesLost ends a ReliablePublisher with a reference whose caller chooses the publishing ids,
-	// after a restore, a recovery or a forced promotion. Open a new one, and send all after its Last.
+	// after a restore, a recovery, a forced promotion, or the replacement of the stream. Open a new one,
+	// and send all after its Last.
 	// A Client returns it for messages with a PublishingID.
 	ErrMessagesLost = errors.New("the stream has lost confirmed messages of this publisher")
 	// ErrExpression: a filter expression is invalid, or the broker does not know expressions.

@@ -81,7 +81,11 @@ func TestClient_publishOutlastsLostConnections(t *testing.T) {
 }
 
 // A restore loses confirmed messages. A higher id would turn them into duplicates.
-func TestStableIDs_afterARestore(t *testing.T) {
+func TestStableIDs_afterARestore(t *testing.T) { testStableIDsAfterALoss(t, 1) }
+
+func TestStableIDs_afterTheStreamIsReplaced(t *testing.T) { testStableIDsAfterALoss(t, 0) }
+
+func testStableIDsAfterALoss(t *testing.T, forked int64) {
 	synctest.Test(t, func(t *testing.T) {
 		server := newFakeServer(t)
 		var forks atomic.Int64
@@ -92,7 +96,7 @@ func TestStableIDs_afterARestore(t *testing.T) {
 		})
 		server.answerTo(wire.KeyStreamStats, func(s *fakeSession, q wire.Command) bool {
 			s.send(&wire.StreamStatsResponse{Correlation: q.(*wire.StreamStats).Correlation, Code: wire.CodeOK,
-				Stats: wire.StatsOf(wire.Stat{Name: wire.StatTimeline, Value: 1 + forks.Load()}, wire.Stat{Name: wire.StatForked, Value: forks.Load()})})
+				Stats: wire.StatsOf(wire.Stat{Name: wire.StatTimeline, Value: 1 + forks.Load()}, wire.Stat{Name: wire.StatForked, Value: forked * forks.Load()})})
 			return true
 		})
 		c := server.client()

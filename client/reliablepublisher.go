@@ -289,7 +289,7 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 		return ErrTakenOver // the broker would drop our messages as duplicates
 	case p.stableIDs.Load() && keptInDoubt:
 		return errRedeclare // a kept sub-batch may be stored in part, or would overtake the refused message
-	case to.last < p.stored && p.ownIDs.Load() && errors.Is(now.continues(p.timeline), errForked):
+	case to.last < p.stored && p.ownIDs.Load() && now.id != p.timeline.id:
 		return ErrMessagesLost // after a higher id, the broker would drop the lost messages if they came again
 	}
 	p.timeline = now

@@ -26,7 +26,7 @@ type stableIDs struct {
 	// stored is the highest id that a broker has confirmed or reported on timeline.
 	stored   uint64
 	timeline timeline
-	lost     bool // a restore has taken the broker's last id below stored
+	lost     bool // a restore or a new stream has taken the broker's last id below stored
 }
 
 // admit checks the messages that are about to be sent. last is the broker's last id.
@@ -118,7 +118,8 @@ func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.skipped.resumeAfter(stored)
-	s.lost = stored < s.stored && errors.Is(now.continues(s.timeline), errForked)
+	evicted := now.id != 0 && now.id == s.timeline.id // the same stream can only have forgotten the name
+	s.lost = stored < s.stored && !evicted
 	return func() {
 		p.mute()
 		stored, now := p.lastStored()
