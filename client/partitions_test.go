@@ -40,3 +40,31 @@ func TestConsume_readsAnAddedPartition(t *testing.T) {
 		})
 	}
 }
+
+func TestPublish_leavesARemovedPartition(t *testing.T) {
+	for _, pause := range []time.Duration{time.Second, time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newGroup(t)
+			c := g.client()
+			var routed []string
+			publish := func() {
+				r, err := c.routesOf(t.Context(), "all")
+				if err != nil {
+					t.Fatal(err)
+				}
+				routed = r.Partitions
+			}
+			publish()
+			g.answerTo(wire.KeyPartitions, func(s *fakeSession, q wire.Command) bool {
+				s.send(&wire.PartitionsResponse{Correlation: q.(*wire.Partitions).Correlation, Code: wire.CodeOK, Streams: wire.StringsOf("all-0")})
+				return true
+			})
+			for removed := time.Now(); time.Since(removed) <= discoverEvery; publish() {
+				time.Sleep(pause)
+			}
+			if len(routed) != 1 {
+				t.Errorf("with a message every %v, it still publishes to %v", pause, routed)
+			}
+		})
+	}
+}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/millrace/millrace/client/router"
 	"github.com/millrace/millrace/wire"
@@ -15,13 +17,14 @@ var ErrNoRoute = errors.New("no partition for the message")
 // routes holds the streams behind a name: a stream itself, or the partitions of a super stream.
 type routes struct {
 	router.Router
-	super bool
+	super   bool
+	checked time.Time // guarded by Client.mu
 }
 
 // lookUp asks a broker what a name stands for. A stream hides a super stream of the same name.
 func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error) {
 	err = c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
-		r = &routes{Router: router.Router{Name: name, Partitions: []string{name}, Strategy: c.options.Routing}}
+		r = &routes{Router: router.Router{Name: name, Partitions: []string{name}, Strategy: c.options.Routing}, checked: time.Now()}
 		found, err := conn.topology(ctx, name)
 		if Code(err) == wire.CodeStreamDoesNotExist {
 			partitions, failed := conn.Partitions(ctx, name)
@@ -50,17 +53,51 @@ func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error)
 func (c *Client) routesOf(ctx context.Context, name string) (*routes, error) {
 	c.mu.Lock()
 	r := c.routes[name]
+	var age time.Duration
+	if r != nil && r.super && !c.closed {
+		if age = time.Since(r.checked); age >= discoverEvery {
+			r.checked = time.Now()
+		}
+	}
+	wasIdle := age >= 2*discoverEvery
+	if age >= discoverEvery && !wasIdle { // a busy publisher must not wait
+		c.running.Go(func() { c.dropRemoved(c.life, r) })
+	}
 	c.mu.Unlock()
+	if wasIdle {
+		return c.dropRemoved(ctx, r), nil
+	}
 	if r != nil {
 		return r, nil
 	}
-	r, err := c.lookUp(ctx, name)
+	found, err := c.lookUp(ctx, name)
 	if err == nil {
-		c.mu.Lock()
-		c.routes[name] = r
-		c.mu.Unlock()
+		c.cacheRoutes(found)
 	}
-	return r, err
+	return found, err
+}
+
+func (c *Client) cacheRoutes(r *routes) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.routes[r.Name] = r
+}
+
+// dropRemoved replaces the routes if a partition has left the super stream, because new consumers don't read it. An
+// added partition loses nothing, and is no reason to reorder keys.
+func (c *Client) dropRemoved(ctx context.Context, old *routes) *routes {
+	ctx, cancel := context.WithTimeout(ctx, discoverTimeout)
+	defer cancel()
+	found, err := c.lookUp(ctx, old.Name)
+	if err != nil || !found.super || containsAll(found.Partitions, old.Partitions) {
+		return old
+	}
+	c.cacheRoutes(found)
+	return found
+}
+
+func containsAll(list, wanted []string) bool {
+	return !slices.ContainsFunc(wanted, func(name string) bool { return !slices.Contains(list, name) })
 }
 
 // route returns the streams that get a message with this key.
