@@ -14,9 +14,11 @@ import (
 // A removed node's address may go to another cluster. So a learned address is valid only for the cluster that
 // named it, and Dial checks that before it logs in. A configured address may lead to any cluster, as after a failover.
 type addressBook struct {
-	mu      sync.Mutex
-	cluster string           // where the last search for a stream began
-	entries []learnedAddress // the newest first
+	mu       sync.Mutex
+	cluster  string           // where the last search for a stream began
+	entries  []learnedAddress // the newest first
+	failed   string           // the address of the last request that failed
+	failedAt time.Time
 }
 
 type learnedAddress struct {
@@ -29,6 +31,8 @@ const (
 	refreshEvery = 5 * time.Second
 	// forgetAfter is how long an address stays while working brokers name only others.
 	forgetAfter = time.Minute
+	// avoidFor is how long requests prefer other addresses to one that has failed.
+	avoidFor = 30 * time.Second
 )
 
 var errOtherCluster = errors.New("the address now belongs to another cluster")
@@ -95,6 +99,26 @@ func (c Config) withLearned(cluster string) Config {
 			c.Addrs = append(c.Addrs, e.addr)
 			c.clusterAt[e.addr] = cluster
 		}
+	}
+	return c
+}
+
+func (b *addressBook) noteFailure(addr string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.failed = addr
+	b.failedAt = time.Now()
+}
+
+// forRequest is withLearned, but begins after the address that has just failed. A broker that is cut off from the
+// others answers slowly, and could use up each caller's timeout.
+func (c Config) forRequest() Config {
+	c = c.withLearned("")
+	c.usesBook = false
+	c.book.mu.Lock()
+	defer c.book.mu.Unlock()
+	if time.Since(c.book.failedAt) < avoidFor {
+		c.Addr = c.Addrs[(slices.Index(c.Addrs, c.book.failed)+1)%len(c.Addrs)]
 	}
 	return c
 }

@@ -64,6 +64,12 @@ func TestClient_outlastsAllItsFirstNodes(t *testing.T) {
 		old.goDown()
 		next.expectJoins(time.Minute, 1)
 		mustPublish(t, c, "all-1", 0)
+		derived, err := Open(t.Context(), c.Config(), Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer derived.Close()
+		mustPublish(t, derived, "all-1", 0)
 	})
 }
 
@@ -92,5 +98,24 @@ func TestClient_entersAnotherClusterOnlyAtAConfiguredAddress(t *testing.T) {
 		mustPublish(t, c, "s", 0)
 		configured.goDown()
 		mustPublish(t, c, "all-1", 0)
+	})
+}
+
+func TestAsk_avoidsTheNodeThatUsedUpTheLastTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newNode(t, "cut off").client()
+		c.cfg.Addrs = []string{newNode(t, "healthy").addr()}
+		for _, want := range []error{ErrNoBroker, nil, nil} {
+			err := c.ask(t.Context(), time.Second, func(conn *Conn) error {
+				if conn.Server.clusterID() == "healthy" {
+					return nil
+				}
+				time.Sleep(2 * time.Second)
+				return check(wire.KeyQueryOffset, wire.CodeStreamNotAvailable)
+			})
+			if !errors.Is(err, want) {
+				t.Errorf("got %v, want %v", err, want)
+			}
+		}
 	})
 }

@@ -99,11 +99,19 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 		return nil, err
 	}
 	conn.closeQuickly()
-	cfg.book = new(addressBook)
+	cfg.book = cmp.Or(cfg.book, new(addressBook))
+	cfg.usesBook = false
 	options.Log = cmp.Or(options.Log, slog.Default())
 	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
 	c.life, c.end = context.WithCancel(context.Background())
 	return c, nil
+}
+
+// Config returns the client's configuration. Open and Dial with it also use the brokers that the client learns of.
+func (c *Client) Config() Config {
+	cfg := c.cfg
+	cfg.usesBook = true
+	return cfg
 }
 
 // referenceMax is the longest name, in bytes, under which every broker stores an offset or a sequence.
@@ -147,7 +155,7 @@ func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[s
 }
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
-// It fails if a stream of that name would hide it.
+// It fails if it exists without one of those partitions, or if a stream of that name would hide it.
 func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions int, arguments map[string]string) error {
 	// A broker's refusal of these arguments would look like an outage.
 	if _, problem := convertArguments(arguments); problem != "" {
@@ -167,7 +175,8 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 			return err
 		}
 		found, err := conn.Partitions(ctx, name)
-		if Code(err) == wire.CodeStreamDoesNotExist || err == nil && !slices.Equal(found, streams) {
+		lacksOne := err == nil && !containsAll(found, streams)
+		if Code(err) == wire.CodeStreamDoesNotExist || lacksOne {
 			return fmt.Errorf("it exists with other partitions, or a stream has one of its names: %w",
 				&CodeError{Command: wire.KeyCreateSuperStream, Code: wire.CodePreconditionFailed})
 		}
@@ -186,19 +195,23 @@ func (c *Client) timeout(otherwise time.Duration) time.Duration {
 // begins with another broker, because one that answers may be cut off from the rest.
 func (c *Client) ask(ctx context.Context, timeout time.Duration, request func(*Conn) error) error {
 	began := time.Now()
+	var tried string
 	for attempt, wait := 0, pauseFirst; c.life.Err() == nil; attempt, wait = attempt+1, min(2*wait, pauseLongest) {
-		cfg := c.cfg.withLearned("")
-		addrs := cfg.addresses()
-		cfg.Addr = addrs[attempt%len(addrs)]
-		cfg.Addrs = addrs
+		cfg := c.cfg.forRequest()
+		if attempt > 0 { // other calls note their failures too, so this one keeps its own order
+			cfg.Addr = cfg.Addrs[(slices.Index(cfg.Addrs, tried)+1)%len(cfg.Addrs)]
+		}
+		tried = cfg.Addr
 		conn, err := Dial(ctx, cfg)
 		if err == nil {
 			err = request(conn)
 			conn.closeQuickly()
 		}
-		switch {
-		case err == nil || !isRetriable(err):
+		if err == nil || !isRetriable(err) {
 			return err
+		}
+		c.cfg.book.noteFailure(tried)
+		switch {
 		case time.Since(began) >= timeout:
 			return fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)
 		case !pause(ctx, wait):

@@ -425,3 +425,12 @@ func TestClient_handlerFailsOnTheLastMessage(t *testing.T) {
 		}
 	}
 }
+
+func TestDeclareSuperStream_acceptsAddedPartitions(t *testing.T) {
+	f := newFront(t, client.Options{})
+	f.must(f.DeclareSuperStream(f.ctx, "all", 3, nil))
+	f.must(f.DeclareSuperStream(f.ctx, "all", 2, nil))
+	if err := f.DeclareSuperStream(f.ctx, "all", 4, nil); client.Code(err) != wire.CodePreconditionFailed {
+		t.Errorf("a partition is missing: %v", err)
+	}
+}

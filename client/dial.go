@@ -23,6 +23,9 @@ func Dial(ctx context.Context, cfg Config) (*Conn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, cfg.Timeout)
 	defer cancel()
+	if cfg.usesBook {
+		cfg = cfg.forRequest()
+	}
 	addrs := cfg.addresses()
 	for {
 		g, err := greet(ctx, cfg, addrs)

@@ -31,11 +31,7 @@ func invoiceFor(order []byte) ([]byte, error) { return fmt.Appendf(nil, "invoice
 func work(url string, invoice func(order []byte) ([]byte, error)) error {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	cfg, err := client.ParseURL(url)
-	if err != nil {
-		return err
-	}
-	c, err := client.Open(ctx, cfg, client.Options{})
+	c, err := client.Connect(ctx, url)
 	if err != nil {
 		return err
 	}
@@ -43,7 +39,7 @@ func work(url string, invoice func(order []byte) ([]byte, error)) error {
 	if err := declare(ctx, c); err != nil {
 		return err
 	}
-	return relay(ctx, c, cfg, invoice)
+	return relay(ctx, c, invoice)
 }
 
 func declare(ctx context.Context, c *client.Client) error {

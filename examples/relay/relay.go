@@ -11,8 +11,8 @@ import (
 )
 
 // relay writes one invoice for each order, until ctx ends.
-func relay(ctx context.Context, c *client.Client, cfg client.Config, invoice func(order []byte) ([]byte, error)) error {
-	out := publishers{cfg: cfg}
+func relay(ctx context.Context, c *client.Client, invoice func(order []byte) ([]byte, error)) error {
+	out := publishers{cfg: c.Config()}
 	defer out.close()
 	options := client.BatchOptions{Size: 100, Retry: true, Resume: out.resume}
 	return c.ConsumeBatch(ctx, "orders", "invoicing", options, func(ctx context.Context, batch []client.Message) error {
