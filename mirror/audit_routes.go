@@ -84,6 +84,7 @@ func (a *audit) routes(vhost string, section *definitions.File, promoted []*cata
 		}
 	}
 	a.differences(Refuses, KindRoutes, vhost, &used)
+	a.cutRoutes(vhost, section, exchanges, streams)
 	if a.ends() {
 		a.differences(Noted, KindRoutes, vhost, &unused)
 	}
@@ -98,6 +99,20 @@ func (a *audit) routes(vhost string, section *definitions.File, promoted []*cata
 		exchanges["amq.default"] = true
 	}
 	return slices.Concat(slices.Sorted(maps.Keys(streams)), slices.Sorted(maps.Keys(exchanges)))
+}
+
+// cutRoutes reports the queues and mirrors that share an exchange with a promoted stream. They get nothing from a
+// publisher that has moved.
+func (a *audit) cutRoutes(vhost string, section *definitions.File, exchanges, promoted map[string]bool) {
+	for _, b := range section.Bindings {
+		if !exchanges[b.Source] || b.DestinationType == definitions.ToExchange || promoted[b.Destination] {
+			continue
+		}
+		if s, ok := a.here.Stream(vhost, b.Destination); !ok || s.Mirrored() {
+			a.add(Refuses, KindRoutes, qualifiedName{vhost: vhost}, "the exchange %q also routes %q to %q, which stays behind and gets nothing from publishers that move",
+				b.Source, b.RoutingKey, b.Destination)
+		}
+	}
 }
 
 func routeOf(b *definitions.Binding) [4]string {

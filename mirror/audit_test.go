@@ -112,11 +112,14 @@ func TestAudit(t *testing.T) {
 		here  catalog.Body
 		want  []string
 	}{
-		"equal":             {},
-		"a lost exchange":   {here: &catalog.DeleteExchange{VHost: "/", Name: "in"}, want: []string{`refuses routes: exchange "in" is missing`, `refuses routes: "in -> exchange events ()" is missing`}},
-		"another type":      {there: `"exchanges": [{"name": "events", "vhost": "/", "type": "fanout"}]`, want: []string{`refuses routes: exchange "events" can't be copied`}},
-		"an unused one":     {there: `"exchanges": [{"name": "x", "vhost": "/", "type": "headers"}]`, want: []string{`note routes: "x" can't be copied`}},
-		"an own binding":    {here: &catalog.Bind{VHost: "/", Source: "amq.topic", Binding: catalog.Binding{To: "orders"}}, want: []string{"note routes: only this cluster binds"}},
+		"equal":           {},
+		"a lost exchange": {here: &catalog.DeleteExchange{VHost: "/", Name: "in"}, want: []string{`refuses routes: exchange "in" is missing`, `refuses routes: "in -> exchange events ()" is missing`}},
+		"another type":    {there: `"exchanges": [{"name": "events", "vhost": "/", "type": "fanout"}]`, want: []string{`refuses routes: exchange "events" can't be copied`}},
+		"an unused one":   {there: `"exchanges": [{"name": "x", "vhost": "/", "type": "headers"}]`, want: []string{`note routes: "x" can't be copied`}},
+		"an own binding":  {here: &catalog.Bind{VHost: "/", Source: "amq.topic", Binding: catalog.Binding{To: "orders"}}, want: []string{"note routes: only this cluster binds"}},
+		"a queue beside it": {there: `"bindings": [{"vhost": "/", "source": "amq.topic", "destination": "orders", "destination_type": "queue"},
+			{"vhost": "/", "source": "amq.topic", "destination": "jobs", "destination_type": "queue"}]`, here: &catalog.Bind{VHost: "/", Source: "amq.topic", Binding: catalog.Binding{To: "orders"}},
+			want: []string{`refuses routes: "jobs"`, "note routes: only this cluster binds", "note routes: only this cluster binds"}},
 		"a routing policy":  {there: `"policies": [{"name": "p", "vhost": "/", "pattern": ".", "definition": {"alternate-exchange": "in"}}]`, want: []string{`refuses routes: policy "p" is missing`}},
 		"a shorter limit":   {here: &catalog.SetRetention{VHost: "/", Name: "orders", Incarnation: 1, Change: catalog.RetentionChange{MaxAge: new("1h")}}, want: []string{"refuses retention: keeps less"}},
 		"a longer limit":    {there: `"policies": [{"name": "p", "vhost": "/", "pattern": ".", "definition": {"max-age": "1h"}}]`, want: []string{"note retention: keeps more", `note retention: policy "p" is missing`}},

@@ -40,7 +40,7 @@ type offsetsAt struct {
 func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{storedOffsets{}, now}}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		c.latest.offsets[archive.NameDigest(o.Name)] = o.Offset
+		c.latest.offsets[tracking.Digest(o.Name)] = o.Offset
 	}
 	c.safe = maps.Clone(c.latest.offsets)
 	maps.Copy(c.safe, c.stored)
@@ -52,7 +52,7 @@ func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 // observe takes offsets that have arrived from the source.
 func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time) {
 	for _, change := range changes {
-		key := archive.NameDigest(change.Reference)
+		key := tracking.Digest(change.Reference)
 		if change.Forget {
 			delete(c.latest.offsets, key)
 		} else {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/tracking"
 )
 
 // recordTimeout bounds the pause in copying while the metadata has no majority.
@@ -28,11 +28,11 @@ type copiedConsumers struct {
 // recognize adds those of the mirror's references that an earlier worker has recorded.
 func (c *copiedConsumers) recognize(end *replication.MirrorEnd) {
 	digests := map[string]bool{}
-	for digest := range slices.Chunk([]byte(c.recorded), archive.NameDigestLength) {
+	for digest := range slices.Chunk([]byte(c.recorded), tracking.DigestLength) {
 		digests[string(digest)] = true
 	}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		if digests[archive.NameDigest(o.Name)] {
+		if digests[tracking.Digest(o.Name)] {
 			c.names[o.Name] = true
 		}
 	}
@@ -50,8 +50,8 @@ func (c *copiedConsumers) forgetOthers(offsets map[string]replication.TrackingCh
 func (c *copiedConsumers) digests() string {
 	var list strings.Builder
 	names := slices.Sorted(maps.Keys(c.names))
-	for _, name := range names[:min(len(names), catalog.ConsumerDigestsBytesMax/archive.NameDigestLength)] {
-		list.WriteString(archive.NameDigest(name))
+	for _, name := range names[:min(len(names), catalog.ConsumerDigestsBytesMax/tracking.DigestLength)] {
+		list.WriteString(tracking.Digest(name))
 	}
 	return list.String()
 }
@@ -78,7 +78,7 @@ func (w *worker) recordConsumers(ctx context.Context, changes []replication.Trac
 	}
 	c.recorded = digests
 	c.hasUnrecorded = false
-	if len(c.names)*archive.NameDigestLength > catalog.ConsumerDigestsBytesMax/8 { // large records must not fill the metadata's log
+	if len(c.names)*tracking.DigestLength > catalog.ConsumerDigestsBytesMax/8 { // large records must not fill the metadata's log
 		c.retryAt = time.Now().Add(readEvery)
 	}
 }

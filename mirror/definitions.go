@@ -244,8 +244,21 @@ func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) stri
 		return "the source is being restored"
 	case !slices.ContainsFunc(all.Definitions.Queues, mirrored) && len(view.MirrorsOf(f)) > 0:
 		return "the source has none of the mirrored streams"
+	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return isReplacement(view, f, &s, all.Site) }):
+		return "the source has replaced a mirrored stream"
 	}
 	return ""
+}
+
+// isReplacement reports whether a stream of the source has only its name in common with the mirror.
+func isReplacement(view *catalog.State, f *catalog.Feed, source *backup.Stream, site string) bool {
+	s, ok := view.Stream(source.VHost, source.Name)
+	if !ok || s.Mirror.Feed != f.Name {
+		return false
+	}
+	diverged := s.Mirror.Halted() && !s.Mirror.Halt.Overtaken
+	otherCluster := s.Mirror.Home != "" && s.Mirror.Home != cmp.Or(source.Home, site)
+	return diverged || otherCluster
 }
 
 // whyWait returns why deletions wait for an operator, or "".

@@ -156,3 +156,16 @@ func TestHandedOver_needsADemotion(t *testing.T) {
 		}
 	}
 }
+
+func TestPlanChanges_suspectsAnotherClusterWithTheSameStreams(t *testing.T) {
+	view, f := standby(t)
+	view, _, _ = view.Do(catalog.Command{Body: &catalog.FollowSource{Stream: 1, Home: new("first")}})
+	all := catalogOf(t, `"queues": [{"vhost": "/", "name": "s", "type": "stream"}]`)
+	all.Streams = []backup.Stream{{VHost: "/", Name: "s"}}
+	for site, suspected := range map[string]bool{"first": false, "rebuilt": true} {
+		all.Site = site
+		if why := planChanges(view, f, all).suspicion; (why != "") != suspected {
+			t.Errorf("%s: %q", site, why)
+		}
+	}
+}

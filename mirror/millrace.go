@@ -83,6 +83,9 @@ func (f *fromMillrace) round(ctx context.Context) error {
 	if halt := t.ends(extent.Next); halt != nil {
 		return halt
 	}
+	if err := f.checkRestored(ctx, point.Description); err != nil {
+		return err
+	}
 	if err := f.adoptGaps(ctx, f.sourceGaps(), t.next); err != nil {
 		return err
 	}
@@ -109,6 +112,20 @@ func (f *fromMillrace) round(ctx context.Context) error {
 	}
 	f.markCaughtUp(began)
 	return nil
+}
+
+// checkRestored halts the mirror if a restore has brought back messages that both sides had deleted. A mirror only
+// appends, so it would lack them for good. The restore shows as a new offset gap.
+func (f *fromMillrace) checkRestored(ctx context.Context, source *archive.Description) error {
+	replica, err := f.replica()
+	if err != nil || source.Gaps.End() <= f.gaps().End() || source.First >= replica.First() {
+		return err
+	}
+	stream, err := f.source.lookUp(ctx, f.stream.Name)
+	if err != nil || stream.Origin == "" {
+		return err
+	}
+	return f.tail.diverged("the source was restored from offset %d on, but the mirror begins at %d", source.First, replica.First())
 }
 
 // followReplicas raises the mirror's replication factor to that of its source, and never lowers it. The catalog

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,12 +55,13 @@ func (w *definitionsSync) run(ctx context.Context) error {
 	if _, err := w.imports(ctx, vhostsAndPolicies(&c.file)); err != nil {
 		return err
 	}
+	suspicion := c.suspicion // adopt records the source's new identity
 	w.notes = w.adopt(ctx)
 	w.policiesChanged = false
 	if c, err = w.plan(ctx); err != nil {
 		return err
 	}
-	due := w.due(c.deletions, c.suspicion)
+	due := w.due(c.deletions, cmp.Or(suspicion, c.suspicion))
 	routes := func(i catalog.Item) bool { return i.Kind == catalog.BindingItem || i.Kind == catalog.ExchangeItem }
 	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return !routes(i) })); err != nil {
 		return err

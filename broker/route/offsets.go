@@ -257,6 +257,9 @@ func (sender *offsetSender) await(stream chunk.Incarnation, consumerName string,
 // StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
 // keep the reference's memory.
 func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
+	if tracking.AmongDigests(t.Stream.Mirror.ConsumerDigests, consumerName) {
+		return nil // the offset is the source's, whose consumer would skip these messages after a failover
+	}
 	offsets := t.router.offsets
 	if t.replica != nil && !offsets.has(t.Stream.Incarnation, consumerName) {
 		if err := t.replica.StoreOffset(consumerName, offset); !errors.Is(err, replication.ErrNotLeader) {

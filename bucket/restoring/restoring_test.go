@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
@@ -111,7 +112,7 @@ func (f *folder) add(script string) {
 		case "outage":
 			f.outages = append(f.outages, catalog.Outage{From: chunk.Timestamp(n[0]), To: chunk.Timestamp(n[1])})
 		case "mirror":
-			f.checkpoint = archive.Checkpoint{archive.NameDigest("reader"): offset(0)}
+			f.checkpoint = archive.Checkpoint{tracking.Digest("reader"): offset(0)}
 			if n[1] == 1 {
 				f.checkpoint[archive.CompleteKey] = 0
 			}

@@ -1,0 +1,49 @@
+//go:build cases
+
+package mirrors
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// withFiveOrders gives the first site five messages, of which billing has processed two.
+func withFiveOrders(t *testing.T) (a, b rig.Site) {
+	a, b = twoSites(t)
+	a.Run("stream create orders")
+	conn := a.Connect()
+	for id := range uint64(5) {
+		publish(t, conn, "orders", "", id)
+	}
+	a.Run("tracking set orders billing 1")
+	return a, b
+}
+
+func TestMirror_keepsTheSourcesOffsetsFromLocalConsumers(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	b.Run("mirror create dr", from(a))
+	awaitOffset(b, "billing", 1)
+	conn := b.Connect()
+	for _, name := range []string{"billing", "own"} {
+		harness.Must(t, conn.StoreOffset(name, "orders", 4))
+	}
+	awaitOffset(b, "own", 4)
+	awaitOffset(b, "billing", 1)
+}
+
+func TestMirror_haltsWhenARestoreBringsDeletedMessagesBack(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	folder := t.TempDir()
+	a.Run("backup", folder)
+	a.Run("stream trim orders --all --yes")
+	b.Run("mirror create dr", from(a))
+	b.Await("orders", mirror.CaughtUp, 5)
+	a.Run("stream delete orders --yes")
+	a.Run("restore --only orders", folder)
+	b.Await("orders", mirror.Diverged, 5)
+}
