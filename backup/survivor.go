@@ -42,6 +42,8 @@ type Copy struct {
 	NonVoting  bool        `json:"aside,omitempty"` // "aside" is its name on the wire
 	Damaged    bool        `json:"damaged,omitempty"`
 	NoTracking bool        `json:"no_tracking,omitempty"`
+	// First is the first offset on its disk. Earlier messages are tiered.
+	First chunk.Offset `json:"first,omitempty"`
 }
 
 // remains is what a backup can keep of the copy. A recovery truncates a corrupt end, but a backup
@@ -130,7 +132,7 @@ func (l localReplica) ownCopy(ctx context.Context, withRestorePoint bool) (repli
 // copyState answers with this node's Copy.
 func (l localReplica) copyState(r *admin.Request) (any, error) {
 	own, _, err := l.ownCopy(r.Context(), false)
-	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.NonVoting, own.Damaged, !own.TrackingKnown}, err
+	return Copy{l.Config.NodeName, own.Tail.Epoch, own.Tail.LSN, own.NonVoting, own.Damaged, !own.TrackingKnown, own.First}, err
 }
 
 var errChanged = errors.New("the copy has changed while it was read")
@@ -181,7 +183,7 @@ func (l localReplica) copyChunks(r *admin.Request) (any, error) {
 			from = max(lack.Next, from+1)
 			continue
 		case errors.Is(err, segstore.ErrHistory) && len(batch.Chunks) == 0:
-			return nil, fmt.Errorf("%w; a node that starts without bucket.url exports its copy without the tiered messages", err)
+			return nil, err
 		case err != nil && !damaged && !errors.Is(err, segstore.ErrHistory):
 			return nil, err
 		}

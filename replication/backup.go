@@ -82,7 +82,8 @@ func (r *Replica) Progress() Progress {
 
 // Copy describes what a replica holds, whether that is committed or not.
 type Copy struct {
-	Tail chunk.Tail
+	Tail  chunk.Tail
+	First chunk.Offset // earlier messages are tiered
 	// NonVoting means that the replica does not count in elections, and Damaged that it knows of unreadable bytes.
 	NonVoting, Damaged bool
 	// TrackingKnown is false if the copy lacks its stored offsets and sequences.
@@ -105,7 +106,7 @@ func (r *Replica) BeginCopy(withRestorePoint bool, answer func(Copy, *RestorePoi
 			return
 		}
 		log := c.run.log
-		own := Copy{Tail: log.Tail(), NonVoting: c.run.protocol.NonVoting(), TrackingKnown: log.Tracking().Known()}
+		own := Copy{Tail: log.Tail(), First: log.First(), NonVoting: c.run.protocol.NonVoting(), TrackingKnown: log.Tracking().Known()}
 		own.Damaged = len(log.Integrity.Damaged()) > 0 || log.Integrity.DamagedAbove(0) != nil || errors.Is(log.Err(), segstore.ErrDamaged)
 		if !withRestorePoint {
 			answer(own, nil, nil)

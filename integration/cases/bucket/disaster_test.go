@@ -382,3 +382,19 @@ func TestDisaster_adviceOfATakeOver(t *testing.T) {
 	}
 	printed.Want(0, output.ResendFirst)
 }
+
+func TestDisaster_backupWhileTheBucketIsDown(t *testing.T) {
+	t.Parallel()
+	server := objectstest.NewServer(t)
+	s := startSaver(t, server.Config, smallDisk...)
+	s.create("orders")
+	s.fill("orders", 3)
+	s.awaitHistory(s.Node, "orders")
+	server.Intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { w.WriteHeader(http.StatusForbidden) })
+	s.Node.Publish(t, "orders", []byte("never uploaded"))
+	backups := t.TempDir()
+	s.run(8, "backup --timeout 2s "+backups)
+	fresh := harness.Start(t)
+	fresh.Run(t, "restore", backups).Want(8)
+	fresh.Run(t, "consume", "orders", "--last", "1").Want(0, "never uploaded")
+}
