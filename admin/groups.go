@@ -227,6 +227,7 @@ func inContact(g *catalog.Group) (n int) {
 func withConsumers(h Health, b *broker.Broker) Health {
 	stuck := b.StuckMembers()
 	h.Resuming = b.Resuming()
+	h.StartsAhead = b.StartsAhead()
 	h.GroupFilters = b.GroupFilters()
 	h.StuckConsumers = len(stuck)
 	h.StuckMembers = stuck[:min(len(stuck), namedMax)]

@@ -1685,6 +1685,7 @@ components:
         late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
         late: {type: array, items: {type: string}, description: some of them}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}
+        starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}

@@ -61,6 +61,8 @@ type Health struct {
 
 	OffsetsAhead int      `json:"offsets_ahead,omitempty"` // stored offsets beyond the end of a stream that the node leads
 	Ahead        []string `json:"ahead,omitempty"`         // some of them
+	// StartsAhead has recent subscriptions that began beyond the end of their stream.
+	StartsAhead []string `json:"starts_ahead,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
@@ -245,6 +247,12 @@ var nodeConditions = []condition[Health]{{
 		return because("consumers will skip new messages, because their stored offsets are beyond the stream's end", some(h.Ahead, h.OffsetsAhead))
 	},
 	remedy: "stop the consumer, run millrace tracking set STREAM CONSUMER first, and start it again",
+}, {
+	kind: "subscription_ahead", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("within the last 15 minutes, consumers began beyond a stream's end, so they skip messages", strings.Join(h.StartsAhead, ", "))
+	},
+	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
 }, {
 	kind: "consumer_stuck", level: LevelAdvice,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,

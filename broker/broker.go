@@ -35,6 +35,7 @@ type Broker struct {
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
+	startsAhead    startsAhead
 	resuming       sync.Map // maps the *Follower of each consumer with the tag resume to its Resuming
 	filters        sync.Map // maps each named *Follower to its GroupFilter
 	requeues       Requeues

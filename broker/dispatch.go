@@ -58,7 +58,7 @@ var dispatch = map[wire.Key]dispatchEntry{
 	wire.KeyConsumerUpdate.Answer(): {open, command((*session).consumerUpdateAnswered)},
 	wire.KeyStoreOffset:             {open, (*session).storeOffset},
 
-	wire.KeyQueryPublisherSequence: {open, query((*session).queryPublisherSequence)},
+	wire.KeyQueryPublisherSequence: {open, command((*session).queryPublisherSequence)},
 	wire.KeyQueryOffset:            {open, query((*session).queryOffset)},
 	wire.KeyStreamStats:            {open, query((*session).streamStats)},
 	wire.KeyResolveOffsetSpec:      {open, query((*session).resolveOffsetSpec)},

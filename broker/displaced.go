@@ -50,7 +50,7 @@ func (s *sentIDs) canFollow(sequence uint64) bool {
 }
 
 // noteRefused records the ids of a frame if its publisher is displaced.
-func (f *displacedPublishers) noteRefused(frame *wire.Publish) {
+func (f *displacedPublishers) noteRefused(frame *wire.Publish, client library) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	at := slices.IndexFunc(f.waiting, func(p *publisher) bool { return p.id == frame.PublisherID })
@@ -62,7 +62,7 @@ func (f *displacedPublishers) noteRefused(frame *wire.Publish) {
 	for entry, ok := entries.Next(); ok; entry, ok = entries.Next() {
 		if entry.PublishingID > sent.highest.Load() {
 			sent.highest.Store(entry.PublishingID)
-		} else {
+		} else if !client.stampsIDs {
 			sent.resends.Store(true)
 		}
 	}

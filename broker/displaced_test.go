@@ -88,6 +88,7 @@ func TestDisplaced_staysOutWhileItsIDsAreTaken(t *testing.T) {
 		ids     []uint64
 		notices int
 	}{
+		"Python":                {[]uint64{2, 1}, 0},
 		"it is silent":          {nil, 0},
 		"it counts on":          {[]uint64{2, 9}, 0},
 		"it has caught up":      {[]uint64{2, 10}, 1},
@@ -97,6 +98,7 @@ func TestDisplaced_staysOutWhileItsIDsAreTaken(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := serveReal(t, vfstest.NewMem(), "data", nil)
 				older := h.dialWithoutDeadline(t)
+				older.platform = name
 				older.advance(5, "guest", "guest", &wire.Tune{})
 				older.create("s")
 				newer := h.open(t)

@@ -23,7 +23,8 @@ const protocolVersion = "4.3.0"
 type handshake struct {
 	state            state
 	properties       map[string]string // what the client says about itself
-	extended         bool              // both sides know wire.PropertyExtensions
+	library          library
+	extended         bool // both sides know wire.PropertyExtensions
 	mechanism        string
 	frameMax         uint32 // bounds the node's answers from Open on
 	heartbeatSeconds uint32
@@ -34,8 +35,8 @@ type handshake struct {
 func (s *session) peerProperties(q *wire.PeerProperties) error {
 	s.handshake.state = identified
 	s.handshake.properties = q.Properties.Map()
-	// The JavaScript client reads only the first sub-batch of a chunk, and crashes on one after a plain message.
-	s.handshake.unshared.Store(s.handshake.properties["platform"] == "javascript")
+	s.handshake.library = libraries[s.handshake.properties["platform"]]
+	s.handshake.unshared.Store(s.handshake.library.oneSubBatch)
 	// Nodes of release 0.3 would take wire.StoredAtStart for an offset.
 	s.handshake.extended = s.handshake.properties[wire.PropertyExtensions] == "true" && s.broker.directory.View().Agreed() >= catalog.Release04
 	properties := s.broker.properties

@@ -52,7 +52,9 @@ func (s *session) metadata(q *wire.Metadata) error {
 			}
 			seen[name] = struct{}{}
 			m := wire.StreamMetadata{Stream: name, Code: wire.CodeOK, Leader: wire.NoLeader}
-			if !s.access.maySee(name) {
+			if hidden := !s.access.maySee(name); hidden && s.handshake.library.needsMetadata {
+				nodes.pointHere(&m, view)
+			} else if hidden {
 				m.Code = wire.CodeAccessRefused
 			} else if stream, ok := view.Stream(s.access.vhost, name); ok {
 				nodes.locate(&m, view, stream)
@@ -132,6 +134,18 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 			m.Leader = reference
 		default:
 			m.Replicas = append(m.Replicas, reference)
+		}
+	}
+}
+
+// pointHere reveals nothing about a stream, not even whether it exists. The client's next command is refused.
+func (l *brokerList) pointHere(m *wire.StreamMetadata, view *catalog.State) {
+	for member := range view.Nodes() {
+		if string(member.ID) != l.broker.config.NodeName {
+			continue
+		}
+		if reference, ok := l.reference(member); ok {
+			m.Leader = reference
 		}
 	}
 }

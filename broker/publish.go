@@ -21,7 +21,7 @@ func (s *session) publish(payload []byte) error {
 	p := s.uses.publisher(frame.PublisherID)
 	switch {
 	case p == nil:
-		s.displaced.noteRefused(&frame)
+		s.displaced.noteRefused(&frame, s.handshake.library)
 		s.refuseEntries(&frame, 0, wire.CodePublisherDoesNotExist)
 		return nil
 	case p.hasGap.Load():

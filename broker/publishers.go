@@ -123,7 +123,8 @@ func (s *session) openPublisher(q *wire.DeclarePublisher, claim *nameClaim) (*pu
 
 func (s *session) deletePublisher(q *wire.DeletePublisher) error {
 	code := wire.CodePublisherDoesNotExist
-	if p := s.uses.publisher(q.PublisherID); p != nil && s.uses.removePublisher(p) {
+	p := s.uses.publisher(q.PublisherID)
+	if removed := p != nil && s.uses.removePublisher(p); removed || s.handshake.library.needsDeletion {
 		code = wire.CodeOK
 	}
 	s.displaced.forget(func(old *publisher) bool { return old.id == q.PublisherID })

@@ -4,26 +4,40 @@ import (
 	"cmp"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
 // The commands in this file ask a replica, which route.Target reaches on this node or another.
-// They run under query (dispatch.go), which retries them and turns errors into response codes.
+// Most run under query (dispatch.go), which retries them and turns errors into response codes.
 
 // queryPublisherSequence answers the last publishing id of a publisher name, or 0. The leader checks with
 // a quorum first, and the connection's other commands wait meanwhile.
-func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) (wire.Command, error) {
-	leader, err := s.streams.leaderToRead(q.Stream)
-	if err != nil {
-		return nil, err
+func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) error {
+	sequence, err := awaitLeader(&s.streams, func() (uint64, error) { return s.lastPublishingID(q.Stream, q.Reference) })
+	switch {
+	case err == nil:
+		s.out.answer(&wire.QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: wire.CodeOK, Sequence: sequence})
+	case s.handshake.library.ignoresSequenceErrors && codeOf(err) == wire.CodeStreamNotAvailable:
+		return violation{wire.CodeStreamNotAvailable, err}
+	default:
+		s.refuse(q, err)
 	}
-	var sequence uint64
-	if q.Reference != "" && len(q.Reference) <= referenceMax { // no other reference can have a sequence
-		sequence, err = leader.Sequence(q.Reference)
+	return nil
+}
+
+// lastPublishingID accepts the write permission too, because libraries ask before they publish.
+func (s *session) lastPublishingID(stream, publisherName string) (uint64, error) {
+	if !s.access.may(catalog.Read, stream) && !s.access.may(catalog.Write, stream) {
+		return 0, errAccess
 	}
-	return &wire.QueryPublisherSequenceResponse{Correlation: q.Correlation, Code: wire.CodeOK, Sequence: sequence}, err
+	leader, err := s.streams.leader(stream)
+	if err != nil || publisherName == "" || len(publisherName) > referenceMax { // such a name has no sequence
+		return 0, err
+	}
+	return leader.Sequence(publisherName)
 }
 
 func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {

@@ -72,7 +72,7 @@ func TestRights_everyCommand(t *testing.T) {
 				{"Delete", []string{"c"}, &wire.Delete{Correlation: 1, Stream: "old-" + user}, &wire.Delete{Correlation: 1, Stream: "absent"}, wire.CodeOK, wire.CodeStreamDoesNotExist},
 				{"DeclarePublisher", []string{"w"}, &wire.DeclarePublisher{Correlation: 1, PublisherID: 1, Stream: "s"},
 					&wire.DeclarePublisher{Correlation: 1, PublisherID: 2, Stream: "absent"}, wire.CodeOK, wire.CodeStreamDoesNotExist},
-				{"QueryPublisherSequence", []string{"r"}, &wire.QueryPublisherSequence{Correlation: 1, Reference: "ref", Stream: "s"},
+				{"QueryPublisherSequence", []string{"r", "w"}, &wire.QueryPublisherSequence{Correlation: 1, Reference: "ref", Stream: "s"},
 					&wire.QueryPublisherSequence{Correlation: 1, Reference: "ref", Stream: "absent"}, wire.CodeOK, wire.CodeStreamDoesNotExist},
 				{"QueryOffset", []string{"r"}, &wire.QueryOffset{Correlation: 1, Reference: "none", Stream: "s"},
 					&wire.QueryOffset{Correlation: 1, Reference: "none", Stream: "absent"}, wire.CodeNoOffset, wire.CodeStreamDoesNotExist},

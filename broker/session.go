@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
@@ -28,12 +29,13 @@ type session struct {
 	lastKey   wire.Key
 	lastEntry dispatchEntry
 
-	handshake handshake           // what was negotiated
-	out       outbox              // what waits to be written
-	uses      streamUses          // the publishers and subscriptions
-	updates   consumerUpdates     // what single active consumers have not answered
-	displaced displacedPublishers // publishers whose name a newer publisher has taken
-	offsets   offsetStore
+	handshake   handshake           // what was negotiated
+	out         outbox              // what waits to be written
+	uses        streamUses          // the publishers and subscriptions
+	updates     consumerUpdates     // what single active consumers have not answered
+	displaced   displacedPublishers // publishers whose name a newer publisher has taken
+	checksStart atomic.Bool         // checkStartAhead is asking a leader
+	offsets     offsetStore
 
 	writerDone chan struct{}
 }

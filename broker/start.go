@@ -32,6 +32,9 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 	}
 	reader, start, err := s.streams.openReader(sub.relay, spec)
 	start.Requested = spec.Offset
+	if err == nil && spec.Kind == segstore.AtOffset {
+		s.checkStartAhead(sub, spec.Offset)
+	}
 	if resumed := from.Type == wire.OffsetNext && spec.Kind == segstore.AtOffset; resumed && err == nil {
 		_, end := sub.relay.Committed()
 		start.Trims = spec.Offset < end || start.Ahead

@@ -161,7 +161,7 @@ func (c *Client) prepare(m *Message) (outgoing, error) {
 }
 
 // LastPublishingID returns the id after which a restarted publisher goes on, or 0 if the stream has none of
-// Options.Reference. For a super stream it is the lowest of the partitions' last ids. It needs the read permission.
+// Options.Reference. For a super stream it is the lowest of the partitions' last ids. RabbitMQ requires the read permission.
 func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, error) {
 	if c.options.Reference == "" {
 		return 0, errNoReference

@@ -134,6 +134,11 @@ var intended = []row{
 		},
 	},
 	{
+		topic: "QueryPublisherSequence", rabbitmq: "needs the read permission", millrace: "accepts write too",
+		reason:  "The Java and Python clients ignore the refusal, and then reuse publishing ids.",
+		matches: []match{{step: "stream publish .*reference", field: "code", rabbitmq: "16 ", when: restricted, parts: true}},
+	},
+	{
 		topic: "a topic permission whose exchange is deleted", rabbitmq: "deletes it too", millrace: "keeps it",
 		reason:  "A user could otherwise lift its limit by declaring the exchange anew.",
 		matches: []match{{step: "http list", field: `topic-permissions "app" "new"$`, rabbitmq: none, parts: true}},

@@ -57,6 +57,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceClusterSplit"}', value: 1}
 
+  - name: a publisher resends once, and later reuses its ids
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x20}
+      - {series: 'millrace_stream_duplicates_total{instance="a", vhost="/", stream="s"}', values: 0 50x9 60+10x9}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 18m
+        exp_samples:
+          - {labels: '{alertname="MillraceDuplicatesPersist"}', value: 1}
+
   - name: a group's filters differ for longer than a deploy
     interval: 1m
     input_series:

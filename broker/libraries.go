@@ -1,0 +1,24 @@
+package broker
+
+// library lists the faults of a client library that the broker works around, because they lose messages or
+// stop an application. Other clients get the plain protocol.
+type library struct {
+	// oneSubBatch: it reads only the first sub-batch of a chunk, and crashes on one after a plain message.
+	oneSubBatch bool
+	// ignoresSequenceErrors: it takes a failed QueryPublisherSequence for 0, and reuses stored ids.
+	ignoresSequenceErrors bool
+	// stampsIDs: it writes its own count into a message, so a resent id does not come from the application.
+	stampsIDs bool
+	// needsDeletion: it never declares a publisher again if DeletePublisher fails, as it would after a refusal.
+	needsDeletion bool
+	// needsMetadata: it takes refused metadata for a deleted stream, and stops reconnecting.
+	needsMetadata bool
+}
+
+// libraries has RabbitMQ's clients by their peer property "platform".
+var libraries = map[string]library{
+	"Golang":     {needsMetadata: true},
+	"Java":       {ignoresSequenceErrors: true},
+	"javascript": {oneSubBatch: true},
+	"Python":     {ignoresSequenceErrors: true, stampsIDs: true, needsDeletion: true},
+}

@@ -1,0 +1,85 @@
+package broker_test
+
+import (
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/wire"
+)
+
+func (h *server) openLibrary(t *testing.T, platform, user, password string) *peer {
+	p := h.dialWithoutDeadline(t)
+	p.platform = platform
+	p.advance(5, user, password, &wire.Tune{})
+	return p
+}
+
+func TestLibraries_withOnlyTheWritePermission(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		owner := h.open(t)
+		owner.create("s")
+		owner.create("hidden")
+		h.addUser(t, "ann", "pw")
+		h.permit(t, "ann", "/", "", "^s$", "")
+
+		java := h.openLibrary(t, "Java", "ann", "pw")
+		java.declare(1, "r", "s")
+		java.publish(1, 7, "stored")
+		java.wantConfirms(1, 7, 1)
+		if got := java.ask(&wire.QueryPublisherSequence{Reference: "r", Stream: "s"}).(*wire.QueryPublisherSequenceResponse); got.Sequence != 7 {
+			t.Errorf("its next run would reuse ids: %+v", got)
+		}
+
+		python := h.openLibrary(t, "Python", "ann", "pw")
+		python.declare(1, "", "hidden")
+		python.wantCode(python.ask(&wire.DeletePublisher{PublisherID: 1}), wire.CodeOK)
+
+		golang := h.openLibrary(t, "Golang", "ann", "pw")
+		answer := golang.ask(&wire.Metadata{Streams: wire.StringsOf("hidden", "absent")}).(*wire.MetadataResponse)
+		both := slices.Collect(answer.Streams.All())
+		if both[0].Code != wire.CodeOK || both[1].Code != wire.CodeOK || both[0].Leader != 0 || both[1].Leader != 0 {
+			t.Errorf("metadata: %+v", both)
+		}
+		if code := golang.subscribe(1, "hidden", wire.FromOffset(0), 1); code != wire.CodeAccessRefused {
+			t.Errorf("subscribe: %s", code)
+		}
+	})
+}
+
+func TestLibraries_getNoSequenceWithoutALeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := serveTwo(t, nil)
+		n.created(t, "s")
+		java := n.openLibrary(t, "Java", "guest", "guest")
+		n.wire.cut()
+		java.send(&wire.QueryPublisherSequence{Reference: "r", Stream: "s"})
+		java.wantClose(wire.CodeStreamNotAvailable)
+	})
+}
+
+func TestStartsAhead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(1, "", "s")
+		p.publish(1, 1, "a", "b")
+		p.wantConfirms(1, 1, 2)
+		for offset, want := range []int{0, 0, 0, 1} {
+			p.subscribe(uint8(offset), "s", wire.FromOffset(uint64(offset)), 0)
+			synctest.Wait()
+			if got := h.broker.StartsAhead(); len(got) != want {
+				t.Errorf("after a subscription at %d: %q", offset, got)
+			}
+		}
+		p.Close()
+		time.Sleep(16 * time.Minute)
+		if got := h.broker.StartsAhead(); len(got) > 0 {
+			t.Errorf("the report never ends: %q", got)
+		}
+	})
+}
