@@ -7,6 +7,8 @@ type library struct {
 	oneSubBatch bool
 	// ignoresSequenceErrors: it takes a failed QueryPublisherSequence for 0, and reuses stored ids.
 	ignoresSequenceErrors bool
+	// joinsFirst: while it resubscribes, a ConsumerUpdate blocks the thread that must read the other partitions' answers.
+	joinsFirst bool
 	// stampsIDs: it writes its own count into a message, so a resent id does not come from the application.
 	stampsIDs bool
 	// needsDeletion: it never declares a publisher again if DeletePublisher fails, as it would after a refusal.
@@ -18,7 +20,7 @@ type library struct {
 // libraries has RabbitMQ's clients by their peer property "platform".
 var libraries = map[string]library{
 	"Golang":     {needsMetadata: true},
-	"Java":       {ignoresSequenceErrors: true},
+	"Java":       {ignoresSequenceErrors: true, joinsFirst: true},
 	"javascript": {oneSubBatch: true},
 	"Python":     {ignoresSequenceErrors: true, stampsIDs: true, needsDeletion: true},
 }

@@ -83,3 +83,21 @@ func TestStartsAhead(t *testing.T) {
 		}
 	})
 }
+
+func TestLibraries_javaJoinsAllItsGroupsFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveStream(t, nil)
+		java := h.openLibrary(t, "Java", "guest", "guest")
+		java.skip[wire.KeyConsumerUpdate] = true
+		for id, name := range []string{"a", "b", "c", "d"} {
+			time.Sleep(300 * time.Millisecond)
+			java.subscribe(uint8(id), "s", wire.FromOffset(0), 1, "name", name, "single-active-consumer", "true")
+		}
+		early := len(java.skipped)
+		time.Sleep(time.Second)
+		java.ask(&wire.DeletePublisher{})
+		if early != 0 || len(java.skipped) != 4 {
+			t.Errorf("%d ConsumerUpdates, %d of them between the subscriptions", len(java.skipped), early)
+		}
+	})
+}

@@ -25,12 +25,13 @@ import (
 // activates the next one only after this one has answered or its connection has ended. For a node
 // that is cut off, see groups.isStale. For a client that subscribes again, see catalog.Instance.
 type member struct {
-	sub       *subscription
-	group     catalog.GroupRef
-	id        catalog.MemberID
-	instance  catalog.Instance
-	partition int
-	spec      wire.OffsetSpec // from Subscribe
+	sub         *subscription
+	group       catalog.GroupRef
+	id          catalog.MemberID
+	instance    catalog.Instance
+	partition   int
+	spec        wire.OffsetSpec // from Subscribe
+	awaitsJoins bool            // see library.joinsFirst
 
 	directory Directory
 	out       *outbox

@@ -23,6 +23,7 @@ type outbox struct {
 	// ready lists the subscriptions that wait for their turn to deliver, each once, in order of arrival.
 	ready     []*subscription
 	starting  []*subscription    // new subscriptions whose answers are queued or taken
+	lastStart time.Time          // of the newest subscription
 	heartbeat time.Duration      // between two checks whether a heartbeat is due; 0 for never
 	finishing bool               // the writer ends once the outbox is empty
 	dead      bool               // nothing more will be written

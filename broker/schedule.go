@@ -52,6 +52,7 @@ func (o *outbox) start(sub *subscription, credit int) {
 		sub.credit = credit
 		sub.creditsLeft.Store(int64(credit))
 		sub.held = true
+		o.lastStart = time.Now()
 		o.starting = append(o.starting, sub)
 		if sub.reader != nil {
 			o.attachLocked(sub)
@@ -73,10 +74,29 @@ func (o *outbox) releaseSoon(subs []*subscription) {
 		wait.Signal(o.wake)
 		for _, sub := range subs {
 			if sub.member != nil {
-				sub.member.start()
+				o.startMember(sub.member, time.Now().Add(joinsAwaitedMax))
 			}
 		}
 	})
+}
+
+const (
+	// joinsQuiet is the pause after which a client has probably subscribed to all its partitions.
+	joinsQuiet = 500 * time.Millisecond
+	// joinsAwaitedMax keeps a client that never pauses from blocking its group.
+	joinsAwaitedMax = 10 * time.Second
+)
+
+// startMember allows a member's ConsumerUpdates, once its library can take them.
+func (o *outbox) startMember(m *member, latest time.Time) {
+	o.mu.Lock()
+	left := min(joinsQuiet-time.Since(o.lastStart), time.Until(latest))
+	o.mu.Unlock()
+	if m.awaitsJoins && left > 0 {
+		time.AfterFunc(left, func() { o.startMember(m, latest) })
+		return
+	}
+	m.start()
 }
 
 func (o *outbox) attachLocked(sub *subscription) {

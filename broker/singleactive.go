@@ -37,7 +37,7 @@ func (s *session) newMember(sub *subscription, q *wire.Subscribe) (*member, erro
 		return nil, err
 	}
 	m := &member{
-		sub: sub, instance: instance, partition: catalog.Plain, spec: q.Offset,
+		sub: sub, instance: instance, partition: catalog.Plain, spec: q.Offset, awaitsJoins: s.handshake.library.joinsFirst,
 		group: catalog.GroupRef{VHost: s.access.vhost, Stream: q.Stream, Name: name},
 		id:    catalog.MemberAt(s.config.NodeName, s.name, q.SubscriptionID),
 
