@@ -52,9 +52,10 @@ func ConsumeCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Reads messages from an offset to the stream's present end, or forever with -f. With --name
 it begins after the offset that is stored under that name, and stores how far it got, also
 past messages that it hides. --offset, --last and --since then only apply if no offset is
-stored, and the start is stored at once. Across runs, delivery is
-at-least-once: after a crash, the messages since the last stored offset come again. The
-command refuses the name of a running consumer group.
+stored, and the start is stored at once. Each message is printed at least once:
+after a crash, those since the last stored offset come again. Printed means processed, so
+write to a file if the next program in a pipe may fail.
+The command refuses the name of a running consumer group.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
