@@ -254,6 +254,10 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
 }, {
+	kind: "filter_mistaken", level: LevelWarning,
+	text:   (*Health).mistakenFiltersText,
+	remedy: "compare the filter in millrace consumer list with millrace consume STREAM --last 1 -o json, and correct it before retention deletes the skipped messages",
+}, {
 	kind: "consumer_stuck", level: LevelAdvice,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,
 	remedy: closeStuck,

@@ -41,3 +41,15 @@ func mixedFiltersText(nodes []Health) string {
 	names = slices.Compact(names)
 	return because("consumers of one name have different filters, so each skips messages that another wants", some(names[:min(len(names), namedMax)], len(names)))
 }
+
+// mistakenFiltersText names a node's consumers whose expression can't match the messages as they are.
+func (h *Health) mistakenFiltersText() string {
+	var names []string
+	for _, f := range h.GroupFilters {
+		if f.Mistaken {
+			names = append(names, fmt.Sprintf("%q on %q in %q", f.Group, f.Stream, f.VHost))
+		}
+	}
+	slices.Sort(names)
+	return because("filters have matched nothing, and compare different types or lack quotes", some(names[:min(len(names), namedMax)], len(names)))
+}

@@ -164,7 +164,7 @@ type Follower struct {
 	Resumes  bool   // catalog.ResumeTag has named it
 	// ConsumerName is empty unless it stores offsets.
 	ConsumerName string
-	FilterDigest uint32
+	Filter       cursor.Filter
 }
 
 func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
@@ -176,7 +176,7 @@ func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Followe
 	b.users.add(stream, f)
 	b.stats.consumers.Add(1)
 	if s, ok := b.directory.View().Incarnation(stream); ok && f.ConsumerName != "" {
-		b.filters.Store(f, GroupFilter{VHost: s.VHost, Stream: s.Name, Group: f.ConsumerName, Digest: f.FilterDigest})
+		b.filters.Store(f, GroupFilter{VHost: s.VHost, Stream: s.Name, Group: f.ConsumerName, Digest: f.Filter.Digest()})
 		if f.Resumes {
 			b.resuming.Store(f, Resuming{VHost: s.VHost, Stream: s.Name, User: c.access.user()})
 		}

@@ -4,14 +4,17 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // GroupFilter says that consumers of one name, in a group or not, have a certain filter, or none.
 type GroupFilter struct {
-	VHost  string `json:"vhost"`
-	Stream string `json:"stream"` // or the super stream
-	Group  string `json:"group"`
-	Digest uint32 `json:"digest,omitempty"` // see cursor.Filter.Digest
+	VHost    string `json:"vhost"`
+	Stream   string `json:"stream"` // or the super stream
+	Group    string `json:"group"`
+	Digest   uint32 `json:"digest,omitempty"`   // see cursor.Filter.Digest
+	Mistaken bool   `json:"mistaken,omitempty"` // see cursor.Filter.Mistaken
 }
 
 // groupFiltersMax bounds the list, because it is part of each health report between nodes.
@@ -20,23 +23,34 @@ const groupFiltersMax = 1000
 // GroupFilters lists the distinct filters of this node's named consumers. It never waits for the disk.
 func (b *Broker) GroupFilters() []GroupFilter {
 	distinct := map[GroupFilter]bool{}
-	for _, filter := range b.filters.Range {
-		distinct[filter.(GroupFilter)] = true
+	for follower, value := range b.filters.Range {
+		filter := value.(GroupFilter)
+		filter.Mistaken = follower.(*Follower).Filter.Mistaken()
+		distinct[filter] = true
 	}
 	for _, open := range b.openSessions() {
 		if s, ok := open.(*session); ok {
-			s.uses.addFilters(distinct)
+			s.uses.addFilters(distinct, !s.handshake.extended)
 		}
 	}
 	filteredFirst := slices.SortedFunc(maps.Keys(distinct), func(x, y GroupFilter) int { return cmp.Compare(y.Digest, x.Digest) })
 	return filteredFirst[:min(len(filteredFirst), groupFiltersMax)]
 }
 
-func (us *streamUses) addFilters(distinct map[GroupFilter]bool) {
-	for _, sub := range us.allSubscriptions() {
-		if name := sub.properties[propertyName]; name != "" {
-			stream := cmp.Or(sub.properties[propertySuperStream], sub.use.stream.Name)
-			distinct[GroupFilter{VHost: sub.use.stream.VHost, Stream: stream, Group: name, Digest: sub.filter.Digest()}] = true
+func (us *streamUses) addFilters(distinct map[GroupFilter]bool, inferNames bool) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	var implied map[chunk.Incarnation]string
+	if inferNames && len(us.subscriptions) > 0 {
+		implied = us.impliedNamesLocked()
+	}
+	for _, sub := range us.subscriptions {
+		stream := sub.use.stream
+		if name := cmp.Or(sub.properties[propertyName], implied[stream.Incarnation]); name != "" {
+			distinct[GroupFilter{
+				VHost: stream.VHost, Stream: cmp.Or(sub.properties[propertySuperStream], stream.Name), Group: name,
+				Digest: sub.filter.Digest(), Mistaken: sub.filter.Mistaken(),
+			}] = true
 		}
 	}
 }

@@ -136,7 +136,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 		Resumes:  resumes,
 
 		ConsumerName: c.consumerName,
-		FilterDigest: c.cursor.Filter.Digest(),
+		Filter:       c.cursor.Filter,
 	})
 	s.out.start(c, q.NoWait)
 	if c.consumerName != "" {

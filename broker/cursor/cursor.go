@@ -120,7 +120,9 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 			if !c.Filter.Exact() {
 				return Message{Entry: *entry}, nil
 			}
-			switch matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now); {
+			matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now)
+			c.Filter.noteResult(entry.Body, matches)
+			switch {
 			case matches:
 				return Message{Entry: *entry}, nil
 			case !finished:

@@ -6,6 +6,7 @@ import (
 	"hash/crc32"
 	"math/bits"
 	"strings"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
@@ -24,7 +25,34 @@ type Filter struct {
 	bytes      int
 	shown      string
 	digest     uint32
+	review     *review // of the expression; copies of the Filter share it
 }
+
+// review looks for a mistake in an expression, until its first match.
+type review struct {
+	reviewed int
+	mistaken atomic.Bool
+}
+
+// reviewedMax bounds the skipped messages that are read a second time.
+const reviewedMax = 1000
+
+func (f *Filter) noteResult(message []byte, matches bool) {
+	switch r := f.review; {
+	case r.reviewed > reviewedMax:
+	case matches:
+		r.reviewed = reviewedMax + 1
+		r.mistaken.Store(false)
+	case r.reviewed < reviewedMax:
+		r.reviewed++
+		if f.expression.Misreads(message) {
+			r.mistaken.Store(true)
+		}
+	}
+}
+
+// Mistaken reports whether the expression has matched nothing, and misreads the messages. Any goroutine may call it.
+func (f *Filter) Mistaken() bool { return f.review != nil && f.review.mistaken.Load() }
 
 // A parsed expression is charged tokenBytes for each token that it may have, and textWeight times its text.
 const tokenBytes, textWeight = 128, 4
@@ -74,6 +102,7 @@ func (f *Filter) parse(text string, view *catalog.State) (err error) {
 	if err := view.Requires(catalog.Release05); err != nil {
 		return err
 	}
+	f.review = new(review)
 	f.bytes = tokenBytes*min(len(text), sqlfilter.TokensMax) + textWeight*len(text)
 	f.expression, err = sqlfilter.ParseValue(strings.Clone(text)) // the text may alias a frame
 	return err
