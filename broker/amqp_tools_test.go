@@ -71,7 +71,7 @@ func TestResumeTag_shutdownKeepsTheConnection(t *testing.T) {
 }
 
 func TestResumeTag_leavesOtherConsumersAlone(t *testing.T) {
-	for _, arguments := range [][]any{{"x-stream-offset", "next"}, {automaticTracking, false}, {offsetReference, "app"}} {
+	for _, arguments := range [][]any{{"x-stream-offset", "next"}, {automaticTracking, false}} {
 		inTime(t, arguments[0].(string), func(t *testing.T) {
 			h, replica := serveTool(t, 1)
 			tagged, untagged := h.startTool(t, 9, arguments...), h.openAMQP(t)
@@ -87,6 +87,19 @@ func TestResumeTag_leavesOtherConsumersAlone(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Its later acks would move the stored offset past the requeued message.
+func TestResumeTag_redeliversToAConsumerWithItsOwnName(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, replica := serveTool(t, 1)
+		c := h.startTool(t, 9, offsetReference, "app")
+		replica.store(plainChunk(european))
+		c.wantDeliveries("1:x")
+		c.send(1, &amqp091.BasicNack{DeliveryTag: 1, Requeue: true})
+		c.wantClose(amqp091.ConnectionForced, "requeued")
+		h.startTool(t, 9, offsetReference, "app").wantDeliveries("1:x")
+	})
 }
 
 func TestResumeTag_refusesALongName(t *testing.T) {

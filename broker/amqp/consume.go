@@ -110,11 +110,11 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	}
 	c := &consumer{tag: q.Tag, channel: ch, stream: stream, prefetch: int(cmp.Or(ch.prefetch, resumePrefetch)), shown: shown(q.Arguments)}
 	c.cursor.Wake = func() { s.out.advanced(c) }
-	c.window.redelivers = resumes
 	c.redeliver = func() { s.redeliver(c, s.out.sentEnds(), 0) }
 	if err := s.place(c, q.Arguments, resumes); err != nil {
 		return err
 	}
+	c.window.redelivers = c.consumerName != "" && s.hasResumeTag()
 	c.window.scan.From = c.resumeAt
 	if offset, ok := s.client.Requeues().Take(stream.Incarnation, c.consumerName); ok {
 		c.requeuedEnd = offset + 1

@@ -34,13 +34,17 @@ var (
 	errRequeuedEarly = errors.New("a message was requeued while earlier ones have no ack: skipping it would skip those too")
 )
 
-// resumes reports whether the tag applies to a consumer.
+// resumes reports whether the tag names a consumer.
 func (s *session) resumes(arguments amqp091.Table) bool {
 	for _, name := range []string{argumentOffset, argumentTracking, argumentReference} {
 		if _, given := arguments.Get(name); given {
 			return false
 		}
 	}
+	return s.hasResumeTag()
+}
+
+func (s *session) hasResumeTag() bool {
 	tags, _ := s.client.Login().Identity().Tags(s.client.Directory().View())
 	return slices.Contains(tags, catalog.ResumeTag)
 }
