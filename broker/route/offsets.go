@@ -257,7 +257,7 @@ func (sender *offsetSender) await(stream chunk.Incarnation, consumerName string,
 // StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
 // keep the reference's memory.
 func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
-	if tracking.AmongDigests(t.Stream.Mirror.ConsumerDigests, consumerName) {
+	if tracking.AmongDigests(t.Stream.Mirror.ConsumerDigests, consumerName) && t.isStandby() {
 		return nil // the offset is the source's, whose consumer would skip these messages after a failover
 	}
 	offsets := t.router.offsets
@@ -267,6 +267,13 @@ func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
 		}
 	}
 	return offsets.put(t.waiter, t.Stream, consumerName, offset)
+}
+
+// isStandby reports whether the stream is a mirror in a copy of a whole Millrace cluster. On other mirrors, a consumer
+// may continue from the source's offset.
+func (t *Target) isStandby() bool {
+	feed := t.router.config.Catalog.View().FeedOf(t.Stream)
+	return feed != nil && feed.All && len(feed.Source.Rabbit) == 0
 }
 
 // Storer returns the destination for a stream's offset stores, which is normally its leader. During an election it

@@ -25,7 +25,7 @@ func withFiveOrders(t *testing.T) (a, b rig.Site) {
 func TestMirror_keepsTheSourcesOffsetsFromLocalConsumers(t *testing.T) {
 	t.Parallel()
 	a, b := withFiveOrders(t)
-	b.Run("mirror create dr", from(a))
+	b.Run("mirror create dr --all", from(a))
 	awaitOffset(b, "billing", 1)
 	conn := b.Connect()
 	for _, name := range []string{"billing", "own"} {
