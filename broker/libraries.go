@@ -9,6 +9,8 @@ type library struct {
 	ignoresSequenceErrors bool
 	// joinsFirst: while it resubscribes, a ConsumerUpdate blocks the thread that must read the other partitions' answers.
 	joinsFirst bool
+	// tracksByName: it resumes a named consumer at its stored offset, but asks for "next" again until it has stored one.
+	tracksByName bool
 	// stampsIDs: it writes its own count into a message, so a resent id does not come from the application.
 	stampsIDs bool
 	// needsDeletion: it never declares a publisher again if DeletePublisher fails, as it would after a refusal.
@@ -20,7 +22,7 @@ type library struct {
 // libraries has RabbitMQ's clients by their peer property "platform".
 var libraries = map[string]library{
 	"Golang":     {needsMetadata: true},
-	"Java":       {ignoresSequenceErrors: true, joinsFirst: true},
+	"Java":       {ignoresSequenceErrors: true, joinsFirst: true, tracksByName: true},
 	"javascript": {oneSubBatch: true},
 	"Python":     {ignoresSequenceErrors: true, stampsIDs: true, needsDeletion: true},
 }

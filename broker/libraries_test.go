@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
@@ -98,6 +99,35 @@ func TestLibraries_javaJoinsAllItsGroupsFirst(t *testing.T) {
 		java.ask(&wire.DeletePublisher{})
 		if early != 0 || len(java.skipped) != 4 {
 			t.Errorf("%d ConsumerUpdates, %d of them between the subscriptions", len(java.skipped), early)
+		}
+	})
+}
+
+// The JavaScript client sends no name, but queries its offset on the same connection.
+func TestGroupFilters_includeImpliedNames(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h, _ := serveStream(t, nil)
+		p := h.open(t)
+		p.ask(&wire.QueryOffset{Reference: "app", Stream: "s"})
+		p.subscribe(0, "s", wire.FromOffset(0), 1, "filter.0", "eu")
+		if got := h.broker.GroupFilters(); len(got) != 1 || got[0].Group != "app" {
+			t.Errorf("got %+v", got)
+		}
+	})
+}
+
+func TestLibraries_aNamedJavaConsumerKeepsItsStart(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.catalog.do(t, &catalog.RaiseVersion{To: catalog.Version})
+		m.append(2, 8)
+		for platform, want := range map[string]wire.QueryOffsetResponse{"Java": {Code: wire.CodeOK, Offset: 1}, "Golang": {Code: wire.CodeNoOffset}} {
+			c := m.nodes["n2"].openLibrary(t, platform, "guest", "guest")
+			query := &wire.QueryOffset{Reference: platform, Stream: "s"}
+			c.ask(query)
+			c.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1, "name", platform)
+			if got := *c.ask(query).(*wire.QueryOffsetResponse); got != want {
+				t.Errorf("%s: %+v", platform, got)
+			}
 		}
 	})
 }

@@ -3,6 +3,7 @@ package broker
 import (
 	"math"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -48,12 +49,19 @@ func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstor
 	if err != nil {
 		return segstore.Spec{}, err
 	}
-	resumes := sub.member != nil && s.broker.directory.View().Agreed() >= catalog.Release06
+	upgraded := s.broker.directory.View().Agreed() >= catalog.Release06
+	resumes := sub.member != nil && upgraded
 	query := leader.QueryOffset
 	if resumes {
 		query = func(group string) (chunk.Offset, bool, error) { return leader.Resume(group, sub.member.lastAsked()) }
 	}
-	switch stored, known, err := query(consumerName); {
+	asked := time.Now()
+	stored, known, err := query(consumerName)
+	if isNew := err == nil && !known; isNew && sub.member == nil && upgraded && s.handshake.library.tracksByName {
+		resumes = true
+		stored, known, err = leader.Resume(consumerName, asked)
+	}
+	switch {
 	case err != nil:
 		return segstore.Spec{}, err
 	case known && stored == tracking.AtStart:
