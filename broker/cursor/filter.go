@@ -62,7 +62,7 @@ const tokenBytes, textWeight = 128, 4
 func NewFilter(values []string, unfiltered bool, view *catalog.State) (f Filter, _ error) {
 	var ordinary [][]byte
 	for _, value := range values {
-		f.digest += crc32.ChecksumIEEE([]byte(value))
+		f.digest += crc32.ChecksumIEEE([]byte(strings.Join(strings.Fields(value), "")))
 		if !sqlfilter.IsExpression(value) {
 			ordinary = append(ordinary, []byte(value))
 		} else if err := f.parse(value, view); err != nil {
@@ -108,7 +108,7 @@ func (f *Filter) parse(text string, view *catalog.State) (err error) {
 	return err
 }
 
-// Digest is the same for filters with the same values in any order, on every node. It is 0 for the zero Filter.
+// Digest is the same for filters with the same values in any order and spacing, on every node. It is 0 for the zero Filter.
 func (f *Filter) Digest() uint32 { return f.digest }
 
 // HasValues reports whether the Filter has ordinary filter values.

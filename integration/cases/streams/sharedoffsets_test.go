@@ -84,22 +84,17 @@ func TestTrackingSet_noticesASubscriptionWithoutAName(t *testing.T) {
 	site.Expect(terminal.Conflict, "--force", "tracking set orders billing 1")
 }
 
-// The consumers send no name, as in JavaScript.
 func TestStatus_reportsMistakenFilters(t *testing.T) {
 	t.Parallel()
 	site := rig.Site{T: t, Node: harness.Start(t)}
 	site.Run("stream create orders")
-	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu,total=200").Finish().Want(0)
+	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu", "--properties", "total=200").Finish().Want(0)
 	for _, c := range [][2]string{
 		{"sound", "region = 'us' OR error > 1"}, {"matching", "total > 100 OR region = 'eu'"},
 		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' AND total > 100"},
 	} {
-		conn, err := client.Dial(t.Context(), client.Config{Addr: site.Stream, Properties: map[string]string{wire.PropertyExtensions: "false"}})
-		harness.Must(t, err)
-		defer conn.Close()
-		_, _ = conn.QueryOffset(t.Context(), c[0], "orders")
-		_, err = conn.Subscribe(t.Context(), client.ConsumerConfig{
-			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Properties: map[string]string{"filter.0": "x-sql:" + c[1]},
+		_, err := site.Connect().Subscribe(t.Context(), client.ConsumerConfig{
+			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Properties: map[string]string{"name": c[0], "filter.0": "x-sql:" + c[1]},
 		})
 		harness.Must(t, err)
 	}
