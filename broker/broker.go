@@ -105,7 +105,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
-		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed,
+		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.subscribed,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)

@@ -29,6 +29,9 @@ func (s *session) admit(sub *subscription, q *wire.Subscribe) (err error) {
 		if group, ok := s.broker.directory.View().Group(sub.use.stream.VHost, q.Stream, name); ok && len(group.Members) > 0 {
 			return errGroupActive
 		}
+		if s.broker.router.Subscribed(&s.waiter, sub.use.stream.Incarnation, name) {
+			return errGroupActive
+		}
 	}
 	if stream, ok := s.access.stream(q.Stream); ok {
 		return sub.fence(stream)

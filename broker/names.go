@@ -149,3 +149,19 @@ func (us *streamUses) addResumed(starts map[chunk.Incarnation][]chunk.Offset) {
 		}
 	}
 }
+
+// subscribed leaves out Millrace's own clients. Their applications form groups, and the command line must not
+// find its own broken connection.
+func (b *Broker) subscribed(stream chunk.Incarnation, consumerName string) (found bool) {
+	for _, open := range b.openSessions() {
+		if s, ok := open.(*session); ok && s.handshake.extended {
+			continue
+		}
+		open.VisitNames(func(in chunk.Incarnation, name string, use tracking.Use) {
+			if in == stream && name == consumerName && use == tracking.Subscribed {
+				found = true
+			}
+		})
+	}
+	return found
+}

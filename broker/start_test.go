@@ -222,3 +222,17 @@ func TestSubscribe_aGroupResumesInsideAChunk(t *testing.T) {
 		}
 	})
 }
+
+func TestSubscribe_unlessTheNameIsInUseOnAnyNode(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(1, 8)
+		m.nodes["n2"].open(t).subscribe(0, "s", wire.FromOffset(0), 0, "name", "app")
+		for _, node := range []string{"n1", "n2"} {
+			for name, want := range map[string]wire.ResponseCode{"app": wire.CodeGroupActive, "free": wire.CodeOK} {
+				if got := m.nodes[node].open(t).subscribe(0, "s", wire.FromOffset(0), 0, wire.PropertyUnlessGroup, name); got != want {
+					t.Errorf("%s on %s: %s", name, node, got)
+				}
+			}
+		}
+	})
+}

@@ -40,7 +40,7 @@ const (
 	PropertyMemberJoins = "millrace.member-joins"
 
 	// PropertyUnlessGroup is a property of Subscribe, with a consumer name. The broker answers CodeGroupActive if a
-	// consumer group of that name has members on the stream.
+	// consumer group of that name has members on the stream, or another library's consumer reads it under that name.
 	PropertyUnlessGroup = "millrace.unless-group"
 	// CodeGroupActive answers only a Subscribe with PropertyUnlessGroup.
 	CodeGroupActive ResponseCode = 0x4D43

@@ -65,6 +65,8 @@ const (
 	methodClaim
 	// methodResume: nanoseconds since the member was asked u64, and then as methodOffset. See Target.Resume.
 	methodResume
+	// methodSubscribed: as methodOffset, with epoch 0. The answer is known if Config.Subscribed holds on that node.
+	methodSubscribed
 )
 
 // declaration is the body of methodDeclare.

@@ -4,9 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync/atomic"
-	"time"
 
-	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -26,6 +24,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodStoreFirst: (*Server).storeFirst,
 	methodClaim:      (*Server).claim,
 	methodResume:     (*Server).resume,
+	methodSubscribed: (*Server).subscribed,
 }
 
 // Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.
@@ -225,44 +224,4 @@ func (s *Server) asReplica(stream chunk.Incarnation, malformed error, reply repl
 		return
 	}
 	go answer(replica)
-}
-
-// countTimeout bounds the wait for other nodes' counts. The clients of a node that does not answer
-// are not counted, because a quota must not keep clients out while a node is down.
-const countTimeout = 500 * time.Millisecond
-
-// RemoteCounts sums up what a user and a virtual host have on all other nodes.
-func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum admission.QuotaCounts) {
-	if r.config.Peers == nil {
-		return sum
-	}
-	view := r.config.Catalog.View()
-	body := appendCounted(nil, user, vhost)
-	answers := make(chan admission.QuotaCounts, view.NodeCount())
-	asked := 0
-	for n := range view.Nodes() {
-		node := string(n.ID)
-		if node == r.config.Node || !r.config.Catalog.Up(node) {
-			continue
-		}
-		err := r.peer(node).ask(methodCount, body, countTimeout, func(_ Status, body []byte, _ error) {
-			c, _ := decodeCounts(body) // zero without an answer
-			answers <- c
-		})
-		if err == nil {
-			asked++
-		}
-	}
-	timeout := time.After(countTimeout)
-	for range asked {
-		select {
-		case c := <-answers:
-			sum = sum.Plus(c)
-		case <-timeout:
-			return sum
-		case <-w.Closed:
-			return sum
-		}
-	}
-	return sum
 }

@@ -38,6 +38,8 @@ type Config struct {
 	// RelayFailed is called when a stream's consumers have no usable replica left (Relay.Err), in a
 	// goroutine of its own. It may be nil.
 	RelayFailed func(chunk.Incarnation)
+	// Subscribed reports whether a consumer of that name reads a stream through this node.
+	Subscribed func(stream chunk.Incarnation, consumerName string) bool
 }
 
 // Router finds the replicas of streams for the clients of one node.

@@ -156,17 +156,17 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 	return spec, nil
 }
 
-// refuseGroupName fails if a running consumer group has the reader's name. The group would skip the printed
-// messages at its next rebalance. Other brokers and older nodes ignore the question.
+// refuseGroupName fails if a running consumer has the reader's name. It would skip the printed
+// messages at its next rebalance or restart. Other brokers and older nodes ignore the question.
 func (r *reader) refuseGroupName(ctx context.Context, conn *client.Conn) error {
 	probe, err := conn.Subscribe(ctx, client.ConsumerConfig{
 		Stream: r.name, Offset: wire.OffsetSpec{Type: wire.OffsetNext}, Deliver: func(*client.Delivery) {},
 		Properties: map[string]string{wire.PropertyUnlessGroup: r.o.name},
 	})
 	if client.Code(err) == wire.CodeGroupActive {
-		return terminal.Fail(terminal.Conflict, "the consumer group %q is reading %q", r.o.name, r.name).
-			Because("--name would move its stored offset, and the group could skip messages").
-			Suggest("--offset N without --name; millrace tracking list shows the group's offset")
+		return terminal.Fail(terminal.Conflict, "the consumer %q is reading %q", r.o.name, r.name).
+			Because("--name would move its stored offset, and it could skip messages").
+			Suggest("--offset N without --name; millrace tracking list shows its offset")
 	}
 	if err != nil {
 		return err
