@@ -112,7 +112,7 @@ func (p *CompactionPlanner) input() plan.CompactInput {
 		Commit: p.progress.Commit(), Durable: p.progress.Durable().LSN, SegmentBytes: p.config.SegmentBytes,
 	}
 	for i, s := range p.segments.all() {
-		if s.damage.Load() == nil {
+		if s.knownDamage() == nil {
 			continue
 		}
 		if in.Unreadable == nil {

@@ -24,6 +24,7 @@ type fileCheck struct {
 	offset      chunk.Offset
 	done        bool
 	err         error
+	onlyChunk   bool // err is a bad chunk in the right file, so readers may take the others
 }
 
 // openFileCheck starts to verify a file. A file that has lost its name counts as damaged,
@@ -85,6 +86,7 @@ func (f *fileCheck) step() int64 {
 	case err != nil:
 		f.done = true
 		f.err = err
+		f.onlyChunk = segfile.IsBadChunk(err) && f.sealed != nil && f.checkFooter() == nil
 		return 0
 	}
 	f.sum.Add(&h, h.Epoch)
@@ -99,16 +101,21 @@ func (f *fileCheck) checkSummary() error {
 	if want == nil {
 		return nil
 	}
-	footer, err := segfile.ReadFooter(f.handle, f.segment.folder.inc, want.FileSize())
-	switch {
-	case err != nil:
+	if err := f.checkFooter(); err != nil {
 		return err
-	case !segfile.SameSummary(&footer, want):
-		return errors.New("footer differs from MANIFEST")
-	case f.sum.Size != want.Size || f.sum.Chain != want.Chain || f.sum.UserBytes != want.UserBytes || f.sum.Records != want.Records:
+	}
+	if f.sum.Size != want.Size || f.sum.Chain != want.Chain || f.sum.UserBytes != want.UserBytes || f.sum.Records != want.Records {
 		return errors.New("chunks and MANIFEST's counts differ")
 	}
 	return nil
+}
+
+func (f *fileCheck) checkFooter() error {
+	footer, err := segfile.ReadFooter(f.handle, f.segment.folder.inc, f.sealed.FileSize())
+	if err == nil && !segfile.SameSummary(&footer, f.sealed) {
+		return errors.New("footer differs from MANIFEST")
+	}
+	return err
 }
 
 // damage notes what is wrong with a file that was read, and returns it.
@@ -121,6 +128,8 @@ func (f *fileCheck) damage() *DamageError {
 	if f.sealed != nil {
 		d.Last = f.sealed.LastLSN
 		d.Next = f.sealed.NextOffset
+	}
+	if f.sealed != nil && !f.onlyChunk {
 		s.reportDamage(&s.damage, d)
 	} else {
 		s.reportDamage(&s.found, d)

@@ -195,3 +195,23 @@ func TestScrubber_rate(t *testing.T) {
 		t.Errorf("%d bytes a second", rate)
 	}
 }
+
+// Without another replica, the intact chunks are all that consumers can get.
+func TestScrubber_leavesTheOtherChunksOfASegmentReadable(t *testing.T) {
+	s := newScrubbing(t)
+	s.dropCache()
+	first := s.log.Segments()[0]
+	s.edit(segmentOf(1), func(b []byte) []byte { b[first.Size-10] ^= 1; return b })
+	s.round()
+	r, err := s.log.Attach(Spec{Kind: First}, s.log.Tail().LSN)
+	s.must(err)
+	defer r.Close()
+	for more := true; more && err == nil; {
+		var v View
+		v, more, err = r.Next(s.log.Tail().LSN)
+		v.Release()
+	}
+	if len(s.found) != 1 || !errors.Is(err, ErrDamaged) || r.Offset() != s.found[0].Offset || r.Offset() == 0 {
+		t.Errorf("the reader stops at %d with %v; the scrub found %v", r.Offset(), err, s.found)
+	}
+}
