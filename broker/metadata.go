@@ -129,6 +129,8 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 		}
 		reference, ok := l.reference(member)
 		switch {
+		case !ok && leads: // it lacks this kind of port, such as TLS, so this node forwards
+			l.pointHere(m, view)
 		case !ok:
 		case leads:
 			m.Leader = reference
@@ -138,14 +140,11 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 	}
 }
 
-// pointHere reveals nothing about a stream, not even whether it exists. The client's next command is refused.
+// pointHere names this node as the leader, which reveals nothing about a stream, not even whether it exists.
 func (l *brokerList) pointHere(m *wire.StreamMetadata, view *catalog.State) {
 	for member := range view.Nodes() {
-		if string(member.ID) != l.broker.config.NodeName {
-			continue
-		}
-		if reference, ok := l.reference(member); ok {
-			m.Leader = reference
+		if string(member.ID) == l.broker.config.NodeName {
+			m.Leader, _ = l.reference(member) // this node always has an endpoint
 		}
 	}
 }

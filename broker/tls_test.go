@@ -103,6 +103,12 @@ func TestTLS_metadataNamesEndpointsOfTheSameKind(t *testing.T) {
 			t.Errorf("metadata names %v, want %v", got, r.want)
 		}
 	}
+	h.electOther(t, "s", "n3")
+	for m := range secure.ask(&wire.Metadata{Streams: wire.StringsOf("s")}).(*wire.MetadataResponse).Streams.All() {
+		if m.Leader == wire.NoLeader {
+			t.Error("TLS clients can't publish while a node without TLS leads")
+		}
+	}
 }
 
 // TestTLS_external: a certificate logs its user in, and nothing else does.
