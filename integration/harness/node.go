@@ -155,6 +155,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	if n.command == "server" && !n.defaultBalance { // most tests rely on leaders that stay put
 		environment = append(environment, "MILLRACE_LEADERS__BALANCE=off")
 	}
+	if n.program == "" { // most tests stop a node to cause a failover
+		environment = append(environment, "MILLRACE_DEFAULT_STOP__DRAIN_TIMEOUT=0s")
+	}
 	line = append(line, n.where...)
 	for _, arg := range n.args {
 		if strings.HasPrefix(arg, "MILLRACE_") || strings.HasPrefix(arg, "GOMEMLIMIT=") {
