@@ -50,3 +50,16 @@ func (s *site) evictNew(streams ...string) {
 	}
 	s.await("has unread history", streams, func(now admin.Stream) bool { return now.History.Messages > ends[now.Name] })
 }
+
+// One command removes two of three nodes. Groups need the metadata, so they show whether it has kept its quorum.
+func TestPipeline_shrinkToOneNode(t *testing.T) {
+	t.Parallel()
+	s := startScenario(t, 3)
+	nodes := s.site.cluster.Nodes
+	s.site.Run("cluster remove --yes --wait --timeout 2m", nodes[1].Name, nodes[2].Name)
+	for _, n := range nodes[1:] {
+		n.Kill()
+	}
+	s.stop(consumer, errKilled)
+	s.finish()
+}
