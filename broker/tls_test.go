@@ -103,6 +103,7 @@ func TestTLS_metadataNamesEndpointsOfTheSameKind(t *testing.T) {
 			t.Errorf("metadata names %v, want %v", got, r.want)
 		}
 	}
+	h.depose(t, "s")
 	h.electOther(t, "s", "n3")
 	for m := range secure.ask(&wire.Metadata{Streams: wire.StringsOf("s")}).(*wire.MetadataResponse).Streams.All() {
 		if m.Leader == wire.NoLeader {
