@@ -57,6 +57,7 @@ type Service struct {
 	past   *history.Service
 
 	lifecycle lifecycleWatch
+	sharing   sharingWatch
 }
 
 // NewHistory returns the service that reads old messages from the bucket. store comes from Open, and may be nil. The
@@ -119,6 +120,9 @@ func (s *Service) Run(ctx context.Context) {
 	group.Go(func() { (&expirer{parts: &s.parts, past: s.past, saving: s.saving}).run(ctx) })
 	group.Go(func() { s.lifecycle.run(ctx) })
 	group.Go(func() { s.recoverOffsets(ctx) })
+	if isFolder := s.store != nil && s.store.Location.Bucket == ""; isFolder && s.parts.Config.Clustered() {
+		group.Go(func() { s.sharing.run(ctx, s.parts.Config.Bucket.Interval/2, s.saving.FindClaim) })
+	}
 	s.saving.Run(ctx)
 	group.Wait()
 	if s.store != nil {
@@ -213,7 +217,7 @@ func (s *Service) Health() *admin.BucketHealth {
 		return nil
 	}
 	report := s.saving.Report()
-	h := &admin.BucketHealth{UnsavedStreams: len(report.Unsaved), Upkeep: admin.ErrorText(report.Upkeep), Saved: report.SavedBytes}
+	h := &admin.BucketHealth{UnsavedStreams: len(report.Unsaved), Upkeep: admin.ErrorText(cmp.Or(report.Upkeep, s.sharing.err())), Saved: report.SavedBytes}
 	for _, u := range report.Unsaved {
 		h.UnsavedMS = max(h.UnsavedMS, u.For.Milliseconds())
 		if u.For <= report.UnsavedMax || b == nil || b.Halt != "" { // a halt is reported as a separate problem

@@ -1,0 +1,24 @@
+package bucket
+
+import (
+	"context"
+	"io/fs"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+func TestSharingWatch_reportsAClaimThatStaysMissing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var w sharingWatch
+		results := make(chan error)
+		go w.run(t.Context(), time.Second, func(context.Context) error { return <-results })
+		for i, step := range []struct{ found, reported error }{{fs.ErrNotExist, nil}, {fs.ErrNotExist, fs.ErrNotExist}, {nil, nil}} {
+			results <- step.found
+			synctest.Wait()
+			if w.err() != step.reported {
+				t.Errorf("check %d: %v", i+1, w.err())
+			}
+		}
+	})
+}
