@@ -82,6 +82,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceFilterMistaken"}', value: 1}
 
+  - name: an application leaks connections
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_refused_connections_total{instance="a"}', values: 0+5x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="MillraceConnectionsRefused", instance="a"}', value: 1}
+
   - name: a group's filters differ for longer than a deploy
     interval: 1m
     input_series:
