@@ -239,6 +239,8 @@ func TestDeb_dataElsewhere(t *testing.T) {
 	m.await("millrace", "check", "ready")
 	m.run("millrace", "stream", "create", "orders")
 	stop(m)
+	byHand, _ := m.command("env", "-u", "MILLRACE_DEFAULT_DATA__DIR", "millrace", "server", "--config", settingsPath).CombinedOutput()
+	contains(t, string(byHand), "--data-dir /var/lib/millrace")
 	check(t, syscall.Mount("", m.root+"/run/disk", "", syscall.MS_REMOUNT, ""))
 	m.write(settingsPath, `data.dir = "/run/disk/data"`, 0o644)
 	const both = "/run/disk/data holds no node, but /var/lib/millrace does"

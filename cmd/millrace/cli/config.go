@@ -56,10 +56,10 @@ func dataDirOf(t *terminal.Terminal) string {
 
 // packagedDefaults returns the systemd unit's default for the data directory, if path is the unit's file.
 func packagedDefaults(path string) []string {
-	if whole, _ := filepath.Abs(path); whole != "/etc/millrace/millrace.toml" {
+	if !isPackagedFile(path) {
 		return nil
 	}
-	return []string{"MILLRACE_DEFAULT_DATA__DIR=/var/lib/millrace"}
+	return []string{"MILLRACE_DEFAULT_DATA__DIR=" + packagedDataDir}
 }
 
 func configShow(t *terminal.Terminal) *cobra.Command {
@@ -103,4 +103,12 @@ func showSettings(w io.Writer, format string, list []config.Effective, all bool)
 		out.Add(e, e.Key, output.Cell{Text: cmp.Or(value, output.None), CSV: value}, e.Source)
 	}
 	return out.Print(w, format)
+}
+
+// packagedDataDir is the default that the systemd unit gives data.dir.
+const packagedDataDir = "/var/lib/millrace"
+
+func isPackagedFile(path string) bool {
+	whole, _ := filepath.Abs(path)
+	return whole == "/etc/millrace/millrace.toml"
 }

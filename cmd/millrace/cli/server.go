@@ -36,7 +36,7 @@ func serverCommand(t *terminal.Terminal) *cobra.Command {
 stream.addr and MILLRACE_STREAM__ADDR. A flag overrides the environment, which overrides
 the file. An unknown key stops the start.`,
 		Example: command.Examples(
-			"millrace server --config /etc/millrace/millrace.toml", "as a service does",
+			"millrace server --config /etc/millrace/millrace.toml --data-dir /var/lib/millrace", "as the service does",
 			"millrace server --data-dir /var/lib/millrace --advertised-host broker.example.com", "without a file"),
 	}
 	defaults := config.Server()
@@ -46,6 +46,10 @@ the file. An unknown key stops the start.`,
 		c, err := config.Load(defaults, file, os.Environ(), cmd.Flags())
 		if err != nil {
 			return forGood(configProblem(err))
+		}
+		if isPackagedFile(file) && c.DataDir == defaults.DataDir && !holdsNode(c.DataDir) && holdsNode(packagedDataDir) {
+			return forGood(terminal.Usage("the service keeps its data in %s, but this command would begin anew in %s", packagedDataDir, c.DataDir)).
+				Suggest("sudo -u millrace millrace server --config " + file + " --data-dir " + packagedDataDir)
 		}
 		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a server outlives its terminal and its log reader
 		return serve(cmd.Context(), t, c)
