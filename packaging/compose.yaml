@@ -1,8 +1,10 @@
 # Three Millrace nodes on one machine. `make release` copies this file to dist/ and fills in
 # the image's version. Load the image, and then run:
-#   echo "CLUSTER_SECRET=$(openssl rand -hex 32)" > .env
-#   echo "ADMIN_PASSWORD=$(openssl rand -hex 16)" >> .env
-#   echo "COMPOSE_PROJECT_NAME=millrace-$(pwd | cksum | cut -d' ' -f1)" >> .env
+#   [ -e .env ] || cat > .env <<END
+#   CLUSTER_SECRET=$(openssl rand -hex 32)
+#   ADMIN_PASSWORD=$(openssl rand -hex 16)
+#   COMPOSE_PROJECT_NAME=millrace-$(openssl rand -hex 3)
+#   END
 #   docker compose up --wait
 # Folders with the same project name share their containers and volumes. Without the variable, it is this one.
 name: millrace
