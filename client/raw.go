@@ -24,6 +24,8 @@ type Raw struct {
 	heard  atomic.Bool // set by every read; cleared by Conn.watchSilence
 	// received counts the bytes that were read.
 	received atomic.Uint64
+	// continued counts the reads that added to an incomplete frame, which small frames rarely need.
+	continued atomic.Uint64
 	// waits counts the calls of Next and Write that wait for the broker.
 	waits atomic.Int32
 }
@@ -76,6 +78,9 @@ func (r *Raw) Next() ([]byte, error) {
 		if n > 0 {
 			r.heard.Store(true)
 			r.received.Add(uint64(n))
+			if r.frames.Buffered() > 0 {
+				r.continued.Add(1)
+			}
 			r.frames.Received(n)
 		} else if errors.Is(err, io.EOF) && r.frames.Buffered() > 0 {
 			return nil, io.ErrUnexpectedEOF

@@ -276,13 +276,14 @@ func (c *ReliableConsumer) cutOff(ctx context.Context, conn *Conn) bool {
 	if len(c.calling) > 0 { // a callback runs, so nothing would read the answer to a probe
 		return false
 	}
-	if current := c.chunks.Load(); current != c.seen {
+	progress := func() uint64 { return c.chunks.Load() + conn.raw.continued.Load() } // a chunk takes long on a slow link
+	if current := progress(); current != c.seen {
 		c.checks = 0
 		c.seen = current
 		return false
 	}
 	c.checks++
-	return c.checks%idleChecks == 0 && !reachesLeader(ctx, conn, c.cfg.Stream)
+	return c.checks%idleChecks == 0 && !reachesLeader(ctx, conn, c.cfg.Stream) && progress() == c.seen
 }
 
 func (c *ReliableConsumer) onEnd(err error) {

@@ -1,7 +1,9 @@
 package client
 
 import (
+	"context"
 	"errors"
+	"io"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -131,4 +133,29 @@ func TestConn_silentWhileACallbackWrites(t *testing.T) {
 	if err := receive(t, failed, "end of the write"); !errors.Is(err, ErrSilent) {
 		t.Errorf("the write ended with %v", err)
 	}
+}
+
+// The answers to the client's probes queue behind a chunk that takes two minutes.
+func TestConsume_waitsForAChunkOnASlowLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newGroup(t)
+		g.answerTo(wire.KeySubscribe, func(s *fakeSession, c wire.Command) bool {
+			q := c.(*wire.Subscribe)
+			s.ok(q, q.Correlation)
+			frame := wire.Append(nil, &wire.Deliver{Version: 1, SubscriptionID: q.SubscriptionID, Chunk: g.stream("all-0").from(First())[0]})
+			go io.Copy(io.Discard, s.conn)
+			for i := range frame {
+				if !pause(t.Context(), 2*time.Minute/time.Duration(len(frame))) {
+					break
+				}
+				_, _ = s.conn.Write(frame[i : i+1])
+			}
+			return true
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+		defer cancel()
+		if err := g.client().Consume(ctx, "all-0", "", func(context.Context, Message) error { return errHandled }); !errors.Is(err, errHandled) {
+			t.Errorf("the message has not arrived: %v", err)
+		}
+	})
 }
