@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"errors"
 	"io/fs"
 	"testing"
 	"testing/synctest"
@@ -16,7 +17,7 @@ func TestSharingWatch_reportsAClaimThatStaysMissing(t *testing.T) {
 		for i, step := range []struct{ found, reported error }{{fs.ErrNotExist, nil}, {fs.ErrNotExist, fs.ErrNotExist}, {nil, nil}} {
 			results <- step.found
 			synctest.Wait()
-			if w.err() != step.reported {
+			if !errors.Is(w.err(), step.reported) {
 				t.Errorf("check %d: %v", i+1, w.err())
 			}
 		}

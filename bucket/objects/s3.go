@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -20,7 +19,6 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/encrypt"
 
-	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/internal/wait"
 )
 
@@ -28,7 +26,7 @@ import (
 type s3Store struct {
 	core       minio.Core
 	bucket     string
-	transport  *http.Transport
+	transport  *transport
 	keys       *renewingCredentials
 	encryption encrypt.ServerSide // nil leaves it to the bucket
 
@@ -49,13 +47,9 @@ func openS3(c Config, l Location) (*s3Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	authorities, err := usertext.Authorities(c.CA)
-	if err != nil {
-		return nil, fmt.Errorf("bucket.ca: %w", err)
-	}
-	transport := &http.Transport{
-		Proxy: http.ProxyFromEnvironment, TLSClientConfig: &tls.Config{RootCAs: authorities}, TLSHandshakeTimeout: silenceMax,
-		MaxIdleConnsPerHost: idleConnectionsMax, IdleConnTimeout: time.Minute, DisableCompression: true,
+	transport := &transport{caFile: c.CA}
+	if err := transport.load(); err != nil {
+		return nil, err
 	}
 	region := cmp.Or(c.Region, getenv("AWS_REGION")) // without one, the library asks the store
 	keys, err := openCredentials(c.Credentials, region)

@@ -24,7 +24,7 @@ func TestS3_putTimesOutOnlyOnSilence(t *testing.T) {
 			if err := errors.Join(errListen, err); err != nil {
 				t.Fatal(err)
 			}
-			s.transport.DialContext = network.DialContext
+			s.transport.current.Load().DialContext = network.DialContext
 			server := &http.Server{Handler: http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 				_, _ = io.CopyN(io.Discard, nettest.SlowReader{Reader: r.Body, BytesPerSecond: 10_000}, taken)
 				if want != nil {
