@@ -106,4 +106,5 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 	if strings.Contains(problems, "sound") || strings.Contains(problems, "matching") {
 		t.Errorf("a false alarm: %s", problems)
 	}
+	rig.AwaitProblem(t, site.Node, "filter_mistaken").Run("consumer list", "region = eu")
 }

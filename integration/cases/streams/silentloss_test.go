@@ -1,0 +1,28 @@
+//go:build cases
+
+package streams
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/wire"
+)
+
+func TestStatus_reportsASubscriptionBeyondTheEnd(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\nb\n"), "publish", "orders").Finish().Want(0)
+	conn, err := client.Dial(t.Context(), client.Config{Addr: site.Stream, Properties: map[string]string{wire.PropertyExtensions: "false"}})
+	harness.Must(t, err)
+	defer conn.Close()
+	_, err = conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: "orders", Offset: wire.FromOffset(100), Deliver: func(*client.Delivery) {}})
+	harness.Must(t, err)
+
+	rig.AwaitProblem(t, site.Node, "subscription_ahead").Run("tracking set orders billing first --yes", "billing")
+	site.Expect(0, "a\nb\n", "consume orders --name billing")
+}
