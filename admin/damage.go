@@ -24,6 +24,7 @@ type copyReport struct {
 	// unlinked has the members that count as down, although they have reported their health.
 	unlinked   []string
 	brokenLink bool // all members run, but not all reach each other
+	keysDiffer bool
 }
 
 // damageList names damaged streams, and has the remedy for the first one.
@@ -87,6 +88,7 @@ func (s *Seen) judgeLinks() {
 		}
 	}
 	report.brokenLink = missed && len(report.unlinked) == len(down)
+	report.keysDiffer = slices.ContainsFunc(s.Nodes, func(h Health) bool { return len(h.Keys.Mismatched) > 0 })
 	remedy := cmp.Or(s.Cluster.linkRemedy(), when(missed, "start the nodes that are down"+scaleBack))
 	for i := range s.Nodes {
 		s.Nodes[i].peersRemedy = remedy
@@ -95,7 +97,15 @@ func (s *Seen) judgeLinks() {
 
 // linkRemedy returns "" unless a broken link explains the missing nodes and replicas.
 func (c *Cluster) linkRemedy() string {
-	return when(c.copies.brokenLink, "all nodes are running, so repair the network between them")
+	switch {
+	case !c.copies.brokenLink:
+		return ""
+	case c.copies.keysDiffer:
+		return "all nodes are running, so correct their secrets or certificates"
+	case slices.ContainsFunc(c.Members, func(m Member) bool { return stalledDisk(m.DiskPace) != "" }):
+		return "all nodes are running, so look at the disk that has stalled"
+	}
+	return "all nodes are running, so repair the network between them"
 }
 
 func (c *Cluster) downText() string {
@@ -150,7 +160,7 @@ func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
 	case len(damaged) > 1:
 		report.stranded.add(name, "try "+repair+"; if that fails, "+trimRemedy(stream, shown))
 	default:
-		report.stranded.add(name, "the stream has no other copy, so restore a backup of it, or "+trimRemedy(stream, shown))
+		report.stranded.add(name, "the stream has no other copy, so restore a backup of it with --as, and move its consumers past the damage with millrace tracking set, or "+trimRemedy(stream, shown))
 	}
 }
 

@@ -81,3 +81,17 @@ func TestRemedy_ofAStuckStreamNamesItsCause(t *testing.T) {
 		}
 	}
 }
+
+func TestLinkRemedy_blamesTheNetworkLast(t *testing.T) {
+	for cause, seen := range map[string]*Seen{
+		"network": {Nodes: []Health{{}}, Cluster: &Cluster{}},
+		"secrets": {Nodes: []Health{{Keys: Keys{Mismatched: []string{"n2"}}}}, Cluster: &Cluster{}},
+		"disk":    {Nodes: []Health{{}}, Cluster: &Cluster{Members: []Member{{Node: "n2", State: memberUp, DiskPace: paceStalled}}}},
+	} {
+		seen.Nodes[0].Unreached = []string{"n2"}
+		seen.judgeLinks()
+		if remedy := seen.Cluster.linkRemedy(); !strings.Contains(remedy, cause) {
+			t.Errorf("%s: %s", cause, remedy)
+		}
+	}
+}
