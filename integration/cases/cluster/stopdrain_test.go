@@ -93,3 +93,13 @@ func awaitDraining(t *testing.T, asked, of *harness.Node, want bool) {
 		return false
 	})
 }
+
+// A maintenance loop forgets to undrain.
+func TestDrain_sparesTheLastNode(t *testing.T) {
+	t.Parallel()
+	n := harness.StartCluster(t, 3).Nodes[0]
+	n.Run(t, "node", "drain", "n3").Want(0)
+	n.Run(t, "node", "drain", "n2").Want(0)
+	n.Run(t, "node", "drain", "n1").Want(7, "undrain")
+	n.Run(t, "node", "drain", "n1", "--force").Want(0)
+}
