@@ -11,6 +11,8 @@ type library struct {
 	joinsFirst bool
 	// tracksByName: it resumes a named consumer at its stored offset, but asks for "next" again until it has stored one.
 	tracksByName bool
+	// storesZero: with manual tracking it stores the offset 0 before it has had a message, and then resumes at 1.
+	storesZero bool
 	// stampsIDs: it writes its own count into a message, so a resent id does not come from the application.
 	stampsIDs bool
 	// needsDeletion: it never declares a publisher again if DeletePublisher fails, as it would after a refusal.
@@ -22,7 +24,7 @@ type library struct {
 // libraries has RabbitMQ's clients by their peer property "platform".
 var libraries = map[string]library{
 	"Golang":     {needsMetadata: true},
-	"Java":       {ignoresSequenceErrors: true, joinsFirst: true, tracksByName: true},
+	"Java":       {ignoresSequenceErrors: true, joinsFirst: true, tracksByName: true, storesZero: true},
 	"javascript": {oneSubBatch: true},
 	"Python":     {ignoresSequenceErrors: true, stampsIDs: true, needsDeletion: true},
 }

@@ -131,3 +131,32 @@ func TestLibraries_aNamedJavaConsumerKeepsItsStart(t *testing.T) {
 		}
 	})
 }
+
+func TestLibraries_javaStoresZeroOnlyForAMessage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		java := serveReal(t, vfstest.NewMem(), "data", nil).openLibrary(t, "Java", "guest", "guest")
+		java.create("s")
+		java.declare(1, "", "s")
+		for _, want := range []wire.ResponseCode{wire.CodeNoOffset, wire.CodeOK} {
+			synctest.Wait()
+			java.send(&wire.StoreOffset{Reference: "app", Stream: "s"})
+			java.wantCode(java.ask(&wire.QueryOffset{Reference: "app", Stream: "s"}), want)
+			java.publish(1, 1, "a")
+			java.wantConfirms(1, 1, 1)
+		}
+	})
+}
+
+func TestStartsAhead_ofAMemberThatAnswersFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		p := h.open(t)
+		p.create("s")
+		p.subscribe(0, "s", wire.FromOffset(100), 0, "name", "app", "single-active-consumer", "true")
+		p.answers(p.wantUpdate(0, true), wire.OffsetSpec{Type: wire.OffsetFirst})
+		synctest.Wait()
+		if len(h.broker.StartsAhead()) != 1 {
+			t.Error("it is not reported")
+		}
+	})
+}

@@ -3,6 +3,7 @@ package broker
 import (
 	"cmp"
 	"errors"
+	"strings"
 	"unsafe"
 
 	"github.com/millrace/millrace/broker/route"
@@ -22,6 +23,7 @@ type offsetStore struct {
 	access  *access
 	streams *locator
 	uses    *streamUses
+	library *library
 
 	command wire.StoreOffset // reused; its strings point into the frame
 	view    *catalog.State   // the catalog for which leader is valid; nil if nothing is cached
@@ -39,6 +41,9 @@ func (o *offsetStore) store(payload []byte) error {
 	if len(q.Reference) > referenceMax {
 		return nil
 	}
+	if q.Offset == 0 && o.library.storesZero && o.hasHadNoMessage(q.Stream) {
+		return nil
+	}
 	q.Reference = cmp.Or(q.Reference, emptyConsumerName)
 	if o.view == nil || o.view != o.access.directory.View() || o.leader.Stream.Name != q.Stream {
 		o.storeUncached(q)
@@ -49,6 +54,11 @@ func (o *offsetStore) store(payload []byte) error {
 		o.view = nil
 	}
 	return nil
+}
+
+func (o *offsetStore) hasHadNoMessage(stream string) bool {
+	bounds, err := askAnyReplica(o.streams, strings.Clone(stream), (*route.Target).Bounds)
+	return err == nil && bounds.Next == 0
 }
 
 // forget drops the cached permission.

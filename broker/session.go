@@ -52,7 +52,7 @@ func newSession(c *Client) *session {
 	}
 	s.updates = consumerUpdates{timeout: s.config.ConsumerUpdateTimeout, overdue: s.closeOverdue, pending: map[uint32]*member{}}
 	s.displaced = displacedPublishers{streams: &s.streams, uses: &s.uses, working: &b.working}
-	s.offsets = offsetStore{access: &s.access, streams: &s.streams, uses: &s.uses}
+	s.offsets = offsetStore{library: &s.handshake.library, access: &s.access, streams: &s.streams, uses: &s.uses}
 	s.out.init()
 	return s
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -131,6 +132,9 @@ func (s *session) consumerUpdateAnswered(q *wire.ConsumerUpdateResponse) error {
 func (s *session) activate(m *member, from wire.OffsetSpec) {
 	if from.Type == wire.OffsetNone {
 		from = m.spec
+	}
+	if subscribed := specOf(m.spec); subscribed.Kind == segstore.AtOffset && from.Type != wire.OffsetAt {
+		s.checkStartAhead(m.sub, subscribed.Offset) // the Java client still drops what precedes that offset
 	}
 	reader, at, err := s.openReader(m.sub, m.group.Name, from)
 	if err != nil {
