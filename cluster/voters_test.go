@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"sync"
 	"testing"
 	"time"
 
@@ -97,17 +96,7 @@ func TestStart_withoutTheMembersThatLostTheirVotes(t *testing.T) {
 			s.stop()
 			time.Sleep(5 * w.replaceAfter)
 		}
-		for _, s := range sites[:3] {
-			s.stop()
-		}
-		var starts sync.WaitGroup
-		for _, s := range sites[:3] {
-			starts.Go(func() {
-				if err := s.open(within(t), w.listen(s.addr), Joins{}); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		starts.Wait()
+		sites[0].stop()
+		sites[0].start(Joins{})
 	})
 }

@@ -39,9 +39,6 @@ type Peer struct {
 	Disk    string `json:"disk"`
 	// Version is the version of that catalog. It is 0 if an older release wrote the entry.
 	Version uint64 `json:"version,omitempty"`
-	// Absent means that the member is down and has no vote, so a start does not wait for it. Sum leaves
-	// it out, because older releases would drop the entry, and damage can only clear it.
-	Absent bool `json:"absent,omitempty"`
 	// Sum is set in the file only. It covers the entry and the node's name, because a
 	// damaged disk id would lock that node out.
 	Sum string `json:"sum,omitempty"`
@@ -92,19 +89,6 @@ func (b *AddressBook) Put(node protocol.NodeID, p Peer) {
 	b.dirty = true
 	if !same {
 		delete(b.announced, node)
-	}
-}
-
-// MarkAbsent sets Peer.Absent for some members, and clears it for the others.
-func (b *AddressBook) MarkAbsent(nodes []protocol.NodeID) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	for node, p := range b.peers {
-		if absent := slices.Contains(nodes, node); absent != p.Absent {
-			p.Absent = absent
-			b.peers[node] = p
-			b.dirty = true
-		}
 	}
 }
 

@@ -46,46 +46,45 @@ type record struct {
 	roster     roster
 }
 
-// roster has the members that are not absent, as of a version of the catalog.
+// roster has the members as of a version of the catalog, without those that are down and have no vote.
 type roster struct {
 	Nodes   []protocol.NodeID `json:"nodes"`
 	Version uint64            `json:"version"`
 }
 
-// roster is empty until this node has caught up with the catalog.
-func (p *peers) roster() roster {
-	if !p.entered.Load() {
-		return roster{}
+// roster is empty unless this node is part of a working quorum.
+func (l *Local) roster() (r roster) {
+	if !l.peers.entered.Load() || !l.knowsLeader() {
+		return r
 	}
-	return roster{Version: p.Raft.View().Version(), Nodes: append(rosterOf(p.Addresses.Peers()).Nodes, p.Node)}
-}
-
-func rosterOf(book map[protocol.NodeID]identity.Peer) (r roster) {
-	for node, p := range book {
-		r.Version = max(r.Version, p.Version)
-		if !p.Absent {
-			r.Nodes = append(r.Nodes, node)
+	view := l.Raft.View()
+	r.Version = view.Version()
+	absent := l.members.absent()
+	for n := range view.Nodes() {
+		if !slices.Contains(absent, n.ID) {
+			r.Nodes = append(r.Nodes, n.ID)
 		}
 	}
 	return r
 }
 
-// witnesses returns the other members of which a start needs a majority. Members may have left while this node was
-// down, so it takes a newer roster if that is shorter. A node that has answered always counts.
-func (l *Local) witnesses(records map[protocol.NodeID]record) []protocol.NodeID {
-	others := func(r roster) []protocol.NodeID {
-		nodes := slices.AppendSeq(slices.Clone(r.Nodes), maps.Keys(records))
-		slices.Sort(nodes)
-		return slices.DeleteFunc(slices.Compact(nodes), func(n protocol.NodeID) bool { return n == l.Node })
-	}
-	own := rosterOf(l.Addresses.Peers())
-	newest := own
+// othersToAsk returns the other members of which a start needs a majority. Members may have left or lost their votes, so
+// a working quorum can shorten that list. The data directory alone can't, because it may be the old copy.
+func (l *Local) othersToAsk(records map[protocol.NodeID]record) []protocol.NodeID {
+	known := l.Addresses.Others(l.Node)
+	var newest roster
 	for _, r := range records {
 		if r.roster.Version > newest.Version {
 			newest = r.roster
 		}
 	}
-	return slices.MinFunc([][]protocol.NodeID{l.Addresses.Others(l.Node), others(own), others(newest)}, func(a, b []protocol.NodeID) int { return len(a) - len(b) })
+	current := slices.AppendSeq(slices.Clone(newest.Nodes), maps.Keys(records)) // a node that has answered always counts
+	slices.Sort(current)
+	current = slices.DeleteFunc(slices.Compact(current), func(n protocol.NodeID) bool { return n == l.Node })
+	if newest.Version == 0 || len(current) >= len(known) {
+		return known
+	}
+	return current
 }
 
 // dirFreshness says whether a data directory is its node's newest one.
@@ -143,14 +142,14 @@ func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
 	id := l.Identity.Get()
 	records := map[protocol.NodeID]record{}
 	enough := func() bool {
-		others := l.witnesses(records)
+		others := l.othersToAsk(records)
 		return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure
 	}
 	for reported := time.Now(); ; {
 		if err := l.peers.collectRecords(ctx, records, enough); err != nil {
 			return unsure, err
 		}
-		others := l.witnesses(records)
+		others := l.othersToAsk(records)
 		switch judge(id, records, len(others)) {
 		case replaced:
 			return replaced, nil
@@ -283,7 +282,7 @@ func (l *Local) WatchReplacement(ctx context.Context) {
 		}
 		records := map[protocol.NodeID]record{}
 		err := l.peers.collectRecords(ctx, records, func() bool { return false })
-		if err == nil && judge(l.Identity.Get(), records, len(l.witnesses(records))) == replaced {
+		if err == nil && judge(l.Identity.Get(), records, len(l.othersToAsk(records))) == replaced {
 			err = ErrReplaced
 		}
 		if err != nil {

@@ -172,9 +172,6 @@ func (l *Local) WatchPeers(ctx context.Context) {
 			l.Log.Info("this node has regained quorum")
 		}
 		before = missing
-		if l.peers.entered.Load() && missing == "" {
-			l.Addresses.MarkAbsent(l.members.absent())
-		}
 		l.SaveAddresses()
 	}
 }

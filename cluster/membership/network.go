@@ -87,7 +87,7 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	l.heard(from, body)
 	return metaraft.StatusDone, metaraft.Encode(status{
 		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
-		NoLeader: !l.knowsLeader(), Roster: l.peers.roster(),
+		NoLeader: !l.knowsLeader(), Roster: l.roster(),
 		Outdated: l.peers.outdated(), YourGeneration: before,
 	})
 }
@@ -136,7 +136,7 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	}
 	switch q.Ask {
 	case askHello:
-		return response{Roster: l.peers.roster()}, nil
+		return response{Roster: l.roster()}, nil
 	case askPledge:
 		pledged, err := l.givePledge(q.Me)
 		return response{Pledged: pledged}, err

@@ -69,7 +69,7 @@ type response struct {
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
 	Index   uint64                            `json:"index,omitempty"`
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
-	// Roster answers askHello, if the responder has caught up with the catalog.
+	// Roster answers askHello.
 	Roster roster `json:"roster,omitzero"`
 	// You is the asker's entry in the responder's address book.
 	You identity.Peer `json:"you,omitzero"`

@@ -12,6 +12,6 @@
 //   - View never goes back. It shows a change before subscribers hear of it, and before the
 //     call that made it returns, on whichever node that call was made.
 //   - After one failed write the store is never written again, because the state on disk is
-//     unknown. Only a single voter with a full disk waits for space instead.
+//     unknown. Only a write to a full disk waits for space instead.
 //   - An unknown command makes the metadata fail. No later command is applied.
 package metaraft
