@@ -124,6 +124,13 @@ func testStableIDsAfterALoss(t *testing.T, forked int64) {
 		publish(10, ErrMessagesLost)
 		publish(5, nil)
 		publish(1000, nil) // the source has lost the rest too
+
+		synctest.Wait()
+		server.stream("s").sequences["r"] = 0
+		if _, err := resumed.LastPublishingID(t.Context(), "s"); err != nil {
+			t.Fatal(err)
+		}
+		mustPublish(t, resumed, "s", 7) // its ids have gaps
 	})
 }
 

@@ -175,8 +175,14 @@ func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, e
 		return 0, fmt.Errorf("read the last publishing id of %q: %w", stream, err)
 	}
 	c.mu.Lock()
-	defer c.mu.Unlock()
 	maps.Copy(c.reported, ids)
+	outboxes := maps.Clone(c.outboxes)
+	c.mu.Unlock()
+	for partition, last := range ids {
+		if o := outboxes[partition]; o != nil {
+			o.acceptLoss(last)
+		}
+	}
 	return slices.Min(slices.Collect(maps.Values(ids))), nil
 }
 

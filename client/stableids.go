@@ -118,7 +118,7 @@ func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	s.skipped.resumeAfter(stored)
-	evicted := now.id != 0 && now.id == s.timeline.id // the same stream can only have forgotten the name
+	evicted := now.id == s.timeline.id // the same stream can only have forgotten the name; other brokers give no id
 	s.lost = stored < s.stored && !evicted
 	return func() {
 		p.mute()
@@ -129,6 +129,17 @@ func (o *outbox) follow(p *ReliablePublisher) (ended func()) {
 			s.stored = stored
 			s.timeline = now
 		}
+	}
+}
+
+// acceptLoss ends ErrMessagesLost once the caller knows the broker's last id. Its ids may have gaps, so its next one proves nothing.
+func (o *outbox) acceptLoss(last uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if s := o.stable; s != nil && s.lost {
+		s.stored = last
+		s.lost = false
+		s.failed = nil
 	}
 }
 
