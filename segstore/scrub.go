@@ -210,7 +210,8 @@ func (k *Scrubber) next() bool {
 	for len(k.queue) > 0 {
 		s := k.queue[0]
 		k.queue = k.queue[1:]
-		if s.gone.Load() || s.damage.Load() != nil || s.log.progress.closed() {
+		reported := s.summary.Load() != nil && s.knownDamage() != nil
+		if s.gone.Load() || reported || s.damage.Load() != nil || s.log.progress.closed() {
 			continue
 		}
 		f, err := s.log.Integrity.openFileCheck(s.segment)

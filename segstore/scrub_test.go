@@ -139,6 +139,7 @@ func TestScrubber_findsEveryFlippedByte(t *testing.T) {
 		}
 		s.edit(name, flip)
 		s.log.segments.layout.Load().segments[1].damage.Store(nil)
+		s.log.segments.layout.Load().segments[1].found.Store(nil)
 	}
 	if st := s.scrubber.Stats(); st.Damaged == 0 || !errors.Is(st.Last, ErrDamaged) {
 		t.Errorf("%+v", st)
@@ -203,6 +204,7 @@ func TestScrubber_leavesTheOtherChunksOfASegmentReadable(t *testing.T) {
 	first := s.log.Segments()[0]
 	s.edit(segmentOf(1), func(b []byte) []byte { b[first.Size-10] ^= 1; return b })
 	s.round()
+	s.round() // reports nothing new
 	r, err := s.log.Attach(Spec{Kind: First}, s.log.Tail().LSN)
 	s.must(err)
 	defer r.Close()
