@@ -177,7 +177,7 @@ func TestDeb_installUpgradePurge(t *testing.T) {
 
 	m.uid = "0"
 	m.gid = "0"
-	contains(t, read(t, m.root+settingsPath), "data.dir")
+	contains(t, read(t, m.root+settingsPath), "[data]")
 	if strings.Contains(m.run("dpkg", "--status", "millrace"), settingsPath) {
 		t.Error("the settings are a conffile, so an upgrade would stop at a question")
 	}
