@@ -229,9 +229,9 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "ids_out_of_order", level: LevelWarning,
 	text: func(h *Health) string {
-		return because("within the last hour, messages were confirmed as duplicates but not stored, because their publishing ids were out of order", some(h.Late, h.LatePublishers))
+		return because("within the last hour, messages were confirmed as duplicates but probably not stored, because their publishing ids were out of order", some(h.Late, h.LatePublishers))
 	},
-	remedy: "resend them without a publisher name; then drop the name, or let the publisher count from 1 and resend failed messages before new ones",
+	remedy: "resend the missing ones without a publisher name; then drop the name, or let the publisher count from 1 and resend failed messages before new ones",
 }, {
 	kind: "stream_stuck", level: LevelCritical,
 	text: func(h *Health) string {

@@ -140,7 +140,7 @@ func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream 
 	}
 }
 
-// pointHere names this node as the leader, which reveals nothing about a stream, not even whether it exists.
+// pointHere names this node as the leader, because any node forwards. That reveals nothing about a stream, not even whether it exists.
 func (l *brokerList) pointHere(m *wire.StreamMetadata, view *catalog.State) {
 	for member := range view.Nodes() {
 		if string(member.ID) == l.broker.config.NodeName {

@@ -17,6 +17,7 @@ import (
 // (tracking.AtStart). Many applications then subscribe at "next", and would skip all that they
 // should repeat. This file starts such a subscription at the first message. Some clients always answer "next" when
 // they become their group's active member, so a member starts after the group's stored offset instead.
+// A named consumer of the Java client stores its start; see library.tracksByName.
 //
 // Other starts stay as they are, because they must work without a leader.
 

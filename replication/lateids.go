@@ -36,7 +36,7 @@ func (r *sequenceState) noteGaps(b *Batch, i, j int) {
 	}
 	for _, id := range b.IDs[i:j] {
 		if len(r.gaps) == idGapsMax {
-			r.gaps = slices.Delete(r.gaps, idGapsMax/4, idGapsMax/2) // the oldest ones follow the reconnect
+			r.gaps = slices.Delete(r.gaps, idGapsMax/4, idGapsMax/2) // keep the oldest, because a reconnect causes those
 		}
 		if id > next {
 			r.gaps = append(r.gaps, idGap{next, id})

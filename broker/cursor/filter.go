@@ -31,6 +31,7 @@ type Filter struct {
 // review looks for a mistake in an expression, until its first match.
 type review struct {
 	reviewed int
+	matched  bool
 	mistaken atomic.Bool
 }
 
@@ -39,9 +40,9 @@ const reviewedMax = 1000
 
 func (f *Filter) noteResult(message []byte, matches bool) {
 	switch r := f.review; {
-	case r.reviewed > reviewedMax:
+	case r.matched:
 	case matches:
-		r.reviewed = reviewedMax + 1
+		r.matched = true
 		r.mistaken.Store(false)
 	case r.reviewed < reviewedMax:
 		r.reviewed++
