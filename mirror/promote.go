@@ -289,6 +289,7 @@ func (w *worker) promote(ctx context.Context, compared mirrorState) (mirrorState
 		change := catalog.ChangeMirror{Step: catalog.MirrorPromote, Forced: forced, Gaps: w.planGap(&m), LiftMaxAge: m.Lift}
 		if w.parts.Cluster.View().Agreed() >= catalog.Release06 {
 			change.Next = m.Next
+			change.Orphaned = errors.Is(w.seen().failure, errMissing)
 			change.DeferMaxAge = m.Defer
 		}
 		err = w.change(ctx, change)

@@ -269,6 +269,9 @@ type ChangeMirror struct {
 	Forced bool `json:"forced,omitempty" since:"6"`
 	// Next is the end of a promoted mirror.
 	Next chunk.Offset `json:"next,omitempty" since:"7"`
+	// Orphaned means that the source has deleted the promoted stream. No application moves with it, so the feed
+	// keeps copying the users of its virtual host.
+	Orphaned bool `json:"orphaned,omitempty" since:"7"`
 	// Switched marks a demotion as that of a switch.
 	Switched bool `json:"switched,omitempty" since:"5"`
 }
@@ -286,7 +289,7 @@ func (c *ChangeMirror) apply(e *edit) []Outcome {
 	}
 	e.putStream(s)
 	if c.Step == MirrorPromote && feed != nil {
-		e.release(*feed, s)
+		e.release(*feed, s, c.Orphaned)
 	}
 	if c.Step == MirrorPromote && (feed == nil || feed.All) && e.WholeFeed() == nil {
 		e.forgetItems()
@@ -356,10 +359,12 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 }
 
 // release records that a feed's mirror was promoted.
-func (e *edit) release(f Feed, promoted *Stream) {
+func (e *edit) release(f Feed, promoted *Stream, orphaned bool) {
 	for range e.mirrorsOf(&f) {
-		f.Promoted = append(slices.Clip(f.Promoted), f.promotedName(promoted.VHost, promoted.Name))
-		e.feeds = e.feeds.put(f.Name, &f)
+		if !orphaned {
+			f.Promoted = append(slices.Clip(f.Promoted), f.promotedName(promoted.VHost, promoted.Name))
+			e.feeds = e.feeds.put(f.Name, &f)
+		}
 		return
 	}
 	e.dropFeed(&f)

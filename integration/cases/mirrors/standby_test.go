@@ -3,6 +3,7 @@
 package mirrors
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -46,4 +47,20 @@ func TestMirror_haltsWhenARestoreBringsDeletedMessagesBack(t *testing.T) {
 	a.Run("stream delete orders --yes")
 	a.Run("restore --only orders", folder)
 	b.Await("orders", mirror.Diverged, 5)
+}
+
+func TestPromote_ofADeletedStreamKeepsRevocationsComing(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	addUser(a, "app", "app", "management")
+	a.Run("permission set app --read .*")
+	a.Run("stream create other")
+	b.Run("mirror create dr --all", from(a))
+	b.Run("mirror status dr --wait")
+	a.Run("stream delete orders --yes")
+	b.Await("orders", mirror.Missing, 5)
+	b.Run("mirror promote dr --stream orders --force")
+	remove(a, "users/app")
+	readNow(b, "dr")
+	same(t, "app exists", strings.Contains(defined(b), `"app"`), false)
 }
