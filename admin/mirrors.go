@@ -22,6 +22,8 @@ type FeedHealth struct {
 	// Switch is the step of an unfinished switchover from the source to this cluster. Only the
 	// metadata's leader reports it.
 	Switch string `json:"switch,omitempty"`
+	// DeletionsWait says why definitions that the source has deleted remain here.
+	DeletionsWait string `json:"deletions_wait,omitempty"`
 }
 
 // feedsText joins what describe says about each feed.

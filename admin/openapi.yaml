@@ -1640,6 +1640,7 @@ components:
               stuck_mirrors: {type: integer}
               stuck: {type: array, items: {type: string}}
               failure: {type: string}
+              deletions_wait: {type: string, description: why definitions that the source has deleted remain here}
         bucket:
           type: object
           description: Sums up the node's uploads. Absent without a bucket.

@@ -280,6 +280,12 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "check the source's HTTP API and the feed's login; millrace mirror list shows the feed",
 }, {
+	kind: "deletions_waiting", level: LevelWarning,
+	text: func(h *Health) string {
+		return because("users or other definitions that a source has deleted remain valid here", h.feedsText(func(f *FeedHealth) string { return f.DeletionsWait }))
+	},
+	remedy: "millrace mirror status lists them; unless the source has lost its metadata, accept them with millrace mirror resume FEED",
+}, {
 	kind: "switch_unfinished", level: LevelWarning,
 	text: func(h *Health) string {
 		return because("a switch is unfinished, so neither side may take messages", h.feedsText(func(f *FeedHealth) string { return f.Switch }))

@@ -243,6 +243,16 @@ func (s *Service) readFeed(ctx context.Context, name string, accept bool) error 
 	return err
 }
 
+// whyDeletionsWait returns "" unless this node's last reading of a feed has held deletions back.
+func (s *Service) whyDeletionsWait(f *catalog.Feed) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if state := s.feeds[idOf(f)]; state != nil && len(state.waiting) > 0 {
+		return state.whyWait
+	}
+	return ""
+}
+
 func (s *Service) readFrom(ctx context.Context, id feedID, state *feedState, accepted []catalog.Item) (none findings, _ error) {
 	f, ok := s.parts.Cluster.View().Feed(id.name)
 	if !ok || state.err != nil {
@@ -357,6 +367,9 @@ func (s *Service) Health() (list []admin.FeedHealth) {
 	for f := range s.parts.Cluster.View().Feeds() {
 		if f.Switch.Step != catalog.SwitchNone && s.parts.Cluster.RaftStatus().Leads {
 			of(f.Name).Switch = string(f.Switch.Step)
+		}
+		if why := s.whyDeletionsWait(f); why != "" && s.parts.Cluster.RaftStatus().Leads {
+			of(f.Name).DeletionsWait = why
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(feeds)) {

@@ -64,3 +64,20 @@ func TestPromote_ofADeletedStreamKeepsRevocationsComing(t *testing.T) {
 	readNow(b, "dr")
 	same(t, "app exists", strings.Contains(defined(b), `"app"`), false)
 }
+
+func TestStatus_reportsDeletionsThatWait(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	users := strings.Fields("u1 u2 u3 u4 u5 u6")
+	for _, name := range users {
+		addUser(a, name, name, "management")
+	}
+	b.Run("mirror create dr --all", from(a))
+	for _, name := range users {
+		remove(a, "users/"+name)
+	}
+	readNow(b, "dr")
+	remedy := rig.AwaitProblem(t, b.Node, "deletions_waiting")
+	remedy.Run("mirror resume dr", "")
+	remedy.Ends()
+}
