@@ -1683,7 +1683,7 @@ components:
               stream: {type: string}
               group: {type: string}
               digest: {type: integer}
-              mistaken: {type: boolean, description: 'it has matched nothing, and compares different types or lacks quotes'}
+              mistaken: {type: boolean, description: 'it compares different types or lacks quotes'}
         late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
         late: {type: array, items: {type: string}, description: some of them}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}

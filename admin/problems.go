@@ -256,7 +256,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "filter_mistaken", level: LevelWarning,
 	text:   (*Health).mistakenFiltersText,
-	remedy: "compare the filter in millrace consumer list with millrace consume STREAM --last 1 -o json, and correct it before retention deletes the skipped messages",
+	remedy: "compare the filter in millrace consumer list with millrace consume STREAM --last 1 -o json, correct it, and rewind the consumer if it has passed messages",
 }, {
 	kind: "consumer_stuck", level: LevelAdvice,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,

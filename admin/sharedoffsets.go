@@ -51,5 +51,5 @@ func (h *Health) mistakenFiltersText() string {
 		}
 	}
 	slices.Sort(names)
-	return because("filters have matched nothing, and compare different types or lack quotes", some(names[:min(len(names), namedMax)], len(names)))
+	return because("filters skip messages, because they compare different types or lack quotes", some(names[:min(len(names), namedMax)], len(names)))
 }

@@ -120,9 +120,8 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 			if !c.Filter.Exact() {
 				return Message{Entry: *entry}, nil
 			}
-			matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now)
-			c.Filter.noteResult(entry.Body, matches)
-			switch {
+			c.Filter.sample(entry.Body)
+			switch matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now); {
 			case matches:
 				return Message{Entry: *entry}, nil
 			case !finished:

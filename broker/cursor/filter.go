@@ -28,31 +28,28 @@ type Filter struct {
 	review     *review // of the expression; copies of the Filter share it
 }
 
-// review looks for a mistake in an expression, until its first match.
+// review samples the messages that an expression tests.
 type review struct {
-	reviewed int
-	matched  bool
+	sqlfilter.Review
+	tested   uint64
 	mistaken atomic.Bool
 }
 
-// reviewedMax bounds the skipped messages that are read a second time.
-const reviewedMax = 1000
+// The first reviewedAll messages are read a second time, and then one in reviewedEvery. That is a prime, so that
+// messages of several kinds in turn are all seen.
+const (
+	reviewedAll   = 2000
+	reviewedEvery = 251
+)
 
-func (f *Filter) noteResult(message []byte, matches bool) {
-	switch r := f.review; {
-	case r.matched:
-	case matches:
-		r.matched = true
-		r.mistaken.Store(false)
-	case r.reviewed < reviewedMax:
-		r.reviewed++
-		if f.expression.Misreads(message) {
-			r.mistaken.Store(true)
-		}
+func (f *Filter) sample(message []byte) {
+	r := f.review
+	if r.tested++; r.tested <= reviewedAll || r.tested%reviewedEvery == 0 {
+		r.mistaken.Store(r.Add(f.expression, message))
 	}
 }
 
-// Mistaken reports whether the expression has matched nothing, and misreads the messages. Any goroutine may call it.
+// Mistaken reports whether the expression misreads the messages. Any goroutine may call it.
 func (f *Filter) Mistaken() bool { return f.review != nil && f.review.mistaken.Load() }
 
 // A parsed expression is charged tokenBytes for each token that it may have, and textWeight times its text.

@@ -1,32 +1,66 @@
 package sqlfilter
 
-import "slices"
-
-// Misreads reports whether a message shows one of the two usual mistakes in an expression. It compares values of
-// different types, or a field with another one that is missing, as when a string lacks its quotes.
-func (e *Expression) Misreads(message []byte) bool {
-	row := make([]value, fieldsMax)
-	e.fields.read(message, row)
-	return e.root.misreads(row)
+// A Review looks for the two usual mistakes in an expression. One is to compare a field with a value of another type.
+// The other is a string without quotes, which names a field that no message has. The zero value has seen no message.
+type Review struct {
+	misread, fitted [fieldsMax]bool // by column
 }
 
-func (n *node) misreads(row []value) bool {
-	switch n.operator {
-	case opNot, opAnd, opOr:
-		return slices.ContainsFunc(n.operands, func(o *node) bool { return o.misreads(row) })
-	case opEqual, opUnequal, opLess, opAtMost, opGreater, opAtLeast, opIn:
-		left := n.operands[0]
-		right := n.operands[1]
-		if len(left.operands)+len(right.operands) > 0 {
-			return false
+// Add takes one more message into account, and reports whether a field has been misread in all comparisons so far.
+func (r *Review) Add(e *Expression, message []byte) (mistaken bool) {
+	row := make([]value, fieldsMax)
+	e.fields.read(message, row)
+	r.visit(e.root, row)
+	for column, misread := range r.misread {
+		if misread && !r.fitted[column] {
+			return true
 		}
-		var run evaluation
-		a := left.eval(row, &run)
-		b := right.eval(row, &run)
-		if a.kind == kindNull || b.kind == kindNull {
-			return a.kind != b.kind && left.operator == opField && right.operator == opField
-		}
-		return a.isNumber() != b.isNumber() || a.isBoolean() != b.isBoolean()
 	}
 	return false
+}
+
+func (r *Review) visit(n *node, row []value) {
+	for _, operand := range n.operands {
+		r.visit(operand, row)
+	}
+	switch n.operator {
+	case opEqual, opUnequal, opLess, opAtMost, opGreater, opAtLeast, opIn:
+		for _, other := range n.operands[1:] {
+			r.compare(n.operands[0], other, row)
+			r.compare(other, n.operands[0], row)
+		}
+	case opAdd, opSubtract, opMultiply, opDivide, opRemainder:
+		for _, operand := range n.operands {
+			r.expect(operand, signedValue(0), row)
+		}
+	case opLike:
+		r.expect(n.operands[0], bytesValue(nil), row)
+	}
+}
+
+// compare judges one side of a comparison.
+func (r *Review) compare(side, other *node, row []value) {
+	if len(other.operands) > 0 {
+		return
+	}
+	against := other.eval(row, new(evaluation))
+	r.expect(side, against, row)
+	for side.operator == opSubtract { // a word with a hyphen
+		side = side.operands[0]
+	}
+	if other.operator == opField && against.kind == kindBytes && side.operator == opField && row[side.column].kind == kindNull {
+		r.misread[side.column] = true
+	}
+}
+
+// expect notes whether a field has the type of an example.
+func (r *Review) expect(n *node, example value, row []value) {
+	if n.operator != opField || row[n.column].kind == kindNull || example.kind == kindNull {
+		return
+	}
+	if v := row[n.column]; v.isNumber() == example.isNumber() && v.isBoolean() == example.isBoolean() {
+		r.fitted[n.column] = true
+	} else {
+		r.misread[n.column] = true
+	}
 }

@@ -292,7 +292,7 @@ func FuzzMatch(f *testing.F) {
 			}
 			return
 		}
-		e.Misreads(message) // it must not panic
+		new(Review).Add(e, message) // it must not panic
 		matches := e.Match(message, now)
 		if _, err := ParseValue(Prefix + text); err != nil && matches {
 			t.Errorf("it matches, and is refused: %v", err)

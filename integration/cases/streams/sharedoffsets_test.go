@@ -4,6 +4,7 @@ package streams
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -90,8 +91,9 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 	site.Run("stream create orders")
 	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu", "--properties", "total=200").Finish().Want(0)
 	for _, c := range [][2]string{
-		{"sound", "region = 'us' OR error > 1"}, {"matching", "total > 100 OR region = 'eu'"},
-		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' AND total > 100"},
+		{"sound", "region = 'us' OR error > 1"}, {"matching", "total IN (200, '200')"},
+		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' OR total > 100"},
+		{"listed", "region IN ('eu', us-west)"}, {"computed", "total * 2 > 100"},
 	} {
 		_, err := site.Connect().Subscribe(t.Context(), client.ConsumerConfig{
 			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Properties: map[string]string{"name": c[0], "filter.0": "x-sql:" + c[1]},
@@ -99,9 +101,9 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 		harness.Must(t, err)
 	}
 	var problems string
-	rig.Eventually(t, "both mistakes are reported", func() bool {
+	rig.Eventually(t, "all mistakes are reported", func() bool {
 		problems = fmt.Sprint(rig.GetJSON[admin.Cluster](t, site.Node, "/api/v1/cluster").Problems)
-		return strings.Contains(problems, "unquoted") && strings.Contains(problems, "mistyped")
+		return !slices.ContainsFunc([]string{"unquoted", "mistyped", "listed", "computed"}, func(name string) bool { return !strings.Contains(problems, name) })
 	})
 	if strings.Contains(problems, "sound") || strings.Contains(problems, "matching") {
 		t.Errorf("a false alarm: %s", problems)
