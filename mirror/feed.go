@@ -272,13 +272,17 @@ func (a adoption) current() (*catalog.Stream, error) {
 // keptName returns a free name for a stream that gives up its name to a mirror. The source may have kept
 // streams too, whose mirrors need their names.
 func keptName(view *catalog.State, o *sourceListing, s *catalog.Stream) string {
-	name := s.Name + keptSuffix
+	base := s.Name + keptSuffix
+	if endsDrill := slices.ContainsFunc(o.streams, func(source listedStream) bool { return source.precedes(s) }); endsDrill {
+		base += "-drill" // a real failback must find the plain name free
+	}
+	name := base
 	for n := 2; ; n++ {
 		_, taken := view.Stream(s.VHost, name)
 		if !taken && !o.has(qualifiedName{s.VHost, name}) {
 			return name
 		}
-		name = s.Name + keptSuffix + "-" + strconv.Itoa(n)
+		name = base + "-" + strconv.Itoa(n)
 	}
 }
 

@@ -90,4 +90,6 @@ func TestPromoted_doesNotFollowItsFormerSource(t *testing.T) {
 	a.Run("mirror create back --all --replace --dry-run", from(b))
 	b.Run("mirror create dr --all --replace --force", from(a))
 	b.Await("orders", mirror.CaughtUp, 1)
+	b.Expect(3, "", "stream describe orders.before-failback")
+	b.Run("stream describe orders.before-failback-drill")
 }
