@@ -46,10 +46,11 @@ type Cluster struct {
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
 
-	needsRebalance  bool        // the replicas stay unbalanced unless an operator rebalances them
-	guestPassword   bool        // guest has its default password
-	sharedOffsets   string      // see sharedOffsetsText
-	mixedFilters    string      // see mixedFiltersText
+	needsRebalance  bool   // the replicas stay unbalanced unless an operator rebalances them
+	guestPassword   bool   // guest has its default password
+	sharedOffsets   string // see sharedOffsetsText
+	mixedFilters    string // see mixedFiltersText
+	sharedNames     string
 	hidden          streamTally // super streams with a stream of the same name
 	behind          []string    // the nodes that are up, and have a voter that is behind
 	leaderless      []string    // the first namedMax streams without a leader

@@ -222,6 +222,7 @@ func (v *HealthView) collect() *Seen {
 	seen.Cluster.guestPassword = own.GuestPassword
 	seen.Cluster.sharedOffsets = sharedOffsetsText(seen.Nodes)
 	seen.Cluster.mixedFilters = mixedFiltersText(seen.Nodes)
+	seen.Cluster.sharedNames = sharedNamesText(seen.Nodes)
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.markStale()
 	seen.blameOddKeys()

@@ -1684,6 +1684,8 @@ components:
               group: {type: string}
               digest: {type: integer}
               mistaken: {type: boolean, description: 'it compares different types or lacks quotes'}
+              lacks_field: {type: boolean, description: it names a property that no sampled message has}
+              ungrouped: {type: integer, description: how many of these consumers are outside a group}
         late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
         late: {type: array, items: {type: string}, description: some of them}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}

@@ -255,8 +255,16 @@ var nodeConditions = []condition[Health]{{
 	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
 }, {
 	kind: "filter_mistaken", level: LevelWarning,
-	text:   (*Health).mistakenFiltersText,
+	text: func(h *Health) string {
+		return h.filtersText("filters skip messages, because they compare different types or lack quotes", func(f broker.GroupFilter) bool { return f.Mistaken })
+	},
 	remedy: "compare the filter in millrace consumer list with millrace consume STREAM --last 1 -o json, correct it, and rewind the consumer if it has passed messages",
+}, {
+	kind: "filter_field_absent", level: LevelAdvice,
+	text: func(h *Health) string {
+		return h.filtersText("filters name a property that no message seems to have", func(f broker.GroupFilter) bool { return f.LacksField && !f.Mistaken })
+	},
+	remedy: "unless that property is rare, correct its spelling before retention deletes the skipped messages",
 }, {
 	kind: "consumer_stuck", level: LevelAdvice,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,
@@ -487,6 +495,10 @@ var clusterConditions = []condition[Cluster]{{
 		return c.bucket.strays.text("the cluster's folder in the bucket has objects that nothing deletes")
 	},
 	remedy: "move them elsewhere; the next sweep notices that",
+}, {
+	kind: "name_shared", level: LevelAdvice,
+	text:   func(c *Cluster) string { return c.sharedNames },
+	remedy: "give each consumer its own name, or let them form a group",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/millrace/millrace/broker"
@@ -32,7 +33,7 @@ func mixedFiltersText(nodes []Health) string {
 		for _, f := range nodes[i].GroupFilters {
 			group := [3]string{f.VHost, f.Stream, f.Group}
 			if other, seen := digests[group]; seen && other != f.Digest {
-				names = append(names, fmt.Sprintf("%q on %q in %q", f.Group, f.Stream, f.VHost))
+				names = append(names, consumerText(f))
 			}
 			digests[group] = f.Digest
 		}
@@ -42,14 +43,31 @@ func mixedFiltersText(nodes []Health) string {
 	return because("consumers of one name have different filters, so each skips messages that another wants", some(names[:min(len(names), namedMax)], len(names)))
 }
 
-// mistakenFiltersText names a node's consumers whose expression can't match the messages as they are.
-func (h *Health) mistakenFiltersText() string {
+// sharedNamesText names the consumer names that several consumers use outside a group, on any nodes.
+func sharedNamesText(nodes []Health) string {
+	count := map[string]int{}
+	for i := range nodes {
+		for _, f := range nodes[i].GroupFilters {
+			count[consumerText(f)] += f.Ungrouped
+		}
+	}
+	maps.DeleteFunc(count, func(_ string, consumers int) bool { return consumers < 2 })
+	names := slices.Sorted(maps.Keys(count))
+	return because("consumers outside a group share a name, so the slower one skips messages when it restarts", some(names[:min(len(names), namedMax)], len(names)))
+}
+
+func consumerText(f broker.GroupFilter) string {
+	return fmt.Sprintf("%q on %q in %q", f.Group, f.Stream, f.VHost)
+}
+
+// filtersText names a node's consumers whose filter has a flaw.
+func (h *Health) filtersText(flaw string, has func(broker.GroupFilter) bool) string {
 	var names []string
 	for _, f := range h.GroupFilters {
-		if f.Mistaken {
-			names = append(names, fmt.Sprintf("%q on %q in %q", f.Group, f.Stream, f.VHost))
+		if has(f) {
+			names = append(names, consumerText(f))
 		}
 	}
 	slices.Sort(names)
-	return because("filters skip messages, because they compare different types or lack quotes", some(names[:min(len(names), namedMax)], len(names)))
+	return because(flaw, some(names[:min(len(names), namedMax)], len(names)))
 }

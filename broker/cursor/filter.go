@@ -31,8 +31,8 @@ type Filter struct {
 // review samples the messages that an expression tests.
 type review struct {
 	sqlfilter.Review
-	tested   uint64
-	mistaken atomic.Bool
+	tested               uint64
+	mistaken, lacksField atomic.Bool
 }
 
 // The first reviewedAll messages are read a second time, and then one in reviewedEvery. That is a prime, so that
@@ -46,8 +46,12 @@ func (f *Filter) sample(message []byte) {
 	r := f.review
 	if r.tested++; r.tested <= reviewedAll || r.tested%reviewedEvery == 0 {
 		r.mistaken.Store(r.Add(f.expression, message))
+		r.lacksField.Store(r.LacksField(f.expression))
 	}
 }
+
+// LacksField reports whether the expression names a field that no sampled message has had. Any goroutine may call it.
+func (f *Filter) LacksField() bool { return f.review != nil && f.review.lacksField.Load() }
 
 // Mistaken reports whether the expression misreads the messages. Any goroutine may call it.
 func (f *Filter) Mistaken() bool { return f.review != nil && f.review.mistaken.Load() }

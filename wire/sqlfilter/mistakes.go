@@ -1,9 +1,11 @@
 package sqlfilter
 
+import "slices"
+
 // A Review looks for the two usual mistakes in an expression. One is to compare a field with a value of another type.
 // The other is a string without quotes, which names a field that no message has. The zero value has seen no message.
 type Review struct {
-	misread, fitted [fieldsMax]bool // by column
+	misread, fitted, present [fieldsMax]bool // by column
 }
 
 // Add takes one more message into account, and reports whether a field has been misread in all comparisons so far.
@@ -11,12 +13,20 @@ func (r *Review) Add(e *Expression, message []byte) (mistaken bool) {
 	row := make([]value, fieldsMax)
 	e.fields.read(message, row)
 	r.visit(e.root, row)
+	for column := range len(e.fields.columns) {
+		r.present[column] = r.present[column] || row[column].kind != kindNull
+	}
 	for column, misread := range r.misread {
 		if misread && !r.fitted[column] {
 			return true
 		}
 	}
 	return false
+}
+
+// LacksField reports whether the expression names a field that no message has had.
+func (r *Review) LacksField(e *Expression) bool {
+	return slices.Contains(r.present[:len(e.fields.columns)], false)
 }
 
 func (r *Review) visit(n *node, row []value) {

@@ -26,3 +26,24 @@ func TestStatus_reportsASubscriptionBeyondTheEnd(t *testing.T) {
 	rig.AwaitProblem(t, site.Node, "subscription_ahead").Run("tracking set orders billing first --yes", "billing")
 	site.Expect(0, "a\nb\n", "consume orders --name billing")
 }
+
+func TestStatus_advisesOnASharedNameAndAMisspelledProperty(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu").Finish().Want(0)
+	first, second := site.Connect(), site.Connect()
+	for _, conn := range []*client.Conn{first, second} {
+		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
+			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {},
+			Properties: map[string]string{"name": "billing", "filter.0": "x-sql:area = 'eu'"},
+		})
+		harness.Must(t, err)
+	}
+	shared := rig.AwaitProblem(t, site.Node, "name_shared")
+	absent := rig.AwaitProblem(t, site.Node, "filter_field_absent")
+	second.Abort()
+	shared.Ends()
+	site.StartCommand(t, strings.NewReader("b\n"), "publish", "orders", "--properties", "area=us").Finish().Want(0)
+	absent.Ends()
+}

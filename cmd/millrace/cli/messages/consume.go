@@ -55,7 +55,7 @@ past messages that it hides. --offset, --last and --since then only apply if no 
 stored, and the start is stored at once. Each message is printed at least once:
 after a crash, those since the last stored offset come again. Printed means processed, so
 write to a file if the next program in a pipe may fail.
-The command refuses the name of a running consumer or group.
+The command refuses a name that an application is using.
 
 --field and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
