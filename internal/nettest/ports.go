@@ -3,7 +3,6 @@ package nettest
 import (
 	"fmt"
 	"net"
-	"runtime"
 	"sync"
 	"syscall"
 	"testing"
@@ -52,12 +51,6 @@ func FreeAddress(t testing.TB) string {
 func (p *portPool) take() (int, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// A child that is forked during the probe would keep the port open until its exec. On other systems, Listen
-	// may take this lock itself.
-	if runtime.GOOS == "linux" {
-		syscall.ForkLock.RLock()
-		defer syscall.ForkLock.RUnlock()
-	}
 	for {
 		if p.next == p.end {
 			if err := p.claim(); err != nil {
@@ -67,9 +60,17 @@ func (p *portPool) take() (int, error) {
 		port := p.next
 		p.next++
 		if l, err := net.Listen("tcp", loopback(port)); err == nil {
-			return port, l.Close()
+			return port, endProbe(l.(*net.TCPListener))
 		}
 	}
+}
+
+// endProbe stops listening before it closes the socket, because a child that was just forked has a copy until its exec.
+func endProbe(l *net.TCPListener) error {
+	if raw, err := l.SyscallConn(); err == nil {
+		_ = raw.Control(func(fd uintptr) { _ = syscall.Shutdown(int(fd), syscall.SHUT_RDWR) }) // only Linux supports that
+	}
+	return l.Close()
 }
 
 // claim moves the pool to the next block that no other pool has.
