@@ -56,6 +56,9 @@ func TestPipeline_shrinkToOneNode(t *testing.T) {
 	t.Parallel()
 	s := startScenario(t, 3)
 	nodes := s.site.cluster.Nodes
+	s.site.lead(nodes[0], Streams...)
+	s.site.Run("replica count --all 1 --yes") // empty nodes depart at the same moment
+	s.site.await("has one replica", Streams, func(now admin.Stream) bool { return len(now.Replicas) == 1 })
 	s.site.Run("cluster remove --yes --wait --timeout 2m", nodes[1].Name, nodes[2].Name)
 	for _, n := range nodes[1:] {
 		n.Kill()
