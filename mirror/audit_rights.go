@@ -48,6 +48,9 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 			a.add(Noted, KindRights, qualifiedName{}, "user %q exists only here, with the tags %q", u.Name, u.Tags)
 		}
 	}
+	if a.feed.All {
+		a.heldRevocations()
+	}
 	if whole && len(a.feed.Source.Rabbit) > 0 {
 		a.administrators(uncopied)
 	}
@@ -60,6 +63,26 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 				a.add(Noted, KindRights, qualifiedName{vhost: vhost}, "user %q has a permission here, and none on the source", p.User)
 			}
 		}
+	}
+}
+
+// heldRevocations refuses while the feed holds back the deletion of a user or a right. After the
+// promotion, nothing would carry it out.
+func (a *audit) heldRevocations() {
+	c := planChanges(a.here, a.feed, a.there.all)
+	why := whyWait(c.deletions, c.suspicion)
+	if why == "" {
+		return
+	}
+	users := map[string]bool{}
+	for _, i := range c.deletions {
+		if i.User() != "" {
+			users[i.User()] = true
+		}
+	}
+	if len(users) > 0 {
+		a.add(Refuses, KindRights, qualifiedName{}, "the source has deleted or changed the users %s, and the feed holds that back because %s; "+
+			"millrace mirror status lists the deletions, and before a promotion millrace mirror resume applies them", quoted(slices.Sorted(maps.Keys(users))), why)
 	}
 }
 

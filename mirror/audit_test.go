@@ -165,6 +165,34 @@ func TestAudit_ofOneVirtualHostOfAWholeCluster(t *testing.T) {
 	wantFindings(t, "another one", a.run()[1:2], "refuses left-out: its name is taken")
 }
 
+func TestAudit_refusesWhileRevocationsWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		users, exchanges int // deleted on the source
+		want             []string
+	}{
+		"a user among many deletions": {users: 1, exchanges: deletionsAtOnce, want: []string{`refuses rights: "gone0"`}},
+		"no user":                     {exchanges: deletionsAtOnce + 1},
+	} {
+		feed := &catalog.CreateFeed{Feed: catalog.Feed{Name: "dr", All: true, Source: catalog.FeedSource{HTTP: []string{"http://a"}}}}
+		copied := &catalog.MarkItems{Feed: "dr"}
+		commands := []catalog.Body{feed, copied}
+		for i := range c.users {
+			user := fmt.Sprint("gone", i)
+			commands = append(commands, &catalog.PutUser{Name: user})
+			copied.Mark = append(copied.Mark, catalog.Item{Kind: catalog.UserItem, Name: user})
+		}
+		file, _ := definitions.Parse([]byte(auditedSource))
+		for i := range c.exchanges {
+			exchange := fmt.Sprint("x", i)
+			commands = append(commands, &catalog.DeclareExchange{VHost: "/", Name: exchange, Traits: file.Exchanges[0].Declaration().Traits()})
+			copied.Mark = append(copied.Mark, catalog.Item{Kind: catalog.ExchangeItem, VHost: "/", Name: exchange})
+		}
+		a := &audit{here: auditedCluster(t, commands...), feed: &feed.Feed}
+		a.there, _ = choose(&backup.Catalog{Definitions: file}, a.feed, nil)
+		wantFindings(t, name, without(a.run(), func(f Finding) bool { return f.Kind != KindRights || !f.refuses() }), c.want...)
+	}
+}
+
 // overlay gives a file the sections that another one has.
 func overlay(file, with *definitions.File) {
 	to, from := reflect.ValueOf(file).Elem(), reflect.ValueOf(with).Elem()

@@ -60,7 +60,8 @@ var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPu
 // Severity says what a Finding does to a promotion. Its JSON key is "verdict".
 type Severity string
 
-// The severities. A finding refuses the promotion if messages would be lost or applications locked out.
+// The severities. A finding refuses the promotion if messages would be lost, applications locked out,
+// or revoked rights kept.
 const (
 	Refuses  Severity = "refuses"
 	Accepted Severity = "accepted" // it would refuse, but a flag has accepted it
