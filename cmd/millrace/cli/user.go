@@ -2,8 +2,10 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -184,14 +186,35 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace user tags ops monitoring", "may see everything", "millrace user tags ops", "may not use the HTTP API"),
 	}
 	l.addFlags(cmd, t)
+	force := cmd.Flags().Bool("force", false, "allow removing the tag resume")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		tags := args[1:]
+		if !*force && !slices.Contains(tags, catalog.ResumeTag) {
+			if err := refuseResumingUser(cmd.Context(), &l, args[0]); err != nil {
+				return err
+			}
+		}
 		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/tags", admin.UserTags{Tags: tags}, nil); err != nil {
 			return err
 		}
 		return l.done(admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], cmp.Or(strings.Join(tags, ", "), "none"))
 	}
 	return cmd
+}
+
+// refuseResumingUser fails if a user has the tag resume, which is easy to forget in a new list of tags.
+func refuseResumingUser(ctx context.Context, l *apiCall, name string) error {
+	var users []admin.User
+	if err := l.Call(ctx, "GET", "/api/v1/users", nil, &users); err != nil {
+		return err
+	}
+	resumes := func(u admin.User) bool { return u.Name == name && slices.Contains(u.Tags, catalog.ResumeTag) }
+	if !slices.ContainsFunc(users, resumes) {
+		return nil
+	}
+	return terminal.Fail(terminal.Unsafe, "user %q would lose the tag resume", name).
+		Because("its AMQP consumers would then miss the messages that arrive while they are disconnected").
+		Suggest("add resume to the list to keep it", "--force    remove it")
 }
 
 func userDelete(t *terminal.Terminal) *cobra.Command {

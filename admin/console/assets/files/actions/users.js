@@ -37,7 +37,7 @@ export const changeTags = ({ name, tags }) => ({
   label: "Set tags",
   title: `Set the tags of ${name}`,
   fields: [tagsField(tags)],
-  command: (v) => command("user tags", [name, ...v.tags]),
+  command: (v) => command("user tags", [name, ...v.tags], { force: tags.includes("resume") && !v.tags.includes("resume") }),
   preview: endsSessions,
   run: (v) => call("PUT", url("/api/v1/user/tags", { user: name }), v),
 });
