@@ -74,6 +74,9 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 		a.byToken = true
 		cfg.Token = func() (string, error) { return token(), nil }
 	}
+	if a.Addr == "" && a.t.Getenv("MILLRACE_ADDR") != "" {
+		_, _ = terminal.Fprintf(a.t.Err, "note: connecting to localhost, because this command reads MILLRACE_STREAM and not MILLRACE_ADDR\n")
+	}
 	if strings.HasPrefix(a.Addr, "http://") || strings.HasPrefix(a.Addr, "https://") {
 		if err := a.askForPort(); err != nil {
 			return cfg, err
