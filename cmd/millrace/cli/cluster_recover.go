@@ -114,7 +114,7 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 	for i := range survivors {
 		if s := survivors[i].Stream; len(r.Lost) > 0 || mayBeAhead(s.VHost, s.Name) {
 			for _, name := range slices.Sorted(slices.Values(survivors[i].Consumers)) {
-				r.Ahead = append(r.Ahead, output.Ahead(s.VHost, s.Name, name))
+				r.Ahead = append(r.Ahead, output.Ahead(s.VHost, s.Name, name, nil))
 			}
 		}
 	}

@@ -72,7 +72,7 @@ func (q *auditFlags) print(p *mirror.Promotion, done string) error {
 		if o.Warning != "" {
 			_, _ = terminal.Fprintf(q.Terminal.Err, "warning: %q: %s\n", o.Stream, o.Warning)
 		}
-		row := describePromoted(o)
+		row := q.describePromoted(o)
 		rows = append(rows, row)
 		// Offsets have no commas here, because they are copied into other commands and programs.
 		out.Add(row, o.Stream, o.VHost, strconv.FormatUint(o.Next, 10), strconv.FormatUint(max(o.Next, o.ContinuesAt), 10), done)
@@ -86,11 +86,11 @@ type promotedStream struct {
 	ConsumersAhead []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
 }
 
-func describePromoted(o mirror.Outcome) promotedStream {
+func (q *auditFlags) describePromoted(o mirror.Outcome) promotedStream {
 	row := promotedStream{Outcome: o}
 	row.Ahead = nil
 	for _, name := range o.Ahead {
-		row.ConsumersAhead = append(row.ConsumersAhead, output.Ahead(o.VHost, o.Stream, string(name)))
+		row.ConsumersAhead = append(row.ConsumersAhead, output.Ahead(o.VHost, o.Stream, string(name), q.Terminal.ConnectionFlags))
 	}
 	return row
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/signal"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -83,7 +84,10 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	addWatch(t, root)
 	addCompletion(t, root)
 	command.ReadTimes(root)
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return applyProfile(t, cmd.Flags()) }
+	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+		t.ConnectionFlags = connectionFlags(cmd.Flags())
+		return applyProfile(t, cmd.Flags())
+	}
 	root.Args = command.NoSubcommand
 	root.Flags().BoolVar(&version, "version", false, "the same as millrace version")
 	root.RunE = func(cmd *cobra.Command, args []string) error {
@@ -111,4 +115,19 @@ func flagProblem(err error) *terminal.Problem {
 		}
 	}
 	return terminal.Usage("%w", err)
+}
+
+// connectionFlags returns the flags for reaching a node that have been set, without the passwords of URLs.
+func connectionFlags(flags *pflag.FlagSet) (words []string) {
+	flags.Visit(func(f *pflag.Flag) {
+		if !isConnecting(flags, f.Name) {
+			return
+		}
+		items := strings.Split(f.Value.String(), ",")
+		for i := range items {
+			items[i] = terminal.HidePasswords(items[i])
+		}
+		words = append(words, "--"+f.Name+"="+terminal.ShellWord(strings.Join(items, ",")))
+	})
+	return words
 }

@@ -42,7 +42,7 @@ func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.S
 			continue
 		}
 		for _, name := range job.consumers {
-			list = append(list, output.Ahead(job.vhost, job.name, name))
+			list = append(list, output.Ahead(job.vhost, job.name, name, r.Terminal.ConnectionFlags))
 		}
 	}
 	// Streams that have survived are newer than all restored ones.

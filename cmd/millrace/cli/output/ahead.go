@@ -60,8 +60,8 @@ type ConsumerAhead struct {
 }
 
 // Ahead describes a consumer that may be ahead.
-func Ahead(vhost, stream, consumerName string) ConsumerAhead {
-	flags := "--yes"
+func Ahead(vhost, stream, consumerName string, connectionFlags []string) ConsumerAhead {
+	flags := strings.Join(append([]string{"--yes"}, connectionFlags...), " ")
 	word := consumerName
 	if !utf8.ValidString(consumerName) || strings.ContainsFunc(consumerName, unicode.IsControl) {
 		flags += " --base64"

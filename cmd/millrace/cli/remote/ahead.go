@@ -28,7 +28,7 @@ func (a *API) ConsumersAhead(ctx context.Context, selects func(vhost, stream str
 		}
 		for k := range references {
 			if r := &references[k]; r.State != admin.StateUnstored {
-				list = append(list, output.Ahead(s.VHost, s.Name, admin.Exact(r.Name, r.NameBase64)))
+				list = append(list, output.Ahead(s.VHost, s.Name, admin.Exact(r.Name, r.NameBase64), a.Terminal.ConnectionFlags))
 			}
 		}
 	}

@@ -84,9 +84,9 @@ func Report(w io.Writer, err error) int {
 	if p.Reported {
 		return p.Code
 	}
-	fmt.Fprintf(w, "error: %s\n", indent(hidePasswords(p.What), "       "))
+	fmt.Fprintf(w, "error: %s\n", indent(HidePasswords(p.What), "       "))
 	if p.Why != "" {
-		fmt.Fprintf(w, "  why:   %s\n", indent(hidePasswords(p.Why), "         "))
+		fmt.Fprintf(w, "  why:   %s\n", indent(HidePasswords(p.Why), "         "))
 	}
 	for i, line := range p.Try {
 		label := "  try:   "
@@ -101,8 +101,8 @@ func Report(w io.Writer, err error) int {
 // urlLogin matches a URL from its scheme's end to its last @, if a colon follows the first name.
 var urlLogin = regexp.MustCompile(`(://[^/:@\s]*:)(\d+/)?\S*@`)
 
-// hidePasswords replaces the passwords of URLs. Errors repeat what the user has typed, and end up in logs.
-func hidePasswords(text string) string {
+// HidePasswords replaces the passwords of URLs. Errors repeat what the user has typed, and end up in logs.
+func HidePasswords(text string) string {
 	return urlLogin.ReplaceAllStringFunc(text, func(match string) string {
 		parts := urlLogin.FindStringSubmatch(match)
 		if parts[2] != "" { // a port, and the @ is in the path
