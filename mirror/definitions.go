@@ -239,14 +239,13 @@ func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, g
 // suspicionOf returns a sign that the source was set up anew, or "".
 func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) string {
 	mirrored := func(q definitions.Queue) bool { return follows(view, f, q.VHost, q.Name) }
-	kept := without(all.Streams, func(s backup.Stream) bool { return isReplacement(view, f, &s, all.Site) })
 	switch {
 	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return s.Restoring }):
 		return "the source is being restored"
 	case !slices.ContainsFunc(all.Definitions.Queues, mirrored) && len(view.MirrorsOf(f)) > 0:
 		return "the source has none of the mirrored streams"
-	case len(kept) < len(all.Streams) && 2*len(kept) <= len(all.Streams):
-		return "the source has replaced half or more of its streams"
+	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return isReplacement(view, f, &s, all.Site) }):
+		return "the source has replaced a mirrored stream"
 	}
 	return ""
 }

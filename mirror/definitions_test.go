@@ -162,6 +162,7 @@ func TestPlanChanges_suspectsAnotherClusterWithTheSameStreams(t *testing.T) {
 	view, _, _ = view.Do(catalog.Command{Body: &catalog.FollowSource{Stream: 1, Home: new("first")}})
 	all := catalogOf(t, `"queues": [{"vhost": "/", "name": "s", "type": "stream"}]`)
 	all.Streams = []backup.Stream{{VHost: "/", Name: "s"}}
+	all.Streams = append(all.Streams, backup.Stream{VHost: "/", Name: "new"}, backup.Stream{VHost: "/", Name: "newer"})
 	for site, suspected := range map[string]bool{"first": false, "rebuilt": true} {
 		all.Site = site
 		if why := planChanges(view, f, all).suspicion; (why != "") != suspected {
