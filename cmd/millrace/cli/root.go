@@ -85,7 +85,7 @@ lose data, 8 degraded, 130 interrupted while it waited for an answer.`,
 	addCompletion(t, root)
 	command.ReadTimes(root)
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
-		t.ConnectionFlags = connectionFlags(cmd.Flags())
+		t.ConnectionFlags = connectionFlags(t, cmd.Flags())
 		return applyProfile(t, cmd.Flags())
 	}
 	root.Args = command.NoSubcommand
@@ -118,9 +118,12 @@ func flagProblem(err error) *terminal.Problem {
 }
 
 // connectionFlags returns the flags for reaching a node that have been set, without the passwords of URLs.
-func connectionFlags(flags *pflag.FlagSet) (words []string) {
-	flags.Visit(func(f *pflag.Flag) {
-		if !isConnecting(flags, f.Name) {
+// It adds the variables that select a cluster, because they may be set for this command alone.
+func connectionFlags(t *terminal.Terminal, flags *pflag.FlagSet) (words []string) {
+	fromVariable := map[string]bool{"addr": t.Getenv("MILLRACE_ADDR") != "", "profile": t.Getenv("MILLRACE_PROFILE") != ""}
+	flags.VisitAll(func(f *pflag.Flag) {
+		given := f.Changed || fromVariable[f.Name]
+		if !given || !isConnecting(flags, f.Name) {
 			return
 		}
 		items := strings.Split(f.Value.String(), ",")
