@@ -48,7 +48,7 @@ func commands(t *testing.T, w *rig.World) []string {
 // hosts or a benchmark's own streams.
 var nameless = strings.Fields(`
 	backup bench-consume bench-disk bench-e2e bench-produce bench-report bench-tracking
-	bucket-check bucket-off bucket-resume bucket-status
+	bucket-check bucket-list bucket-off bucket-resume bucket-status
 	cert-check cert-client cert-init-ca cert-issue cert-server cert-show
 	check-advertised check-cluster check-disk check-ready check-tls
 	cluster-info cluster-join cluster-leader cluster-members cluster-recover
