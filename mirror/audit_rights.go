@@ -80,10 +80,15 @@ func (a *audit) heldRevocations() {
 			users[i.User()] = true
 		}
 	}
-	if len(users) > 0 {
-		a.add(Refuses, KindRights, qualifiedName{}, "the source has deleted or changed the users %s, and the feed holds that back because %s; "+
-			"millrace mirror status lists the deletions, and before a promotion millrace mirror resume applies them", quoted(slices.Sorted(maps.Keys(users))), why)
+	if len(users) == 0 {
+		return
 	}
+	remedy := "review millrace mirror status, and run millrace mirror resume " + a.feed.Name
+	if a.clients == nil { // the source does not answer
+		remedy = "revoke them here with millrace user delete or permission clear"
+	}
+	a.add(Refuses, KindRights, qualifiedName{}, "the users %s have rights here that the source lacks, and the feed keeps them because %s; "+
+		"keep them if the source has lost its data, and otherwise %s", quoted(slices.Sorted(maps.Keys(users))), why, remedy)
 }
 
 // administrators names RabbitMQ's administrators that few operators mean to keep: guest, and the

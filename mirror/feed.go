@@ -182,7 +182,7 @@ func nameConflict(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o
 	case !f.Replace:
 		return fmt.Errorf("%w; delete it, or create the feed with --replace", errNameTaken)
 	case there.Created > f.Created:
-		return fmt.Errorf("%w, and is newer than the feed; delete it", errNameTaken)
+		return fmt.Errorf("%w, and is newer than the feed; export what you need, and delete it", errNameTaken)
 	case o.mirrored:
 		return fmt.Errorf("%w, and the source is still a mirror; promote that first", errNameTaken)
 	}

@@ -174,10 +174,10 @@ func mirrorPromote(t *terminal.Terminal) *cobra.Command {
 		Use: "promote [FEED]", Short: "fail over to mirrors: check them, and make them writable streams", Args: command.Arguments(0, 1),
 		Long: `Opens mirrors to publishers. Stop the source's publishers and consumers first. The promotion check
 compares both sides, and reports what applications would notice: in streams, messages, stored offsets,
-retention, routes, permissions, and publishers that are still there. If messages would be lost or
-applications locked out, it promotes nothing, exits with 7, and names the flag that accepts that. NEXT
-is the end of the copy, and CONTINUES AT the offset of the first message published here. A feed ends
-with its last mirror.
+retention, routes, permissions, and publishers that are still there. If messages would be lost,
+applications locked out or revoked rights kept, it promotes nothing, exits with 7, and names the flag
+that accepts that. NEXT is the end of the copy, and CONTINUES AT the offset of the first message
+published here. A feed ends with its last mirror.
 
 --force never refuses. If the source is gone, it reports from the last comparison. New messages follow
 an offset gap, so that running consumers miss none. Undoing a demotion leaves no gap. Stored offsets go
