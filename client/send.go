@@ -162,6 +162,8 @@ func (c *Client) prepare(m *Message) (outgoing, error) {
 
 // LastPublishingID returns the id after which a restarted publisher goes on, or 0 if the stream has none of
 // Options.Reference. For a super stream it is the lowest of the partitions' last ids. RabbitMQ requires the read permission.
+//
+// With Options.StableIDs the call also acknowledges ErrMessagesLost, so continue right after the id that it returns.
 func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, error) {
 	if c.options.Reference == "" {
 		return 0, errNoReference

@@ -76,7 +76,7 @@ leader until you undrain one of them.`,
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if c, err := l.cluster(cmd.Context()); err == nil && !force && isLastServing(c, args[0]) {
 			return terminal.Fail(terminal.Unsafe, "all nodes but %s are drained or down", args[0]).Because("no node would serve clients").
-				Suggest("millrace node undrain NODE    for each node whose maintenance is over", "--force")
+				Suggest("millrace node undrain NODE    for each node whose maintenance is over", "--force    drain it anyway")
 		}
 		c, err := setDrain(cmd, &l, "PUT", args[0])
 		if err != nil {

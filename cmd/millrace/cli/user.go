@@ -190,7 +190,7 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		tags := args[1:]
 		if !*force && !slices.Contains(tags, catalog.ResumeTag) {
-			if err := refuseResumingUser(cmd.Context(), &l, args[0]); err != nil {
+			if err := guardResumeTag(cmd.Context(), &l, args[0]); err != nil {
 				return err
 			}
 		}
@@ -202,8 +202,8 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 	return cmd
 }
 
-// refuseResumingUser fails if a user has the tag resume, which is easy to forget in a new list of tags.
-func refuseResumingUser(ctx context.Context, l *apiCall, name string) error {
+// guardResumeTag fails if a user has the tag resume, which is easy to forget in a new list of tags.
+func guardResumeTag(ctx context.Context, l *apiCall, name string) error {
 	var users []admin.User
 	if err := l.Call(ctx, "GET", "/api/v1/users", nil, &users); err != nil {
 		return err
@@ -214,7 +214,7 @@ func refuseResumingUser(ctx context.Context, l *apiCall, name string) error {
 	}
 	return terminal.Fail(terminal.Unsafe, "user %q would lose the tag resume", name).
 		Because("its AMQP consumers would then miss the messages that arrive while they are disconnected").
-		Suggest("add resume to the list to keep it", "--force    remove it")
+		Suggest("name resume as a further argument to keep it", "--force    remove it")
 }
 
 func userDelete(t *terminal.Terminal) *cobra.Command {
