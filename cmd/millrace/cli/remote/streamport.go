@@ -167,6 +167,8 @@ func (a *StreamPort) Problem(err error, stream string) error {
 		return terminal.Fail(terminal.Unreachable, "%w", err).Suggest("millrace status    see which nodes are down or drained")
 	case code == wire.CodeStreamAlreadyExists:
 		return terminal.Fail(terminal.Conflict, "%w", err)
+	case errors.Is(err, client.ErrExpression):
+		return terminal.Usage("%w", err)
 	case errors.Is(err, client.ErrAlarm):
 		return terminal.Fail(terminal.Conflict, "%w", err).Suggest("millrace status    see the node and what to do")
 	case code == wire.CodePreconditionFailed: // the protocol carries no reason
