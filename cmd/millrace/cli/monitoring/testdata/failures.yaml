@@ -162,3 +162,18 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: &expired [{labels: '{alertname="MillraceUnreadMessagesExpired"}', value: 1}]}
       - {expr: *firing, eval_time: 90m}
       - {expr: *firing, eval_time: 110m, exp_samples: *expired}
+
+  - name: streams lose quorum but keep their leaders, and logins by token fail
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{cluster="x", instance="a", kind="stream_stuck"}', values: 1x10}
+      - {series: 'millrace_problems{cluster="y", instance="b", kind="stream_no_majority"}', values: 1x10}
+      - {series: 'millrace_problems{cluster="z", instance="c", kind="oauth_no_keys"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="MillraceStreamWithoutQuorum", cluster="x"}', value: 1}
+          - {labels: '{alertname="MillraceStreamWithoutQuorum", cluster="y"}', value: 1}
+          - {labels: '{alertname="MillraceCriticalProblem", cluster="z"}', value: 1}
