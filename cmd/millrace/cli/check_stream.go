@@ -103,6 +103,8 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) (cou
 		f.because(checkCritical, "it has no leader")
 	case s.StatsOf != s.Leader:
 		f.because(checkCritical, "its leader %s does not answer", s.Leader)
+	case lacksQuorum(replicas):
+		f.because(checkCritical, "it has lost quorum")
 	case s.PublishersStopped:
 		f.because(checkCritical, "publishers are stopped: too many of its nodes are low on disk")
 	}
@@ -112,4 +114,19 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) (cou
 	f.measurement("replicas", float64(len(replicas)))
 	f.measurement("replicas_in_sync", float64(counting))
 	return counting
+}
+
+// lacksQuorum reports whether half or more of the voters don't answer.
+func lacksQuorum(replicas []admin.Replica) bool {
+	var voters, silent int
+	for _, r := range replicas {
+		if !r.Voter {
+			continue
+		}
+		voters++
+		if r.NextOffset == nil {
+			silent++
+		}
+	}
+	return silent > 0 && 2*silent >= voters
 }
