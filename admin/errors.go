@@ -118,7 +118,7 @@ var statuses = []struct {
 	{catalog.ErrVHostMissing, http.StatusNotFound, "vhost_missing", "see millrace vhost list"},
 	{catalog.ErrPolicyMissing, http.StatusNotFound, "policy_missing", "see millrace policy list; an operator policy needs --operator"},
 	{catalog.ErrShortens, http.StatusPreconditionFailed, Shortens, "shorten_retention accepts the shorter retention"},
-	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
+	{ErrSource, http.StatusServiceUnavailable, "source_unreadable", "check the source's addresses, certificate, http.hosts and login; its user needs the tag administrator, and on RabbitMQ the read permission"},
 	{ErrNoBucket, http.StatusNotFound, "no_bucket", "see millrace bucket status, and the settings bucket.url and bucket.streams"},
 	{segstore.ErrHistory, http.StatusServiceUnavailable, "history_unreadable", "see millrace status and millrace bucket check"},
 	{ErrBucket, http.StatusServiceUnavailable, "bucket_failed", "see millrace bucket check, and then run the command again"},

@@ -302,7 +302,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "bucket_unsaved", level: LevelWarning,
 	text:   func(h *Health) string { return h.Bucket.lateText() },
-	remedy: "millrace bucket check tests the bucket from every node; if that works, NODE gets more messages than it can upload",
+	remedy: "millrace bucket check tests the bucket from every node; if that works and millrace bucket status notes no other cause, NODE gets more messages than it can upload",
 }, {
 	kind: "bucket_unreadable", level: LevelCritical,
 	text:   func(h *Health) string { return h.Bucket.unreadableText() },

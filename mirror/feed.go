@@ -312,7 +312,7 @@ func noteKept(rows []Mirror, o *sourceListing, before, now *catalog.State) {
 func (o *sourceListing) forkText(s *catalog.Stream) string {
 	for i := range o.streams {
 		if source := &o.streams[i]; source.succeeds(s) {
-			return fmt.Sprintf(", and the source lacks its messages from offset %d on", source.forkFrom(s))
+			return fmt.Sprintf(", and the source lacks any messages that it has from offset %d on", source.forkFrom(s))
 		}
 	}
 	return ""

@@ -66,7 +66,7 @@ root or as the node's user; the files keep their owner.`,
 			if !t.InTTY {
 				return terminal.Usage("there is no terminal to confirm on:\n%s", terminal.Paragraph(strings.TrimRight(warning.String(), "\n"))).Suggest("--i-understand-data-loss   to skip the confirmation")
 			}
-			if err := terminal.Confirm(t, warning.String(), string(plan.Node)); err != nil {
+			if err := terminal.Confirm(t, warning.String()+terminal.Sprintf("This keeps only node %s.", plan.Node), string(plan.Node)); err != nil {
 				return err
 			}
 		}
@@ -160,7 +160,7 @@ func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
 	for _, n := range r.GivenUp {
 		nodes = append(nodes, string(n))
 	}
-	_, err := terminal.Fprintf(w, "Node %s goes on alone as cluster %s.\nGiven up %s: %s\nStreams: %d kept, %d %s lost%s\n",
+	_, err := terminal.Fprintf(w, "Node %s goes on alone as cluster %s.\nNodes that %s given up: %s\nStreams: %d kept, %d %s lost%s\n",
 		r.Node, r.Cluster, tense, cmp.Or(strings.Join(nodes, ", "), "nobody"), r.Kept, len(r.Lost), tense, nameList(r.Lost))
 	for i := range r.Streams {
 		if s := &r.Streams[i]; !s.Complete && err == nil {

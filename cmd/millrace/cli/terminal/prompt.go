@@ -50,7 +50,7 @@ func (t *Terminal) readLine() (string, error) {
 // Confirm prints the warning and makes the user type name before a destructive change.
 func Confirm(t *Terminal, warning, name string) error {
 	if !t.InTTY {
-		return Usage("there is no terminal to confirm on: %s", warning).Suggest("--yes   to skip the confirmation")
+		return Usage("there is no terminal to confirm on: %s", Paragraph(warning)).Suggest("--yes   to skip the confirmation")
 	}
 	fmt.Fprintf(t.Err, "%s\nType its name to go on: ", warning)
 	line, err := t.readLine()
