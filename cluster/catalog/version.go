@@ -20,9 +20,10 @@ const (
 	Release04 = 5
 	Release05 = 6
 	Release06 = 7
+	Release07 = 8
 
 	// Version is the newest version that this program knows.
-	Version = Release06
+	Version = Release07
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -37,6 +38,7 @@ var releases = []struct {
 	{Release04, "0.4.0"},
 	{Release05, "0.5.0"},
 	{Release06, "0.6.0"},
+	{Release07, "0.7.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

@@ -33,9 +33,11 @@ var (
 	Format5 = Format{5, [3]uint8{0, 5, 0}}
 	// Format6 may hold metadata, and owners of publisher names, that release 0.5 can't read.
 	Format6 = Format{6, [3]uint8{0, 6, 0}}
+	// Format7 may hold metadata that release 0.6 can't read.
+	Format7 = Format{7, [3]uint8{0, 7, 0}}
 
 	// Newest is the last format that this program reads.
-	Newest = Format6
+	Newest = Format7
 )
 
 func (f Format) check() error {
