@@ -70,8 +70,8 @@ func ServeDeleted(server *Server, parts Parts, k *hosting.Keeper) {
 	a := &deletedAPI{parts, server.Peers, k}
 	server.Extend(
 		NewRoute("GET", DeletedPath, Tenant, a.list),
-		NewRoute("POST", DeletedPath+"/undelete", Administrator, a.undelete),
-		NewRoute("POST", DeletedPath+"/purge", Administrator, a.purge),
+		NewRoute("POST", DeletedPath+"/undelete", Administrator, a.undelete).PreviewsByBody(),
+		NewRoute("POST", DeletedPath+"/purge", Administrator, a.purge).PreviewsByBody(),
 	)
 	server.ExtendPeers(NewRoute("POST", copiesPath, Administrator, a.serveCopies), NewRoute("POST", erasePath, Administrator, a.serveErase))
 	server.deleted = a

@@ -96,6 +96,7 @@ var statuses = []struct {
 	{errOtherHost, http.StatusMisdirectedRequest, "other_host", "ask it by its IP address, localhost or its node name, or name the host in its setting http.hosts"},
 	{ErrNotAllowed, http.StatusForbidden, "not_allowed", "log in as another user, or have an administrator change the tags (millrace user tags)"},
 	{router.ErrUncleanPath, http.StatusBadRequest, "unclean_path", "the calls of /api/v1 take names in the query: see /api/v1/openapi.yaml"},
+	{errNoDryRun, http.StatusBadRequest, "no_dry_run", "docs/reference/api.md lists the calls that have one"},
 	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
 	{errHidden, http.StatusConflict, "name_taken", "choose another name, or delete the other one first; millrace stream undelete takes a new name with --as"},

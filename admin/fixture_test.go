@@ -49,6 +49,7 @@ type fixture struct {
 	canned       map[string]Reply // answers that replace those of a node
 	mu           sync.Mutex       // guards asked
 	asked        []string         // the requests that other nodes have answered
+	lastChange   []byte           // the body of the last one that was no GET
 }
 
 func nodeConfig(t *testing.T, c config.Config, name string) config.Config {
@@ -264,6 +265,9 @@ func (h *fixture) Ask(ctx context.Context, node protocol.NodeID, r *PeerRequest)
 	}
 	h.mu.Lock()
 	h.asked = append(h.asked, string(node)+" "+r.Method+" "+r.Target+" by "+r.User)
+	if r.Method != http.MethodGet {
+		h.lastChange = r.Body
+	}
 	h.mu.Unlock()
 	if reply, ok := h.canned[string(node)]; ok {
 		body, err := json.Marshal(reply.Body)

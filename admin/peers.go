@@ -64,16 +64,6 @@ func (p PeerResponse) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
 	_, _ = w.Write(p.Body) // fails only if the client is gone
 }
 
-// A routeTarget selects the node that answers a route.
-type routeTarget int
-
-const (
-	here      routeTarget = iota // the node that receives the request
-	atLeader                     // the leader of the stream
-	atReplica                    // the replica that ?node= names, or else the leader
-	atNamed                      // the replica that ?node= names, or else the receiving node
-)
-
 // Timeouts for other nodes. A read must not hang together with a hung node, but verifying
 // or repairing a whole log may take long.
 const (
@@ -87,7 +77,7 @@ func (r *Route) timeout() time.Duration {
 	switch {
 	case r.Method == http.MethodGet:
 		return readTimeout
-	case r.place == atNamed:
+	case r.target() == atNamed:
 		return wholeLogTimeout
 	}
 	return changeTimeout
@@ -120,7 +110,7 @@ func (r *recorder) Header() http.Header    { return r.header }
 func (r *recorder) WriteHeader(status int) { r.status = status }
 
 // responsible returns the node that must answer a request.
-func (p *Peers) responsible(at routeTarget, r *Request) (node string, err error) {
+func (p *Peers) responsible(at routeTraits, r *Request) (node string, err error) {
 	if r.fromPeer || at == here {
 		return p.self, nil
 	}

@@ -121,8 +121,8 @@ type Policies struct {
 func (a *Policies) routes() []Route {
 	return []Route{
 		{"GET", PoliciesPath, Tenant, here, a.list},
-		{"POST", PoliciesPath + "/set", Policymaker, here, withBody(a.Set)},
-		{"POST", PoliciesPath + "/delete", Policymaker, here, withBody(a.Delete)},
+		{"POST", PoliciesPath + "/set", Policymaker, here | previewsByBody, withBody(a.Set)},
+		{"POST", PoliciesPath + "/delete", Policymaker, here | previewsByBody, withBody(a.Delete)},
 	}
 }
 

@@ -72,7 +72,7 @@ type recoveryAPI struct {
 }
 
 func (a recoveryAPI) routes() []Route {
-	return []Route{{"POST", "/api/v1/cluster/recover-streams", Administrator, here, withBody(a.recover)}}
+	return []Route{{"POST", "/api/v1/cluster/recover-streams", Administrator, here | previewsByBody, withBody(a.recover)}}
 }
 
 func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {

@@ -75,8 +75,8 @@ func (a replicasAPI) routes() []Route {
 		{"GET", streamRoute + "/replicas", Tenant, here, withStream(a.list)},
 		{"PUT", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.add)},
 		{"DELETE", streamRoute + "/replicas/{node}", Administrator, here, withStream(a.remove)},
-		{"POST", "/api/v1/cluster/balance", Administrator, here, a.balance},
-		{"POST", "/api/v1/cluster/replicas", Administrator, here, withBody(a.recount)},
+		{"POST", "/api/v1/cluster/balance", Administrator, here | previews, a.balance},
+		{"POST", "/api/v1/cluster/replicas", Administrator, here | previewsByBody, withBody(a.recount)},
 	}
 }
 
@@ -193,19 +193,18 @@ func (a replicasAPI) accepted(r *Request, stream *catalog.Stream) (any, error) {
 // ?what=stop starts no further move of an earlier call.
 func (a replicasAPI) balance(r *Request) (any, error) {
 	what := r.Query("what")
-	dry := r.Query("dry_run")
-	if what != "" && what != "leaders" && what != "all" && what != "stop" || dry != "" && dry != "true" && dry != "false" {
-		return nil, fmt.Errorf("%w: what must be stop, leaders or all, and dry_run must be true or false", ErrBadQuery)
+	if what != "" && what != "leaders" && what != "all" && what != "stop" {
+		return nil, fmt.Errorf("%w: what must be stop, leaders or all", ErrBadQuery)
 	}
 	if what == "stop" {
-		out := Balance{DryRun: dry == "true", Leaders: []Move{}, Replicas: []Move{}}
+		out := Balance{DryRun: r.DryRun, Leaders: []Move{}, Replicas: []Move{}}
 		if out.DryRun {
 			return out, nil
 		}
 		return out, a.cluster.StopBalance(r.Context())
 	}
-	plan, err := a.cluster.Balance(r.Context(), what == "all", dry == "true")
-	out := Balance{dry == "true", movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later, plan.Continues}
+	plan, err := a.cluster.Balance(r.Context(), what == "all", r.DryRun)
+	out := Balance{r.DryRun, movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later, plan.Continues}
 	return out, err
 }
 

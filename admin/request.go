@@ -90,6 +90,8 @@ type Request struct {
 	// SeesAll is set if the user may see every virtual host and every client.
 	SeesAll         bool
 	IsAdministrator bool
+	// DryRun is set if the request must change nothing. Only a route with a preview gets such a request.
+	DryRun bool
 
 	// fromPeer is set if another node sent the request. That node has checked the
 	// user's rights, and it filters the answer.

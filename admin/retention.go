@@ -91,7 +91,7 @@ func (a retentionAPI) routes() []Route {
 		{"GET", streamRoute + "/retention", Tenant, atLeader, withStream(a.show)},
 		{"PUT", streamRoute + "/retention", Policymaker, here, withStreamAndBody(a.set)},
 		{"POST", streamRoute + "/retention/run", Policymaker, atLeader, withStream(a.run)},
-		{"POST", streamRoute + "/trim", Administrator, here, withStream(a.trimAtLeader)},
+		{"POST", streamRoute + "/trim", Administrator, here | previewsByBody, withStream(a.trimAtLeader)},
 	}
 }
 

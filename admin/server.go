@@ -49,6 +49,7 @@ type Server struct {
 	Publishers  *PublisherBudget
 
 	routes     []Route // of the main port
+	mounted    []Route // of the management port
 	peerRoutes []Route // for other nodes; includes routes
 	view       func() *catalog.State
 	catchUp    func(context.Context) error // makes view current
@@ -111,8 +112,38 @@ func InQuery(method, address string) string { return routeTable().InQuery(method
 type Route struct {
 	Method, Path string
 	Right        Right
-	place        routeTarget
+	traits       routeTraits
 	Handle       Handler
+}
+
+// routeTraits say which node answers a route, and how the route treats a dry run.
+type routeTraits int
+
+// A route has one of these targets.
+const (
+	here      routeTraits = iota // the node that receives the request
+	atLeader                     // the leader of the stream
+	atReplica                    // the replica that ?node= names, or else the leader
+	atNamed                      // the replica that ?node= names, or else the receiving node
+)
+
+const (
+	previews       routeTraits = 4 << iota // see Route.Previews; only with the target here
+	previewsByBody                         // see Route.PreviewsByBody
+	checksDryRun                           // a changing route that users can call; the server sets it
+)
+
+func (r *Route) target() routeTraits { return r.traits & (previews - 1) }
+
+// forUsers marks the routes in which the server looks for dry_run. Calls between nodes have bodies of their own.
+func forUsers(routes []Route) []Route {
+	routes = slices.Clone(routes)
+	for i := range routes {
+		if routes[i].Changes() {
+			routes[i].traits |= checksDryRun
+		}
+	}
+	return routes
 }
 
 // NewRoute returns a route that is never forwarded to another node.
@@ -122,9 +153,13 @@ func NewRoute(method, path string, right Right, handle Handler) Route {
 
 // Extend adds routes for the main port and for other nodes. Call it before Handler.
 func (s *Server) Extend(routes ...Route) {
+	routes = forUsers(routes)
 	s.routes = append(s.routes, routes...)
 	s.ExtendPeers(routes...)
 }
+
+// Routes lists the routes of the main port and of the management port.
+func (s *Server) Routes() (main, management []Route) { return s.routes, s.mounted }
 
 // ExtendPeers adds routes that only other nodes can call. Call it before serving them.
 func (s *Server) ExtendPeers(routes ...Route) {
@@ -147,7 +182,8 @@ func (s *Server) Mount(routes []Route, missing Handler, explain func(error) (int
 	if explain == nil {
 		explain = explainFailure
 	}
-	mounted := s.router(routes, managementPort, explain)
+	s.mounted = forUsers(routes)
+	mounted := s.router(s.mounted, managementPort, explain)
 	unknown := s.handler(Route{Right: Tenant, Handle: missing}, managementPort, explain)
 	mounted.Missing = func(w http.ResponseWriter, req *http.Request, _ []string) { unknown(w, req) }
 	return http.NewCrossOriginProtection().Handler(mounted)
@@ -163,9 +199,12 @@ func (s *Server) router(routes []Route, port string, explain func(error) (int, a
 
 func (s *Server) handler(route Route, port string, explain func(error) (int, any)) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
+		r := &Request{}
 		serve := func() (err error) {
 			defer s.recoverPanic(w, req, &err)
-			return s.serve(&route, &Request{Request: req, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted})
+			// A second attempt must remember a dry run, because the first one has consumed the body.
+			r = &Request{Request: req, DryRun: r.DryRun, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted}
+			return s.serve(&route, r)
 		}
 		view := s.view()
 		err := serve()
@@ -214,7 +253,12 @@ func (s *Server) serve(route *Route, r *Request) error {
 	if err := s.admit(route.Right, r); err != nil {
 		return err
 	}
-	node, err := s.Peers.responsible(route.place, r)
+	if route.traits&checksDryRun != 0 {
+		if err := r.readDryRun(route); err != nil {
+			return err
+		}
+	}
+	node, err := s.Peers.responsible(route.target(), r)
 	if err != nil {
 		return err
 	}

@@ -140,10 +140,10 @@ func (a trackingAPI) routes() []Route {
 	return []Route{
 		{"GET", streamRoute + "/tracking", Tenant, atLeader, a.local.with(a.list)},
 		{"GET", streamRoute + "/tracking/{reference}", Tenant, atLeader, a.local.with(a.show)},
-		{"PUT", streamRoute + "/tracking/{reference}", Administrator, atLeader, unlessRestoring(a.local.with(a.set))},
+		{"PUT", streamRoute + "/tracking/{reference}", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.set))},
 		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, atLeader, unlessRestoring(a.local.with(a.delete))},
-		{"POST", streamRoute + "/tracking/copy", Administrator, atLeader, unlessRestoring(a.local.with(a.copy))},
-		{"POST", streamRoute + "/tracking/expire", Administrator, atLeader, unlessRestoring(a.local.with(a.expire))},
+		{"POST", streamRoute + "/tracking/copy", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.copy))},
+		{"POST", streamRoute + "/tracking/expire", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.expire))},
 	}
 }
 

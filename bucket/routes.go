@@ -47,7 +47,7 @@ func (s *Service) extend(server *admin.Server) {
 		admin.NewRoute(http.MethodGet, Path, admin.Administrator, s.status),
 		post(Path+"/check", s.checkAll),
 		post(Path+"/verify", withBody(s.verify)),
-		post(Path+"/resume", withBody(s.resumeAtLeader)),
+		post(Path+"/resume", withBody(s.resumeAtLeader)).PreviewsByBody(),
 		post(Path+"/hold", s.hold),
 		post(Path+"/off", withBody(s.off)),
 	)

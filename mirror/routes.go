@@ -93,11 +93,11 @@ func (s *Service) extend(server *admin.Server) {
 	}
 	server.Extend(
 		admin.NewRoute("GET", Path, admin.Monitor, s.list),
-		change(Path+"/create", withBody(s, s.create)),
+		change(Path+"/create", withBody(s, s.create)).PreviewsByBody(),
 		change(Path+"/delete", withBody(s, s.delete)),
 		change(Path+"/resume", withBody(s, s.resume)),
-		change(Path+"/promote", withBody(s, s.promote)),
-		change(Path+"/switch", withBody(s, s.switchOver)),
+		change(Path+"/promote", withBody(s, s.promote)).PreviewsByBody(),
+		change(Path+"/switch", withBody(s, s.switchOver)).PreviewsByBody(),
 		change(Path+"/demote", withBody(s, s.demote)),
 	)
 	server.ExtendPeers(
@@ -324,7 +324,7 @@ func ask[T any](ctx context.Context, user string, peers *admin.Peers, node, path
 }
 
 func (s *Service) delete(r *admin.Request, q Request) (any, error) {
-	if len(q.Streams) > 0 || q.DryRun {
+	if len(q.Streams) > 0 {
 		return nil, fmt.Errorf("%w: a deletion takes only the name of a feed", catalog.ErrBadArgument)
 	}
 	if err := refuseDuringSwitch(r.View, q.Feed); err != nil {
@@ -343,7 +343,7 @@ func (s *Service) delete(r *admin.Request, q Request) (any, error) {
 // resume lets the halted ones among the selected mirrors try again. A mirror halts when its source can't
 // continue it. For a whole feed resume also accepts the deletions of definitions that wait for an operator.
 func (s *Service) resume(r *admin.Request, q Request) (any, error) {
-	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && q.VHost == "" && !q.AcceptGap && !q.DryRun {
+	if f, ok := r.View.Feed(q.Feed); ok && f.All && len(q.Streams) == 0 && q.VHost == "" && !q.AcceptGap {
 		if err := s.acceptDeletions(r, f.Name); err != nil {
 			return nil, err
 		}
@@ -357,7 +357,7 @@ func (s *Service) resume(r *admin.Request, q Request) (any, error) {
 		step = catalog.MirrorAcceptGap
 	}
 	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return !s.Mirror.Halted() })
-	outcomes, err := s.changeAll(r, q, streams, catalog.ChangeMirror{Step: step})
+	outcomes, err := s.changeAll(r, streams, catalog.ChangeMirror{Step: step})
 	return append(outcomes, unsettled...), err
 }
 
@@ -419,13 +419,10 @@ func (s *Service) demote(r *admin.Request, q Request) (any, error) {
 		return nil, err
 	}
 	switched := sentBySwitch(r) && r.View.Agreed() >= catalog.Release04
-	return s.changeAll(r, q, streams, catalog.ChangeMirror{Step: catalog.MirrorDemote, Switched: switched})
+	return s.changeAll(r, streams, catalog.ChangeMirror{Step: catalog.MirrorDemote, Switched: switched})
 }
 
-func (s *Service) changeAll(r *admin.Request, q Request, streams []*catalog.Stream, change catalog.ChangeMirror) ([]Outcome, error) {
-	if q.DryRun {
-		return nil, fmt.Errorf("%w: only a promotion has a dry run", catalog.ErrBadArgument)
-	}
+func (s *Service) changeAll(r *admin.Request, streams []*catalog.Stream, change catalog.ChangeMirror) ([]Outcome, error) {
 	outcomes := outcomesOf(streams)
 	each(len(streams), func(i int) {
 		change := change

@@ -20,6 +20,7 @@ type httpServers struct {
 	servers []*http.Server
 	// main and management answer health checks until serveOperators opens the APIs.
 	main, management *admin.Front
+	api              *admin.Server // nil until then
 }
 
 // serveHealth opens the HTTP ports before any step of the start that can take long.

@@ -54,6 +54,7 @@ func (n *Node) AdminParts() admin.Parts {
 // serveOperators opens the HTTP APIs. It doesn't wait for the streams' leaders.
 func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
+	n.http.api = server
 	admin.ServeDeleted(server, n.AdminParts(), n.storage.keeper.Load())
 	n.tasks.run(console.New(server, n.AdminParts()).Run)
 	backup.Extend(server, n.AdminParts())

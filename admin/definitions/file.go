@@ -101,6 +101,11 @@ func ParseSaved(text []byte) (*File, error) {
 	return nil, errors.New(`line 1: this is not a definitions file: it has no section such as "users" or "queues"`)
 }
 
+// HasKey reports whether the file has a value under a top-level key that definitions don't have.
+func (f *File) HasKey(key string) bool {
+	return slices.ContainsFunc(f.unknown, func(other string) bool { return strings.EqualFold(other, key) })
+}
+
 func isSection(key string) bool { return slices.Contains(sections, strings.ToLower(key)) }
 
 // User is a user with a password, the hash of one, or neither.

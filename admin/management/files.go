@@ -2,8 +2,10 @@ package management
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
+	"mime/multipart"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
@@ -21,6 +23,8 @@ type files struct {
 // fileWeight is the memory that a definitions file needs, as a multiple of its size.
 const fileWeight = 8
 
+var errDryRunInFile = errors.New("dry_run belongs into the query of POST /api/v1/definitions, not into a large file or a form")
+
 func export(r *admin.Request) (any, error) {
 	exchanges, err := selectedExchanges(r)
 	if err := cmp.Or(err, r.ReserveForBindings(exchanges), r.Reserve(r.View.StreamCount()*admin.StreamBytes)); err != nil {
@@ -35,7 +39,7 @@ func export(r *admin.Request) (any, error) {
 
 // importWithReport serves the command line, which prints the report.
 func (f files) importWithReport(r *admin.Request) (any, error) {
-	for _, flag := range []string{"dry_run", "access_only", "shorten_retention"} {
+	for _, flag := range []string{"access_only", "shorten_retention"} {
 		if value := r.Query(flag); r.URL.Query().Has(flag) && value != "true" && value != "false" {
 			return nil, fmt.Errorf("%w: %s must be true or false", admin.ErrBadQuery, flag)
 		}
@@ -43,13 +47,13 @@ func (f files) importWithReport(r *admin.Request) (any, error) {
 	options := definitions.Options{
 		VHost: r.Query("vhost"), AccessOnly: r.Query("access_only") == "true", ShortenRetention: r.Query("shorten_retention") == "true",
 	}
-	return f.run(r, options, r.Query("dry_run") == "true")
+	return f.run(r, options)
 }
 
 // importAll serves RabbitMQ's tools. They show nothing of a successful answer, so an
 // incomplete import must be an error.
 func (f files) importAll(r *admin.Request) (any, error) {
-	report, err := f.run(r, definitions.Options{VHost: r.PathValue("vhost")}, false)
+	report, err := f.run(r, definitions.Options{VHost: r.PathValue("vhost")})
 	if err != nil {
 		return nil, err
 	}
@@ -63,7 +67,7 @@ func (f files) importAll(r *admin.Request) (any, error) {
 	return nil, nil
 }
 
-func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (*definitions.Report, error) {
+func (f files) run(r *admin.Request, options definitions.Options) (*definitions.Report, error) {
 	if _, err := r.VHost(options.VHost); err != nil && options.VHost != "" {
 		return nil, err
 	}
@@ -78,6 +82,9 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, err)
 	}
+	if file.HasKey("dry_run") { // the server looks only into small bodies
+		return nil, fmt.Errorf("%w: %w", admin.ErrBadBody, errDryRunInFile)
+	}
 	_, options.Password, _ = r.BasicAuth()
 	options.User = r.User
 	options.Proves = f.proves
@@ -85,7 +92,7 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 		options.SourceStreams = f.SourceStreams(r.Context())
 	}
 	plan := definitions.NewPlan(file, f.Cluster.View(), options)
-	if dryRun {
+	if r.DryRun {
 		return &plan.Report, nil
 	}
 	return &plan.Report, plan.Apply(r.Context(), f.Cluster, func(definitions.Entry) {})
@@ -93,18 +100,13 @@ func (f files) run(r *admin.Request, options definitions.Options, dryRun bool) (
 
 // readFile reads the body, or the field "file" of an uploaded form.
 func readFile(r *admin.Request) (*definitions.File, error) {
-	var source io.Reader = r.Body
-	if form, err := r.MultipartReader(); err == nil {
-		for name := ""; name != "file"; {
-			part, err := form.NextPart()
-			if err != nil {
-				return nil, fmt.Errorf(`the form has no field "file": %w`, err)
-			}
-			source = part
-			name = part.FormName()
-		}
+	var raw []byte
+	form, err := r.MultipartReader()
+	if err == nil {
+		raw, err = readForm(form)
+	} else {
+		raw, err = io.ReadAll(io.LimitReader(r.Body, definitions.BytesMax+1))
 	}
-	raw, err := io.ReadAll(io.LimitReader(source, definitions.BytesMax+1))
 	if err != nil {
 		return nil, err
 	}
@@ -120,4 +122,23 @@ func readFile(r *admin.Request) (*definitions.File, error) {
 		return nil, err
 	}
 	return definitions.Parse(text)
+}
+
+// readForm returns the first field "file".
+func readForm(form *multipart.Reader) (file []byte, _ error) {
+	for {
+		part, err := form.NextPart()
+		switch {
+		case err != nil && file == nil:
+			return nil, fmt.Errorf(`the form has no field "file": %w`, err)
+		case err != nil:
+			return file, nil
+		case part.FormName() == "dry_run":
+			return nil, errDryRunInFile
+		case part.FormName() == "file" && file == nil:
+			if file, err = io.ReadAll(io.LimitReader(part, definitions.BytesMax+1)); err != nil || len(file) > definitions.BytesMax {
+				return file, err
+			}
+		}
+	}
 }

@@ -25,7 +25,7 @@ type backend struct {
 func New(server *admin.Server, parts admin.Parts) (_ http.Handler, measure func(context.Context)) {
 	p := &backend{parts, server, newRateMeter(parts)}
 	files := files{p, password.NewProver().Proves}
-	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport))
+	p.Server.Extend(admin.NewRoute("POST", "/api/v1/definitions", admin.Administrator, files.importWithReport).Previews())
 	p.Server.ExtendPeers(
 		admin.NewRoute("GET", nodeStatsPath, admin.Monitor, func(r *admin.Request) (any, error) { return nodes{p}.stats(r) }),
 		admin.NewRoute("GET", deliveriesPath, admin.Monitor, func(r *admin.Request) (any, error) { return counts{queues{p}}.deliveries(r) }),
