@@ -142,7 +142,8 @@ func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []repli
 			changes = append(changes, replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset})
 		}
 		if !saved.Complete() && !o.AtStart() && o.Offset >= first {
-			ahead = append(ahead, []byte(o.ConsumerName))
+			name, _ := tracking.ConsumerOf(o.ConsumerName)
+			ahead = append(ahead, []byte(name))
 		}
 	}
 	return changes, ahead

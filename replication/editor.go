@@ -172,7 +172,7 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 						writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
 						changed = append(changed, c.Reference)
 					}
-				} else if !reservedForMirror(c.Reference) && e.pacing.change(&c) {
+				} else if !reservedForMirror(c.Reference) && e.pacing.changeWithStart(&c) {
 					changed = append(changed, c.Reference)
 				}
 			}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -442,4 +443,28 @@ func TestEvictions_areTold(t *testing.T) {
 			t.Fatalf("told %d times, at last %+v", n, last)
 		}
 	})
+}
+
+func TestChangeTracking_endsARememberedStart(t *testing.T) {
+	m := vfstest.NewMem()
+	f := newFixture(t, m, "/data")
+	f.lead(1)
+	f.publish(f.declare("p"), numbered(1, 10, 10)...)
+	long := strings.Repeat("n", tracking.ReferenceLengthMax)
+	kept := map[string]bool{"idle": true, "stores 0": true, "not expired": true, long[1:]: true, "stores": false, "moved": false, "deleted": false, long: false}
+	for name := range kept {
+		f.wantChanged([]string{tracking.StartName(name)}, set(tracking.StartName(name), 4))
+	}
+	f.must(f.replica.StoreOffset("stores 0", 0))
+	f.must(f.replica.StoreOffset("stores", 7))
+	f.wantChanged([]string{"moved", "deleted", long}, set("moved", 2), forget("deleted"), forget(long), TrackingChange{Reference: "not expired", Forget: true, Before: 1})
+	g := f.on(m.Crash(vfstest.Policy{}, vfstest.Seeded(1)))
+	g.lead(2)
+	for name, stays := range kept {
+		if stays {
+			g.wantOffset(tracking.StartName(name), 4)
+		} else {
+			g.wantNoOffset(tracking.StartName(name))
+		}
+	}
 }

@@ -68,7 +68,8 @@ func (p *pacing) evictStale() map[string]bool {
 		evicted[r.Name] = true
 		c.counters.staleEvicted.Add(1)
 		if report := c.node.config.StaleEvicted; report != nil {
-			report(c.stream.Incarnation, r.Name, p.expiry.Progress(r.Name).Expired)
+			consumerName, _ := tracking.ConsumerOf(r.Name)
+			report(c.stream.Incarnation, consumerName, p.expiry.Progress(r.Name).Expired)
 		}
 	}
 	return evicted

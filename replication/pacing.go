@@ -41,9 +41,10 @@ type pacing struct {
 	storesPoll uint64
 
 	// These buffers are reused between calls.
-	stored  []storedOffset
-	updates []tracking.Update
-	trailer []byte
+	stored    []storedOffset
+	updates   []tracking.Update
+	trailer   []byte
+	startName []byte
 }
 
 // trailerWait is how many milliseconds after a user chunk the pending offsets wait for
@@ -135,6 +136,9 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 			if !reservedForMirror(s.consumerName) && p.pacer.Store(state, s.consumerName, s.offset, c.stamp, c.monotonic) == tracking.Back {
 				p.urgent = true
 			}
+			if tracking.ReplacesStart(s.offset) {
+				p.forgetStart(s.consumerName)
+			}
 		}
 	})
 	if p.pending.Version() == before {
@@ -158,6 +162,25 @@ func (p *pacing) change(c *TrackingChange) bool {
 	}
 	p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.monotonic)
 	return true
+}
+
+// forgetStart deletes a consumer's remembered start, and reports whether it had one.
+func (p *pacing) forgetStart(consumerName []byte) bool {
+	p.startName = tracking.AppendStartName(p.startName[:0], consumerName)
+	if _, has := p.pending.Current(p.core.run.log.Tracking(), p.startName); !has {
+		return false
+	}
+	return p.change(&TrackingChange{Reference: string(p.startName), Forget: true})
+}
+
+// changeWithStart is change, and also deletes the remembered start if the offset replaces it or is deleted.
+func (p *pacing) changeWithStart(c *TrackingChange) bool {
+	changed := p.change(c)
+	endsStart := c.Forget || tracking.ReplacesStart(c.Offset)
+	if applies := changed || c.outranksHeld(); applies && endsStart {
+		return p.forgetStart([]byte(c.Reference)) || changed
+	}
+	return changed
 }
 
 // lookup returns a consumer name's pending offset, or else the one in the log.

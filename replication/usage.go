@@ -58,7 +58,8 @@ func (u *usage) of(name string) tracking.Use {
 	if _, ok := u.recent[name]; ok || reservedForMirror(name) {
 		return tracking.Subscribed
 	}
-	return max(u.names[name], u.likely[name])
+	consumerName, _ := tracking.ConsumerOf(name) // a remembered start is kept with its consumer
+	return max(u.names[consumerName], u.likely[name])
 }
 
 // mayBeUsed reports whether an offset must not be evicted by age.

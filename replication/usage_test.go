@@ -159,3 +159,13 @@ func TestUsage_mirrorKeepsWhatItsSourceEvicts(t *testing.T) {
 		f.wantNames("[a0 a2]")
 	})
 }
+
+func TestUsage_keepsTheRememberedStartOfAConnectedConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newPolled(t, func(*Settings) {})
+		f.wantChanged([]string{tracking.StartName("app")}, set(tracking.StartName("app"), 4))
+		f.storeMany("a", 6)
+		f.answer(true, "app")
+		f.wantOffset(tracking.StartName("app"), 4)
+	})
+}

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // ImportCommand returns "millrace stream import".
@@ -184,10 +185,11 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.report = reportOf(wouldImport, contents)
 	j.planGap(contents.Gaps)
 	for _, o := range contents.Offsets {
+		name, _ := tracking.ConsumerOf(o.ConsumerName)
 		if o.AtStart() {
-			j.atStart = append(j.atStart, o.ConsumerName)
+			j.atStart = append(j.atStart, name)
 		} else if o.Offset >= contents.First {
-			j.consumers = append(j.consumers, o.ConsumerName)
+			j.consumers = append(j.consumers, name)
 		}
 	}
 	if j.adopts() {
