@@ -59,7 +59,7 @@ func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
 		view := l.view()
 		if n%samplesPerSearch == 0 {
 			l.search(view)
-		} else if l.subscribers.Filtered() || hasSubscribed(l.lastSample()) {
+		} else if l.subscribers.Filtered() || l.hasSubscribed() {
 			l.subscribed = l.subscribers.Refresh(view)
 		}
 		report := l.meter.Sample(l.ledStreams(view))
@@ -72,9 +72,10 @@ func (l *Lags) Run(ctx context.Context, record func(time.Time, lag.Report)) {
 // lastSample returns the newest report, or an empty one. It never waits.
 func (l *Lags) lastSample() lag.Report { return *cmp.Or(l.sample.Load(), new(lag.Report)) }
 
-func hasSubscribed(report lag.Report) bool {
-	for _, result := range report {
-		if slices.ContainsFunc(result.Consumers, func(c lag.Consumer) bool { return c.Subscribed }) {
+// hasSubscribed reports whether a subscription may decide a lag.
+func (l *Lags) hasSubscribed() bool {
+	for _, result := range l.lastSample() {
+		if slices.ContainsFunc(result.Consumers, func(c lag.Consumer) bool { return c.Subscribed || l.subscribers.broker.Untracked(c.Name) }) {
 			return true
 		}
 	}
@@ -96,7 +97,7 @@ func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
 		if !ok || string(stream.Leader.Node) != l.self {
 			continue
 		}
-		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Expected: l.expected[id], Copying: isCopying(stream)}
+		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Untracked: l.subscribers.broker.Untracked, Expected: l.expected[id], Copying: isCopying(stream)}
 		if limit, ok := stream.InForce().MaxLength(); ok {
 			s.BytesMax = uint64(limit)
 			s.SegmentBytes = uint64(stream.InForce().SegmentSize())

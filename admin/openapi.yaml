@@ -914,6 +914,7 @@ paths:
       parameters:
         - {name: kind, in: query, description: only these, schema: {type: string, enum: [offset, writer]}}
         - {name: subscribed, in: query, description: 'also list the named subscriptions that have stored nothing, and the consumers that have offsets only in other partitions; both may be a second old', schema: {type: boolean, default: false}}
+        - {name: remembered, in: query, description: 'show the remembered start of a consumer that has no offset, as if it were one', schema: {type: boolean, default: false}}
       responses:
         '200':
           description: The stored offsets and sequences.
@@ -942,6 +943,7 @@ paths:
       x-tag: management
       parameters:
         - {name: subscribed, in: query, description: 'if no offset is stored, answer with the subscription of that name', schema: {type: boolean, default: false}}
+        - {name: remembered, in: query, description: 'show the remembered start of a consumer that has no offset, as if it were one', schema: {type: boolean, default: false}}
         - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag of a consumer that has read nothing', schema: {type: boolean, default: false}}
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file finds the consumers of super streams. Other nodes may lead the other partitions, so it asks them all.
@@ -62,7 +63,9 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 				return nil, err
 			}
 			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
-				names = append(names, o.Name)
+				if _, isStart := tracking.ConsumerOf(o.Name); !isStart {
+					names = append(names, o.Name)
+				}
 			}
 		}
 		readers := superReaders{VHost: super.VHost, Name: super.Name}

@@ -159,7 +159,7 @@ func (a trackingAPI) list(r *Request, replica *replication.Replica) (any, error)
 	if err := checkKind(r.Query("kind")); err != nil {
 		return nil, err
 	}
-	q := trackingQuery{kind: r.Query("kind"), subscribed: a.subscribed(r), seen: a.sightings(r)}
+	q := trackingQuery{kind: r.Query("kind"), subscribed: a.subscribed(r), untracked: a.subscribers.broker.Untracked, seen: a.sightings(r)}
 	if stream, err := r.Stream(); err == nil && r.Query("subscribed") == "true" && isPartition(r) {
 		q.expected = a.lags.supers.of(r.View, stream.Incarnation)
 	}
@@ -173,7 +173,7 @@ func (a trackingAPI) show(r *Request, replica *replication.Replica) (any, error)
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {
 		return nil, err
 	}
-	q := trackingQuery{kind: kind, name: name, subscribed: a.subscribed(r), seen: a.sightings(r)}
+	q := trackingQuery{kind: kind, name: name, subscribed: a.subscribed(r), untracked: a.subscribers.broker.Untracked, seen: a.sightings(r)}
 	if r.Query("unstored") == "true" {
 		q.expected = lag.SuperConsumers{name}
 	}
@@ -427,6 +427,7 @@ type trackingQuery struct {
 	// These consumers are listed even without a stored offset.
 	subscribed Positions
 	expected   lag.SuperConsumers
+	untracked  func(consumerName string) bool // see lag.Stream
 }
 
 func findTrackingEntry(r *Request, replica *replication.Replica, q trackingQuery) (TrackingEntry, error) {
@@ -447,7 +448,7 @@ func references(r *Request, replica *replication.Replica, q trackingQuery) ([]Tr
 	}
 	list := []TrackingEntry{}
 	if q.kind != KindWriter {
-		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected}
+		stream := lag.Stream{Replica: replica, Subscribed: q.subscribed, Expected: q.expected, Untracked: q.untracked, WithRemembered: r.Query("remembered") == "true"}
 		if s, err := r.Stream(); err == nil {
 			stream.Copying = isCopying(s)
 		}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net"
 	"net/netip"
+	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,7 @@ type Broker struct {
 	server         *route.Server // carries out the commands of other nodes' clients
 	admission      *admission.Control
 	proxies        proxies
+	untracked      *regexp.Regexp // Config.UntrackedConsumers
 	logins         *logins.Guard
 	quotas         *admission.Quotas
 	flow           nodeFlow
@@ -101,6 +103,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		sessions:      map[*Client]Session{},
 	}
 	b.proxies, _ = parseProxies(config.Proxies) // Validate has checked them
+	b.untracked = regexp.MustCompile(config.UntrackedConsumers)
 	b.obstacles.Store(&Obstacles{})
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{

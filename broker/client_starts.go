@@ -20,7 +20,7 @@ func (c *Client) StoreStart(stream *catalog.Stream, consumerName string, start c
 	_, err := awaitLeader(&c.streams, func() (struct{}, error) {
 		leader, err := c.streams.leader(stream.Name)
 		if err == nil && leader.Stream.Incarnation == stream.Incarnation {
-			err = leader.StoreFirst(consumerName, tracking.Before(start))
+			err = leader.StoreIfAbsent(consumerName, tracking.Before(start))
 		}
 		return struct{}{}, err
 	})

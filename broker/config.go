@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -155,6 +156,9 @@ type Config struct {
 	// Coalesce [stream.coalesce] says whether small chunks may share a Deliver frame: on, off, or
 	// auto, which is on for subscriptions that ask, unless the cluster was founded before 0.5. Default auto.
 	Coalesce string
+	// UntrackedConsumers [stream.untracked_consumers] is a regular expression for the names of consumers that
+	// want only live messages, or keep their offsets elsewhere. Empty matches none.
+	UntrackedConsumers string
 	// Log receives life cycle events, never a line per message. hclog's and
 	// slog's loggers both fit. Nil: nothing is logged.
 	Log Logger
@@ -326,6 +330,9 @@ func (config Config) Validate() error {
 	}
 	if _, err := parseProxies(config.Proxies); err != nil {
 		problems = append(problems, err)
+	}
+	if _, err := regexp.Compile(config.UntrackedConsumers); err != nil {
+		problems = append(problems, fmt.Errorf("stream.untracked_consumers is not a regular expression: %w", err))
 	}
 	if !slices.Contains(logins.CertificateLogins, config.CertificateLogin) {
 		problems = append(problems, fmt.Errorf("tls.login_from is %q: use one of %s", config.CertificateLogin, strings.Join(logins.CertificateLogins, ", ")))

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
@@ -112,22 +111,6 @@ func TestGroupFilters_includeImpliedNames(t *testing.T) {
 		p.subscribe(0, "s", wire.FromOffset(0), 1, "filter.0", "eu")
 		if got := h.broker.GroupFilters(); len(got) != 1 || got[0].Group != "app" {
 			t.Errorf("got %+v", got)
-		}
-	})
-}
-
-func TestLibraries_aNamedJavaConsumerKeepsItsStart(t *testing.T) {
-	inMesh(t, nil, func(t *testing.T, m *mesh) {
-		m.catalog.do(t, &catalog.RaiseVersion{To: catalog.Version})
-		m.append(2, 8)
-		for platform, want := range map[string]wire.QueryOffsetResponse{"Java": {Code: wire.CodeOK, Offset: 1}, "Golang": {Code: wire.CodeNoOffset}} {
-			c := m.nodes["n2"].openLibrary(t, platform, "guest", "guest")
-			query := &wire.QueryOffset{Reference: platform, Stream: "s"}
-			c.ask(query)
-			c.subscribe(0, "s", wire.OffsetSpec{Type: wire.OffsetNext}, 1, "name", platform)
-			if got := *c.ask(query).(*wire.QueryOffsetResponse); got != want {
-				t.Errorf("%s: %+v", platform, got)
-			}
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -51,6 +52,9 @@ type member struct {
 	correlation uint32
 	due         time.Time
 	askedAt     time.Time // of the last ConsumerUpdate
+	// endAtJoin is the stream's end at Subscribe, until the turn that began with the join is answered or lost. Otherwise
+	// it is route.AtEnd, because another member may have read on.
+	endAtJoin chunk.Offset
 }
 
 type memberStage uint8
@@ -97,6 +101,21 @@ func (m *member) lastAsked() time.Time {
 	return m.askedAt
 }
 
+func (m *member) setEnd(end chunk.Offset) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.endAtJoin = end
+}
+
+// takeEnd returns what "next" means in the member's answer.
+func (m *member) takeEnd() chunk.Offset {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	end := m.endAtJoin
+	m.endAtJoin = route.AtEnd
+	return end
+}
+
 func (m *member) isActive() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -132,6 +151,9 @@ func (m *member) reconcile() {
 		return
 	}
 	entry, present := m.entry()
+	if !m.keepsTurnLocked(entry) {
+		m.endAtJoin = route.AtEnd
+	}
 	switch {
 	case (m.stage == active || m.stage == activating) && !m.keepsTurnLocked(entry):
 		unused = m.sendUpdateLocked(false)

@@ -15,7 +15,8 @@ type Position struct {
 	// ReadTo follows the last message that was sent, or that the filter has skipped.
 	ReadTo chunk.Offset
 	// Done is the first offset that the client may not have processed. A stream client acknowledges nothing, and
-	// libraries grant credit whatever the handler does. So Done stays at such a client's first delivery.
+	// libraries grant credit whatever the handler does. So Done stays at such a client's first delivery,
+	// unless the consumer is untracked.
 	Done chunk.Offset
 	// Scan is zero unless the filter has skipped the last message, and the node stores no offset for that.
 	Scan tracking.Scan
@@ -67,15 +68,15 @@ func (p *progress) deliver(from, to chunk.Offset, mixed bool) {
 	}
 }
 
-// position returns nil while it is unknown.
-func (p *progress) position() *Position {
+// position returns nil while it is unknown. An untracked consumer is done with all that it was sent.
+func (p *progress) position(untracked bool) *Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.known {
 		return nil
 	}
 	at := p.at
-	if !p.delivered {
+	if !p.delivered || untracked {
 		at.Done = at.ReadTo
 	}
 	if at.Scan.To == 0 {
@@ -102,7 +103,7 @@ func (b *Broker) StuckMembers() (stuck []StuckMember) {
 			continue
 		}
 		_, next := m.sub.relay.Committed()
-		if at := m.sub.progress.position(); at != nil && at.ReadTo < next {
+		if at := m.sub.progress.position(false); at != nil && at.ReadTo < next {
 			stuck = append(stuck, StuckMember{VHost: m.group.VHost, Stream: m.group.Stream, Group: m.group.Name, Connection: m.id.Connection})
 		}
 	}

@@ -197,3 +197,20 @@ func TestPosition_scanBeginsAfterDeletedMessages(t *testing.T) {
 		check("stream")
 	})
 }
+
+// Only the operator can tell a consumer that keeps its offsets elsewhere from one that is stuck.
+func TestPosition_ofAnUntrackedConsumerFollowsItsDeliveries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newStartRig(t, "^live$", 5)
+		for id, name := range []string{"live", "tracked"} {
+			r.operator.subscribe(uint8(id), "s", first, 10, "name", name)
+			for range 5 {
+				r.operator.wantDeliver()
+			}
+		}
+		consumers := r.broker.Connections()[0].Consumers
+		if live, tracked := consumers[0].Position.Done, consumers[1].Position.Done; live != 5 || tracked != 0 {
+			t.Errorf("they are done up to %d and %d, want 5 and 0", live, tracked)
+		}
+	})
+}

@@ -124,11 +124,11 @@ func (s *session) Describe(c *Connection) {
 	c.Properties = maps.Clone(h.properties)
 	c.FrameMax = h.frameMax
 	c.Heartbeat = time.Duration(h.heartbeatSeconds) * time.Second
-	c.Publishers, c.Consumers = s.uses.describe(!h.extended) // Millrace's client sends the name if it has one
+	c.Publishers, c.Consumers = s.uses.describe(!h.extended, s.broker.Untracked) // Millrace's client sends the name if it has one
 }
 
 // describe lists the table. With inferNames, a subscription without a name gets the one that the connection implies.
-func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consumers []Consumer) {
+func (us *streamUses) describe(inferNames bool, untracked func(consumerName string) bool) (publishers []Publisher, consumers []Consumer) {
 	var relays []*route.Relay
 	us.mu.Lock()
 	for _, p := range us.publishers {
@@ -144,6 +144,9 @@ func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consume
 	for _, sub := range us.subscriptions {
 		c := sub.describe()
 		c.ConsumerName = cmp.Or(c.ConsumerName, implied[sub.use.stream.Incarnation])
+		if c.Activity != "waiting" {
+			c.Position = sub.progress.position(untracked(c.ConsumerName))
+		}
 		consumers = append(consumers, c)
 		relays = append(relays, sub.relay)
 	}
@@ -160,15 +163,11 @@ func (us *streamUses) describe(inferNames bool) (publishers []Publisher, consume
 }
 
 func (sub *subscription) describe() Consumer {
-	c := Consumer{
+	return Consumer{
 		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, ConsumerName: sub.properties[propertyName],
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(), Filter: sub.filter.String(), Skipped: sub.skipped.Load(),
 		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
 	}
-	if c.Activity != "waiting" {
-		c.Position = sub.progress.position()
-	}
-	return c
 }
 
 func (sub *subscription) activity() string {

@@ -38,7 +38,7 @@ func (s *session) newMember(sub *subscription, q *wire.Subscribe) (*member, erro
 		return nil, err
 	}
 	m := &member{
-		sub: sub, instance: instance, partition: catalog.Plain, spec: q.Offset, awaitsJoins: s.handshake.library.joinsFirst,
+		sub: sub, instance: instance, partition: catalog.Plain, spec: q.Offset, endAtJoin: route.AtEnd, awaitsJoins: s.handshake.library.joinsFirst,
 		group: catalog.GroupRef{VHost: s.access.vhost, Stream: q.Stream, Name: name},
 		id:    catalog.MemberAt(s.config.NodeName, s.name, q.SubscriptionID),
 
@@ -96,7 +96,9 @@ func (s *session) joinGroup(sub *subscription) error {
 		return err
 	case err != nil:
 		return fmt.Errorf("%w: %w", errGroupUnknown, err)
-	case s.uses.subscription(sub.id) != sub: // it was dropped during the wait
+	}
+	s.noteEndAtJoin(m)
+	if s.uses.subscription(sub.id) != sub { // it was dropped during the waits
 		if s.streams.exists(sub.use.stream.Incarnation) {
 			return route.ErrUnavailable // for example, the replica has moved; the client may retry
 		}
@@ -136,7 +138,7 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 	if subscribed := specOf(m.spec); subscribed.Kind == segstore.AtOffset && from.Type != wire.OffsetAt {
 		s.checkStartAhead(m.sub, subscribed.Offset) // the Java client still drops what precedes that offset
 	}
-	reader, at, err := s.openReader(m.sub, m.group.Name, from)
+	reader, at, err := s.openReader(m.sub, m.group.Name, from, m.takeEnd())
 	if err != nil {
 		m.fail(err)
 	} else if !m.activate(reader, at) {

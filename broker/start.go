@@ -1,9 +1,7 @@
 package broker
 
 import (
-	"math"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -13,64 +11,120 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// No offset comes before 0, so QueryOffset answers "no offset" for a consumer that was rewound to the start
-// (tracking.AtStart). Many applications then subscribe at "next", and would skip all that they
-// should repeat. This file starts such a subscription at the first message. Some clients always answer "next" when
-// they become their group's active member, so a member starts after the group's stored offset instead.
-// A named consumer of the Java client stores its start; see library.tracksByName.
-//
-// Other starts stay as they are, because they must work without a leader.
+// This file carries out DecideStart on the stream port. Only "next" needs that, so all other starts work without
+// a leader.
 
-// openReader opens a subscription's reader. name is its property of that name, or empty.
-func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpec) (*segstore.Reader, route.Start, error) {
+// openReader opens a subscription's reader. name is its property of that name, or empty. end is what "next" means,
+// unless DecideStart says otherwise; see member.takeEnd.
+func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpec, end chunk.Offset) (*segstore.Reader, route.Start, error) {
 	spec := specOf(from)
 	consumerName := s.uses.takeReference(sub.use, name)
 	if spec.Kind == segstore.Next && consumerName != "" {
 		var err error
-		spec, err = awaitLeader(&s.streams, func() (segstore.Spec, error) { return s.insteadOfNext(sub, consumerName) })
+		spec, err = awaitLeader(&s.streams, func() (segstore.Spec, error) { return s.insteadOfNext(sub, consumerName, end) })
 		if err != nil {
 			return nil, route.Start{}, err
 		}
+	}
+	resumed := from.Type == wire.OffsetNext && spec.Kind == segstore.AtOffset
+	if spec.Kind == segstore.Next && end != route.AtEnd {
+		spec = segstore.Spec{Kind: segstore.AtOffset, Offset: end}
 	}
 	reader, start, err := s.streams.openReader(sub.relay, spec)
 	start.Requested = spec.Offset
 	if err == nil && spec.Kind == segstore.AtOffset {
 		s.checkStartAhead(sub, spec.Offset)
 	}
-	if resumed := from.Type == wire.OffsetNext && spec.Kind == segstore.AtOffset; resumed && err == nil {
-		_, end := sub.relay.Committed()
-		start.Trims = spec.Offset < end || start.Ahead
+	if resumed && err == nil {
+		_, committed := sub.relay.Committed()
+		start.Trims = spec.Offset < committed || start.Ahead
 	}
 	return reader, start, err
 }
 
+// kindOf classifies a named subscription. A rule applies only once all nodes know it.
+func (s *session) kindOf(sub *subscription, consumerName string) ConsumerKind {
+	switch agreed := s.broker.directory.View().Agreed(); {
+	case agreed < catalog.Release06 || s.broker.Untracked(consumerName):
+		return PlainConsumer
+	case sub.member != nil:
+		return GroupMember
+	case !s.handshake.library.tracksByName:
+		return PlainConsumer
+	case agreed < catalog.Release07:
+		return javaConsumerOf06
+	}
+	return JavaConsumer
+}
+
 // insteadOfNext asks the leader where a consumer starts that has asked for "next".
-func (s *session) insteadOfNext(sub *subscription, consumerName string) (segstore.Spec, error) {
+func (s *session) insteadOfNext(sub *subscription, consumerName string, end chunk.Offset) (segstore.Spec, error) {
+	next := segstore.Spec{Kind: segstore.Next}
 	leader, err := s.streams.leader(sub.use.stream.Name)
+	if err != nil {
+		return next, err
+	}
+	kind := s.kindOf(sub, consumerName)
+	query := leader.QueryOffset
+	if kind == GroupMember { // the leader first stores the start of a group that has just looked for an offset
+		if s.broker.directory.View().Agreed() < catalog.Release07 {
+			end = route.AtEnd
+		}
+		query = func(group string) (chunk.Offset, bool, error) {
+			return leader.Resume(group, sub.member.lastAsked(), end)
+		}
+	}
+	stored, known, err := query(consumerName)
+	if err != nil {
+		return next, err
+	}
+	switch DecideStart(kind, segstore.Next, stored, known) {
+	case StartAfterStored:
+		return SpecAfter(stored), nil
+	case StoreStart:
+		return rememberEnd(&leader, consumerName)
+	case StartAtRemembered:
+		return rememberEnd(&leader, tracking.StartName(consumerName))
+	}
+	return next, nil
+}
+
+// rememberEnd stores the stream's end under a name that has no offset, and returns the position that the name holds.
+func rememberEnd(leader *route.Target, name string) (segstore.Spec, error) {
+	stored, known, err := leader.QueryOffset(name)
+	if err != nil || known {
+		return SpecAfter(stored), err
+	}
+	bounds, err := leader.Bounds()
 	if err != nil {
 		return segstore.Spec{}, err
 	}
-	upgraded := s.broker.directory.View().Agreed() >= catalog.Release06
-	resumes := sub.member != nil && upgraded
-	query := leader.QueryOffset
-	if resumes {
-		query = func(group string) (chunk.Offset, bool, error) { return leader.Resume(group, sub.member.lastAsked()) }
+	stored = tracking.Before(chunk.Offset(bounds.Next))
+	return SpecAfter(stored), leader.StoreIfAbsent(name, stored)
+}
+
+// noteEndAtJoin records the stream's end for a member that is chosen as it joins. The broker delays its first
+// ConsumerUpdate, and "next" must not skip what arrives meanwhile. Without a leader the member joins all the same.
+func (s *session) noteEndAtJoin(m *member) {
+	asksForNext := m.spec.Type == wire.OffsetNext
+	mayAnswerNext := asksForNext || !s.handshake.extended // Millrace's client answers with its start or an offset
+	if entry, _ := m.entry(); entry.Role != catalog.Active || !mayAnswerNext {
+		return
 	}
-	asked := time.Now()
-	stored, known, err := query(consumerName)
-	if isNew := err == nil && !known; isNew && sub.member == nil && upgraded && s.handshake.library.tracksByName {
-		resumes = true
-		stored, known, err = leader.Resume(consumerName, asked)
+	ask := func() (route.Bounds, error) {
+		leader, err := s.streams.leader(m.group.Stream)
+		if err != nil {
+			return route.Bounds{}, err
+		}
+		return leader.Bounds()
 	}
-	switch {
-	case err != nil:
-		return segstore.Spec{}, err
-	case known && stored == tracking.AtStart:
-		return segstore.Spec{Kind: segstore.First}, nil
-	case known && resumes:
-		return segstore.Spec{Kind: segstore.AtOffset, Offset: min(stored, math.MaxInt64) + 1}, nil
+	bounds, err := ask()
+	if err != nil && asksForNext { // its activation would wait for the leader too
+		bounds, err = awaitLeader(&s.streams, ask)
 	}
-	return segstore.Spec{Kind: segstore.Next}, nil
+	if err == nil {
+		m.setEnd(chunk.Offset(bounds.Next))
+	}
 }
 
 // noteHiddenStart records the reference whose start the stream's latest QueryOffset has answered with

@@ -164,7 +164,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	}
 	if err == nil && sub.member == nil {
 		name, _ := q.Properties.Get(propertyName)
-		sub.reader, sub.start, err = s.openReader(sub, name, q.Offset)
+		sub.reader, sub.start, err = s.openReader(sub, name, q.Offset, route.AtEnd)
 		if name == "" {
 			sub.resumedAt = sub.start.Requested
 		}

@@ -286,3 +286,31 @@ func TestMeter_offsetAhead(t *testing.T) {
 		}
 	}
 }
+
+func TestMeasure_whichPositionCounts(t *testing.T) {
+	start := tracking.StoredOffset{Name: tracking.StartName("app"), Offset: 59}
+	stored := func(o chunk.Offset) tracking.StoredOffset { return tracking.StoredOffset{Name: "app", Offset: o} }
+	connected := map[string]chunk.Offset{"app": 90}
+	all := func(string) bool { return true }
+	for name, c := range map[string]struct {
+		stream  Stream
+		offsets []tracking.StoredOffset
+		want    string
+	}{
+		"a remembered start is no consumer": {Stream{}, []tracking.StoredOffset{start}, ""},
+		"unless it is asked for":            {Stream{WithRemembered: true}, []tracking.StoredOffset{start}, "app 40"},
+		"it counts instead of 0":            {Stream{WithRemembered: true}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
+		"tracked and connected":             {Stream{Subscribed: connected}, []tracking.StoredOffset{stored(9)}, "app 90"},
+		"untracked and connected":           {Stream{Subscribed: connected, Untracked: all}, []tracking.StoredOffset{stored(9)}, "app 10"},
+		"untracked and away":                {Stream{Untracked: all}, []tracking.StoredOffset{stored(9)}, "app 90"},
+	} {
+		c.stream.Replica = &fakeLog{next: 100}
+		got := ""
+		for _, consumer := range c.stream.Measure(&replication.Tracked{Offsets: c.offsets}, "", nil) {
+			got += fmt.Sprint(consumer.Name, " ", consumer.Messages)
+		}
+		if got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}

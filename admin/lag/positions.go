@@ -2,6 +2,7 @@ package lag
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"sync"
 
@@ -13,13 +14,23 @@ import (
 // positions lists each consumer once, by name and without its lag. Its stored offset counts first, then its
 // subscription. An expected consumer without either has the whole stream to read.
 func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
-	stored := slices.Concat(tracked.Offsets, tracked.Starts)
+	stored, remembered := splitRemembered(slices.Concat(tracked.Offsets, tracked.Starts))
+	if m.WithRemembered {
+		stored = withRemembered(stored, remembered)
+	}
 	slices.SortFunc(stored, func(a, b tracking.StoredOffset) int { return cmp.Compare(a.Name, b.Name) })
 	list := make([]Consumer, len(stored))
 	end := sync.OnceValue(m.end)
 	for i, o := range stored {
 		progress := tracked.Progress[o.Name]
 		at := progress.Position(o.Offset)
+		if start, ok := remembered[o.Name]; ok && !tracking.ReplacesStart(o.Offset) {
+			at = max(at, tracking.After(start.Offset))
+		}
+		if delivered, ok := m.Subscribed[o.Name]; ok && m.Untracked != nil && m.Untracked(o.Name) {
+			at = delivered
+			progress.Expired = 0
+		}
 		list[i] = Consumer{
 			Name: o.Name, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
 			Ahead: o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end(),
@@ -40,6 +51,29 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	}
 	slices.SortFunc(list, func(a, b Consumer) int { return cmp.Compare(a.Name, b.Name) })
 	return list
+}
+
+// splitRemembered separates the consumers' offsets from the remembered starts, which it returns by consumer name.
+func splitRemembered(all []tracking.StoredOffset) (stored []tracking.StoredOffset, remembered map[string]tracking.StoredOffset) {
+	remembered = map[string]tracking.StoredOffset{}
+	for _, o := range all {
+		if name, isStart := tracking.ConsumerOf(o.Name); isStart {
+			o.Name = name
+			remembered[name] = o
+		} else {
+			stored = append(stored, o)
+		}
+	}
+	return stored, remembered
+}
+
+// withRemembered adds the starts of the consumers that have no offset.
+func withRemembered(stored []tracking.StoredOffset, remembered map[string]tracking.StoredOffset) []tracking.StoredOffset {
+	alone := maps.Clone(remembered)
+	for _, o := range stored {
+		delete(alone, o.Name)
+	}
+	return slices.AppendSeq(stored, maps.Values(alone))
 }
 
 // end returns the offset of the stream's next message. It asks again, because a consumer may have read and

@@ -176,21 +176,17 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 	return err
 }
 
-// openCursor places a consumer after its stored offset, or else where spec says.
+// openCursor places a consumer; see broker.DecideStart.
 func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
+	action := broker.StartAsAsked
 	if c.consumerName != "" {
-		switch stored, known, err := s.client.StoredOffset(c.stream.Name, c.consumerName); {
-		case err != nil:
+		stored, known, err := s.client.StoredOffset(c.stream.Name, c.consumerName)
+		if err != nil {
 			return err
-		case stored == tracking.AtStart:
-			spec = segstore.Spec{Kind: segstore.First}
-		case known:
-			c.resumeAt = min(stored, math.MaxInt64) + 1
-			spec = segstore.Spec{Kind: segstore.AtOffset, Offset: c.resumeAt}
-		case spec.Kind == segstore.First:
-			if err := s.storeFirstAsStart(c); err != nil {
-				return err
-			}
+		}
+		if action = broker.DecideStart(broker.AMQPConsumer, spec.Kind, stored, known); action == broker.StartAfterStored {
+			spec = broker.SpecAfter(stored)
+			c.resumeAt = spec.Offset
 		}
 	}
 	start, err := s.client.FindStart(c.relay, spec)
@@ -200,10 +196,14 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	if err := c.cursor.Open(c.relay, start, spec.Offset); err != nil {
 		return err
 	}
-	if c.consumerName == "" || spec.Kind == segstore.First || spec.Kind == segstore.AtOffset {
-		return nil
+	switch {
+	case action != broker.StoreStart:
+	case spec.Kind == segstore.First:
+		err = s.storeFirstAsStart(c)
+	default:
+		err = s.storeStart(c, start)
 	}
-	if err = s.storeStart(c, start); err != nil {
+	if err != nil {
 		c.cursor.Drop()
 	}
 	return err

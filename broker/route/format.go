@@ -46,9 +46,9 @@ const (
 	// reference text. Answer: outcome u8, clock u64, and the index of each offset that a newer store
 	// has superseded, u32 and ascending. See tracking.Batch and tracking.Receipt.
 	methodStoreLate
-	// methodStoreFirst has the layout of methodStore, with one offset and a since of 0. The answer is
+	// methodStoreIfAbsent has the layout of methodStore, with one offset and a since of 0. The answer is
 	// empty, and comes when the reference has a committed value.
-	methodStoreFirst
+	methodStoreIfAbsent
 	// MethodRead: stream u64, offset u64, bytes u32, part u8 (0 or 1), position u32. Server.Read answers it
 	// with at most that many bytes: next u64, too large u32, and whole committed chunks of messages as they are
 	// stored. They begin with the one that holds the offset or follows it, and end at next. If the first does
@@ -67,6 +67,8 @@ const (
 	methodResume
 	// methodSubscribed: as methodOffset, with epoch 0. The answer is known if Config.Subscribed holds on that node.
 	methodSubscribed
+	// methodResumeFrom: the start to store u64, and then as methodResume.
+	methodResumeFrom
 )
 
 // declaration is the body of methodDeclare.

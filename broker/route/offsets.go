@@ -257,7 +257,7 @@ func (sender *offsetSender) await(stream chunk.Incarnation, consumerName string,
 // StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
 // keep the reference's memory.
 func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
-	if tracking.AmongDigests(t.Stream.Mirror.ConsumerDigests, consumerName) && t.isStandby() {
+	if t.copies(consumerName) && t.isStandby() {
 		return nil // the offset is the source's, whose consumer would skip these messages after a failover
 	}
 	offsets := t.router.offsets
@@ -267,6 +267,15 @@ func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
 		}
 	}
 	return offsets.put(t.waiter, t.Stream, consumerName, offset)
+}
+
+// copies reports whether a mirror has a consumer's offset or remembered start from its source.
+func (t *Target) copies(consumerName string) bool {
+	digests := t.Stream.Mirror.ConsumerDigests
+	if digests == "" {
+		return false
+	}
+	return tracking.AmongDigests(digests, consumerName) || tracking.AmongDigests(digests, tracking.StartName(consumerName))
 }
 
 // isStandby reports whether the stream is a mirror in a copy of a whole Millrace cluster. On other mirrors, a consumer

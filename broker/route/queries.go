@@ -21,10 +21,11 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodResolve:  (*Server).resolve,
 	methodInUse:    (*Server).inUse,
 
-	methodStoreFirst: (*Server).storeFirst,
-	methodClaim:      (*Server).claim,
-	methodResume:     (*Server).resume,
-	methodSubscribed: (*Server).subscribed,
+	methodStoreIfAbsent: (*Server).storeIfAbsent,
+	methodClaim:         (*Server).claim,
+	methodResume:        (*Server).resume,
+	methodResumeFrom:    (*Server).resumeFrom,
+	methodSubscribed:    (*Server).subscribed,
 }
 
 // Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.
@@ -101,20 +102,20 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 	})
 }
 
-// StoreFirst stores an offset under a consumer name unless that name already has one, and waits for the commit. All
+// StoreIfAbsent stores an offset under a consumer name unless that name already has one, and waits for the commit. All
 // nodes must support metadata version 5 (release 0.4).
-func (t *Target) StoreFirst(consumerName string, value chunk.Offset) error {
+func (t *Target) StoreIfAbsent(consumerName string, value chunk.Offset) error {
 	one := offsetUpdate{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, consumerName: consumerName}
 	if t.peer != nil {
-		_, err := t.peer.call(t.waiter, methodStoreFirst, one.append(nil))
+		_, err := t.peer.call(t.waiter, methodStoreIfAbsent, one.append(nil))
 		return err
 	}
 	done := make(chan error, 1)
-	storeFirst(t.replica, one, func(err error) { done <- err })
+	storeIfAbsent(t.replica, one, func(err error) { done <- err })
 	return t.await(done)
 }
 
-func (s *Server) storeFirst(body []byte, reply replyFunc) {
+func (s *Server) storeIfAbsent(body []byte, reply replyFunc) {
 	list, err := decodeStored(body)
 	if err != nil || len(list) != 1 {
 		reply.with(nil, errMalformedRequest)
@@ -125,10 +126,10 @@ func (s *Server) storeFirst(body []byte, reply replyFunc) {
 		reply.with(nil, err)
 		return
 	}
-	storeFirst(replica, list[0], func(err error) { reply.with(nil, err) })
+	storeIfAbsent(replica, list[0], func(err error) { reply.with(nil, err) })
 }
 
-func storeFirst(replica Replica, one offsetUpdate, done func(error)) {
+func storeIfAbsent(replica Replica, one offsetUpdate, done func(error)) {
 	change := replication.TrackingChange{Reference: one.consumerName, Offset: one.offset, New: true}
 	replica.BeginChangeTracking([]replication.TrackingChange{change}, func(_ []string, err error) { done(err) })
 }

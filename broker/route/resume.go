@@ -3,9 +3,11 @@ package route
 import (
 	"cmp"
 	"hash/maphash"
+	"math"
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -16,17 +18,27 @@ import (
 // An earlier query means nothing, because the Java client makes one for every named consumer. The query may come
 // through another connection and node, so only the leader can tell.
 
+// AtEnd as the start of Resume stands for the stream's present end.
+const AtEnd chunk.Offset = math.MaxUint64
+
 // Resume is QueryOffset for a group that has answered "next". If a query has found no offset since the member was
-// asked, the leader first stores the stream's end as the group's start. All nodes must run release 0.6.
-func (t *Target) Resume(group string, asked time.Time) (offset chunk.Offset, known bool, err error) {
+// asked, the leader first stores start as the group's position. All nodes must run release 0.6, or 0.7 for a start
+// other than AtEnd.
+func (t *Target) Resume(group string, asked time.Time, start chunk.Offset) (offset chunk.Offset, known bool, err error) {
 	if err := t.awaitOwnStore(group); err != nil {
 		return 0, false, err
 	}
 	q := nameQuery{t.Stream.Incarnation, t.Stream.Epoch, group}
 	if t.peer == nil {
-		return t.router.resumeHere(t.replica, q, asked)
+		return t.router.resumeHere(t.replica, q, asked, start)
 	}
-	body, err := t.peer.call(t.waiter, methodResume, q.append(appendU64(nil, uint64(time.Since(asked)+transitTime))))
+	method := methodResume
+	var request []byte
+	if start != AtEnd {
+		method = methodResumeFrom
+		request = appendU64(nil, uint64(start))
+	}
+	body, err := t.peer.call(t.waiter, method, q.append(appendU64(request, uint64(time.Since(asked)+transitTime))))
 	if err != nil {
 		return 0, false, err
 	}
@@ -35,16 +47,21 @@ func (t *Target) Resume(group string, asked time.Time) (offset chunk.Offset, kno
 }
 
 func (s *Server) resume(body []byte, reply replyFunc) {
-	const ageLength = 8
-	age, err := decodeU64(body[:min(len(body), ageLength)])
-	if err != nil {
+	s.resumeFrom(append(appendU64(nil, uint64(AtEnd)), body...), reply)
+}
+
+func (s *Server) resumeFrom(body []byte, reply replyFunc) {
+	const headLength = 16
+	head := fields.NewReader(body[:min(len(body), headLength)])
+	start := chunk.Offset(head.U64())
+	asked := time.Now().Add(-time.Duration(head.U64()))
+	if err := endOf(&head); err != nil {
 		reply.with(nil, err)
 		return
 	}
-	asked := time.Now().Add(-time.Duration(age))
-	s.asLeader(body[ageLength:], reply, func(replica Replica, q nameQuery) {
+	s.asLeader(body[headLength:], reply, func(replica Replica, q nameQuery) {
 		go func() {
-			offset, known, err := s.router.resumeHere(replica, q, asked)
+			offset, known, err := s.router.resumeHere(replica, q, asked, start)
 			reply.known(uint64(offset), known, err)
 		}()
 	})
@@ -58,7 +75,7 @@ func (r *Router) queryHere(replica Replica, q nameQuery) (chunk.Offset, bool, er
 	return offset, known, err
 }
 
-func (r *Router) resumeHere(replica Replica, q nameQuery, asked time.Time) (chunk.Offset, bool, error) {
+func (r *Router) resumeHere(replica Replica, q nameQuery, asked time.Time, start chunk.Offset) (chunk.Offset, bool, error) {
 	offset, known, err := replica.QueryOffset(q.reference)
 	if err != nil || known || r.misses.last(q).Before(asked) {
 		return offset, known, err
@@ -68,7 +85,7 @@ func (r *Router) resumeHere(replica Replica, q nameQuery, asked time.Time) (chun
 		return 0, false, err
 	}
 	done := make(chan error, 1)
-	storeFirst(replica, offsetUpdate{consumerName: q.reference, offset: tracking.Before(chunk.Offset(bounds.Next))}, func(err error) { done <- err })
+	storeIfAbsent(replica, offsetUpdate{consumerName: q.reference, offset: tracking.Before(min(start, chunk.Offset(bounds.Next)))}, func(err error) { done <- err })
 	if err := r.await(done, nil); err != nil {
 		return 0, false, err
 	}

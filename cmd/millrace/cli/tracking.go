@@ -444,7 +444,7 @@ must not be connected.`,
 		}
 		path := c.trackingEntryPath(args[0], args[1], url.QueryEscape(kind))
 		var r admin.TrackingEntry
-		if err := c.Call(cmd.Context(), "GET", path, nil, &r); err != nil {
+		if err := c.Call(cmd.Context(), "GET", path+"&remembered=true", nil, &r); err != nil {
 			return err
 		}
 		if err := c.tryDelete(cmd.Context(), readerLag{Stream: args[0], TrackingEntry: r}); err != nil {

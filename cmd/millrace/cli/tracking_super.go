@@ -22,9 +22,13 @@ import (
 // superTrackingEntries lists the consumer and publisher names of all partitions. An empty kind matches
 // all. If a name is given, it lists only that reference, which must exist.
 func (q *vhostCall) superTrackingEntries(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
+	query := "/tracking?kind=" + url.QueryEscape(kind)
+	if len(name) > 0 {
+		query += "&remembered=true"
+	}
 	for _, p := range partitionsOf(super) {
 		var references []admin.TrackingEntry
-		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+"/tracking?kind="+url.QueryEscape(kind), nil, &references); err != nil {
+		if err := q.Call(ctx, "GET", remote.StreamPath(p.VHost, p.Name)+query, nil, &references); err != nil {
 			return nil, err
 		}
 		for _, r := range references {
