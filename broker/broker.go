@@ -38,8 +38,6 @@ type Broker struct {
 	flow           nodeFlow
 	users          streamUsers
 	startsAhead    startsAhead
-	resuming       sync.Map // maps the *Follower of each consumer with the tag resume to its Resuming
-	filters        sync.Map // maps each named *Follower to its GroupFilter
 	requeues       Requeues
 	groups         *groups
 	waker          socket.Waker
@@ -108,7 +106,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
-		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.subscribed,
+		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)

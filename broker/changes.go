@@ -88,7 +88,7 @@ func (b *Broker) relayFailed(stream chunk.Incarnation) {
 }
 
 // streamUser is notified when a stream changes. It is either a connection's table of publishers and subscriptions
-// (streamUses), or a consumer of another protocol (Follower).
+// (streamUses), or a consumer of another protocol (ConsumerHooks).
 type streamUser interface {
 	streamChanged(before, after *catalog.Stream)
 }

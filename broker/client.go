@@ -12,7 +12,6 @@ import (
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // Client is the protocol-independent state of a connection: its socket, its login, its share of the
@@ -49,8 +48,8 @@ type Session interface {
 	Run() error
 	// Describe adds what only the protocol knows.
 	Describe(*Connection)
-	// VisitNames reports the consumer names that the connection uses, by stream. It must not wait for the disk.
-	VisitNames(func(chunk.Incarnation, string, tracking.Use))
+	// NamedConsumers lists the connection's consumers that have a name. It must not wait for the disk.
+	NamedConsumers() []NamedConsumer
 	// RecheckAccess ends what the user may no longer do. It must not wait for the client.
 	RecheckAccess()
 	// RecheckService sends away the publishers and consumers whose stream the node can't serve, for example because

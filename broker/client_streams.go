@@ -157,35 +157,23 @@ func (c *Client) AwaitStores(streams ...chunk.Incarnation) {
 	}
 }
 
-// Follower is a consumer of a stream. Any goroutine calls its functions, which must not block.
-type Follower struct {
+// ConsumerHooks tell a consumer about its stream. Any goroutine calls these functions, which must not block.
+type ConsumerHooks struct {
 	Advanced func() // messages were committed
 	Changed  func() // the catalog has changed or deleted the stream, or its Relay has found no usable replica
-	Resumes  bool   // catalog.ResumeTag has named it
-	// ConsumerName is empty unless it stores offsets.
-	ConsumerName string
-	Filter       cursor.Filter
 }
 
-func (f *Follower) streamChanged(_, _ *catalog.Stream) { f.Changed() }
+func (f *ConsumerHooks) streamChanged(_, _ *catalog.Stream) { f.Changed() }
 
 // Follow counts a consumer, and tells it about its stream. Any goroutine may call cancel, once. That
 // releases the Relay too.
-func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *Follower) (cancel func()) {
+func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, f *ConsumerHooks) (cancel func()) {
 	b := c.broker
 	b.users.add(stream, f)
 	b.stats.consumers.Add(1)
-	if s, ok := b.directory.View().Incarnation(stream); ok && f.ConsumerName != "" {
-		b.filters.Store(f, GroupFilter{VHost: s.VHost, Stream: s.Name, Group: f.ConsumerName, Digest: f.Filter.Digest()})
-		if f.Resumes {
-			b.resuming.Store(f, Resuming{VHost: s.VHost, Stream: s.Name, User: c.access.user()})
-		}
-	}
 	unwatch := b.waker.Watch(stream, relay.Watch, f.Advanced)
 	return func() {
 		unwatch()
-		b.resuming.Delete(f)
-		b.filters.Delete(f)
 		b.stats.consumers.Add(-1)
 		b.users.remove(stream, f)
 		relay.Release()

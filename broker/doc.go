@@ -20,6 +20,8 @@
 //
 // service.go decides whether this node can serve a stream, and sendaway.go tells the clients if not.
 //
+// startrule.go decides where a named consumer starts, and consumers.go knows which ones are connected.
+//
 // coalesce.go decides when small chunks share a frame, and deliver_matches.go serves filter expressions.
 //
 // Package route finds the replica that carries out a command, on this node or on another. Package

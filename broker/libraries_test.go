@@ -143,3 +143,15 @@ func TestStartsAhead_ofAMemberThatAnswersFirst(t *testing.T) {
 		}
 	})
 }
+
+func TestGroupFilters_untrackedConsumersShareNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newStartRig(t, "^live$", 0)
+		for id, region := range []string{"eu", "us"} {
+			r.operator.subscribe(uint8(id), "s", first, 1, "name", "live", "filter.0", region)
+		}
+		if got := r.broker.GroupFilters(); len(got) != 1 || got[0].Ungrouped > 0 {
+			t.Errorf("got %+v", got)
+		}
+	})
+}

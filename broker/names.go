@@ -92,19 +92,10 @@ func (us *streamUses) impliedNamesLocked() map[chunk.Incarnation]string {
 	return implied
 }
 
-// VisitNames implements Session.
-func (s *session) VisitNames(visit func(chunk.Incarnation, string, tracking.Use)) {
-	us := &s.uses
+func (us *streamUses) accessedNames() []accessedName {
 	us.mu.Lock()
 	defer us.mu.Unlock()
-	for a := range us.names.lastUse {
-		visit(a.stream, a.name, tracking.Accessed)
-	}
-	implied := us.impliedNamesLocked()
-	for _, sub := range us.subscriptions {
-		stream := sub.use.stream.Incarnation
-		visit(stream, cmp.Or(sub.properties[propertyName], implied[stream]), tracking.Subscribed)
-	}
+	return slices.Collect(maps.Keys(us.names.lastUse))
 }
 
 // NamesInUse returns the consumer names that this node's connections use in some streams. It never waits for the disk.
@@ -113,12 +104,20 @@ func (b *Broker) NamesInUse(streams []chunk.Incarnation) map[chunk.Incarnation]t
 	for _, stream := range streams {
 		all[stream] = tracking.Uses{}
 	}
-	for _, s := range b.openSessions() {
-		s.VisitNames(func(stream chunk.Incarnation, name string, use tracking.Use) {
-			if uses := all[stream]; uses != nil && name != "" && len(name) <= referenceMax {
-				uses.Add(name, use)
+	add := func(stream chunk.Incarnation, name string, use tracking.Use) {
+		if uses := all[stream]; uses != nil && len(name) <= referenceMax {
+			uses.Add(name, use)
+		}
+	}
+	for c := range b.namedConsumers() {
+		add(c.Stream.Incarnation, c.Name, tracking.Subscribed)
+	}
+	for _, open := range b.openSessions() {
+		if s, ok := open.(*session); ok {
+			for _, a := range s.uses.accessedNames() {
+				add(a.stream, a.name, tracking.Accessed)
 			}
-		})
+		}
 	}
 	return all
 }
@@ -148,20 +147,4 @@ func (us *streamUses) addResumed(starts map[chunk.Incarnation][]chunk.Offset) {
 			starts[stream] = append(starts[stream], sub.resumedAt)
 		}
 	}
-}
-
-// subscribed leaves out Millrace's own clients. Their applications form groups, and the command line must not
-// find its own broken connection.
-func (b *Broker) subscribed(stream chunk.Incarnation, consumerName string) (found bool) {
-	for _, open := range b.openSessions() {
-		if s, ok := open.(*session); ok && s.handshake.extended {
-			continue
-		}
-		open.VisitNames(func(in chunk.Incarnation, name string, use tracking.Use) {
-			if in == stream && name == consumerName && use == tracking.Subscribed {
-				found = true
-			}
-		})
-	}
-	return found
 }

@@ -46,6 +46,7 @@ type consumer struct {
 	relay        *route.Relay
 	prefetch     int
 	consumerName string // its offset is stored under this name, unless it is empty
+	resumeUser   string // see broker.NamedConsumer
 	shown        map[string]string
 	bytes        int // the memory charged for it
 	unfollow     func()
@@ -130,14 +131,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.Bytes()
 
-	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.Follower{
-		Advanced: c.cursor.Wake,
-		Changed:  func() { s.recheck(c) },
-		Resumes:  resumes,
-
-		ConsumerName: c.consumerName,
-		Filter:       c.cursor.Filter,
-	})
+	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.ConsumerHooks{Advanced: c.cursor.Wake, Changed: func() { s.recheck(c) }})
 	s.out.start(c, q.NoWait)
 	if c.consumerName != "" {
 		s.watchRetention(c)
@@ -157,6 +151,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 	}
 	if resumes {
 		c.consumerName, err = s.resumeName()
+		c.resumeUser = s.client.Login().Identity().Name
 		spec = segstore.Spec{Kind: segstore.First}
 	} else {
 		c.consumerName, err = consumerNameOf(arguments, c.tag)

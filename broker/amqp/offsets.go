@@ -9,7 +9,6 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // scanStoreDelay is how long a position waits to be stored if only skipped chunks have moved it. A filter
@@ -91,9 +90,14 @@ func (o *offsetStore) await() {
 	clear(o.streams)
 }
 
-// VisitNames implements broker.Session.
-func (s *session) VisitNames(visit func(chunk.Incarnation, string, tracking.Use)) {
-	for _, c := range s.out.consumersOf(nil) {
-		visit(c.stream.Incarnation, c.consumerName, tracking.Subscribed)
+// NamedConsumers implements broker.Session.
+func (s *session) NamedConsumers() (list []broker.NamedConsumer) {
+	s.out.mu.Lock()
+	defer s.out.mu.Unlock()
+	for c := range s.out.consumers {
+		if c.consumerName != "" {
+			list = append(list, broker.NamedConsumer{Stream: c.stream, Name: c.consumerName, Filter: c.cursor.Filter, ResumeUser: c.resumeUser, Cancelled: !c.live})
+		}
 	}
+	return list
 }

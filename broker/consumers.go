@@ -1,0 +1,135 @@
+package broker
+
+import (
+	"cmp"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file is the registry of the named consumers on both ports. It keeps no state: each question walks the open
+// sessions, so no answer can outlive a consumer. No function here waits for the disk.
+
+// NamedConsumer is a connected consumer that has a name.
+type NamedConsumer struct {
+	Stream *catalog.Stream // as it was when the consumer began
+	Name   string
+	Filter cursor.Filter
+	// ResumeUser is its user, if catalog.ResumeTag has named it.
+	ResumeUser string
+	// Cancelled marks an AMQP consumer that gets no more messages, but may still acknowledge some.
+	Cancelled bool
+
+	superStream string
+	member      bool
+	untracked   bool
+	ownClient   bool // it uses Millrace's client
+	implied     bool // only the connection's offset queries or stores give its name
+}
+
+func (b *Broker) namedConsumers() iter.Seq[NamedConsumer] {
+	return func(yield func(NamedConsumer) bool) {
+		for _, s := range b.openSessions() {
+			for _, c := range s.NamedConsumers() {
+				if !yield(c) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// NamedConsumers implements Session.
+func (s *session) NamedConsumers() (list []NamedConsumer) {
+	us := &s.uses
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	if len(us.subscriptions) == 0 {
+		return nil
+	}
+	implied := us.impliedNamesLocked()
+	for _, sub := range us.subscriptions {
+		given := sub.properties[propertyName]
+		if name := cmp.Or(given, implied[sub.use.stream.Incarnation]); name != "" {
+			list = append(list, NamedConsumer{
+				Stream: sub.use.stream, Name: name, Filter: sub.filter, superStream: sub.properties[propertySuperStream],
+				member: sub.member != nil, untracked: s.broker.Untracked(name), ownClient: s.handshake.extended, implied: given == "",
+			})
+		}
+	}
+	return list
+}
+
+// connected reports whether a consumer of that name reads a stream through this node. It leaves out Millrace's own
+// clients. Their applications form groups, and the command line must not find its own broken connection.
+func (b *Broker) connected(stream chunk.Incarnation, consumerName string) bool {
+	for c := range b.namedConsumers() {
+		if c.Stream.Incarnation == stream && c.Name == consumerName && !c.ownClient {
+			return true
+		}
+	}
+	return false
+}
+
+// listedMax bounds the lists below, because they are part of each health report between nodes.
+const listedMax = 1000
+
+// Resuming is a consumer that catalog.ResumeTag has named. Two equal ones share a stored offset.
+type Resuming struct {
+	VHost  string `json:"vhost"`
+	Stream string `json:"stream"`
+	User   string `json:"user"`
+}
+
+// Resuming lists those consumers in no order.
+func (b *Broker) Resuming() (list []Resuming) {
+	for c := range b.namedConsumers() {
+		if c.ResumeUser != "" && !c.Cancelled && len(list) < listedMax {
+			list = append(list, Resuming{VHost: c.Stream.VHost, Stream: c.Stream.Name, User: c.ResumeUser})
+		}
+	}
+	return list
+}
+
+// GroupFilter says that consumers of one name, in a group or not, have a certain filter, or none.
+type GroupFilter struct {
+	VHost      string `json:"vhost"`
+	Stream     string `json:"stream"` // or the super stream
+	Group      string `json:"group"`
+	Digest     uint32 `json:"digest,omitempty"`   // see cursor.Filter.Digest
+	Mistaken   bool   `json:"mistaken,omitempty"` // see cursor.Filter.Mistaken
+	LacksField bool   `json:"lacks_field,omitempty"`
+	Ungrouped  int    `json:"ungrouped,omitempty"` // how many of these consumers share an offset outside a group
+}
+
+// GroupFilters lists the distinct filters of this node's named consumers.
+func (b *Broker) GroupFilters() []GroupFilter {
+	distinct := map[GroupFilter]int{} // the values become Ungrouped
+	for c := range b.namedConsumers() {
+		if unnamed := c.implied && c.ownClient; unnamed || c.Cancelled { // that client sends its name if it has one
+			continue
+		}
+		f := GroupFilter{
+			VHost: c.Stream.VHost, Stream: cmp.Or(c.superStream, c.Stream.Name), Group: c.Name,
+			Digest: c.Filter.Digest(), Mistaken: c.Filter.Mistaken(), LacksField: c.Filter.LacksField(),
+		}
+		ungrouped := 0
+		switch {
+		case c.member:
+		case c.untracked: // it shares nothing with the others of its name
+			f.Digest = 0
+		case c.superStream == "":
+			ungrouped = 1
+		}
+		distinct[f] += ungrouped
+	}
+	filteredFirst := slices.SortedFunc(maps.Keys(distinct), func(x, y GroupFilter) int { return cmp.Compare(y.Digest, x.Digest) })
+	for i, filter := range filteredFirst {
+		filteredFirst[i].Ungrouped = distinct[filter]
+	}
+	return filteredFirst[:min(len(filteredFirst), listedMax)]
+}
