@@ -27,15 +27,17 @@ const (
 	propertyChunkSelector = "chunk_selector"
 )
 
-// coalesces reports whether a subscription may get several chunks in one frame. By default it must ask,
-// because several of RabbitMQ's clients drop the rest of a frame after an exception or at a rebalance.
-func coalesces(setting string, view *catalog.State, properties wire.Properties) bool {
+// coalesces reports whether a subscription may get several chunks in one frame. By default it must ask or
+// come from Millrace's own client, because several of RabbitMQ's clients drop the rest of a frame after an exception or
+// at a rebalance.
+func coalesces(setting string, view *catalog.State, properties wire.Properties, ownClient bool) bool {
 	wanted, _ := properties.Get(wire.PropertyCoalesce)
 	if _, copies := properties.Get(propertyChunkSelector); copies || wanted == "false" {
 		return false
 	}
 	if setting == "auto" {
-		return wanted == "true" && view.Founded() >= catalog.Release05
+		asks := wanted == "true" || ownClient // the client of release 0.5 sends no property
+		return asks && view.Founded() >= catalog.Release05
 	}
 	return setting == "on"
 }

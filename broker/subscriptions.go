@@ -152,7 +152,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	sub := &subscription{
 		id: q.SubscriptionID, use: use, relay: relay, properties: shownProperties(q.Properties),
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
-		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
+		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties, s.handshake.extended), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
 	}
 	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len()) + filter.Bytes()
 	sub.last.Store(-1)
