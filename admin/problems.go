@@ -70,6 +70,10 @@ type Health struct {
 	LatePublishers int      `json:"late_publishers,omitempty"`
 	Late           []string `json:"late,omitempty"`
 
+	// ShortStreams counts the streams that keep less than the node's definitions.file asks for. Short has some of them.
+	ShortStreams int      `json:"short_streams,omitempty"`
+	Short        []string `json:"short,omitempty"`
+
 	OAuthKeys    int    `json:"oauth_keys,omitempty"`    // the issuer's keys in use
 	OAuthFailure string `json:"oauth_failure,omitempty"` // why their last load failed
 
@@ -356,6 +360,12 @@ var nodeConditions = []condition[Health]{{
 		return because("it uses its previous keys, and could not start again", h.Keys.Unloadable)
 	},
 	remedy: "fix that file on NODE, which then loads it by itself",
+}, {
+	kind: "retention_below_file", level: LevelAdvice,
+	text: func(h *Health) string {
+		return because("streams keep less than definitions.file asks for", some(h.Short, h.ShortStreams))
+	},
+	remedy: "millrace import definitions FILE --dry-run shows which entries a start skips; correct them in the file of NODE, or lift the limit that the stream has instead",
 }, {
 	kind: "second_secret", level: LevelAdvice,
 	text: func(h *Health) string {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/internal/usertext"
@@ -31,6 +32,10 @@ const (
 	foundersTimeout  = 10 * time.Second
 	foundersEvery    = 20 * time.Millisecond
 	importAgainAfter = 5 * time.Second
+	// comparisonPauseFactor keeps the comparison of all streams with the file below 5 % of a core.
+	comparisonPauseFactor = 20
+	// shortfallsNamedMax bounds a health report, which every status request fetches from every node.
+	shortfallsNamedMax = 100
 )
 
 // readDefinitions returns nil if the settings name no file.
@@ -85,7 +90,34 @@ func (n *Node) importDefinitions(ctx context.Context) error {
 			}
 		})
 	}
+	n.watchRetention(file.WantedRetention())
 	return ctx.Err()
+}
+
+// watchRetention keeps Health informed of the streams that keep less than the file asks for.
+func (n *Node) watchRetention(wanted *definitions.WantedRetention) {
+	changed := make(chan struct{}, 1)
+	unsubscribe := n.cluster.Subscribe(func(changes []catalog.Change) {
+		if slices.ContainsFunc(changes, func(c catalog.Change) bool { return c.Kind == catalog.StreamChanged }) {
+			wait.Signal(changed)
+		}
+	})
+	compare := func() (pause time.Duration) {
+		began := time.Now()
+		n.shortfalls.Store(new(wanted.Shortfalls(n.cluster.View())))
+		return time.Since(began) * comparisonPauseFactor
+	}
+	pause := compare()
+	n.tasks.run(func(ctx context.Context) {
+		defer unsubscribe()
+		for wait.Sleep(ctx, pause) {
+			select {
+			case <-changed:
+				pause = compare()
+			case <-ctx.Done():
+			}
+		}
+	})
 }
 
 // awaitFounders keeps the first node of a new cluster from getting all leaders and the only replicas.
@@ -107,7 +139,8 @@ func (n *Node) awaitFounders(ctx context.Context) {
 
 // importAtStart logs each change at a level, and warns of each entry that is left out.
 func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.File, log hclog.Logger, level hclog.Level) error {
-	options := definitions.Options{Proves: password.NewProver().Proves}
+	ctx = actor.With(ctx, catalog.Actor{User: "(definitions.file)", Port: "file", Node: string(c.Node())})
+	options := definitions.Options{AtStart: true, Proves: password.NewProver().Proves}
 	view := c.View()
 	changes := 0
 	err := definitions.NewPlan(keepingAccess(file, view), view, options).Apply(ctx, c, func(e definitions.Entry) {

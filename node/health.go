@@ -45,6 +45,10 @@ func (n *Node) Health() admin.Health {
 	h.StoppedReplicas, h.Stopped = n.storage.stopped.List()
 	h.Damaged = n.storage.repairer.Known()
 	h.MissingFolders, h.Missing = n.storage.stopped.MissingFolders()
+	if list := n.shortfalls.Load(); list != nil {
+		h.ShortStreams = len(*list)
+		h.Short = (*list)[:min(len(*list), shortfallsNamedMax)]
+	}
 	if n.tokens != nil {
 		kept, err := n.tokens.Keys()
 		h.OAuthKeys = kept

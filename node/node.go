@@ -8,6 +8,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -38,6 +39,7 @@ type Node struct {
 	startup startup
 	// definitions is the content of definitions.file, until the start has imported it.
 	definitions *definitions.File
+	shortfalls  atomic.Pointer[[]string] // the streams that keep less than that file asks for
 
 	// The parts, in the order in which they open.
 	limits       limits

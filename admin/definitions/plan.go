@@ -68,6 +68,9 @@ type Options struct {
 	// ShortenRetention lets the file lower the limits of existing streams, which deletes messages.
 	// Without it, such policies and retention settings are skipped.
 	ShortenRetention bool
+	// AtStart applies those policies of a virtual host that shorten no retention, even if others would. Without
+	// it they are applied all or none, because somebody reads the report and can decide.
+	AtStart bool
 	// SourceStreams, if set, names the feed whose source has a stream. The import does not create such a
 	// stream, because its mirror needs the name.
 	SourceStreams func(vhost, name string) (feed string)

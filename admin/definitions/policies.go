@@ -79,7 +79,11 @@ func (p *Plan) policies(f *File) {
 	}
 	for _, vhost := range slices.Sorted(maps.Keys(byVHost)) {
 		list := p.usable(vhost, byVHost[vhost])
-		p.changePolicies(vhost, list)
+		if p.options.AtStart {
+			p.changePolicies(vhost, p.withoutShortening(vhost, list))
+		} else {
+			p.changePolicies(vhost, list)
+		}
 		p.lackingKeys(vhost, list)
 	}
 }
@@ -87,7 +91,7 @@ func (p *Plan) policies(f *File) {
 // usable compiles the policies of one virtual host, and skips those with an error. Such a policy might govern
 // any stream. So those of lower priority are skipped too: they could delete messages that RabbitMQ would keep.
 func (p *Plan) usable(vhost string, given []admin.Policy) (list []*catalog.Policy) {
-	slices.SortStableFunc(given, func(a, b admin.Policy) int { return catalog.Precedence(rankOf(&a), rankOf(&b)) })
+	slices.SortStableFunc(given, byPrecedence)
 	broken := map[bool]error{} // by Operator
 	for _, policy := range given {
 		e := Entry{Kind: rankOf(&policy).Kind(), VHost: vhost, Name: policy.Name}
@@ -106,8 +110,47 @@ func (p *Plan) usable(vhost string, given []admin.Policy) (list []*catalog.Polic
 	return list
 }
 
+func byPrecedence(a, b admin.Policy) int { return catalog.Precedence(rankOf(&a), rankOf(&b)) }
+
 func rankOf(p *admin.Policy) *catalog.Policy {
 	return &catalog.Policy{PolicyName: catalog.PolicyName{Name: p.Name, Operator: p.Operator}, Priority: p.Priority}
+}
+
+// withoutShortening returns the policies of a virtual host that shorten no stream's retention, and skips the
+// others. It also skips those of a lower priority than a skipped one: a short default must not capture a new
+// stream that the skipped policy was meant for. The list must be in the order of catalog.Precedence.
+func (p *Plan) withoutShortening(vhost string, list []*catalog.Policy) (kept []*catalog.Policy) {
+	existing := p.state.PoliciesOf(vhost)
+	refusal := func(policies ...*catalog.Policy) error {
+		command := &catalog.ChangePolicies{VHost: vhost}
+		for _, policy := range policies {
+			command.Set = append(command.Set, *policy)
+		}
+		_, result, _ := p.state.Do(catalog.Command{Body: command})
+		return result.Err()
+	}
+	if !errors.Is(refusal(list...), catalog.ErrShortens) {
+		return list
+	}
+	var skipped []*catalog.Policy
+	for _, policy := range list {
+		if slices.ContainsFunc(existing, policy.Same) {
+			kept = append(kept, policy)
+			continue
+		}
+		var reason string
+		if at := slices.IndexFunc(skipped, func(s *catalog.Policy) bool { return s.Operator == policy.Operator && s.Priority > policy.Priority }); at >= 0 {
+			reason = fmt.Sprintf("%s %q comes before it and is skipped", policy.Kind(), skipped[at].Name)
+		} else if err := refusal(append(slices.Clip(kept), policy)...); errors.Is(err, catalog.ErrShortens) {
+			reason = err.Error() + allowShortening
+		} else {
+			kept = append(kept, policy)
+			continue
+		}
+		skipped = append(skipped, policy)
+		p.note(Entry{Kind: policy.Kind(), VHost: vhost, Name: policy.Name}, Skipped, reason)
+	}
+	return kept
 }
 
 // changePolicies plans one command for all new and changed policies of a virtual host.
