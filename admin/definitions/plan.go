@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -71,6 +72,10 @@ type Options struct {
 	// AtStart applies those policies of a virtual host that shorten no retention, even if others would. Without
 	// it they are applied all or none, because somebody reads the report and can decide.
 	AtStart bool
+	// DryRun saves the memory of the commands. Such a plan can't be applied.
+	DryRun bool
+	// Abandoned, if set and closed, makes NewPlan skip the remaining entries.
+	Abandoned <-chan struct{}
 	// SourceStreams, if set, names the feed whose source has a stream. The import does not create such a
 	// stream, because its mirror needs the name.
 	SourceStreams func(vhost, name string) (feed string)
@@ -174,13 +179,20 @@ func (p *Plan) change(e Entry, outcome Outcome, body catalog.Body) bool {
 
 // try plans one command that covers the given number of entries, unless the catalog would refuse it.
 func (p *Plan) try(body catalog.Body, entries int) error {
+	select {
+	case <-p.options.Abandoned:
+		return context.Canceled
+	default:
+	}
 	command := catalog.Command{Body: body}
 	next, result, _ := p.state.Do(command)
 	if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
 		return err
 	}
 	p.state = next
-	p.steps = append(p.steps, step{len(p.Report.Entries), entries, body})
+	if !p.options.DryRun {
+		p.steps = append(p.steps, step{len(p.Report.Entries), entries, body})
+	}
 	return nil
 }
 

@@ -134,3 +134,12 @@ func FuzzPlan(f *testing.F) {
 		}
 	})
 }
+
+func TestPlan_stopsWhenItIsAbandoned(t *testing.T) {
+	gone := make(chan struct{})
+	close(gone)
+	p, report := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.6.0"), Options{Abandoned: gone})
+	if p.state.StreamCount() > 0 {
+		t.Errorf("it has gone on:\n%s", report)
+	}
+}

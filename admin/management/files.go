@@ -20,8 +20,9 @@ type files struct {
 	proves func(hash string, password []byte) bool
 }
 
-// fileWeight is the memory that a definitions file needs, as a multiple of its size.
-const fileWeight = 8
+// fileWeight is the memory that a definitions file needs, as a multiple of its size. Most of it is the
+// plan's copy of the catalog: a stream takes 80 bytes in the file, and 2.5 kB there.
+const fileWeight = 32
 
 var errDryRunInFile = errors.New("dry_run belongs into the query of POST /api/v1/definitions, not into a large file or a form")
 
@@ -88,12 +89,14 @@ func (f files) run(r *admin.Request, options definitions.Options) (*definitions.
 	_, options.Password, _ = r.BasicAuth()
 	options.User = r.User
 	options.Proves = f.proves
+	options.DryRun = r.DryRun
+	options.Abandoned = r.Context().Done()
 	if f.SourceStreams != nil && len(file.Queues) > 0 && !options.AccessOnly {
 		options.SourceStreams = f.SourceStreams(r.Context())
 	}
 	plan := definitions.NewPlan(file, f.Cluster.View(), options)
-	if r.DryRun {
-		return &plan.Report, nil
+	if err := r.Context().Err(); err != nil || r.DryRun {
+		return &plan.Report, err
 	}
 	return &plan.Report, plan.Apply(r.Context(), f.Cluster, func(definitions.Entry) {})
 }
