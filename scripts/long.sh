@@ -110,6 +110,7 @@ step torture-upgrade-0.2 make torture SEED=16 OLD=0.2
 step torture-upgrade-0.3 make torture SEED=18 OLD=0.3
 step torture-upgrade-0.4 make torture SEED=19 OLD=0.4
 step torture-upgrade-0.5 make torture SEED=20 OLD=0.5
+step torture-upgrade-0.6 make torture SEED=27 OLD=0.6
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1

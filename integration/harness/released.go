@@ -25,7 +25,8 @@ var (
 	Release03 = newRelease("0.3", "e69d44f7")
 	Release04 = newRelease("0.4", "5b032507")
 	Release05 = newRelease("0.5", "964005c8")
-	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05}
+	Release06 = newRelease("0.6", "e13fa8ea")
+	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06}
 )
 
 // LastRelease is the newest of the releases.
