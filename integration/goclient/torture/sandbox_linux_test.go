@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/goclient/torture/operator"
 	"github.com/millrace/millrace/integration/goclient/torture/pipeline"
 	"github.com/millrace/millrace/integration/goclient/torture/workload"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 )
 
 const (

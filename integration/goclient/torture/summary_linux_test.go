@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/check"
+	"github.com/millrace/millrace/integration/check"
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/goclient/torture/report"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // judge checks the history in a folder, writes the report, and prints a summary. It returns an error

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/goclient/torture/operator"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/internal/nettest"
 )
 

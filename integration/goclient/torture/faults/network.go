@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // network carries the traffic between nodes: harness.Wires with root, and harness.Network without.

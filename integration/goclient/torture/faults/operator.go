@@ -8,9 +8,9 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/goclient/torture/operator"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // Employ lets an operator of the given streams work during Run.

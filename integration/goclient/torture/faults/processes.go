@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // launch starts nodes without waiting, because they may need others to become ready.

@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // members is the operator's work on the nodes.

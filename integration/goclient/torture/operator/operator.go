@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // sturdy is the number of replicas with which a stream survives the loss of a disk.

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/integration/rig"
 )
 

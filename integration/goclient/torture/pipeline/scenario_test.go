@@ -7,9 +7,9 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/goclient/torture/check"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/check"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/integration/rig"
 )
 

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // neighbours is the number of operations that are shown on each side of a finding.

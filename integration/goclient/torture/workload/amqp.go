@@ -9,7 +9,7 @@ import (
 
 	amqp "github.com/rabbitmq/amqp091-go"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // These clients speak AMQP 0-9-1 through RabbitMQ's Go client for that protocol. They know nothing

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // watchLeaders samples all nodes once a second. A node that hangs does not delay the others.

@@ -7,7 +7,7 @@ import (
 	"os/exec"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // These clients use RabbitMQ's Go client through library.go. They reconnect by themselves, because

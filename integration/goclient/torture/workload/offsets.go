@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 	"github.com/millrace/millrace/wire"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/bucket/layout"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // WatchParts records each part in the bucket's folder. The sweep leaves every part there for longer than a pause.

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/goclient/torture/history"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // NodeArgs are the settings that the nodes need. They make handovers, retention and compaction

@@ -5,7 +5,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // rejoinWithin is how long a repaired node may take to learn what it has missed.

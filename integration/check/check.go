@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 const (
@@ -69,18 +69,29 @@ var ofOperator = []string{"V28", "V29", "V31"}
 // ofPipeline is the checker that a run without the pipeline leaves out.
 const ofPipeline = "V32"
 
-// All runs every checker.
-func All(h *history.History) (verdicts []history.CheckResult) {
+// All runs every checker that applies to the run.
+func All(h *history.History) []history.CheckResult {
+	return run(h, func(checker string) bool {
+		if slices.Contains(ofOperator, checker) {
+			return h.Run.Operator
+		}
+		return checker != ofPipeline || h.Run.Pipeline
+	})
+}
+
+// Only runs the named checkers, such as V1.
+func Only(h *history.History, names ...string) []history.CheckResult {
+	return run(h, func(checker string) bool { return slices.Contains(names, checker) })
+}
+
+func run(h *history.History, wanted func(checker string) bool) (verdicts []history.CheckResult) {
 	var streams []*stream
 	for _, s := range h.Streams {
 		streams = append(streams, indexStream(h, s))
 	}
 	for i, c := range checkers {
 		v := &resultBuilder{CheckResult: history.CheckResult{Checker: fmt.Sprint("V", i+1), Claim: c.claim, Unit: c.unit}}
-		if !h.Run.Operator && slices.Contains(ofOperator, v.Checker) {
-			continue
-		}
-		if !h.Run.Pipeline && v.Checker == ofPipeline {
+		if !wanted(v.Checker) {
 			continue
 		}
 		if c.whole != nil {

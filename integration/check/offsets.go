@@ -7,7 +7,7 @@ import (
 	"sort"
 	"time"
 
-	"github.com/millrace/millrace/integration/goclient/torture/history"
+	"github.com/millrace/millrace/integration/history"
 )
 
 // A stored offset is a linearizable register while the stream keeps its leader. A change of the
