@@ -43,6 +43,8 @@ type Config struct {
 	Timeout time.Duration
 	// TLS, if set, secures the connection.
 	TLS *tls.Config
+	// Dial, if set, opens the connections, for example through a proxy. TLS runs on top of them.
+	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// External logs in as the user named in the TLS client certificate. User and Password are
 	// ignored.
 	External bool
@@ -91,17 +93,24 @@ type Server struct {
 
 // dialRaw connects as the config says, TLS included.
 func dialRaw(ctx context.Context, cfg Config) (*Raw, error) {
-	raw, err := DialRaw(ctx, cfg.Addr)
-	if err != nil || cfg.TLS == nil {
-		return raw, err
+	dial := cfg.Dial
+	if dial == nil {
+		dial = dialContext
+	}
+	plain, err := dial(ctx, "tcp", cfg.Addr)
+	if err != nil {
+		return nil, err
+	}
+	if cfg.TLS == nil {
+		return NewRaw(plain), nil
 	}
 	settings := cfg.TLS.Clone()
 	if settings.ServerName == "" {
 		settings.ServerName, _, _ = net.SplitHostPort(cfg.Addr)
 	}
-	conn := tls.Client(raw.conn, settings)
+	conn := tls.Client(plain, settings)
 	if err := conn.HandshakeContext(ctx); err != nil {
-		raw.Close()
+		plain.Close()
 		return nil, err
 	}
 	return NewRaw(conn), nil
