@@ -17,7 +17,7 @@ func TestServeHTTP_boundsHeaders(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
+	n := newNode(new(systemSockets), config.Dev(), "test", hclog.NewNullLogger())
 	n.http.serve(admission.NewHTTPGuard(16, admission.NewBudget(1<<20)), http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}), []net.Listener{l})
 	t.Cleanup(func() {
 		n.http.servers[0].Close()

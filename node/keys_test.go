@@ -37,8 +37,8 @@ func TestCheckFiles_comparesTheCertificateWithTheCluster(t *testing.T) {
 
 func TestRemoteTLSHost(t *testing.T) {
 	hostName, _ := os.Hostname()
-	local := []*reservedPort{{addr: &net.TCPAddr{IP: net.IPv6loopback}}}
-	open := []*reservedPort{{addr: &net.TCPAddr{IP: net.IPv6zero}}}
+	local := []ReservedPort{&reservedPort{addr: &net.TCPAddr{IP: net.IPv6loopback}}}
+	open := []ReservedPort{&reservedPort{addr: &net.TCPAddr{IP: net.IPv6zero}}}
 	for name, row := range map[string]struct {
 		ports           portSet
 		certified, want string

@@ -25,9 +25,10 @@ import (
 // network is the port between nodes. Replicas, the metadata, the broker and the HTTP API
 // share it. It implements cluster.Network here, and link.Handler in handler.go.
 type network struct {
-	config *config.Config
-	tasks  *tasks
-	log    hclog.Logger
+	sockets Sockets
+	config  *config.Config
+	tasks   *tasks
+	log     hclog.Logger
 
 	transport transport // for replicas' frames
 	requests  requests
@@ -46,8 +47,8 @@ type network struct {
 	links   *link.Links
 }
 
-func newNetwork(c *config.Config, tasks *tasks, log hclog.Logger) *network {
-	return &network{config: c, tasks: tasks, log: log, requests: requests{tasks: tasks}}
+func newNetwork(sockets Sockets, c *config.Config, tasks *tasks, log hclog.Logger) *network {
+	return &network{sockets: sockets, config: c, tasks: tasks, log: log, requests: requests{tasks: tasks}}
 }
 
 // listen opens the port, if the node is configured for a cluster.
@@ -56,7 +57,7 @@ func (n *network) listen(context.Context) error {
 	if n.keys == nil {
 		return nil
 	}
-	l, err := net.Listen("tcp", n.config.NodeAddr)
+	l, err := n.sockets.Listen("tcp", n.config.NodeAddr)
 	if err != nil {
 		return err
 	}
@@ -67,7 +68,7 @@ func (n *network) listen(context.Context) error {
 	}
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
-		Listener: l, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
+		Listener: l, Dial: n.sockets.DialContext, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
 		Address: n.addressOf, Member: n.member, ServeOneShot: n.serveOneShot,
 		Refused: func(from net.Addr, err error) {
 			if links := n.transport.opened(); links == nil || !links.Suspended() { // a withdrawn node refuses on purpose
@@ -93,6 +94,7 @@ func (n *network) configure(c *cluster.Config) (err error) {
 		return nil
 	}
 	c.Network = n
+	c.Gossip.Network = n.sockets.Gossip()
 	c.Endpoints.Node = n.address
 	c.Gossip.Renew = n.keys.Secrets
 	if c.Gossip.Secrets, err = n.keys.Secrets(); err != nil {

@@ -31,6 +31,7 @@ import (
 
 // Node is a running node. Start creates one.
 type Node struct {
+	sockets Sockets
 	config  config.Config
 	version string
 	log     hclog.Logger
@@ -63,11 +64,11 @@ type Node struct {
 	stopping     *stopPreparer
 }
 
-func newNode(c config.Config, version string, log hclog.Logger) *Node {
-	n := &Node{config: c, version: version, log: log, started: time.Now(), tasks: newTasks(log)}
+func newNode(sockets Sockets, c config.Config, version string, log hclog.Logger) *Node {
+	n := &Node{sockets: sockets, config: c, version: version, log: log, started: time.Now(), tasks: newTasks(log)}
 	n.inspector.opened = make(chan struct{})
 	n.http = httpServers{tasks: n.tasks, log: log.Named("http")}
-	n.network = newNetwork(&n.config, n.tasks, log.Named("link"))
+	n.network = newNetwork(sockets, &n.config, n.tasks, log.Named("link"))
 	n.clocks = newClocks(n.network, &n.metadata, n.tasks, log)
 	n.storage = &storage{config: &n.config, log: log, metadata: &n.metadata, repairer: hosting.NewRepairer(), giveUp: n.leave}
 	return n
@@ -76,7 +77,12 @@ func newNode(c config.Config, version string, log hclog.Logger) *Node {
 // Start returns a node that serves clients. Cancelling ctx aborts the start, but doesn't
 // stop a node that has started.
 func Start(ctx context.Context, c config.Config, version string, log hclog.Logger) (*Node, error) {
-	n := newNode(c, version, log)
+	return StartOn(ctx, new(systemSockets), c, version, log)
+}
+
+// StartOn is Start on a given network.
+func StartOn(ctx context.Context, sockets Sockets, c config.Config, version string, log hclog.Logger) (*Node, error) {
+	n := newNode(sockets, c, version, log)
 	for _, step := range []func(context.Context) error{
 		n.chooseDataDir, n.inspectContainer, n.setLimits, n.loadCertificates, n.followIssuer, n.loadDefinitions, n.openBucket, n.takePorts, n.serveHealth, n.openStorage, n.network.listen,
 		n.openCluster, n.openBroker, n.serveOperators, n.importDefinitions, n.serveClients,
@@ -110,7 +116,7 @@ func (n *Node) loadCertificates(context.Context) (err error) {
 // takePorts reserves the node's ports. It runs before anything is written, because a busy port is the most
 // common reason for a failed start. It also completes the node's name and advertised addresses.
 func (n *Node) takePorts(context.Context) (err error) {
-	if n.ports, err = takePorts(n.config); err != nil {
+	if n.ports, err = takePorts(n.sockets, n.config); err != nil {
 		return err
 	}
 	if n.config.NodeName == "" {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"cmp"
-	"context"
 	"crypto/x509"
 	"fmt"
 	"net"
@@ -26,29 +25,26 @@ type port interface {
 // portSet holds a node's ports. A service has one port for each address of its host. The stream and
 // AMQP ports are only reserved until the node can serve clients.
 type portSet struct {
-	Stream, StreamTLS, AMQP, AMQPTLS []*reservedPort
+	Stream, StreamTLS, AMQP, AMQPTLS []ReservedPort
 	HTTP, HTTPTLS, Management        []net.Listener
 }
 
 // takePorts takes all configured ports, or none.
-func takePorts(c config.Config) (l portSet, err error) {
+func takePorts(sockets Sockets, c config.Config) (l portSet, err error) {
 	streamTLS := c.StreamTLSAddr
 	if c.TLSCert == "" {
 		streamTLS = "" // the setting has a default even without a certificate
 	}
-	listen := func(network, addr string) (net.Listener, error) {
-		return new(net.ListenConfig).Listen(context.Background(), network, addr)
-	}
-	l.Stream, err = takePort(c.StreamAddr, reservePort, err)
-	l.StreamTLS, err = takePort(streamTLS, reservePort, err)
-	l.HTTPTLS, err = takePort(c.HTTPTLSAddr, listen, err)
-	l.HTTP, err = takePort(c.HTTPAddr, listen, err)
-	l.Management, err = takePort(c.ManagementAddr, listen, err)
-	l.AMQPTLS, err = takePort(c.AMQPTLSAddr, reservePort, err)
+	l.Stream, err = takePort(c.StreamAddr, sockets.Reserve, err)
+	l.StreamTLS, err = takePort(streamTLS, sockets.Reserve, err)
+	l.HTTPTLS, err = takePort(c.HTTPTLSAddr, sockets.Listen, err)
+	l.HTTP, err = takePort(c.HTTPAddr, sockets.Listen, err)
+	l.Management, err = takePort(c.ManagementAddr, sockets.Listen, err)
+	l.AMQPTLS, err = takePort(c.AMQPTLSAddr, sockets.Reserve, err)
 	if c.AMQPIfFree {
-		l.AMQP, _ = takePort(c.AMQPAddr, reservePort, err) // last, so that it takes no port from another service
+		l.AMQP, _ = takePort(c.AMQPAddr, sockets.Reserve, err) // last, so that it takes no port from another service
 	} else {
-		l.AMQP, err = takePort(c.AMQPAddr, reservePort, err)
+		l.AMQP, err = takePort(c.AMQPAddr, sockets.Reserve, err)
 	}
 	if err != nil {
 		l.Close()
@@ -88,7 +84,7 @@ func takePort[P port](addr string, open func(network, addr string) (P, error), f
 }
 
 // openPort starts listening on reserved ports.
-func openPort(ports []*reservedPort) ([]net.Listener, error) {
+func openPort(ports []ReservedPort) ([]net.Listener, error) {
 	var list []net.Listener
 	for _, p := range ports {
 		l, err := p.Listen()

@@ -18,7 +18,7 @@ func listenOn(t *testing.T, stream string) portSet {
 	c.StreamAddr = stream
 	c.HTTPAddr = "localhost:0"
 	c.ManagementAddr = ""
-	l, err := takePorts(c)
+	l, err := takePorts(new(systemSockets), c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestListen_takenPortEndsAll(t *testing.T) {
 		c.HTTPAddr = "localhost:0"
 		c.ManagementAddr = ""
 		c.StreamAddr = addr
-		l, err := takePorts(c)
+		l, err := takePorts(new(systemSockets), c)
 		if err == nil {
 			l.Close()
 		}

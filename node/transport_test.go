@@ -85,7 +85,7 @@ func newLinkedNodes(t *testing.T) *linkedNodes {
 }
 
 func (c *linkedNodes) start(id protocol.NodeID, l net.Listener, address func(protocol.NodeID) (string, error)) *bench {
-	n := newNode(config.Dev(), "test", hclog.NewNullLogger())
+	n := newNode(new(systemSockets), config.Dev(), "test", hclog.NewNullLogger())
 	n.config.DataDir = filepath.Join(c.t.TempDir(), "data")
 	n.config.NodeName = string(id)
 	b := &bench{Node: n}
