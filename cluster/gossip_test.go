@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/gossip"
+	"github.com/millrace/millrace/cluster/gossip/gossiptest"
 	"github.com/millrace/millrace/internal/nettest"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -33,7 +34,7 @@ func (w *testbed) gossipingWith(change func(*site), names ...protocol.NodeID) []
 	for i, name := range names {
 		s := w.site(name)
 		s.gossipConfig = gossip.Config{
-			Network: gossipNetwork{&w.network}, Addr: "127.0.0.1:0", Host: "127.0.0.1", Secrets: [][]byte{bytes.Repeat([]byte{1}, 32)},
+			Network: gossiptest.Network{Ports: &w.network}, Addr: "127.0.0.1:0", Host: "127.0.0.1", Secrets: [][]byte{bytes.Repeat([]byte{1}, 32)},
 			JoinEvery: 50 * time.Millisecond, PingEvery: 200 * time.Millisecond,
 		}
 		change(s)
