@@ -1,0 +1,276 @@
+package membership
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/raftstore"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// A startCase is the start of node "m", whose disk is "mine". Each node's address is its name.
+type startCase struct {
+	name string
+
+	id         identity.Identity
+	book       []string // the other members in its address book
+	voters     []string // in its raft store
+	streams    int
+	generation uint64
+	accepts    bool // the operator has created AcceptFile
+	joins      Joins
+	offline    bool // it has no Network
+
+	neighbours []fakeNode
+	calls      []question // arrive after a second
+
+	want  string // founds, joins, joins anew, returns, waits or stops
+	text  string // a part of the reason to wait or stop
+	after time.Duration
+}
+
+// fakeNode answers one-shot RPCs.
+type fakeNode struct {
+	response
+	pledges   bool
+	refusal   error // of a join or a mark
+	goesAfter time.Duration
+}
+
+var (
+	emptyDisk = identity.Identity{Joining: true}
+	firstDisk = identity.Identity{Cluster: "own", Founding: true}
+	soleDisk  = identity.Identity{Cluster: "c", Since: 5}
+	usedDisk  = identity.Identity{Cluster: "c", Since: 5, Together: true}
+)
+
+func emptyNeighbour(name string) fakeNode {
+	return fakeNode{response: response{Me: introduction{Node: protocol.NodeID(name), Disk: name, Boot: name, Address: name, Outdated: true}}, pledges: true}
+}
+
+// startingMember knows node m by its present disk.
+func startingMember(name string) fakeNode {
+	n := emptyNeighbour(name)
+	n.pledges = false
+	n.Me.Cluster = "c"
+	n.Me.Outdated = false
+	n.You = identity.Peer{Disk: "mine", Version: 5}
+	return n
+}
+
+func member(name string) fakeNode {
+	return startingMember(name).with(func(n *fakeNode) { n.Me.Member = true })
+}
+
+func (n fakeNode) with(change func(*fakeNode)) fakeNode {
+	change(&n)
+	return n
+}
+
+func remembers(number uint64) func(*fakeNode) {
+	return func(n *fakeNode) { n.YourGeneration = identity.Generation{Disk: "mine", Number: number} }
+}
+
+func fails(err error) func(*fakeNode) {
+	return func(n *fakeNode) { n.Failure = new(metaraft.FailureOf(err)) }
+}
+
+func knowsNewerDisk(n *fakeNode) { n.You = identity.Peer{Disk: "newer", Version: 9} }
+
+func joinList(expect int, addresses ...string) Joins {
+	return Joins{Addresses: addresses, Expect: expect}
+}
+
+var startCases = []startCase{
+	{name: "a new node without a network", id: firstDisk, offline: true, want: "founds"},
+	{name: "a single node without a network", id: soleDisk, offline: true, want: "returns"},
+	{name: "one of several without a network", id: usedDisk, offline: true, want: "stops", text: "no way to talk"},
+
+	{name: "a first node that nobody calls", id: firstDisk, want: "founds", after: founderListens},
+	{name: "a first node that a member misses", id: firstDisk, want: "joins anew",
+		calls: []question{{Ask: askHello, Me: member("a").Me, Missed: "m"}}, neighbours: []fakeNode{member("a")}},
+	{name: "a first node that a new node calls", id: firstDisk, want: "founds", after: founderListens,
+		calls: []question{{Ask: askHello, Me: emptyNeighbour("a").Me}}, neighbours: []fakeNode{emptyNeighbour("a")}},
+
+	{name: "a new node beside a member", id: emptyDisk, joins: joinList(3, "a", "b"), neighbours: []fakeNode{member("b")}, want: "joins"},
+	{name: "a new node that nobody answers", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "a: refused"},
+	{name: "a new node beside a member without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "does not take this node in yet",
+		neighbours: []fakeNode{member("a").with(func(n *fakeNode) { n.refusal = metaraft.ErrUnavailable })}},
+	{name: "a new node with the name of a running one", id: emptyDisk, joins: joinList(1, "a"), want: "stops", text: "another node of this name",
+		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrTwin))}},
+	{name: "a node that was removed while it joined", id: identity.Identity{Joining: true, Cluster: "c"}, joins: joinList(1, "a"), want: "stops", text: "removed",
+		neighbours: []fakeNode{member("a").with(func(n *fakeNode) { n.refusal = metaraft.ErrRemoved })}},
+	{name: "a joining node that finds only another cluster", id: identity.Identity{Joining: true, Cluster: "d"}, joins: joinList(1, "a"), want: "stops", text: "another cluster",
+		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrOtherCluster))}},
+	{name: "a joining node beside new nodes", id: identity.Identity{Joining: true, Cluster: "c"}, joins: joinList(3, "x", "y"), want: "waits",
+		neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}},
+
+	{name: "the first of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
+	{name: "three of five listed hosts", id: emptyDisk, joins: joinList(3, "a", "b", "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
+	{name: "two of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "2 of 3 expected nodes are here (m, x)"},
+	{name: "the second of three new nodes", id: emptyDisk, joins: joinList(3, "a", "x"), neighbours: []fakeNode{emptyNeighbour("a"), emptyNeighbour("x")}, want: "waits", text: "waiting for a to found"},
+	{name: "a later node has the administrator", id: emptyDisk, joins: joinList(2, "x"), want: "waits", text: "waiting for x to found",
+		neighbours: []fakeNode{emptyNeighbour("x").with(func(n *fakeNode) { n.Me.Administrator = true })}},
+	{name: "a founder without enough pledges", id: emptyDisk, joins: joinList(3, "x", "y"), want: "waits", text: "2 of 3 expected nodes agree",
+		neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y").with(func(n *fakeNode) { n.pledges = false })}},
+	{name: "a founder that meets an earlier one", id: pledgedTo("m", "mine"), joins: joinList(2, "a"), want: "waits", text: "waiting for a to found",
+		neighbours: []fakeNode{emptyNeighbour("a").with(func(n *fakeNode) { n.Me.Pledge = n.Me.support() })}},
+	{name: "a supporter whose founder is away", id: pledgedTo("z", "z"), joins: joinList(2, "x", "z"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "waiting for z to found"},
+	{name: "a supporter whose founder was emptied", id: pledgedTo("z", "former"), joins: joinList(2, "z"), neighbours: []fakeNode{emptyNeighbour("z")}, want: "waits", text: "waiting for z to found"},
+	{name: "a supporter whose founder has given up", id: pledgedTo("z", "z"), joins: joinList(2, "z"), neighbours: []fakeNode{emptyNeighbour("z")}, want: "founds"},
+	{name: "streams without metadata", id: emptyDisk, streams: 2, joins: joinList(2, "x"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "has lost the metadata"},
+
+	{name: "a sole member", id: soleDisk, voters: []string{"m"}, want: "returns"},
+	{name: "a member with a majority", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{startingMember("a")}, want: "returns"},
+	{name: "a member without a majority", id: usedDisk, book: []string{"a", "b", "d", "e"}, neighbours: []fakeNode{startingMember("a")}, want: "waits", text: "missing: b, d, e"},
+	{name: "a quorum shortens the list of members", id: usedDisk, book: []string{"a", "b", "d", "e"}, want: "returns",
+		neighbours: []fakeNode{member("a").with(func(n *fakeNode) { n.Roster = roster{[]protocol.NodeID{"a", "b", "m"}, 9} })}},
+	{name: "another cluster has taken an address", id: usedDisk, book: []string{"a", "b"}, want: "returns",
+		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrOtherCluster)), member("b")}},
+	{name: "a member with a twin", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{member("a").with(fails(metaraft.ErrTwin))}, want: "stops", text: "another node of this name"},
+	{name: "a replaced disk", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{member("a").with(knowsNewerDisk), member("b").with(knowsNewerDisk)}, want: "joins anew"},
+
+	{name: "an old copy beside a quorum", id: usedDisk, book: []string{"a", "b"}, generation: 3, neighbours: []fakeNode{member("a").with(remembers(4))}, want: "returns"},
+	{name: "an old copy that makes a majority", id: usedDisk, book: []string{"a", "b"}, generation: 3, neighbours: []fakeNode{startingMember("a").with(remembers(4))},
+		want: "waits", text: "old copy, so it waits for the other nodes to form a quorum; missing: b"},
+	{name: "an old copy that the operator accepts", id: usedDisk, book: []string{"a", "b"}, generation: 3, accepts: true,
+		neighbours: []fakeNode{startingMember("a").with(remembers(4))}, want: "returns"},
+	{name: "the second of two old copies", id: usedDisk, book: []string{"a", "b"}, generation: 3, want: "returns", after: 2 * turnTimeout,
+		neighbours: []fakeNode{startingMember("a").with(func(n *fakeNode) { n.Me.Outdated = true }), startingMember("b").with(remembers(4))}},
+}
+
+func pledgedTo(founder protocol.NodeID, disk string) identity.Identity {
+	return identity.Identity{Joining: true, Pledge: identity.Pledge{Founder: founder, Disk: disk}}
+}
+
+// TestFindCluster lists what a starting node does, by its files, its settings and its neighbours' answers.
+func TestFindCluster(t *testing.T) {
+	for _, c := range startCases {
+		t.Run(c.name, func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				began := time.Now()
+				got, text := c.run(t, c.prepare(t))
+				if got != c.want || !strings.Contains(text, c.text) {
+					t.Errorf("the node %s (%s), want: %s (%s)", got, text, c.want, c.text)
+				}
+				prompt := c.after > 0 || len(c.calls) == 0 && got != "waits"
+				if took := time.Since(began); prompt && (took < c.after || took > c.after+time.Second/2) {
+					t.Errorf("it took %v, want %v", took, c.after)
+				}
+			})
+		})
+	}
+}
+
+func (c startCase) prepare(t *testing.T) *Local {
+	dir := t.TempDir()
+	id := c.id
+	id.Format = 1
+	id.Node = "m"
+	id.Disk = "mine"
+	always := func() error { return nil }
+	book, err := identity.OpenAddressBook(dir)
+	generations := identity.OpenGenerations(dir)
+	err = errors.Join(err, writeVoters(dir, c.voters), generations.Advance("mine", c.generation, 0, always))
+	if c.accepts {
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, AcceptFile), nil, 0o600))
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, node := range c.book {
+		book.Put(protocol.NodeID(node), identity.Peer{Address: node, Disk: node, Version: 1})
+	}
+	config := Config{
+		Dir: dir, Node: "m", Streams: c.streams, Endpoints: catalog.Endpoints{Node: "m"}, Joins: c.joins, Log: hclog.NewNullLogger(),
+		Identity: identity.NewStore(dir, id, always), Addresses: book, Generations: generations, Presence: identity.NewPresence(nil),
+		Raft: metaraft.New(t.Context(), metaraft.Config{Node: "m", Dir: dir, Log: hclog.NewNullLogger()}),
+	}
+	if !c.offline {
+		config.Network = fakeNetwork{nodes: c.neighbours, began: time.Now()}
+	}
+	l, _ := New(config)
+	return l
+}
+
+// writeVoters makes a raft store.
+func writeVoters(dir string, voters []string) error {
+	store, err := raftstore.Open(dir, hclog.NewNullLogger(), func(error) {})
+	if err != nil {
+		return err
+	}
+	var servers raft.Configuration
+	for _, voter := range voters {
+		servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(voter), Address: raft.ServerAddress(voter)})
+	}
+	if len(voters) > 0 {
+		err = store.Logs.StoreLog(&raft.Log{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(servers)})
+	}
+	return errors.Join(err, store.Close())
+}
+
+func (c startCase) run(t *testing.T, l *Local) (outcome, text string) {
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	l.Waiting = func(why string) { text = why }
+	defer time.AfterFunc(time.Second, func() {
+		for _, q := range c.calls {
+			l.ServeOneShot(ctx, q.Me.Node, metaraft.Encode(q))
+		}
+	}).Stop()
+	err := l.FindCluster(ctx)
+	switch id := l.Identity.Get(); {
+	case errors.Is(err, context.DeadlineExceeded):
+		return "waits", text
+	case err != nil:
+		return "stops", err.Error()
+	case id.Founding:
+		return "founds", ""
+	case id.Joining && id.Disk != "mine":
+		return "joins anew", ""
+	case id.Joining:
+		return "joins", ""
+	}
+	return "returns", ""
+}
+
+type fakeNetwork struct {
+	Network
+	nodes []fakeNode
+	began time.Time
+}
+
+func (fakeNetwork) Belong(string)              {}
+func (fakeNetwork) Certified() (string, error) { return "", nil }
+
+func (f fakeNetwork) OneShotRPC(_ context.Context, addr string, text []byte) ([]byte, error) {
+	var q question
+	if err := json.Unmarshal(text, &q); err != nil {
+		return nil, err
+	}
+	for _, n := range f.nodes {
+		if gone := n.goesAfter > 0 && time.Since(f.began) > n.goesAfter; n.Me.Address != addr || gone {
+			continue
+		}
+		n.Pledged = q.Ask == askPledge && n.pledges
+		if n.refusal != nil && q.Ask != askHello {
+			fails(n.refusal)(&n)
+		}
+		return metaraft.Encode(n.response), nil
+	}
+	return nil, errors.New("refused")
+}
