@@ -1690,6 +1690,8 @@ components:
               ungrouped: {type: integer, description: how many of these consumers are outside a group}
         late_publishers: {type: integer, description: 'publishers whose messages were dropped within the last hour, because their ids were out of order'}
         late: {type: array, items: {type: string}, description: some of them}
+        short_streams: {type: integer, description: streams that keep less than the node's definitions.file asks for}
+        short: {type: array, items: {type: string}, description: the first 100 of them}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}
         starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
