@@ -3,18 +3,20 @@ package sqlfilter
 import "slices"
 
 // A Review looks for the two usual mistakes in an expression. One is to compare a field with a value of another type.
-// The other is a string without quotes, which names a field that no message has. The zero value has seen no message.
+// The other is a string without quotes, which names a field that no message has. A field that the expression tests for NULL
+// is meant to be absent at times. The zero value has seen no message.
 type Review struct {
-	misread, fitted, present [fieldsMax]bool // by column
+	misread, fitted, present, optional [fieldsMax]bool // by column
 }
 
 // Add takes one more message into account, and reports whether a field has been misread in all comparisons so far.
 func (r *Review) Add(e *Expression, message []byte) (mistaken bool) {
 	row := make([]value, fieldsMax)
 	e.fields.read(message, row)
+	r.findOptional(e.root)
 	r.visit(e.root, row)
 	for column := range len(e.fields.columns) {
-		r.present[column] = r.present[column] || row[column].kind != kindNull
+		r.present[column] = r.present[column] || r.optional[column] || row[column].kind != kindNull
 	}
 	for column, misread := range r.misread {
 		if misread && !r.fitted[column] {
@@ -24,9 +26,18 @@ func (r *Review) Add(e *Expression, message []byte) (mistaken bool) {
 	return false
 }
 
-// LacksField reports whether the expression names a field that no message has had.
+// LacksField reports whether the expression needs a field that no message has had.
 func (r *Review) LacksField(e *Expression) bool {
 	return slices.Contains(r.present[:len(e.fields.columns)], false)
+}
+
+func (r *Review) findOptional(n *node) {
+	if n.operator == opIsNull && n.operands[0].operator == opField {
+		r.optional[n.operands[0].column] = true
+	}
+	for _, operand := range n.operands {
+		r.findOptional(operand)
+	}
 }
 
 func (r *Review) visit(n *node, row []value) {
@@ -58,7 +69,7 @@ func (r *Review) compare(side, other *node, row []value) {
 	for side.operator == opSubtract { // a word with a hyphen
 		side = side.operands[0]
 	}
-	if other.operator == opField && against.kind == kindBytes && side.operator == opField && row[side.column].kind == kindNull {
+	if other.operator == opField && against.kind == kindBytes && side.operator == opField && row[side.column].kind == kindNull && !r.optional[side.column] {
 		r.misread[side.column] = true
 	}
 }

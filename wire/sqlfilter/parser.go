@@ -30,12 +30,12 @@ func ParseValue(filterValue string) (*Expression, error) {
 	return Parse(text)
 }
 
-// Parse compiles an expression, which is given without Prefix. It refuses one that plainly matches no
-// message. Its errors are written for users.
+// Parse compiles an expression, which is given without Prefix. It refuses one whose types let it match
+// no message. Its errors are written for users.
 func Parse(text string) (*Expression, error) {
 	e, err := compile(text)
 	if err == nil && !e.root.results().has(kindTrue) {
-		return nil, fmt.Errorf("%w: it can never be true; check its types and each AND, and write a name with a hyphen as [order-id]", ErrInvalid)
+		return nil, fmt.Errorf("%w: it can never be true; check its types, and write a name with a hyphen as [order-id]", ErrInvalid)
 	}
 	return e, err
 }

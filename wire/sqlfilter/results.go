@@ -2,8 +2,8 @@ package sqlfilter
 
 import "slices"
 
-// This file finds expressions that can never be TRUE, by their types, their constants, and conditions
-// on one field that exclude each other. It may miss one, but never condemns one that a message could match.
+// This file finds expressions that can never be TRUE because of their types. It may miss one, but never condemns one
+// that a message could match. It does not judge values, because a program may well generate an empty range, or 1 = 0.
 
 // kinds is a set of kinds.
 type kinds uint8
@@ -26,7 +26,12 @@ var examples = []value{
 func (n *node) results() kinds {
 	switch {
 	case n.isConstant():
-		return 1 << n.eval(nil, &evaluation{}).kind
+		k := n.eval(nil, &evaluation{}).kind
+		quotedName := len(n.operands) > 0 && n.operands[0].eval(nil, &evaluation{}).kind == kindBytes // as in "region" = 'eu'
+		if booleans.has(k) && !quotedName {
+			return booleans
+		}
+		return 1 << k
 	case n.operator == opField:
 		return anything
 	case n.operator == opNow:
@@ -48,10 +53,6 @@ func (n *node) results() kinds {
 			return null
 		}
 		return null | numbers
-	case opAnd:
-		if exclude(n.operands[0], n.operands[1]) {
-			return null | 1<<kindFalse
-		}
 	}
 	return tryExamples(n.operator, left, right)
 }
@@ -72,42 +73,4 @@ func tryExamples(op operator, left, right kinds) (found kinds) {
 		}
 	}
 	return found
-}
-
-// exclude reports whether two conditions can't both be TRUE, such as x = 1 and x = 2.
-func exclude(a, b *node) bool {
-	switch {
-	case a.operator == opAnd:
-		return exclude(b, a.operands[0]) || exclude(b, a.operands[1])
-	case b.operator == opAnd:
-		return exclude(b, a)
-	case !a.comparesField() || !b.comparesField() || a.operands[0].column != b.operands[0].column:
-		return false
-	}
-	return a.rulesOut(b) || b.rulesOut(a)
-}
-
-// comparesField reports whether a node compares a field with a constant.
-func (n *node) comparesField() bool {
-	return n.operator >= opEqual && n.operator <= opAtLeast && n.operands[0].operator == opField && n.operands[1].isConstant()
-}
-
-// rulesOut takes two comparisons of one field. It reports whether n's constant fails the other one, and
-// so does every value that n allows.
-func (n *node) rulesOut(other *node) bool {
-	opposed := n.direction()*other.direction() < 0
-	result := compare(other.operator, n.operands[1].eval(nil, &evaluation{}), other.operands[1].eval(nil, &evaluation{}))
-	decides := n.operator == opEqual || opposed
-	return decides && result.kind != kindTrue
-}
-
-// direction is 1 for a lower bound, -1 for an upper bound, and otherwise 0.
-func (n *node) direction() int {
-	switch n.operator {
-	case opGreater, opAtLeast:
-		return 1
-	case opLess, opAtMost:
-		return -1
-	}
-	return 0
 }

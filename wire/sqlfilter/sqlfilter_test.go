@@ -224,7 +224,7 @@ func TestParse_errors(t *testing.T) {
 func TestParse_refusesWhatIsNeverTrue(t *testing.T) {
 	for _, text := range []string{
 		`order-id = 'a'`, `order-id IN ('a', 'b')`, `order-id LIKE 'a%'`, `order-id NOT LIKE 'a%'`, `paid AND order-id > 'a'`, `"region" = 'eu'`,
-		`FALSE`, `total + 1`, `paid > TRUE`, `a + 'b' = 1`, `UTC() > '2026'`, `a = 'eu' AND paid AND a = 'us'`, `a > 5 AND a < -3`, `a >= 5 AND a < 5`,
+		`total + 1`, `paid > TRUE`, `a + 'b' = 1`, `UTC() > '2026'`,
 	} {
 		if _, err := Parse(text); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v", text, err)
@@ -232,6 +232,32 @@ func TestParse_refusesWhatIsNeverTrue(t *testing.T) {
 		if _, err := Parse("paid OR " + text); err != nil {
 			t.Errorf("%s as an alternative: %v", text, err)
 		}
+	}
+}
+
+func TestParse_acceptsAnEmptySelection(t *testing.T) {
+	for _, text := range []string{`a >= 5 AND a < 5`, `a > 5 AND a < -3`, `a = 'eu' AND paid AND a = 'us'`, `paid AND 1 = 0`, `FALSE`} {
+		if _, err := Parse(text); err != nil {
+			t.Errorf("%s: %v", text, err)
+		}
+	}
+}
+
+func TestReview_expectsAFieldThatIsTestedForNullToBeAbsent(t *testing.T) {
+	for text, want := range map[string]bool{
+		`old_status <> status`:                            true,
+		`old_status IS NOT NULL AND old_status <> status`: false,
+		`status = old_status OR old_status IS NULL`:       false,
+		`status IS NOT NULL AND status = paid_up`:         true,
+	} {
+		var r Review
+		e := mustParse(t, text)
+		if mistaken := r.Add(e, withProperties("status", "new")); mistaken != want || r.LacksField(e) != want {
+			t.Errorf("%s: mistaken is %v, and lacks a field %v", text, mistaken, r.LacksField(e))
+		}
+	}
+	if !new(Review).Add(mustParse(t, `total IS NOT NULL AND total > 5`), withProperties("total", "7")) {
+		t.Error("a test for NULL hides a wrong type")
 	}
 }
 
