@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -14,10 +15,17 @@ import (
 
 var errHidden = errors.New("a stream would hide the super stream of the same name")
 
-// routesElsewhere reports whether a super stream exists, and has a partition with another name than its own.
+// routesElsewhere reports whether a super stream exists, and has a partition with another name than its own. Stream
+// clients can use any direct exchange as a super stream, and AMQP applications often name a queue after its exchange.
+// So an exchange counts only if it was declared as a super stream, or has a partition named NAME-….
 func routesElsewhere(view *catalog.State, vhost, name string) bool {
 	super, ok := view.SuperStream(vhost, name)
-	return ok && slices.ContainsFunc(super.Partitions, func(p catalog.Partition) bool { return p.Stream != name })
+	return ok && slices.ContainsFunc(super.Partitions, func(p catalog.Partition) bool {
+		if super.Traits == (catalog.Traits{}) {
+			return p.Stream != name
+		}
+		return strings.HasPrefix(p.Stream, name+"-")
+	})
 }
 
 func isHidden(view *catalog.State, vhost, name string) bool {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -11,10 +12,11 @@ import (
 // A stream hides a super stream of the same name: new publishers take the stream, and running consumers never
 // see their messages. Brokers allow such a pair, so this file keeps a Client from creating one.
 
-// checkStreamName refuses a new stream that would hide a super stream.
+// checkStreamName refuses a new stream that would hide a super stream. The protocol shows every direct exchange as
+// one, so only a partition named NAME-… counts.
 func checkStreamName(ctx context.Context, conn *Conn, name string) error {
 	partitions, err := conn.Partitions(ctx, name)
-	if !slices.ContainsFunc(partitions, func(partition string) bool { return partition != name }) {
+	if !slices.ContainsFunc(partitions, func(partition string) bool { return strings.HasPrefix(partition, name+"-") }) {
 		return outageOnly(err)
 	}
 	if _, err := conn.topology(ctx, name); Code(err) != wire.CodeStreamDoesNotExist {

@@ -3,8 +3,10 @@
 package streams
 
 import (
+	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -36,4 +38,25 @@ func TestDeclare_hidesNoSuperStream(t *testing.T) {
 	remedy := rig.AwaitProblem(t, n, "super_stream_hidden")
 	remedy.Run("stream delete sales-0 --yes", "")
 	remedy.Ends()
+}
+
+// AMQP applications often name a queue after its exchange, and every direct exchange looks like a super stream.
+func TestDeclare_underADirectExchangesName(t *testing.T) {
+	t.Parallel()
+	n, ctx := harness.Start(t), t.Context()
+	c, err := client.Open(ctx, client.Config{Addr: n.Stream}, client.Options{})
+	harness.Must(t, err)
+	defer c.Close()
+	harness.Must(t, c.DeclareStream(ctx, "audit", nil))
+	for _, name := range []string{"orders", "payments"} {
+		harness.Must(t, n.Request("PUT", n.Management+"/api/exchanges/%2F/"+name, map[string]any{"type": "direct", "durable": true}).Failure())
+		harness.Must(t, n.Request("POST", n.Management+"/api/bindings/%2F/e/"+name+"/q/audit", map[string]any{"routing_key": "all"}).Failure())
+	}
+	harness.Must(t, c.DeclareStream(ctx, "orders", nil))
+	for _, line := range []string{"stream create payments", "stream delete orders --yes", "stream undelete orders"} {
+		rig.WantCommand(t, n, line, 0, "")
+	}
+	if advice := rig.GetJSON[admin.Cluster](t, n, "/api/v1/cluster").Advice; slices.ContainsFunc(advice, func(p admin.Problem) bool { return p.Kind == "super_stream_hidden" }) {
+		t.Errorf("status advises %+v", advice)
+	}
 }
