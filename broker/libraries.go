@@ -17,7 +17,7 @@ type library struct {
 	stampsIDs bool
 	// needsDeletion: it never declares a publisher again if DeletePublisher fails, as it would after a refusal.
 	needsDeletion bool
-	// needsMetadata: it takes refused metadata for a deleted stream, and stops reconnecting.
+	// needsMetadata: it takes refused metadata for a deleted stream and stops reconnecting, but retries "not available".
 	needsMetadata bool
 }
 

@@ -39,14 +39,16 @@ func TestLibraries_withOnlyTheWritePermission(t *testing.T) {
 		python.wantCode(python.ask(&wire.DeletePublisher{PublisherID: 1}), wire.CodeOK)
 
 		golang := h.openLibrary(t, "Golang", "ann", "pw")
-		answer := golang.ask(&wire.Metadata{Streams: wire.StringsOf("hidden", "absent")}).(*wire.MetadataResponse)
-		both := slices.Collect(answer.Streams.All())
-		if both[0].Code != wire.CodeOK || both[1].Code != wire.CodeOK || both[0].Leader != 0 || both[1].Leader != 0 {
-			t.Errorf("metadata: %+v", both)
+		wantMetadata := func(hidden, absent wire.ResponseCode) {
+			t.Helper()
+			answer := golang.ask(&wire.Metadata{Streams: wire.StringsOf("hidden", "absent")}).(*wire.MetadataResponse)
+			if both := slices.Collect(answer.Streams.All()); both[0].Code != hidden || both[1].Code != absent {
+				t.Errorf("metadata: %+v", both)
+			}
 		}
-		if code := golang.subscribe(1, "hidden", wire.FromOffset(0), 1); code != wire.CodeAccessRefused {
-			t.Errorf("subscribe: %s", code)
-		}
+		wantMetadata(wire.CodeStreamNotAvailable, wire.CodeStreamNotAvailable) // its StreamExists is true only for OK
+		h.permit(t, "ann", "/", ".*", "^s$", "")
+		wantMetadata(wire.CodeOK, wire.CodeStreamDoesNotExist)
 	})
 }
 

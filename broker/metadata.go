@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"errors"
 	"cmp"
 	"fmt"
 	"iter"
@@ -52,10 +53,8 @@ func (s *session) metadata(q *wire.Metadata) error {
 			}
 			seen[name] = struct{}{}
 			m := wire.StreamMetadata{Stream: name, Code: wire.CodeOK, Leader: wire.NoLeader}
-			if hidden := !s.access.maySee(name); hidden && s.handshake.library.needsMetadata {
-				nodes.pointHere(&m, view)
-			} else if hidden {
-				m.Code = wire.CodeAccessRefused
+			if code := s.metadataRefusal(name); code != wire.CodeOK {
+				m.Code = code
 			} else if stream, ok := view.Stream(s.access.vhost, name); ok {
 				nodes.locate(&m, view, stream)
 			} else {
@@ -69,6 +68,22 @@ func (s *session) metadata(q *wire.Metadata) error {
 	s.out.answer(&wire.MetadataResponse{Correlation: q.Correlation, Brokers: wire.BrokersOf(nodes.brokers...), Streams: streams})
 	return nil
 }
+
+// metadataRefusal returns OK if the user may learn where a stream is. A refusal does not tell whether it exists.
+func (s *session) metadataRefusal(stream string) wire.ResponseCode {
+	switch {
+	case s.access.maySee(stream):
+		return wire.CodeOK
+	case !s.handshake.library.needsMetadata:
+		return wire.CodeAccessRefused
+	case s.access.may(catalog.Configure, stream): // it may check before it creates, and Create would tell too
+		return wire.CodeOK
+	}
+	s.Warn(errNoMetadata, "stream", stream, "user", s.access.user())
+	return wire.CodeStreamNotAvailable
+}
+
+var errNoMetadata = errors.New("the user has no permission for a stream, which its client reports as not available")
 
 // awaitElections waits until none of the streams expects a leader, at most for MetadataWait.
 func (c *Client) awaitElections(names iter.Seq[string]) {
