@@ -91,7 +91,7 @@ func awaitSends(ctx context.Context, sends []*Confirmation) error {
 			return err
 		}
 		if err := unseenFailure(f); err != nil {
-			return err
+			return fmt.Errorf("%w (if the consumer should go on without that message, send it with context.Background instead of the handler's context)", err)
 		}
 	}
 	return nil
