@@ -35,7 +35,7 @@ var (
 	notNames = regexp.MustCompile(`"(\\.|[^"\\])*"|#.*|\$\w+`)
 	shown    = regexp.MustCompile(`\{\{(?: \$labels\.)?(\w+)`)
 
-	promQL       = strings.Fields("absent and by changes clamp_max count deriv group_left histogram_quantile label_values max max_over_time min offset on or rate resets sum time topk unless")
+	promQL       = strings.Fields("absent and by changes clamp_max count deriv group_left histogram_quantile label_values max max_over_time min min_over_time offset on or rate resets sum time topk unless")
 	targetLabels = []string{"cluster", "instance", "job"}
 )
 

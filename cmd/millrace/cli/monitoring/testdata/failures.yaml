@@ -177,3 +177,15 @@ tests:
           - {labels: '{alertname="MillraceStreamWithoutQuorum", cluster="x"}', value: 1}
           - {labels: '{alertname="MillraceStreamWithoutQuorum", cluster="y"}', value: 1}
           - {labels: '{alertname="MillraceCriticalProblem", cluster="z"}', value: 1}
+
+  - name: quiet streams are briefly behind, one after another
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x12}
+      - {series: 'millrace_stream_replica_behind_chunks{instance="a", stream="s0", node="c"}', values: 1 2 3 0x12}
+      - {series: 'millrace_stream_replica_behind_chunks{instance="a", stream="s1", node="c"}', values: 0x2 1 2 3 0x12}
+      - {series: 'millrace_stream_replica_behind_chunks{instance="a", stream="s2", node="c"}', values: 0x5 1 2 3 0x12}
+      - {series: 'millrace_stream_replica_behind_chunks{instance="a", stream="s3", node="c"}', values: 0x8 1 2 3 0x12}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 11m
