@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/client"
@@ -113,6 +114,9 @@ func TestSend_noOffsetPassesAnUnseenFailure(t *testing.T) {
 			cancel()
 			if next := f.position("s", name); next != want || errors.Is(err, client.ErrTooLarge) != (want == 3) {
 				t.Errorf("%s: the position is %d: %v", name, next, err)
+			}
+			if look == "never" && !strings.Contains(fmt.Sprint(err), "context.Background") {
+				t.Errorf("%s: the error names no way out: %v", name, err)
 			}
 		}
 	}
