@@ -45,7 +45,7 @@ export async function signIn(user, password) {
 // health returns the verdict at the top of the page, and then each problem.
 export const health = () => page.locator("#health").evaluate((banner) => {
   const verdict = banner.querySelector(".badge").lastChild.textContent;
-  const problems = verdict === "Not ready" ? [banner.querySelector("p").lastChild] : [...banner.querySelectorAll("li:not([data-level=advice]) > span")];
+  const problems = verdict === "Not ready" ? [banner.querySelector("p").lastChild] : [...banner.querySelectorAll(".listed > ul > li > span")];
   return [verdict, ...problems.map((problem) => problem.textContent)];
 });
 

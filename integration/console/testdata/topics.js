@@ -207,3 +207,17 @@ export async function auditAccepted() {
   await act(button("Promote"), "mirror promote old --accept rights", { tick: "--accept rights", warns: "opens 2 streams", confirm: "old" });
   await see("There are no feeds");
 }
+
+// The consumers "billing" have different filters, and "sound" has no problem.
+export async function applicationProblems() {
+  await open("stream?stream=orders");
+  const rows = (name) => page.locator("tr", { hasText: name });
+  await rows("billing").getByText("filters differ").first().waitFor();
+  assert.equal(await rows("sound").locator(".problem").count(), 0);
+  const banner = page.locator("#health");
+  assert.match(await banner.innerText(), /Healthy.*Applications: 2 problems\s+Advice: 1 suggestion$/s);
+  await banner.getByText("Advice: 1").click();
+  await banner.getByText("default password").waitFor();
+  await rows("billing").getByRole("link", { name: "billing" }).first().click();
+  await page.locator(".notice.warning", { hasText: "give each filter its own consumer name" }).waitFor();
+}

@@ -11,6 +11,7 @@ import { href } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { causeOf } from "./cause.js";
 import { keyOf, nextOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+import { ProblemNotice } from "./health.js";
 import { Roles } from "./members.js";
 
 const trendSeconds = 60;
@@ -80,5 +81,6 @@ export function Consumer({ user, at, params }) {
     <${Heading} title=${who.reference || "Consumer"} note=${html`Consumer of ${streamLink(at.vhost, at.stream)}`}>
       ${hasOffset && [actionButton(setOffset(reader)), actionButton({ ...deleteOffset(reader), label: "Delete offset" })]}
     <//>
+    <${ProblemNotice} vhost=${at.vhost} stream=${at.stream} consumer=${who.reference} />
     <${Loaded} from=${stored}>${summary}<//>`;
 }

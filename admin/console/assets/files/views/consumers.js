@@ -7,6 +7,7 @@ import { badge, consumerLink, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 import { isRelayed } from "./cause.js";
+import { ProblemMarks } from "./health.js";
 
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
 /** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
@@ -31,7 +32,9 @@ export function paceOf(r) {
   return r.lag_ms >= lateMs || r.lag_messages >= lateMessages ? "late" : "behind";
 }
 
-export const referenceColumn = { ...text("Consumer", (r) => r.reference, (_, r) => consumerLink(r)), csv: "Reference" };
+/** @param {{vhost: string, stream: string, reference: string}} r */
+const consumerCell = (r) => html`${consumerLink(r)}<${ProblemMarks} vhost=${r.vhost} stream=${r.stream} consumer=${r.reference} />`;
+export const referenceColumn = { ...text("Consumer", (r) => r.reference, (_, r) => consumerCell(r)), csv: "Reference" };
 export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute or by 100,000 messages. Overtaken: retention has passed the offset.");
 export const expiredColumn = number("Expired", (r) => r.expired_messages_total ?? 0, count,
   "Messages that were deleted before the consumer had read them. A new leader counts only those after the stored offset.");

@@ -10,6 +10,7 @@ import { href } from "../lib/route.js";
 import { Grid, number, Table, text } from "../lib/table.js";
 import { StreamInBucket } from "./bucket.js";
 import { connectionColumn, nextOf, StoredOffsets, subscriptionColumns } from "./consumers.js";
+import { ProblemMarks } from "./health.js";
 
 const tabs = { stream: "Summary", messages: "Messages", segments: "Segments" };
 const positionsMax = 200;
@@ -24,14 +25,17 @@ const replicaColumns = [
   text("State", (r) => r.state, (state, r) => (r.in_sync ? badge("good", `${state}, in sync`) : html`${badge("warning", state)} <small>${r.why}</small>`)),
   number("On disk", (r) => r.disk_bytes, bytes),
 ];
+/** @param {{vhost: string, stream: string, reference?: string}} p */
+const publisherCell = (p) => html`${p.reference || "–"}<${ProblemMarks} vhost=${p.vhost} stream=${p.stream} publisher=${p.reference} />`;
+const publisherColumn = { ...text("Publisher", (p) => p.reference, (_, p) => publisherCell(p)), csv: "Reference" };
 const publisherColumns = [
   connectionColumn,
-  { ...text("Publisher", (p) => p.reference), csv: "Reference" },
+  publisherColumn,
   number("Published", (p) => p.published),
   number("Confirmed", (p) => p.confirmed),
   number("Refused", (p) => p.refused),
 ];
-const sequenceColumns = [{ ...text("Publisher", (r) => r.reference), csv: "Reference" }, number("Last publishing ID", (r) => r.value), number("Publishers", (r) => r.sessions ?? 0)];
+const sequenceColumns = [publisherColumn, number("Last publishing ID", (r) => r.value), number("Publishers", (r) => r.sessions ?? 0)];
 
 // deletion says when retention will delete the unit that holds an offset.
 function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offset) {
@@ -105,7 +109,7 @@ export function Stream({ user, at, params }) {
   const publishers = useLive("/api/v1/publishers");
   const consumers = useLive("/api/v1/consumers");
   const readers = (tracking.data ?? []).filter((r) => r.kind === "offset").map((r) => ({ ...r, ...at }));
-  const sequences = (tracking.data ?? []).filter((r) => r.kind === "writer");
+  const sequences = (tracking.data ?? []).filter((r) => r.kind === "writer").map((r) => ({ ...r, ...at }));
   const deleted = text("Next message is deleted", (r) => retention.data && deletion(retention.data, nextOf(r)));
   const actions = (s) => [
     actionButton(changeLimits(at, s.arguments)),
