@@ -45,16 +45,16 @@ type Cluster struct {
 	ProblemDetails []Problem `json:"problem_details"`
 	// Advice lists what could be better. It does not make the cluster degraded.
 	Advice []Problem `json:"advice,omitempty"`
+	// Applications lists the problems of applications, with their advice. They don't make it degraded either.
+	Applications []Problem `json:"application_problems,omitempty"`
 
-	needsRebalance  bool   // the replicas stay unbalanced unless an operator rebalances them
-	guestPassword   bool   // guest has its default password
-	sharedOffsets   string // see sharedOffsetsText
-	mixedFilters    string // see mixedFiltersText
-	sharedNames     string
-	hidden          streamTally // super streams with a stream of the same name
-	behind          []string    // the nodes that are up, and have a voter that is behind
-	leaderless      []string    // the first namedMax streams without a leader
-	restoring, held struct {    // held counts the blocked streams that no other problem names
+	needsRebalance                           bool        // the replicas stay unbalanced unless an operator rebalances them
+	guestPassword                            bool        // guest has its default password
+	sharedOffsets, mixedFilters, sharedNames []Subject   // see the functions of these names
+	hidden                                   streamTally // super streams with a stream of the same name
+	behind                                   []string    // the nodes that are up, and have a voter that is behind
+	leaderless                               []string    // the first namedMax streams without a leader
+	restoring, held                          struct {    // held counts the blocked streams that no other problem names
 		count int
 		names []string // the first namedMax
 	}

@@ -227,11 +227,17 @@ func inContact(g *catalog.Group) (n int) {
 func withConsumers(h Health, b *broker.Broker) Health {
 	stuck := b.StuckMembers()
 	h.Resuming = b.Resuming()
-	h.StartsAhead = b.StartsAhead()
 	h.GroupFilters = b.GroupFilters()
 	h.StuckConsumers = len(stuck)
 	h.StuckMembers = stuck[:min(len(stuck), namedMax)]
 	return h
+}
+
+func (h *Health) stuckConsumers() (list []Subject) {
+	for _, m := range h.StuckMembers {
+		list = append(list, Subject{VHost: m.VHost, Stream: m.Stream, Consumer: m.Group})
+	}
+	return list
 }
 
 func (h *Health) stuckConsumersText() string {

@@ -21,7 +21,8 @@ type Status struct {
 	Ready           bool          `json:"ready"`
 	Reason          string        `json:"reason,omitempty"` // why it is not ready
 	Problems        []Problem     `json:"problems"`         // of the whole cluster
-	Health          Health        `json:"health"`           // of this node
+	Applications    []Problem     `json:"application_problems,omitempty"`
+	Health          Health        `json:"health"` // of this node
 	Started         time.Time     `json:"started"`
 	DataDir         string        `json:"data_dir"`
 	DefinitionsFile string        `json:"definitions_file,omitempty"` // the node imports it at every start
@@ -140,7 +141,9 @@ func (v *HealthView) showStatus(r *Request) (any, error) {
 		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
 	}
 	status := v.Own()
-	status.Problems = Problems(v.Recent())
+	seen := v.Recent()
+	status.Problems = Problems(seen)
+	status.Applications = ApplicationProblems(seen)
 	v.count(&status)
 	return status, nil
 }
@@ -195,7 +198,7 @@ func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse
 func (v *HealthView) collect() *Seen {
 	own := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker))
 	view := v.cluster.View()
-	seen := &Seen{Nodes: []Health{own}}
+	seen := &Seen{Nodes: []Health{own}, view: view}
 	var leader sync.WaitGroup
 	leader.Go(func() {
 		timeout := healthTimeout
@@ -220,9 +223,9 @@ func (v *HealthView) collect() *Seen {
 	}
 	leader.Wait()
 	seen.Cluster.guestPassword = own.GuestPassword
-	seen.Cluster.sharedOffsets = sharedOffsetsText(seen.Nodes)
-	seen.Cluster.mixedFilters = mixedFiltersText(seen.Nodes)
-	seen.Cluster.sharedNames = sharedNamesText(seen.Nodes)
+	seen.Cluster.sharedOffsets = sharedOffsets(seen.Nodes)
+	seen.Cluster.mixedFilters = mixedFilters(seen.Nodes)
+	seen.Cluster.sharedNames = sharedNames(seen.Nodes)
 	seen.addGossipedDisks(v.cluster.Disks())
 	seen.markStale()
 	seen.blameOddKeys()

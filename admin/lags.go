@@ -120,6 +120,9 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 				continue
 			}
 			h.OffsetsAhead++
+			if h.OffsetsAhead <= subjectsMax {
+				h.Notices = append(h.Notices, Notice{Kind: "offset_ahead", Subject: Subject{VHost: stream.VHost, Stream: stream.Name, Consumer: c.Name}})
+			}
 			if len(h.Ahead) < namedMax {
 				h.Ahead = append(h.Ahead, fmt.Sprintf("%q on %q in %q (offset %d)", c.Name, stream.Name, stream.VHost, c.Stored.Offset))
 			}

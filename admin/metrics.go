@@ -24,8 +24,8 @@ var readinessMetrics = []metric[Seen]{
 		add(1, s.Nodes[0].Version, runtime.Version(), s.Nodes[0].Node)
 	}, "version", "go_version", "node"),
 	scalar("ready", "1 if the node serves clients.", func(s *Seen) uint64 { return oneIf(s.Nodes[0].unready() == "") }),
-	family("problems", "Reasons why the cluster is degraded, by kind.", func(s *Seen, add addSeries) {
-		for kind, n := range problemKinds(Problems(s)) {
+	family("problems", "Problems of the cluster and of its applications, by kind.", func(s *Seen, add addSeries) {
+		for kind, n := range problemKinds(Faults(s)) {
 			add(float64(n), kind)
 		}
 	}, "kind"),

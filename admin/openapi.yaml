@@ -1566,15 +1566,26 @@ components:
         problems: {type: array, items: {type: string}, description: why the cluster is degraded}
         problem_details: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: the same for scripts}
         advice: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: what could be better; it does not make the cluster degraded}
+        application_problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: 'the problems of consumers and publishers, with their advice; they do not make the cluster degraded'}
     Problem:
       type: object
-      description: One reason why the cluster is degraded, or one piece of advice.
+      description: One reason why the cluster is degraded, one problem of applications, or one piece of advice.
       properties:
         kind: {type: string, description: "the same for all problems of a kind, such as node_down"}
         level: {type: string, enum: [advice, warning, critical]}
         node: {type: string, description: absent if it is not about one node}
         text: {type: string}
         remedy: {type: string, description: what to do about it}
+        scope: {type: string, enum: [application], description: absent for a problem of the cluster}
+        subjects: {type: array, items: {$ref: '#/components/schemas/Subject'}, description: up to 200 of those that have an application's problem}
+    Subject:
+      type: object
+      description: A consumer or a publisher. It has no name if the problem concerns the whole stream, or a consumer without a name.
+      properties:
+        vhost: {type: string}
+        stream: {type: string}
+        consumer: {type: string}
+        publisher: {type: string}
     Health:
       type: object
       description: What a node says of itself now. Absent fields are no problem.
@@ -1693,6 +1704,14 @@ components:
         short_streams: {type: integer, description: streams that keep less than the node's definitions.file asks for}
         short: {type: array, items: {type: string}, description: the first 100 of them}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}
+        notices:
+          type: array
+          description: The subjects of some problems of applications.
+          items:
+            type: object
+            properties:
+              kind: {type: string}
+              subject: {$ref: '#/components/schemas/Subject'}
         starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
@@ -1750,6 +1769,7 @@ components:
         ready: {type: boolean}
         reason: {type: string, description: why it is not ready}
         problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: why the cluster is degraded; empty if all is well}
+        application_problems: {type: array, items: {$ref: '#/components/schemas/Problem'}, description: 'the problems of consumers and publishers, with their advice; they do not make the cluster degraded'}
         health: {$ref: '#/components/schemas/Health'}
         started: {type: string, format: date-time}
         data_dir: {type: string}

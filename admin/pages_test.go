@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"os"
@@ -110,9 +111,11 @@ const problemsIntro = "# Problem codes and exit codes\n\n" +
 	"`make docs` writes this page. [Troubleshooting](../troubleshooting.md) starts from the symptoms instead.\n\n" +
 	"## Problem codes\n\n" +
 	"`millrace status` describes each current problem and its remedy. The code is the `kind` in its JSON output and in the metric\n" +
-	"`millrace_problems`. A warning or a critical problem makes `status` exit with 8. Advice affects no exit code, metric or alert.\n\n" +
-	"| code | severity | fails `/readyz` | remedy |\n" +
-	"|---|---|---|---|\n"
+	"`millrace_problems`. A warning or a critical problem of the cluster makes `status` exit with 8. Advice affects no exit code, metric or alert.\n\n" +
+	"An application's problem has its metric and alert, but leaves the cluster healthy, so that it holds up no restart or upgrade. `status` lists it in a section of\n" +
+	"its own, which is `application_problems` in JSON. `consumer list`, `publisher list` and the console show it beside its subject, and `check lag` warns of it.\n\n" +
+	"| code | severity | scope | fails `/readyz` | remedy |\n" +
+	"|---|---|---|---|---|\n"
 
 const exitCodes = `
 ## Exit codes
@@ -141,7 +144,7 @@ func problemsPage() string {
 
 func problemRows[T any](conditions []condition[T]) (rows []string) {
 	for _, c := range conditions {
-		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s |\n", c.kind, c.level, when(c.unready, "yes"), pageCell.Replace(c.remedy)))
+		rows = append(rows, fmt.Sprintf("| `%s` | %s | %s | %s | %s |\n", c.kind, c.level, cmp.Or(when(c.subjects != nil, ScopeApplication), "cluster"), when(c.unready, "yes"), pageCell.Replace(c.remedy)))
 	}
 	return rows
 }

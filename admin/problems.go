@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/node/hosting"
 )
@@ -69,6 +70,8 @@ type Health struct {
 	// LatePublishers counts the publishers that have lost messages to deduplication. Late has some of them.
 	LatePublishers int      `json:"late_publishers,omitempty"`
 	Late           []string `json:"late,omitempty"`
+	// Notices has the subjects of the four problems above.
+	Notices []Notice `json:"notices,omitempty"`
 
 	// ShortStreams counts the streams that keep less than the node's definitions.file asks for. Short has some of them.
 	ShortStreams int      `json:"short_streams,omitempty"`
@@ -108,22 +111,35 @@ const (
 	LevelCritical = "critical" // clients suffer from it, or messages are at risk
 )
 
-// Problem is one reason why the cluster is degraded, or one piece of advice.
+// Problem is one reason why the cluster is degraded, one problem of applications, or one piece of advice.
 type Problem struct {
 	Kind   string `json:"kind"`  // for scripts; the same for all problems of a kind
 	Level  string `json:"level"` // advice, warning or critical
 	Node   string `json:"node,omitempty"`
 	Text   string `json:"text"`             // for people
 	Remedy string `json:"remedy,omitempty"` // what to do about it; older nodes send none
+	// Scope is ScopeApplication, or empty for the cluster. Only an application's problem has Subjects.
+	Scope    string    `json:"scope,omitempty"`
+	Subjects []Subject `json:"subjects,omitempty"`
 }
 
 // A condition is something that can be wrong with a T.
 type condition[T any] struct {
 	kind, level string
-	unready     bool            // the problem keeps the node from serving clients
-	text        func(*T) string // describes the problem, or returns ""
-	remedy      string          // in a node's condition, NODE stands for its name
-	particular  func(*T) string // a remedy for the case at hand, or ""
+	unready     bool               // the problem keeps the node from serving clients
+	text        func(*T) string    // describes the problem, or returns ""
+	remedy      string             // in a node's condition, NODE stands for its name
+	particular  func(*T) string    // a remedy for the case at hand, or ""
+	subjects    func(*T) []Subject // makes it an application's problem
+}
+
+// scoped adds the condition's scope to its problem.
+func (c *condition[T]) scoped(p Problem, t *T, view *catalog.State) Problem {
+	if c.subjects != nil {
+		p.Scope = ScopeApplication
+		p.Subjects = inPartitions(c.subjects(t), view)
+	}
+	return p
 }
 
 func (c *condition[T]) remedyFor(t *T) string {
@@ -225,13 +241,13 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "move each folder back to that path, and NODE opens it within half a minute; if it is lost for good, millrace stream recover STREAM continues without its messages",
 }, {
-	kind: "too_many_consumers", level: LevelCritical,
+	kind: "too_many_consumers", level: LevelCritical, subjects: noticed("too_many_consumers"),
 	text: func(h *Health) string {
 		return because("connected consumers lose their offsets, because more names are in use than a stream may store", some(h.Crowded, h.CrowdedStreams))
 	},
 	remedy: "raise tracking.stored_offsets on all nodes, or stop the application that keeps inventing names; millrace tracking list STREAM shows them",
 }, {
-	kind: "ids_out_of_order", level: LevelWarning,
+	kind: "ids_out_of_order", level: LevelWarning, subjects: noticed("ids_out_of_order"),
 	text: func(h *Health) string {
 		return because("within the last hour, messages were confirmed as duplicates but probably not stored, because their publishing ids were out of order", some(h.Late, h.LatePublishers))
 	},
@@ -246,31 +262,31 @@ var nodeConditions = []condition[Health]{{
 		return when(h.peersRemedy != "", h.peersRemedy+"; if that does not help, "+stuckRemedy)
 	},
 }, {
-	kind: "offset_ahead", level: LevelWarning,
+	kind: "offset_ahead", level: LevelWarning, subjects: noticed("offset_ahead"),
 	text: func(h *Health) string {
 		return because("consumers will skip new messages, because their stored offsets are beyond the stream's end", some(h.Ahead, h.OffsetsAhead))
 	},
 	remedy: "stop the consumer, run millrace tracking set STREAM CONSUMER first, and start it again",
 }, {
-	kind: "subscription_ahead", level: LevelWarning,
+	kind: "subscription_ahead", level: LevelWarning, subjects: noticed("subscription_ahead"),
 	text: func(h *Health) string {
 		return because("within the last 15 minutes, consumers began beyond a stream's end, so they skip messages", strings.Join(h.StartsAhead, ", "))
 	},
 	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
 }, {
-	kind: "filter_mistaken", level: LevelWarning,
+	kind: "filter_mistaken", level: LevelWarning, subjects: (*Health).mistakenFilters,
 	text: func(h *Health) string {
-		return h.filtersText("filters skip messages, because they compare different types or lack quotes", func(f broker.GroupFilter) bool { return f.Mistaken })
+		return about("filters skip messages, because they compare different types or lack quotes", h.mistakenFilters())
 	},
 	remedy: "compare the filter in millrace consumer list with millrace consume STREAM --last 1 -o json, correct it, and rewind the consumer if it has passed messages",
 }, {
-	kind: "filter_field_absent", level: LevelAdvice,
+	kind: "filter_field_absent", level: LevelAdvice, subjects: (*Health).filtersWithoutField,
 	text: func(h *Health) string {
-		return h.filtersText("filters name a property that no message seems to have", func(f broker.GroupFilter) bool { return f.LacksField && !f.Mistaken })
+		return about("filters name a property that no message seems to have", h.filtersWithoutField())
 	},
 	remedy: "unless that property is rare, correct its spelling before retention deletes the skipped messages",
 }, {
-	kind: "consumer_stuck", level: LevelAdvice,
+	kind: "consumer_stuck", level: LevelAdvice, subjects: (*Health).stuckConsumers,
 	text: (*Health).stuckConsumersText, particular: (*Health).stuckConsumersRemedy,
 	remedy: closeStuck,
 }, {
@@ -468,12 +484,14 @@ var clusterConditions = []condition[Cluster]{{
 	},
 	remedy: "check the disk and the links of that node; millrace replica list STREAM shows how far it is",
 }, {
-	kind: "offset_shared", level: LevelWarning,
-	text:   func(c *Cluster) string { return c.sharedOffsets },
+	kind: "offset_shared", level: LevelWarning, subjects: func(c *Cluster) []Subject { return c.sharedOffsets },
+	text:   func(c *Cluster) string { return sharedOffsetsText(c.sharedOffsets) },
 	remedy: "give each pipeline its own user with the tag resume, and only one consumer for each stream",
 }, {
-	kind: "filters_differ", level: LevelWarning,
-	text:   func(c *Cluster) string { return c.mixedFilters },
+	kind: "filters_differ", level: LevelWarning, subjects: func(c *Cluster) []Subject { return c.mixedFilters },
+	text: func(c *Cluster) string {
+		return about("consumers of one name have different filters, so each skips messages that another wants", c.mixedFilters)
+	},
 	remedy: "give each filter its own consumer name, and replay what was skipped; millrace consumer list shows the filters",
 }, {
 	kind: "cluster_replaced", level: LevelCritical,
@@ -506,9 +524,11 @@ var clusterConditions = []condition[Cluster]{{
 	},
 	remedy: "move them elsewhere; the next sweep notices that",
 }, {
-	kind: "name_shared", level: LevelAdvice,
-	text:   func(c *Cluster) string { return c.sharedNames },
-	remedy: "give each consumer its own name, or let them form a group",
+	kind: "name_shared", level: LevelAdvice, subjects: func(c *Cluster) []Subject { return c.sharedNames },
+	text: func(c *Cluster) string {
+		return about("consumers outside a group share a name, so the slower one skips messages when it restarts", c.sharedNames)
+	},
+	remedy: "give each consumer its own name, or let them form a group; if they store no offsets here, add the name to stream.untracked_consumers",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },
@@ -576,21 +596,32 @@ func some(names []string, of int) string {
 
 // Seen is the state of the cluster as one node has collected it.
 type Seen struct {
-	Nodes   []Health // the collecting node first
-	Cluster *Cluster // nil until that node is a member
+	Nodes   []Health       // the collecting node first
+	Cluster *Cluster       // nil until that node is a member
+	view    *catalog.State // may be nil
 	at      time.Time
 }
 
-// Problems lists what is wrong, starting with the collecting node. Status, checks, metrics
-// and the console all use this list, and /readyz uses the same conditions, so they agree.
-func Problems(seen *Seen) []Problem { return slices.DeleteFunc(seen.conditions(), Problem.isAdvice) }
+// Faults lists what is wrong with the cluster or its applications, starting with the collecting node. Status, checks,
+// metrics and the console all use this list, and /readyz uses the same conditions, so they agree.
+func Faults(seen *Seen) []Problem { return slices.DeleteFunc(seen.conditions(), Problem.isAdvice) }
 
-// Advice lists what could be better although nothing is wrong.
+// Problems lists why the cluster is degraded.
+func Problems(seen *Seen) []Problem { return slices.DeleteFunc(Faults(seen), Problem.ofApplication) }
+
+// Advice lists what could be better in the cluster although nothing is wrong.
 func Advice(seen *Seen) []Problem {
-	return slices.DeleteFunc(seen.conditions(), func(p Problem) bool { return !p.isAdvice() })
+	return slices.DeleteFunc(seen.conditions(), func(p Problem) bool { return !p.isAdvice() || p.ofApplication() })
+}
+
+// ApplicationProblems lists the problems of applications, and advice about them.
+func ApplicationProblems(seen *Seen) []Problem {
+	return slices.DeleteFunc(seen.conditions(), func(p Problem) bool { return !p.ofApplication() })
 }
 
 func (p Problem) isAdvice() bool { return p.Level == LevelAdvice }
+
+func (p Problem) ofApplication() bool { return p.Scope == ScopeApplication }
 
 // conditions lists all conditions that hold.
 func (s *Seen) conditions() []Problem {
@@ -607,7 +638,8 @@ func (s *Seen) conditions() []Problem {
 			default:
 				text = h.Node + ": " + text
 			}
-			list = append(list, Problem{c.kind, c.level, h.Node, text, strings.ReplaceAll(c.remedyFor(h), "NODE", h.Node)})
+			p := Problem{Kind: c.kind, Level: c.level, Node: h.Node, Text: text, Remedy: strings.ReplaceAll(c.remedyFor(h), "NODE", h.Node)}
+			list = append(list, c.scoped(p, h, s.view))
 		}
 	}
 	if s.Cluster == nil || s.cutOff() {
@@ -615,7 +647,7 @@ func (s *Seen) conditions() []Problem {
 	}
 	for _, c := range clusterConditions {
 		if text := c.text(s.Cluster); text != "" {
-			list = append(list, Problem{Kind: c.kind, Level: c.level, Text: text, Remedy: c.remedyFor(s.Cluster)})
+			list = append(list, c.scoped(Problem{Kind: c.kind, Level: c.level, Text: text, Remedy: c.remedyFor(s.Cluster)}, s.Cluster, s.view))
 		}
 	}
 	return list
@@ -627,6 +659,7 @@ func (s *Seen) withProblems() Cluster {
 	c.Problems = []string{}
 	c.ProblemDetails = Problems(s)
 	c.Advice = Advice(s)
+	c.Applications = ApplicationProblems(s)
 	for _, p := range c.ProblemDetails {
 		c.Problems = append(c.Problems, p.Text)
 	}

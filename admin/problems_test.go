@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -68,5 +69,37 @@ func TestProblems_ofABrokenLink(t *testing.T) {
 				t.Errorf("stale %t: %+v", stale, p)
 			}
 		}
+	}
+}
+
+// Restarts wait for a healthy cluster, so nothing that an application does may make it degraded.
+func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
+	filter := broker.GroupFilter{VHost: "/", Stream: "s", Group: "app", Ungrouped: 1}
+	mistaken, absent := filter, filter
+	mistaken.Mistaken = true
+	absent.LacksField = true
+	absent.Digest = 1
+	tool := broker.Resuming{VHost: "/", Stream: "s", User: "tool"}
+	nodes := []Health{{
+		Node: "n1", GroupFilters: []broker.GroupFilter{mistaken, absent}, Resuming: []broker.Resuming{tool, tool},
+		StuckConsumers: 1, StuckMembers: []broker.StuckMember{{Group: "app"}}, OffsetsAhead: 1, Ahead: []string{"app"}, StartsAhead: []string{"app"},
+		CrowdedStreams: 1, Crowded: []string{"s"}, LatePublishers: 1, Late: []string{"writer"},
+	}}
+	seen := &Seen{Nodes: nodes, Cluster: &Cluster{Seen: true, sharedOffsets: sharedOffsets(nodes), mixedFilters: mixedFilters(nodes), sharedNames: sharedNames(nodes)}}
+	c := seen.withProblems()
+	if len(c.Problems)+len(c.ProblemDetails)+len(c.Advice) > 0 || len(c.Applications) != 10 {
+		t.Fatalf("got %+v", c)
+	}
+	metric := problemKinds(Faults(seen))
+	old := Cluster{Problems: []string{"n2 is down"}, ProblemDetails: []Problem{{Kind: "node_down", Text: "n2 is down"}}}
+	for _, p := range c.Applications {
+		if (metric[p.Kind] == 1) == p.isAdvice() {
+			t.Errorf("the metric of %s is %d", p.Kind, metric[p.Kind])
+		}
+		old.Problems = append(old.Problems, p.Text)
+		old.ProblemDetails = append(old.ProblemDetails, Problem{Kind: p.Kind, Text: p.Text})
+	}
+	if old.SeparateApplications(); len(old.Problems) != 1 || len(old.ProblemDetails) != 1 || len(old.Applications) != 10 {
+		t.Errorf("an older node's answer becomes %+v", old)
 	}
 }

@@ -145,6 +145,7 @@ func (h *Health) SetCrowded(replicas *replication.Node, view *catalog.State) {
 		if stream, ok := view.Incarnation(incarnation); ok {
 			h.CrowdedStreams++
 			if len(h.Crowded) < namedMax {
+				h.Notices = append(h.Notices, Notice{Kind: "too_many_consumers", Subject: Subject{VHost: stream.VHost, Stream: stream.Name}})
 				h.Crowded = append(h.Crowded, fmt.Sprintf("%q in %q", stream.Name, stream.VHost))
 			}
 		}

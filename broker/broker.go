@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
@@ -37,7 +39,6 @@ type Broker struct {
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
-	startsAhead    startsAhead
 	requeues       Requeues
 	groups         *groups
 	waker          socket.Waker
@@ -78,6 +79,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	}
 	config = config.withDefaults()
 	config.InitialFrameMax = max(config.InitialFrameMax, uint32(guard.LoginBytesMax())) // a token can be large
+	config.Notices = cmp.Or(config.Notices, new(notices.List))
 	if config.Memory == nil {
 		config.Memory = admission.NewBudget(max(2*config.UnconfirmedBytesNode, memoryMin))
 	}

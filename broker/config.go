@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -159,6 +160,8 @@ type Config struct {
 	// UntrackedConsumers [stream.untracked_consumers] is a regular expression for the names of consumers that
 	// want only live messages, or keep their offsets elsewhere. Empty matches none.
 	UntrackedConsumers string
+	// Notices takes the reports of kind StartAhead. It may be nil.
+	Notices *notices.List
 	// Log receives life cycle events, never a line per message. hclog's and
 	// slog's loggers both fit. Nil: nothing is logged.
 	Log Logger

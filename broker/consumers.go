@@ -78,6 +78,10 @@ func (b *Broker) connected(stream chunk.Incarnation, consumerName string) bool {
 // listedMax bounds the lists below, because they are part of each health report between nodes.
 const listedMax = 1000
 
+// ResumePrefix and its user's name are the name of a consumer with catalog.ResumeTag. The prefix keeps a tool from
+// overwriting the offset of a group that has the user's name.
+const ResumePrefix = "user:"
+
 // Resuming is a consumer that catalog.ResumeTag has named. Two equal ones share a stored offset.
 type Resuming struct {
 	VHost  string `json:"vhost"`

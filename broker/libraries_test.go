@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
 )
@@ -65,7 +67,8 @@ func TestLibraries_getNoSequenceWithoutALeader(t *testing.T) {
 
 func TestStartsAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		var list notices.List
+		h := serveReal(t, vfstest.NewMem(), "data", func(c *broker.Config) { c.Notices = &list })
 		p := h.open(t)
 		p.create("s")
 		p.declare(1, "", "s")
@@ -74,14 +77,14 @@ func TestStartsAhead(t *testing.T) {
 		for offset, want := range []int{0, 0, 0, 1} {
 			p.subscribe(uint8(offset), "s", wire.FromOffset(uint64(offset)), 0)
 			synctest.Wait()
-			if got := h.broker.StartsAhead(); len(got) != want {
-				t.Errorf("after a subscription at %d: %q", offset, got)
+			if got := list.Current(); len(got) != want {
+				t.Errorf("after a subscription at %d: %v", offset, got)
 			}
 		}
 		p.Close()
 		time.Sleep(16 * time.Minute)
-		if got := h.broker.StartsAhead(); len(got) > 0 {
-			t.Errorf("the report never ends: %q", got)
+		if got := list.Current(); len(got) > 0 {
+			t.Errorf("the report never ends: %v", got)
 		}
 	})
 }
@@ -134,13 +137,14 @@ func TestLibraries_javaStoresZeroOnlyForAMessage(t *testing.T) {
 
 func TestStartsAhead_ofAMemberThatAnswersFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := serveReal(t, vfstest.NewMem(), "data", nil)
+		var list notices.List
+		h := serveReal(t, vfstest.NewMem(), "data", func(c *broker.Config) { c.Notices = &list })
 		p := h.open(t)
 		p.create("s")
 		p.subscribe(0, "s", wire.FromOffset(100), 0, "name", "app", "single-active-consumer", "true")
 		p.answers(p.wantUpdate(0, true), wire.OffsetSpec{Type: wire.OffsetFirst})
 		synctest.Wait()
-		if len(h.broker.StartsAhead()) != 1 {
+		if len(list.Current()) != 1 {
 			t.Error("it is not reported")
 		}
 	})

@@ -1,8 +1,8 @@
 package broker
 
 import (
-	"errors"
 	"cmp"
+	"errors"
 	"fmt"
 	"iter"
 	"maps"

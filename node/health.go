@@ -77,7 +77,7 @@ func (n *Node) Health() admin.Health {
 		h.DiskFailure = admin.ErrorText(r.DiskFailure())
 		if c := n.startup.cluster.Load(); c != nil {
 			h.SetCrowded(r, c.View())
-			h.SetLatePublishers(r, c.View())
+			h.SetNotices(n.storage.notices.Current(), c.View())
 		}
 	}
 	return h

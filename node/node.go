@@ -224,6 +224,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	settings.ReleaseVersion = n.version
 	settings.Log = n.log.Named("broker")
 	settings.Memory = n.limits.clients
+	settings.Notices = &n.storage.notices
 	n.logins = n.loginGuard(settings)
 	peers := forwarder{&n.network.transport}
 	if n.broker, err = broker.New(settings, directory{n.cluster}, broker.ReplicasOf(n.storage.replicas), peers, n.logins); err != nil {

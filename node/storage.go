@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
@@ -37,6 +38,7 @@ var ErrInUse = errors.New("the data directory is in use")
 // storage is the node's disk with the replicas on it. It passes their events to the
 // metadata, the broker and the log.
 type storage struct {
+	notices  notices.List // of the replicas and the broker
 	config   *config.Config
 	log      hclog.Logger
 	metadata *deferredCluster
@@ -108,7 +110,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
-		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, LateID: s.lateID, PollUsage: s.poller.Poll,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, LateID: s.lateID, Notices: &s.notices, PollUsage: s.poller.Poll,
 		History: func(i chunk.Incarnation) replication.History {
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)

@@ -1,10 +1,11 @@
 package replication
 
 import (
+	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -12,14 +13,11 @@ import (
 // a message is lost if a higher id overtakes it, as when a client library resends it after a reconnect. The protocol
 // has no answer that says so. This file notices such messages, so that the node can report them.
 
-const (
-	// idGapsMax bounds the memory of a publisher whose ids are sparse, as in a partition of a super stream.
-	idGapsMax = 64
-	// latePublishersMax is more than a status names.
-	latePublishersMax = 100
-	// lateReportedFor gives an alert time to fire, and an operator time to look.
-	lateReportedFor = time.Hour
-)
+// idGapsMax bounds the memory of a publisher whose ids are sparse, as in a partition of a super stream.
+const idGapsMax = 64
+
+// LateIDs is the notice about a named publisher whose messages were confirmed as duplicates, although they were not stored.
+var LateIDs = notices.Kind{Code: "ids_out_of_order", Lasts: time.Hour}
 
 // idGap has the publishing ids from first up to end, which a publisher has skipped.
 type idGap struct{ first, end uint64 }
@@ -53,57 +51,26 @@ func (r *sequenceState) isLate(id uint64) bool {
 	return slices.ContainsFunc(r.gaps, func(gap idGap) bool { return gap.first <= id && id < gap.end })
 }
 
-// LatePublisher is a named publisher whose messages were confirmed as duplicates, although they were not stored.
-type LatePublisher struct {
-	Stream          chunk.Incarnation
-	Name            string
-	Messages        uint64
-	FirstID, LastID uint64 // the lowest and the highest
+// lateMessages is the text of a LateIDs notice.
+type lateMessages struct{ count, lowestID, highestID uint64 }
 
-	at time.Time // of the latest
-}
-
-// latePublishers outlasts publishers and leaderships, but not the process.
-type latePublishers struct {
-	mu   sync.Mutex
-	list []LatePublisher
-}
-
-// add counts a message, and reports whether its publisher is new to the list.
-func (l *latePublishers) add(stream chunk.Incarnation, name string, id uint64) (added bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	now := time.Now()
-	l.expire(now)
-	at := slices.IndexFunc(l.list, func(p LatePublisher) bool { return p.Stream == stream && p.Name == name })
-	if added = at < 0; added {
-		if at = len(l.list); at == latePublishersMax {
-			return false
-		}
-		l.list = append(l.list, LatePublisher{Stream: stream, Name: name, FirstID: id})
+func (m lateMessages) String() string {
+	noun := "messages"
+	if m.count == 1 {
+		noun = "message"
 	}
-	p := &l.list[at]
-	p.Messages++
-	p.FirstID = min(p.FirstID, id)
-	p.LastID = max(p.LastID, id)
-	p.at = now
-	return added
-}
-
-func (l *latePublishers) expire(now time.Time) {
-	l.list = slices.DeleteFunc(l.list, func(p LatePublisher) bool { return now.Sub(p.at) > lateReportedFor })
+	return fmt.Sprintf("%d %s with ids from %d to %d", m.count, noun, m.lowestID, m.highestID)
 }
 
 func (n *Node) noteLate(stream chunk.Incarnation, name string, id uint64) {
-	if n.late.add(stream, name, id) && n.config.LateID != nil {
+	added := n.config.Notices.Report(LateIDs, notices.Subject{Stream: uint64(stream), Name: name}, func(previous fmt.Stringer) fmt.Stringer {
+		m, known := previous.(lateMessages)
+		if !known {
+			m.lowestID = id
+		}
+		return lateMessages{count: m.count + 1, lowestID: min(m.lowestID, id), highestID: max(m.highestID, id)}
+	})
+	if added && n.config.LateID != nil {
 		n.config.LateID(stream, name, id)
 	}
-}
-
-// LatePublishers returns the publishers that have lost messages to this node's leaders within the last hour.
-func (n *Node) LatePublishers() []LatePublisher {
-	n.late.mu.Lock()
-	defer n.late.mu.Unlock()
-	n.late.expire(time.Now())
-	return slices.Clone(n.late.list)
 }

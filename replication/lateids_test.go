@@ -2,7 +2,6 @@ package replication
 
 import (
 	"testing"
-	"time"
 
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
@@ -36,15 +35,11 @@ func TestLatePublishers_countOnlyMessagesThatWereNeverStored(t *testing.T) {
 				p.Close()
 			}
 			var late uint64
-			for _, p := range f.node.LatePublishers() {
-				late += p.Messages
+			for _, n := range f.node.config.Notices.Current() {
+				late += n.Text.(lateMessages).count
 			}
 			if late != c.late {
 				t.Errorf("%d messages are reported, want %d", late, c.late)
-			}
-			f.node.late.expire(time.Now().Add(lateReportedFor + time.Second))
-			if left := f.node.LatePublishers(); len(left) > 0 {
-				t.Errorf("the report never ends: %v", left)
 			}
 		})
 	}

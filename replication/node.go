@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -82,7 +83,9 @@ type Config struct {
 	// StaleEvicted is called for each stored offset that a leader evicts after Settings.Grace. expired
 	// counts the messages that its consumer has missed.
 	StaleEvicted func(stream chunk.Incarnation, reference string, expired uint64)
-	// LateID is called when a publisher enters Node.LatePublishers.
+	// Notices takes the reports of kind LateIDs. It may be nil.
+	Notices *notices.List
+	// LateID is called when a publisher enters that list.
 	LateID func(stream chunk.Incarnation, publisherName string, id uint64)
 	// PollUsage asks all nodes which consumer names of a stream are in use, and must answer later. If it
 	// is nil, no name is in use.
@@ -105,7 +108,6 @@ type Node struct {
 	stopped    chan struct{} // see Stopped
 
 	publisherGrowth atomic.Int64 // see PublisherMemoryGrowth
-	late            latePublishers
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica
@@ -117,6 +119,9 @@ type Node struct {
 
 // NewNode returns a node without replicas.
 func NewNode(c Config) *Node {
+	if c.Notices == nil {
+		c.Notices = new(notices.List)
+	}
 	if c.Workers <= 0 {
 		c.Workers = runtime.GOMAXPROCS(0)
 	}

@@ -81,7 +81,7 @@ func (c *Console) Run(ctx context.Context) {
 // alarms returns the problems that this node knows without asking others.
 func (c *Console) alarms() map[string]string {
 	active := map[string]string{}
-	for _, p := range admin.Problems(&admin.Seen{Nodes: []admin.Health{c.parts.Health()}}) {
+	for _, p := range admin.Faults(&admin.Seen{Nodes: []admin.Health{c.parts.Health()}}) {
 		active[p.Kind] = p.Text
 	}
 	for node := range c.parts.Cluster.View().Nodes() {

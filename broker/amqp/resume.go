@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -18,8 +19,6 @@ import (
 // So the node closes the connection, and the tool resumes at that message. Its reconnect delay paces the retries.
 
 const (
-	// resumePrefix keeps a tool from overwriting the offset of a group that has its user's name.
-	resumePrefix = "user:"
 	// resumePrefetch is the prefetch count of a tool that sets none.
 	resumePrefetch = 1000
 	// requeueGrace lies between a requeue and the close. It lets in the acks that are on their way, and
@@ -51,9 +50,9 @@ func (s *session) hasResumeTag() bool {
 
 // resumeName returns a tool's consumer name.
 func (s *session) resumeName() (consumerName string, _ error) {
-	consumerName = resumePrefix + s.client.Login().Identity().Name
+	consumerName = broker.ResumePrefix + s.client.Login().Identity().Name
 	if len(consumerName) > tracking.ReferenceLengthMax {
-		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(resumePrefix))
+		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(broker.ResumePrefix))
 	}
 	return consumerName, nil
 }

@@ -90,7 +90,7 @@ func TestAMQP_toolMissesNothing(t *testing.T) {
 	c.read(confirmed)
 
 	isShared := func() bool {
-		problems := rig.GetJSON[admin.Cluster](t, c.node, "/api/v1/cluster").ProblemDetails
+		problems := rig.GetJSON[admin.Cluster](t, c.node, "/api/v1/cluster").Applications
 		return slices.ContainsFunc(problems, func(p admin.Problem) bool { return p.Kind == "offset_shared" })
 	}
 	site.Run("stream create refunds")

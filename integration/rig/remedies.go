@@ -24,6 +24,9 @@ func AwaitProblem(t *testing.T, at *harness.Node, kind string) *Remedy {
 	t.Helper()
 	r := &Remedy{Problem: admin.Problem{Kind: kind}, At: at, t: t}
 	r.await(true)
+	if r.Scope == admin.ScopeApplication { // it must hold up no restart
+		WantCommand(t, at, "status", 0, "problems of applications")
+	}
 	return r
 }
 
@@ -56,7 +59,7 @@ func (r *Remedy) await(wanted bool) {
 		if err := r.At.Call("GET", "/api/v1/cluster", nil, &c); err != nil {
 			return err
 		}
-		all := slices.Concat(c.ProblemDetails, c.Advice)
+		all := slices.Concat(c.ProblemDetails, c.Advice, c.Applications)
 		at := slices.IndexFunc(all, func(p admin.Problem) bool { return p.Kind == r.Kind })
 		if at >= 0 {
 			r.Problem = all[at]

@@ -26,6 +26,7 @@ ready. Warning: a node is down or low on disk, or a replica is out of sync.`,
 				}
 				return err
 			}
+			c.SeparateApplications()
 			judgeCluster(f, &c)
 			return nil
 		})

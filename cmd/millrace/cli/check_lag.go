@@ -3,10 +3,12 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
@@ -30,7 +32,8 @@ leader, or if an age has a threshold and can't be read.
 
 Messages that expired unread give a warning until their consumer has moved past them.
 They are critical if they and the lag together reach --critical. A stored offset beyond
-the stream's end gives a warning.
+the stream's end gives a warning, and so does any other problem of an application
+that status lists, apart from advice.
 
 A consumer of a super stream is checked in each partition. Where it has neither an
 offset nor a subscription, all messages count as unread.`,
@@ -62,6 +65,15 @@ offset nor a subscription, all messages count as unread.`,
 				f.because(checkUnknown, "%s has no leader to ask", name)
 			}
 			judgeLag(f, list, consumerName, limits)
+			for _, problem := range p.applicationProblems(cmd.Context(), func(s admin.Subject) bool {
+				inStream := stream == "" || slices.ContainsFunc(list, func(l readerLag) bool { return l.VHost == s.VHost && l.Stream == s.Stream })
+				named := consumerName == "" || s.Consumer == consumerName
+				return named && (inStream || s.Stream == stream)
+			}) {
+				if problem.Level != admin.LevelAdvice && problem.Kind != "offset_ahead" { // judgeLag has named those
+					f.because(checkWarning, "%s", problem.Text)
+				}
+			}
 			return nil
 		})
 }
@@ -98,7 +110,11 @@ func judgeLag(f *checkResult, list []readerLag, consumerName string, limits lagL
 			level = checkCritical
 		}
 		if level > 0 {
-			f.because(level, "%s on %s is %s behind, %s", l.Name, l.Stream, output.Plural(*l.Lag, "message"), ageText)
+			hint := ""
+			if l.Subscribed {
+				hint = "; it has stored no offset here, so if it never will, add its name to stream.untracked_consumers"
+			}
+			f.because(level, "%s on %s is %s behind, %s%s", l.Name, l.Stream, output.Plural(*l.Lag, "message"), ageText, hint)
 		}
 		if l.Ahead && l.Value != lag.Exempt {
 			f.because(checkWarning, "%s will skip new messages on %s, because its offset %d is beyond the end; move it with millrace tracking set", l.Name, l.Stream, l.Value)

@@ -51,11 +51,14 @@ consumer has yet to acknowledge. Exits with 8 if a node does not answer.`,
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
 			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")),
 			output.Right("OLDEST UNACKED"), output.Right("SKIPPED"), output.Left("FILTER"))
+		listed := map[admin.Subject]bool{}
+		defer c.noteProblems(cmd.Context(), listed)
 		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
 			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || consumerName != "" && k.Reference != consumerName ||
 				over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				return nil
 			}
+			listed[admin.Subject{VHost: k.VHost, Stream: k.Stream, Consumer: k.Reference}] = true
 			skipped := "-"
 			if k.Filter != "" {
 				skipped = output.Count(k.Skipped)

@@ -38,10 +38,13 @@ declared. A sub-batch counts as one message. Exits with 8 if a node does not ans
 		}
 		out := output.NewListing(output.Left("PUBLISHER").Formerly("REFERENCE"), output.Left("STREAM"), output.Left("NODE"), output.Left("CONNECTION"), output.Right("PUBLISHED"),
 			output.Right("CONFIRMED"), output.Right("REFUSED"), output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")))
+		listed := map[admin.Subject]bool{}
+		defer c.noteProblems(cmd.Context(), listed)
 		return printClients(cmd, &c, "publishers", out, func(p admin.Publisher) []any {
 			if c.excludes(cmd, p.VHost) || !selected(p.VHost, p.Stream) {
 				return nil
 			}
+			listed[admin.Subject{VHost: p.VHost, Stream: p.Stream, Publisher: p.Reference}] = true
 			return []any{cmp.Or(p.Reference, "-"), p.Stream, p.Node, p.Connection, output.Count(p.Published), output.Count(p.Confirmed), output.Count(p.Refused),
 				p.User, p.VHost, fmt.Sprint(p.ID)}
 		})

@@ -37,6 +37,7 @@ func statusCommand(t *terminal.Terminal) *cobra.Command {
 		if s.Cluster, err = l.lastKnown(cmd.Context()); err != nil {
 			return degradedIfNotReady(err)
 		}
+		s.Cluster.SeparateApplications()
 		if err := l.Call(cmd.Context(), "GET", "/api/v1/status", nil, &s.Node); err != nil {
 			return err
 		}
@@ -117,6 +118,14 @@ func showStatus(w io.Writer, s summary) error {
 	for _, a := range c.Advice {
 		if err == nil {
 			_, err = terminal.Fprintf(w, "advice   %s\n         %s\n", a.Text, a.Remedy)
+		}
+	}
+	if len(c.Applications) > 0 && err == nil {
+		_, err = terminal.Fprintf(w, "\nproblems of applications, which don't affect the cluster's health:\n")
+	}
+	for _, p := range c.Applications {
+		if err == nil {
+			_, err = terminal.Fprintf(w, "%-8s %s\n         %s\n", p.Level, p.Text, p.Remedy)
 		}
 	}
 	return err

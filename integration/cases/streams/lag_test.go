@@ -151,7 +151,7 @@ func TestLag_stuckMember(t *testing.T) {
 		harness.Must(t, err)
 	}
 	wantLag(t, r.Node, shownLag{Lag: 3})
-	rig.WantCommand(t, r.Node, "check lag --critical 3", 2, "app on orders")
+	rig.WantCommand(t, r.Node, "check lag --critical 3", 2, "stream.untracked_consumers")
 	remedy := rig.AwaitProblem(t, r.Node, "consumer_stuck")
 	_, command, _ := strings.Cut(remedy.Remedy, "millrace ")
 	remedy.Run(command, "closed")
@@ -174,7 +174,7 @@ func TestLag_offsetBeyondTheEnd(t *testing.T) {
 	harness.Must(t, r.Conn.StoreOffset("app", "orders", 499))
 
 	remedy := rig.AwaitProblem(t, asked, "offset_ahead")
-	rig.WantCommand(t, asked, "status", 8, `"app"`)
+	rig.WantCommand(t, asked, "status", 0, `"app"`)
 	rig.WantCommand(t, asked, "check lag", 1, "tracking set")
 	rig.WantCommand(t, asked, "check lag --group level", 0, "")
 	if count, err := asked.Metric("/metrics", `millrace_problems{kind="offset_ahead"}`); count != 1 {

@@ -59,7 +59,7 @@ func TestStatus_reportsAGroupWithDifferentFilters(t *testing.T) {
 	}
 	var problems string
 	rig.Eventually(t, "both groups are reported", func() bool {
-		problems = fmt.Sprint(rig.GetJSON[admin.Cluster](t, cluster.Nodes[2], "/api/v1/cluster").Problems)
+		problems = fmt.Sprint(rig.GetJSON[admin.Cluster](t, cluster.Nodes[2], "/api/v1/cluster").Applications)
 		return strings.Contains(problems, "regions") && strings.Contains(problems, "widened")
 	})
 	if strings.Contains(problems, "alike") {
@@ -91,7 +91,7 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 	site.Run("stream create orders")
 	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu", "--properties", "total=200").Finish().Want(0)
 	for _, c := range [][2]string{
-		{"sound", "region = 'us' OR error > 1"}, {"matching", "total IN (200, '200')"},
+		{"sound", "region = 'us' OR error > 1"}, {"sound too", "old_region IS NOT NULL AND old_region <> region"}, {"matching", "total IN (200, '200')"},
 		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' OR total > 100"},
 		{"listed", "region IN ('eu', us-west)"}, {"computed", "total * 2 > 100"},
 	} {
@@ -102,11 +102,15 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 	}
 	var problems string
 	rig.Eventually(t, "all mistakes are reported", func() bool {
-		problems = fmt.Sprint(rig.GetJSON[admin.Cluster](t, site.Node, "/api/v1/cluster").Problems)
+		problems = rig.AwaitProblem(t, site.Node, "filter_mistaken").Text
 		return !slices.ContainsFunc([]string{"unquoted", "mistyped", "listed", "computed"}, func(name string) bool { return !strings.Contains(problems, name) })
 	})
 	if strings.Contains(problems, "sound") || strings.Contains(problems, "matching") {
 		t.Errorf("a false alarm: %s", problems)
 	}
 	rig.AwaitProblem(t, site.Node, "filter_mistaken").Run("consumer list", "region = eu")
+	site.Expect(0, "warning: ", "consumer list --group unquoted")
+	site.Expect(1, "filters skip messages", "check lag --group unquoted")
+	site.Expect(0, "", "check lag --group sound")
+	site.Expect(0, "", "check cluster")
 }

@@ -47,3 +47,34 @@ func TestStatus_advisesOnASharedNameAndAMisspelledProperty(t *testing.T) {
 	site.StartCommand(t, strings.NewReader("b\n"), "publish", "orders", "--properties", "area=us").Finish().Want(0)
 	absent.Ends()
 }
+
+// A resend of id 0 looks the same as a second message under that id, so the node reports it.
+func TestStatus_reportsPublishingIDsBesideTheirPublisher(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	p, err := site.Connect().DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "orders", Reference: "writer"})
+	harness.Must(t, err)
+	for range 2 {
+		harness.Must(t, p.Send(0, []byte("m")))
+		harness.Must(t, p.Drain(t.Context()))
+	}
+	rig.AwaitProblem(t, site.Node, "ids_out_of_order")
+	site.Expect(0, `"writer" on "orders" in "/" (1 message with ids from 0 to 0)`, "publisher list")
+	site.Expect(1, "duplicates", "check lag")
+}
+
+// Release 0.6 counts a mistaken filter against the cluster. The upgrade must not wait for its owner.
+func TestStatus_separatesTheApplicationsOfAnOlderNode(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Release06.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu").Finish().Want(0)
+	_, err := site.Connect().Subscribe(t.Context(), client.ConsumerConfig{
+		Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Expression: "region = eu", Properties: map[string]string{"name": "billing"},
+	})
+	harness.Must(t, err)
+	rig.AwaitProblem(t, site.Node, "filter_mistaken")
+	site.Expect(0, "problems of applications", "status")
+	site.Expect(0, "", "check cluster")
+}
