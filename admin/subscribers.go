@@ -59,6 +59,9 @@ func (s *Subscribers) route() Route {
 				}
 			}
 		}
+		for _, ended := range s.broker.TakeEndedScans(leader) {
+			list = append(list, subscriber{Stream: ended.Stream, ConsumerName: []byte(ended.ConsumerName), Done: ended.Scan.To, Scan: ended.Scan})
+		}
 		return list, nil
 	})
 }

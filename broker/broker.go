@@ -39,6 +39,7 @@ type Broker struct {
 	quotas         *admission.Quotas
 	flow           nodeFlow
 	users          streamUsers
+	endedScans     endedScans
 	requeues       Requeues
 	groups         *groups
 	waker          socket.Waker

@@ -47,7 +47,7 @@ func newSession(c *Client) *session {
 	s.handshake.state = connected
 	c.killed = s.out.discard
 	s.uses = streamUses{
-		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats, disconnectIfFenced: s.disconnectIfFenced,
+		streams: &s.streams, users: &b.users, groups: b.groups, out: &s.out, stats: &b.stats, scans: &b.endedScans, disconnectIfFenced: s.disconnectIfFenced,
 		byStream: map[chunk.Incarnation]*streamUse{}, publishers: map[uint8]*publisher{}, subscriptions: map[uint8]*subscription{},
 	}
 	s.updates = consumerUpdates{timeout: s.config.ConsumerUpdateTimeout, overdue: s.closeOverdue, pending: map[uint32]*member{}}

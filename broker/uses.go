@@ -42,6 +42,7 @@ type streamUses struct {
 	groups  *groups
 	out     *outbox
 	stats   *counters
+	scans   *endedScans
 
 	disconnectIfFenced func(stream string)
 

@@ -127,6 +127,7 @@ func (us *streamUses) close(pubs []*publisher, subs []*subscription) {
 	}
 	for _, sub := range subs {
 		us.release(sub)
+		us.scans.note(sub)
 	}
 	us.groups.leave(subs)
 }

@@ -188,3 +188,14 @@ func TestLag_offsetBeyondTheEnd(t *testing.T) {
 	remedy.Ends()
 	rig.WantCommand(t, asked, "check lag", 0, "")
 }
+
+// The command stores no offset before its first match, so that its filter can still be corrected.
+func TestLag_ofAFilterThatHasEndedWithoutAMatch(t *testing.T) {
+	t.Parallel()
+	site := rig.Site{T: t, Node: harness.Start(t)}
+	site.Run("stream create orders")
+	site.StartCommand(t, strings.NewReader("a\nb\n"), "publish", "orders", "--properties", "region=eu").Finish().Want(0)
+	site.Run("consume orders --name app --where region='us'")
+	rig.Eventually(t, "the skipped messages are no lag", func() bool { return site.Node.Run(t, "check", "lag", "--critical", "1").Code == 0 })
+	site.Expect(0, "a\nb\n", "consume orders --name app --where region='eu'")
+}
