@@ -12,8 +12,8 @@ import (
 func TestHealth_showsAnApplicationsProblemOnItsRow(t *testing.T) {
 	t.Parallel()
 	b, n := startBrowser(t), harness.Start(t)
-	n.Run(t, "stream", "create", "orders").Want(0)
 	conn := rig.Dial(t, n)
+	harness.Must(t, conn.Create(t.Context(), "orders", map[string]string{"x-message-ttl": "1000"}))
 	for id, name := range []string{"billing", "billing", "sound"} {
 		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{
 			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {},

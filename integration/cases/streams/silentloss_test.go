@@ -61,6 +61,7 @@ func TestStatus_reportsPublishingIDsBesideTheirPublisher(t *testing.T) {
 	}
 	rig.AwaitProblem(t, site.Node, "ids_out_of_order")
 	site.Expect(0, `"writer" on "orders" in "/" (1 message with ids from 0 to 0)`, "publisher list")
+	site.Run("tracking set orders billing next --yes")
 	site.Expect(1, "duplicates", "check lag")
 }
 

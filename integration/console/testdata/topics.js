@@ -208,7 +208,7 @@ export async function auditAccepted() {
   await see("There are no feeds");
 }
 
-// The consumers "billing" have different filters, and "sound" has no problem.
+// The consumers "billing" have different filters, and "sound" has no problem. The stream has an idle argument.
 export async function applicationProblems() {
   await open("stream?stream=orders");
   const rows = (name) => page.locator("tr", { hasText: name });
@@ -217,7 +217,7 @@ export async function applicationProblems() {
   const banner = page.locator("#health");
   assert.match(await banner.innerText(), /Healthy.*Applications: 2 problems\s+Advice: 1 suggestion$/s);
   await banner.getByText("Advice: 1").click();
-  await banner.getByText("default password").waitFor();
+  await banner.getByText("have no effect").waitFor();
   await rows("billing").getByRole("link", { name: "billing" }).first().click();
   await page.locator(".notice.warning", { hasText: "give each filter its own consumer name" }).waitFor();
 }
