@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -40,7 +41,7 @@ const (
 
 // findEarlierRun sets ranBefore if any partition has a position. It must precede the readers, which store theirs.
 func (p *partitions) findEarlierRun(ctx context.Context) error {
-	skips := isRelative(p.options.Start) || p.options.Start.Type == wire.OffsetTimestamp
+	skips := position.IsRelative(p.options.Start) || p.options.Start.Type == wire.OffsetTimestamp
 	if !skips || !p.routes.super || p.name == "" {
 		return nil
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -51,10 +52,11 @@ func (c *Conn) StoreStart(ctx context.Context, reference, stream string, start w
 	}
 	if numbered {
 		kept, err := c.bounds(ctx, stream)
-		if err != nil || start.Offset > kept.to {
+		offset, ok := position.Storable(start.Offset, kept.from, kept.to)
+		if err != nil || !ok {
 			return start, err
 		}
-		start.Offset = max(start.Offset, kept.from)
+		start.Offset = offset
 	}
 	_, _, err = c.storeAndQuery(ctx, reference, stream, start.Offset)
 	return start, err

@@ -229,7 +229,7 @@ func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Posit
 		r.client.options.Log.Info("the partition is new to the group, which reads it from its first message", "stream", r.stream, "consumer", r.name)
 		from = First()
 	}
-	if pinned := isRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
+	if pinned := position.IsRelative(r.options.Start) && from.Type == wire.OffsetAt; isNew && pinned {
 		_, _, err = conn.storeAndQuery(ctx, r.name, r.stream, from.Offset) // even if this broker's replica is behind it
 	} else if isNew {
 		from, err = conn.StoreStart(ctx, r.name, r.stream, from)
@@ -247,23 +247,17 @@ func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Posit
 	return from, err
 }
 
-// startWithoutCheckpoint returns the earlier of the start and the stored position. The start may have moved on since
-// the consumer's first run, and the position may cover work that the application has lost. pinned is what "next" meant
-// when the reader began.
+// startWithoutCheckpoint resolves the start for position.WithoutCheckpoint. pinned is what "next" meant when the reader began.
 func (r *reader) startWithoutCheckpoint(ctx context.Context, conn *Conn, pinned, stored wire.OffsetSpec) (start wire.OffsetSpec, err error) {
 	switch start = r.options.Start; {
-	case isRelative(start):
+	case position.IsRelative(start):
 		start = pinned
 	case start.Type == wire.OffsetTimestamp:
 		start, err = conn.resolve(ctx, r.stream, start)
 	default:
 		return start, nil
 	}
-	movedOn := start.Type == wire.OffsetAt && stored.Type == wire.OffsetAt && start.Offset > stored.Offset
-	if movedOn || isRelative(start) {
-		return stored, err
-	}
-	return start, err
+	return position.WithoutCheckpoint(start, stored), err
 }
 
 // loadCheckpoint asks the application for its position, which replaces the reader's own. It gives up once via has ended.

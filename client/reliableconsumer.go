@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/client/position"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -245,14 +246,9 @@ func (c *ReliableConsumer) resolveStart(ctx context.Context, conn *Conn) (err er
 	return nil
 }
 
-// isRelative reports whether a start moves with the stream's end.
-func isRelative(start wire.OffsetSpec) bool {
-	return start.Type == wire.OffsetNext || start.Type == wire.OffsetLast
-}
-
 // pinOffset turns "next" and "last" into a number, if the broker can tell it.
 func (c *Conn) pinOffset(ctx context.Context, stream string, offset wire.OffsetSpec) (wire.OffsetSpec, error) {
-	if !isRelative(offset) {
+	if !position.IsRelative(offset) {
 		return offset, nil
 	}
 	return c.resolve(ctx, stream, offset)

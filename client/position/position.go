@@ -55,15 +55,6 @@ func (p *Position) Store(nowMS int64) (offset uint64, ok bool) {
 	return p.next - 1, true
 }
 
-// Resume returns where to read on, given the broker's position for the name. The higher position counts, because
-// a broker that fails may lose the newest offsets. isNew means that there is neither, so the start applies.
-func (p *Position) Resume(stored uint64, known bool) (from wire.OffsetSpec, isNew bool) {
-	if !known && p.next == 0 {
-		return p.start, true
-	}
-	return wire.FromOffset(max(stored, p.next)), false
-}
-
 // ReadTo returns the offset below which a connection's subscription has had all its matches, given the stream's statistics
 // on that connection. It returns 0 for nodes before 0.5, which have no timelines and may report too much.
 func ReadTo(stats map[string]int64) uint64 {
