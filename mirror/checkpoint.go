@@ -142,8 +142,7 @@ func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []repli
 			changes = append(changes, replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset})
 		}
 		if !saved.Complete() && !o.AtStart() && o.Offset >= first {
-			name, _ := tracking.ConsumerOf(o.ConsumerName)
-			ahead = append(ahead, []byte(name))
+			ahead = append(ahead, []byte(o.Consumer()))
 		}
 	}
 	return changes, ahead

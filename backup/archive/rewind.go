@@ -122,6 +122,12 @@ func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
 	return lowered
 }
 
+// Consumer returns the name for reports. It differs from ConsumerName for a remembered start.
+func (o Offset) Consumer() string {
+	name, _ := tracking.ConsumerOf(o.ConsumerName)
+	return name
+}
+
 // ResumesAt returns the offset that the consumer reads next.
 func (o Offset) ResumesAt() chunk.Offset {
 	if o.AtStart() {

@@ -8,7 +8,6 @@ import (
 
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // Each stream has restore points of its own, so one stream's stored offsets may be newer than another's
@@ -96,8 +95,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	}
 	for i, o := range limited {
 		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {
-			name, _ := tracking.ConsumerOf(o.ConsumerName)
-			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{name, from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
+			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Consumer(), from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
 		}
 	}
 	return limited, nil

@@ -18,7 +18,6 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // ImportCommand returns "millrace stream import".
@@ -185,11 +184,10 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	j.report = reportOf(wouldImport, contents)
 	j.planGap(contents.Gaps)
 	for _, o := range contents.Offsets {
-		name, _ := tracking.ConsumerOf(o.ConsumerName)
 		if o.AtStart() {
-			j.atStart = append(j.atStart, name)
+			j.atStart = append(j.atStart, o.Consumer())
 		} else if o.Offset >= contents.First {
-			j.consumers = append(j.consumers, name)
+			j.consumers = append(j.consumers, o.Consumer())
 		}
 	}
 	if j.adopts() {
