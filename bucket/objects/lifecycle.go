@@ -72,8 +72,11 @@ func (c *Client) ExpiryOf(ctx context.Context, key string) (e Expiry, err error)
 		ctx, cancel := withRequestTimeout(ctx, 0)
 		defer cancel()
 		info, err := c.s3.core.StatObject(ctx, c.s3.bucket, c.s3.prefix+key, minio.StatObjectOptions{})
+		if err == nil {
+			err = c.s3.checkObject(ctx, c.s3.prefix+key, &info)
+		}
 		e = expiryOf(info.ExpirationRuleID, info.Expiration, info.LastModified)
-		return c.count(Get, key, explain(ctx, err))
+		return c.count(Get, key, c.s3.explainFor(ctx, c.s3.prefix+key, err))
 	})
 	return e, err
 }

@@ -101,6 +101,7 @@ func Open(c Config) (*Client, error) {
 		return nil, err
 	}
 	checked.Store = Within(client.s3, location.Path)
+	client.Store = Proving(client.Store)
 	return client, nil
 }
 

@@ -81,7 +81,10 @@ func TestRetrying_isBounded(t *testing.T) {
 	})
 	server := objectstest.NewServer(t)
 	for status, want := range map[int]uint64{http.StatusServiceUnavailable: 6, http.StatusTooManyRequests: 6, http.StatusForbidden: 1, http.StatusNotFound: 1} {
-		server.Intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { w.WriteHeader(status) })
+		server.Intercept(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+			w.WriteHeader(status)
+			_, _ = io.WriteString(w, "<Error><Code>Refused</Code></Error>")
+		})
 		s := objectstest.Open(t, server.Config)
 		if _, err := read(t.Context(), s, "key", 0, 1); err == nil || s.Requests[objects.Get].Load() != want {
 			t.Errorf("status %d: %d attempts, %v", status, s.Requests[objects.Get].Load(), err)

@@ -11,6 +11,7 @@ import (
 	"iter"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -70,11 +71,14 @@ func openS3(c Config, l Location) (*s3Store, error) {
 // explain turns the library's error into ours.
 func explain(ctx context.Context, err error) error {
 	answer, _ := errors.AsType[minio.ErrorResponse](err)
+	foreign, _ := errors.AsType[*foreignAnswer](err)
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
+	case foreign != nil:
+		return foreign
 	case answer.Code == minio.NoSuchKey:
 		return ErrNotFound
 	case answer.Code == "InvalidObjectState":
@@ -128,7 +132,7 @@ func (s *s3Store) Put(ctx context.Context, key string, data []byte) error {
 func (s *s3Store) Delete(ctx context.Context, key string) error {
 	ctx, cancel := withRequestTimeout(ctx, 0)
 	defer cancel()
-	if err := explain(ctx, s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})); !errors.Is(err, ErrNotFound) {
+	if err := s.explainFor(ctx, key, s.core.RemoveObject(ctx, s.bucket, key, minio.RemoveObjectOptions{})); !errors.Is(err, ErrNotFound) {
 		return err
 	}
 	return nil
@@ -139,7 +143,7 @@ func (s *s3Store) Copy(ctx context.Context, from, to string) error {
 	defer cancel()
 	_, err := s.core.Client.CopyObject(ctx, minio.CopyDestOptions{Bucket: s.bucket, Object: to, Encryption: s.encryption},
 		minio.CopySrcOptions{Bucket: s.bucket, Object: from})
-	return explain(ctx, err)
+	return s.explainFor(ctx, from, err)
 }
 
 // watchdog ends a request that makes no progress. It does not count the time that the caller takes.
@@ -170,16 +174,22 @@ func (s *s3Store) Get(ctx context.Context, key string, from, length int64) (io.R
 		options.Set("Range", fmt.Sprintf("bytes=%d-", from))
 	}
 	w := watch(ctx)
-	body, _, header, err := s.core.GetObject(w.ctx, s.bucket, key, options)
+	body, info, header, err := s.core.GetObject(w.ctx, s.bucket, key, options)
 	if err != nil {
 		defer w.end()
-		if minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable {
+		if s.endsBefore(w.ctx, key, from, err) {
 			return http.NoBody, nil
 		}
-		return nil, explain(w.ctx, err)
+		return nil, s.explainFor(w.ctx, key, err)
 	}
 	w.timer.Stop()
 	result := watchedBody{body, w}
+	if _, whole, partial := strings.Cut(header.Get("Content-Range"), "/"); partial {
+		info.Size, _ = strconv.ParseInt(whole, 10, 64) // no list agrees with an unknown size
+	}
+	if err := s.checkObject(ctx, key, &info); err != nil {
+		return nil, errors.Join(err, result.Close())
+	}
 	if ranged && !strings.HasPrefix(header.Get("Content-Range"), fmt.Sprintf("bytes %d-", from)) {
 		return nil, errors.Join(permanent{errors.New("the store does not send the range that was asked for")}, result.Close())
 	}

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -39,4 +41,21 @@ func TestS3_putTimesOutOnlyOnSilence(t *testing.T) {
 			_ = server.Shutdown(t.Context())
 		})
 	}
+}
+
+// An answer that passes the check reaches the library unchanged.
+func FuzzCheckAnswer(f *testing.F) {
+	f.Add(200, `<?xml version="1.0"?> <!-- note --> <s3:ListBucketResult></s3:ListBucketResult>`)
+	f.Add(404, "<Error><Code>NoSuchKey</Code></Error>")
+	f.Add(200, "<!DOCTYPE html><html>")
+	f.Fuzz(func(t *testing.T, status int, body string) {
+		response := &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(body))}
+		if checkAnswer(httptest.NewRequest(http.MethodGet, "/bucket?list-type=2", nil), response) != nil {
+			return
+		}
+		named := strings.Contains(body, "List") || strings.Contains(body, "Error")
+		if got, err := io.ReadAll(response.Body); string(got) != body || err != nil || !named {
+			t.Errorf("%q passes as %q: %v", body, got, err)
+		}
+	})
 }

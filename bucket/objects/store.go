@@ -1,7 +1,8 @@
 // Package objects reads and writes the objects of an S3 bucket or a folder.
 //
 // It knows nothing about their keys or content. A failed request is repeated a few times (retry.go), and
-// every request ends when the store stays silent for too long. Read Store and Open first.
+// every request ends when the store stays silent for too long. An answer that is not S3's is a failure
+// (answers.go), and an upload to S3 counts only once it has been read back (proof.go). Read Store and Open first.
 package objects
 
 import (

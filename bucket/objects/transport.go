@@ -13,6 +13,7 @@ import (
 )
 
 // transport reads bucket.ca again when the store shows an unknown authority, so that a rotation needs no restart.
+// It fails a request whose answer is not S3's (answers.go).
 type transport struct {
 	caFile  string
 	current atomic.Pointer[http.Transport]
@@ -41,7 +42,14 @@ func (t *transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, unreadable
 		}
 	}
-	return response, err
+	if err != nil {
+		return nil, err
+	}
+	if err := checkAnswer(r, response); err != nil {
+		_ = response.Body.Close() // err says more
+		return nil, err
+	}
+	return response, nil
 }
 
 func (t *transport) CloseIdleConnections() { t.current.Load().CloseIdleConnections() }

@@ -10,7 +10,7 @@ import (
 )
 
 func TestTransport_followsANewAuthority(t *testing.T) {
-	server := httptest.NewTLSServer(http.NotFoundHandler())
+	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
 	var tr transport
 	if err := tr.load(); err != nil { // without the server's authority

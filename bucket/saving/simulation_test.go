@@ -27,7 +27,7 @@ var (
 )
 
 // TestSimulation checks the invariants of ../FORMAT.md while requests fail, hang, arrive late and lose
-// their answers. Leaders change, nodes are cut off, clocks are wrong by months, logs lose their ends,
+// their answers, and a gateway drops uploads. Leaders change, nodes are cut off, clocks are wrong by months, logs lose their ends,
 // and a copy of the cluster starts. In the end the bucket must have all streams, and nothing else.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
@@ -73,6 +73,10 @@ func newSimulation(t *testing.T, seed uint64) *simulation {
 }
 
 func (s *simulation) run() {
+	if s.seed%4 == 3 {
+		s.swallows = true
+		s.wrap = objects.Proving
+	}
 	for range 3 {
 		s.create()
 	}

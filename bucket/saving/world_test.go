@@ -36,6 +36,7 @@ type world struct {
 	settings Config
 	latency  time.Duration   // the longest of a call without a fault
 	skew     chunk.Timestamp // by which a node's clock may be wrong
+	swallows bool            // while there are faults, a gateway acknowledges some uploads and drops them
 	bucket   objectstest.Memory
 	group    sync.WaitGroup
 
@@ -542,7 +543,16 @@ func (s nodeStore) request(ctx context.Context, kind objects.Kind, key string, e
 	})
 }
 
+func (w *world) faulty() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.faults > 0
+}
+
 func (s nodeStore) Put(ctx context.Context, key string, data []byte) error {
+	if s.swallows && hash([]byte(key))%4 == 0 && s.faulty() {
+		return nil
+	}
 	return s.request(ctx, objects.Put, key, func() error { return s.place().Put(ctx, key, data) })
 }
 

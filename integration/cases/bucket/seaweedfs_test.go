@@ -45,6 +45,7 @@ func TestSaving_toSeaweedFS(t *testing.T) {
 			"limits":    limitsHistory,
 			"features":  otherFeaturesHaveHistory,
 			"cat":       catPrintsAsConsume,
+			"gateway":   func(t *testing.T, s testStore) { evictsOnlyWhatIsProven(t, s.Config) },
 		} {
 			own := config
 			own.URL += "/" + name
