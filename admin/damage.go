@@ -18,7 +18,7 @@ import (
 // rule as the commands that remove replicas, so a remedy doesn't suggest a removal that is known to be
 // refused.
 type copyReport struct {
-	repairable damageList // an intact replica is reachable
+	repairable damageList // an intact replica is reachable, or readers use the bucket's copy
 	stranded   damageList // no intact replica is reachable
 	downRemedy string     // set if a node that is down must not be removed
 	// unlinked has the members that count as down, although they have reported their health.
@@ -154,11 +154,17 @@ func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
 	case len(damaged) == 0: // that replica was removed a moment ago
 	case good:
 		report.repairable.add(name, repair+" fetches the damaged segments now, or says why it can't")
+	case shown.InBucket:
+		report.repairable.add(name, "consumers get these messages from the bucket, so don't trim the stream, but check the disk; "+
+			"the damaged files leave it with the stream's retention, or with the local retention of tiered storage")
 	case len(absent) > 0:
 		report.stranded.add(name, fmt.Sprintf("bring back %s, which may have the only good copy, and run %s; only if that copy is lost for good, %s",
 			strings.Join(absent, " or "), repair, trimRemedy(stream, shown)))
 	case len(damaged) > 1:
 		report.stranded.add(name, "try "+repair+"; if that fails, "+trimRemedy(stream, shown))
+	case stream.Saved() && max(shown.Offset, shown.Last) < max(stream.Stored.Next, stream.Stored.RestorePoint.Next):
+		report.stranded.add(name, "the bucket has these messages, and consumers get them from there once the stream's uploads have caught up, "+
+			"so don't trim the stream; millrace bucket status shows what holds them up. Only if that is more damage, "+trimRemedy(stream, shown))
 	default:
 		report.stranded.add(name, "the stream has no other copy, so restore a backup of it with --as, and move its consumers past the damage with millrace tracking set, or "+trimRemedy(stream, shown))
 	}
@@ -169,8 +175,8 @@ func trimRemedy(stream *catalog.Stream, d hosting.Damage) string {
 	if d.Resume <= d.First {
 		return "trim the stream once a newer unit of retention has begun"
 	}
-	return fmt.Sprintf("let consumers read what they can, and then run millrace stream trim %s --before %d, which deletes the offsets %d to %d, the intact ones too",
-		argumentsOf(stream), d.Resume, d.First, d.Resume-1)
+	return fmt.Sprintf("let consumers read what they can, and then run millrace stream trim %s --before %d, which deletes the offsets %d to %d, the intact ones too%s",
+		argumentsOf(stream), d.Resume, d.First, d.Resume-1, when(stream.Saved(), ", also from the bucket"))
 }
 
 // downRemedy returns "" if all nodes that are down could be removed.

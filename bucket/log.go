@@ -61,7 +61,7 @@ func (l replicaLog) Read(from chunk.Offset) iter.Seq2[*saving.Chunk, error] {
 // yieldNext reports whether more chunks may follow. It yields none from the bucket, because those lack the log's digests.
 func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chunk, error) bool) bool {
 	if reader.InHistory() {
-		yield(nil, errNotLocal)
+		yield(nil, whyNotLocal(reader))
 		return false
 	}
 	view, ok, err := reader.Next(commit)
@@ -72,13 +72,20 @@ func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chu
 		defer view.Release()
 	}
 	if err == nil && reader.InHistory() {
-		err = errNotLocal
+		err = whyNotLocal(reader)
 	}
 	c := saving.Chunk{Before: view.Header.DigestBefore, After: view.Header.DigestAfter()}
 	if err == nil {
 		c.Chunk, err = backup.ChunkOf(&view)
 	}
 	return yield(&c, err) && err == nil
+}
+
+func whyNotLocal(reader *segstore.Reader) error {
+	if damage := reader.Detour(); damage != nil {
+		return damage
+	}
+	return errNotLocal
 }
 
 // Totals returns the running totals of bytes and messages at an offset. If the log can't supply them, it

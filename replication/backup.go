@@ -65,7 +65,7 @@ type Progress struct {
 	// Expired is where retention would start the log if tiered storage did not hold it back
 	// (Settings.Floor), or 0.
 	Expired chunk.Offset
-	// Evicting is where the log will start once the bucket's parts reach it, or 0. Changes rises with it.
+	// Evicting is how far the bucket's parts must reach for an eviction, or to stand in for damage, or 0. Changes rises with it.
 	Evicting chunk.Offset
 }
 

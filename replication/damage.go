@@ -52,7 +52,7 @@ func (d *damage) assess() {
 	commit, _ := c.run.protocol.Commit()
 	found := c.run.log.Integrity.DamagedAbove(commit)
 	if found == nil {
-		d.retention.rollCheck = true // only a sealed segment can be fetched from a peer
+		d.retention.request() // only a sealed segment can be fetched from a peer, or replaced by the bucket's parts
 		return
 	}
 	d.setNonVoting(c.run.protocol.Durable())

@@ -58,7 +58,7 @@ func (r *retainer) evict(saved *retention.Saved) error {
 		return nil
 	}
 	if end > saved.Next.Offset {
-		r.evicting.Store(uint64(end))
+		r.requestParts(end)
 	}
 	if !saved.MayEvict(r.core.run.log.First(), chunk.Offset(r.expired.Load())) {
 		return nil
@@ -66,4 +66,29 @@ func (r *retainer) evict(saved *retention.Saved) error {
 	policy := retention.Policy{Trim: retention.Trim{Before: end, Newest: math.MaxInt64}, Floor: &saved.Next.Offset}
 	_, err := r.core.run.log.Retention.Apply(policy, 0)
 	return err
+}
+
+// requestParts has the messages below an offset uploaded as parts, however few they are.
+func (r *retainer) requestParts(below chunk.Offset) {
+	r.evicting.Store(max(r.evicting.Load(), uint64(below)))
+}
+
+// saveDamaged requests parts up to the end of the newest damaged unit, because readers can take only parts
+// from the bucket.
+func (r *retainer) saveDamaged() {
+	log := r.core.run.log
+	saved, ok := r.core.saved()
+	if !ok || len(log.Integrity.Damaged()) == 0 {
+		return
+	}
+	damaged := false
+	for _, s := range log.Segments() {
+		if damaged && s.UnitStart {
+			damaged = false
+			if s.BaseOffset > saved.Next.Offset {
+				r.requestParts(s.BaseOffset)
+			}
+		}
+		damaged = damaged || s.Damage != nil
+	}
 }

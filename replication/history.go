@@ -51,6 +51,14 @@ func (r *Replica) LogFirst() chunk.Offset {
 	return 0
 }
 
+// Spare returns the offsets at which readers take damaged messages from the bucket.
+func (r *Replica) Spare() (first, next chunk.Offset) {
+	if r.core.history == nil {
+		return 0, 0
+	}
+	return r.core.history.Spare()
+}
+
 // first returns where the stream begins. Any goroutine may call it.
 func (c *core) first(log *segstore.Log) chunk.Offset {
 	start := log.First() // read first, so that the History knows of all that has moved it

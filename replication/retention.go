@@ -100,6 +100,9 @@ func (r *retainer) apply() {
 			r.sightings.See(int64(c.monotonic), c.run.log.Commit(), age.Milliseconds())
 		}
 	}
+	if due && c.epoch != 0 {
+		r.saveDamaged()
+	}
 	if due && c.epoch != 0 || r.leaderStart != 0 {
 		r.moveStart()
 	}

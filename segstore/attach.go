@@ -141,6 +141,9 @@ func (r *Reader) seek(spec Spec, commit chunk.LSN) error {
 	case AtTimestamp:
 		err = r.toTimestamp(lay, spec.Timestamp)
 	}
+	if r.seekDetour(spec, err) {
+		return nil
+	}
 	if safe := max(commit, r.progress.Commit()); r.lsn > safe && spec.Kind != First {
 		spec.Offset = min(spec.Offset, next)
 		if spec.Kind == AtTimestamp && r.lsn > tail.LSN {

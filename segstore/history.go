@@ -17,6 +17,8 @@ import (
 type History interface {
 	// First returns the offset at which the stream begins. A Reader skips what lies below it.
 	First() chunk.Offset
+	// Spare returns the offsets at which the History may stand in for damaged chunks of the log; see detour.go.
+	Spare() (first, next chunk.Offset)
 	// Open returns a Cursor for one Reader.
 	Open() Cursor
 }
@@ -179,6 +181,9 @@ func (r *Reader) seekHistory(spec Spec, start, next chunk.Offset) (entered bool,
 	case spec.Kind == AtTimestamp:
 		first, ok, err := r.headAt(start)
 		r.forgetPlace()
+		if _, spare := r.spareAt(start); spare > start && errors.Is(err, ErrDamaged) {
+			err = nil // the History goes on where the log can't tell
+		}
 		if err != nil || ok && first.Timestamp < spec.Timestamp {
 			return false, err
 		}
@@ -230,13 +235,22 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 		if r.progress != nil && r.progress.closed() {
 			return View{}, false, ErrClosed
 		}
-		if r.progress != nil && r.leaveHistory() {
+		if r.detour != nil {
+			if err := r.checkDetour(commit); err != nil {
+				return View{}, false, err
+			}
+		}
+		beforeLog := r.progress != nil && r.detour == nil
+		if r.cursor == nil || beforeLog && r.leaveHistory() {
 			return r.Next(commit)
 		}
 		byTime := r.pending != nil && r.pending.spec.Kind == AtTimestamp
 		r.demand = Demand{From: r.offset, Wake: r.Wake, reader: r}
 		if r.segments != nil {
 			r.demand.Below = r.segments.layout.Load().start.Offset
+		}
+		if r.detour != nil {
+			r.demand.Below = r.detour.until
 		}
 		if byTime {
 			r.demand.Since = r.pending.spec.Timestamp
@@ -245,6 +259,13 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 			v, ok, err = r.cursor.Next(&r.demand)
 		} else {
 			v, ok, err = r.awaitCursor()
+		}
+		if d := r.detour; d != nil && errors.Is(err, ErrHistory) {
+			if r.offset == d.from {
+				return View{}, false, d.damage
+			}
+			d.until = r.offset // the log may be intact from here on
+			continue
 		}
 		if lack, is := errors.AsType[*LackError](err); is && lack.Accepted && lack.Next > r.offset {
 			r.jumps++

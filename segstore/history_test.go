@@ -11,8 +11,12 @@ import (
 // savedChunks is a History that has each chunk only at the second request.
 type savedChunks struct {
 	first  chunk.Offset
+	spare  chunk.Offset // the end of Spare
+	fails  func(chunk.Offset) bool
 	chunks [][]byte
 }
+
+func (s *savedChunks) Spare() (first, next chunk.Offset) { return s.first, s.spare }
 
 func (s *savedChunks) First() chunk.Offset { return s.first }
 func (s *savedChunks) Open() Cursor        { return &savedCursor{saved: s} }
@@ -30,6 +34,9 @@ func (c *savedCursor) Next(q *Demand) (View, bool, error) {
 	if c.fetched {
 		go q.Wake()
 		return View{}, false, ErrNotReady
+	}
+	if c.saved.fails != nil && c.saved.fails(q.From) {
+		return View{}, false, &LackError{Next: q.From + 1, Cause: ErrHistory, Accepted: true}
 	}
 	for _, b := range c.saved.chunks {
 		if h, _ := chunk.Decode(testIncarnation, b); h.Next() > q.From {

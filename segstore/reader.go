@@ -44,7 +44,8 @@ type Reader struct {
 	cache    *logCache
 	history  *atomic.Pointer[History] // tiered storage; set only for a consumer's Reader on a local log
 
-	cursor Cursor // supplies the chunks while it is set
+	cursor Cursor  // supplies the chunks while it is set
+	detour *detour // set while the cursor stands in for a damaged segment
 	demand Demand
 	woken  chan struct{} // signal fills it, for a Reader without Wake
 	signal func()
@@ -153,7 +154,8 @@ func (r *Reader) Next(commit chunk.LSN) (v View, ok bool, err error) {
 		} else {
 			lay := r.segments.layout.Load()
 			v, ok, err = r.fromFile(commit)
-			if r.cursor != nil { // the log's start has passed the Reader
+			detours := err != nil && r.beginDetour(r.segment, r.offset, err)
+			if detours || r.cursor != nil { // the chunk is damaged, or the log's start has passed the Reader
 				return r.fromHistory(commit)
 			}
 			if errors.Is(err, errMoved) {

@@ -190,6 +190,17 @@ func (h *Stream) First() chunk.Offset {
 	return math.MaxUint64
 }
 
+// Spare implements segstore.History. It offers the parts only to a stream's sole voter, because a peer repairs
+// the damage of any other.
+func (h *Stream) Spare() (first, next chunk.Offset) {
+	s := h.known()
+	b := h.service.config.Bucket()
+	if !s.Saved() || len(s.Voters()) != 1 || h.service.config.Store == nil || b == nil || !partsAreCertain(s, b) {
+		return 0, 0
+	}
+	return max(s.Stored.First, s.Stored.Damage().Next), s.Stored.Next
+}
+
 // Open implements segstore.History.
 func (h *Stream) Open() segstore.Cursor { return &cursor{stream: h} }
 

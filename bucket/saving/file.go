@@ -26,11 +26,32 @@ type file struct {
 
 var errMoved = errors.New("the log has changed while it was read")
 
-// fill reads the chunks that follow a part, until the file is full or reaches an offset.
-func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, error) {
+// newFile returns an empty file that follows a part.
+func newFile(after layout.Part) *file {
 	f := &file{part: after}
 	f.part.First = after.Next
 	f.writer = archive.NewWriter(&f.buffer, archive.Version1, after.Stream, after.Next)
+	return f
+}
+
+// add appends a chunk. The caller sets the part's digest.
+func (f *file) add(c *archive.Chunk) error {
+	if err := f.writer.Add(c); err != nil {
+		return err
+	}
+	if f.empty() {
+		f.oldest = c.Timestamp
+	}
+	f.part.Next = c.Next()
+	f.part.Time = c.Timestamp
+	f.part.Totals = f.part.Totals.Plus(totalsOf(c))
+	f.data += uint64(len(c.Data))
+	return nil
+}
+
+// fill reads the chunks that follow a part, until the file is full or reaches an offset.
+func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, error) {
+	f := newFile(after)
 	if after.Next == to {
 		return f, nil
 	}
@@ -44,17 +65,10 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 		if large := f.buffer.Len()+c.Size() > fullBytes/remainderShare; large && f.buffer.Cap() < fullBytes {
 			f.buffer.Grow(fullBytes + fullBytes/8) // doubling would need twice the memory
 		}
-		if err := f.writer.Add(&c.Chunk); err != nil {
+		if err := f.add(&c.Chunk); err != nil {
 			return nil, err
 		}
-		if f.empty() {
-			f.oldest = c.Timestamp
-		}
-		f.part.Next = c.Next()
-		f.part.Time = c.Timestamp
 		f.part.Digest = c.After
-		f.part.Totals = f.part.Totals.Plus(totalsOf(&c.Chunk))
-		f.data += uint64(len(c.Data))
 		if f.part.Next == to || f.buffer.Len() >= fullBytes {
 			return f, nil
 		}

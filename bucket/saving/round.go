@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -211,7 +212,7 @@ func (r *round) compare(ctx context.Context) error {
 	if err := list(ctx, folder, &later, layout.PartsOf(i), layout.PartsAfter(i, stored.Next)); err != nil {
 		return err
 	}
-	log, err := compareWith(r.log, r.restorePoint, later.Of(i).Probes(stored))
+	log, err := r.digests(later.Of(i))
 	if err != nil {
 		return err
 	}
@@ -271,6 +272,10 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	}()
 	fullBytes := r.config.PartBytes
 	f, err := fill(r.log, last, r.restorePoint.Next, fullBytes)
+	salvages := errors.Is(err, segstore.ErrDamaged) && last.Next < r.stream.Stored.RestorePoint.Next
+	if salvages {
+		f, err = r.salvage(ctx, last, err)
+	}
 	switch {
 	case err != nil:
 		return u, nil, err
@@ -279,7 +284,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	case f.buffer.Len() >= fullBytes:
 		r.full++
 	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax),
-		r.evictionWaits(last.Next):
+		r.evictionWaits(last.Next), salvages:
 		r.small++
 	default:
 		return u, f, nil
@@ -302,7 +307,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	return upload{f.part, f.data, done}, nil, nil
 }
 
-// evictionWaits reports whether a filling disk needs parts beyond an offset.
+// evictionWaits reports whether a filling disk or a damaged log needs parts beyond an offset.
 func (r *round) evictionWaits(parted chunk.Offset) bool { return parted < r.log.Progress().Evicting }
 
 func (r *round) put(ctx context.Context, key string, data []byte) error {

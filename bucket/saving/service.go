@@ -11,11 +11,12 @@
 //
 // Invariants:
 //
-//   - The catalog records a part or a restore point only after the store has acknowledged it.
+//   - The catalog records a part or a restore point only after the store has acknowledged it (for S3, see objects.Proving).
 //   - A restore point is written only after the parts that it needs.
 //   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves.
 //   - Only the sweep deletes data, and only what retention, a trim or a deletion has released.
 //   - Missing or corrupt objects are recorded (damage.go), and stop no upload.
+//   - Damage in the log stops no upload if the bucket has those messages (salvage.go).
 //   - No replica waits for the bucket.
 package saving
 
@@ -69,7 +70,7 @@ type Progress struct {
 	Bytes uint64
 	// Expired is where the stream's limits and trims want it to begin, or 0.
 	Expired chunk.Offset
-	// Evicting is where the log will start once the parts reach it, or 0. Even a small remainder below it becomes a part.
+	// Evicting is how far the parts must reach for an eviction, or to stand in for damage, or 0. Even a small remainder below it becomes a part.
 	Evicting chunk.Offset
 }
 

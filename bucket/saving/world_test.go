@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
 )
@@ -277,8 +278,9 @@ func (c *site) folderLocked() objects.Store {
 // model is the committed log of a stream. It remembers the chunks that retention has deleted.
 type model struct {
 	chunks    []Chunk
-	start     int         // the index of the first local chunk
-	recovered chunk.Epoch // as catalog.Stream.Recovered
+	start     int            // the index of the first local chunk
+	damaged   []chunk.Offset // their chunks can't be read
+	recovered chunk.Epoch    // as catalog.Stream.Recovered
 	// keep and local are the stream's limit and its local limit, in chunks. 0 is none.
 	keep, local int
 	offset      chunk.Offset // of the one consumer
@@ -488,9 +490,14 @@ func (r replica) Read(from chunk.Offset) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
 		r.mu.Lock()
 		m := r.logs[r.stream]
-		chunks, began := m.chunks[m.start:], time.Now()
+		chunks, damaged, began := m.chunks[m.start:], m.damaged, time.Now()
 		r.mu.Unlock()
 		for i := range chunks {
+			holds := func(o chunk.Offset) bool { return chunks[i].BaseOffset <= o && o < chunks[i].Next() }
+			if chunks[i].Next() > from && slices.ContainsFunc(damaged, holds) {
+				yield(nil, segstore.ErrDamaged)
+				break
+			}
 			if chunks[i].Next() > from && !yield(&chunks[i], nil) {
 				break
 			}

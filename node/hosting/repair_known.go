@@ -20,6 +20,10 @@ type Damage struct {
 	// Resume is the first offset that stays if an operator's trim deletes all the damage. It is 0 while the
 	// newest retention unit is damaged, because a trim keeps that one.
 	Resume chunk.Offset `json:"resume_offset,omitempty"`
+	// Last is where the newest known damage begins.
+	Last chunk.Offset `json:"last_offset,omitempty"`
+	// InBucket means that readers get all the damaged messages from the bucket.
+	InBucket bool `json:"in_bucket,omitempty"`
 }
 
 const (
@@ -98,14 +102,17 @@ func damageOf(replicas *replication.Node, stream chunk.Incarnation) (d Damage, d
 		if s.Damage == nil {
 			continue
 		}
+		d.Last = max(s.Damage.Offset, s.BaseOffset)
 		if !damaged {
-			d.Offset = max(s.Damage.Offset, s.BaseOffset)
+			d.Offset = d.Last
 		}
 		damaged = true
 		d.Resume = 0
 	}
 	if damaged {
 		d.First = min(d.First, replica.First()) // a trim also deletes what only the bucket has
+		first, next := replica.Spare()
+		d.InBucket = first <= d.Offset && 0 < d.Resume && d.Resume <= next
 	}
 	return d, damaged, true
 }

@@ -1,0 +1,112 @@
+package segstore
+
+import (
+	"errors"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// This file lets a consumer's Reader pass a damaged segment by taking its messages from the History.
+//
+//	log      ──────┼─────────x─────────┼───────────▶
+//	History  ────────────────┼─────────┼─────┤
+//	                       from      until   end of Spare
+//
+// Nothing is deleted or replaced. If the History fails too, the Reader reports the damage, as it does without one.
+
+// detour is a range of the log that a Reader takes from the History.
+type detour struct {
+	from, until chunk.Offset
+	damage      *DamageError
+}
+
+// Detour returns the damage because of which the Reader takes chunks of the log from the History, or nil.
+func (r *Reader) Detour() *DamageError {
+	if r.detour == nil {
+		return nil
+	}
+	return r.detour.damage
+}
+
+// spareAt returns the History and the end of its spare copy, if that copy has an offset or ends there.
+func (r *Reader) spareAt(o chunk.Offset) (_ History, next chunk.Offset) {
+	if h := r.historyBelow(o + 1); h != nil {
+		if first, next := h.Spare(); first < next && first <= o && o <= next {
+			return h, next
+		}
+	}
+	return nil, 0
+}
+
+// beginDetour enters the History at an offset, if err is damage in a segment and the History helps to pass it.
+func (r *Reader) beginDetour(s *segment, from chunk.Offset, err error) (began bool) {
+	damage, damaged := errors.AsType[*DamageError](err)
+	if !damaged || s == nil {
+		return false
+	}
+	h, until := r.spareAt(from)
+	helps := from < until
+	if sum := s.summary.Load(); sum != nil && sum.NextOffset <= until {
+		until = sum.NextOffset
+		helps = true // even if only a control chunk is left
+	}
+	if h == nil || !helps {
+		return false
+	}
+	r.offset = from
+	r.detour = &detour{from, until, damage}
+	r.enter(h)
+	return true
+}
+
+// seekDetour is beginDetour for a search that may have ended in damage. err is the search's error.
+func (r *Reader) seekDetour(spec Spec, err error) (began bool) {
+	s := r.segment
+	if s == nil {
+		return false
+	}
+	if whole := s.damage.Load(); err == nil && whole != nil {
+		err = whole
+	}
+	switch sum := s.summary.Load(); {
+	case spec.Kind == AtOffset:
+		return r.beginDetour(s, spec.Offset, err)
+	case spec.Kind == Last && sum != nil:
+		return r.beginDetour(s, sum.NextOffset-1, err)
+	case spec.Kind == AtTimestamp && r.beginDetour(s, s.base, err):
+		r.pending = &pendingStart{spec: spec, truncations: r.truncations}
+		return true
+	}
+	return false
+}
+
+// checkDetour ends a detour that is no longer needed or possible. After an error, the next call tries again.
+func (r *Reader) checkDetour(commit chunk.LSN) error {
+	if r.offset < r.segments.layout.Load().start.Offset { // the segment has left the log
+		r.detour = nil
+		return nil
+	}
+	if _, next := r.spareAt(r.offset); r.offset < min(r.detour.until, next) {
+		return nil
+	}
+	spec := Spec{Kind: AtOffset, Offset: r.offset}
+	place := &Reader{progress: r.progress, segments: r.segments, cache: r.cache}
+	if err := place.lookUp(func() error { return place.seek(spec, commit) }); err != nil {
+		if r.beginDetour(place.segment, r.offset, err) {
+			return nil
+		}
+		return err
+	}
+	r.cursor.Rest()
+	r.cursor = nil
+	r.detour = nil
+	r.lsn = place.lsn
+	r.anchored = false
+	if r.pending == nil {
+		r.pending = place.pending
+	}
+	if r.pending == nil && place.offset < r.offset { // a search stops at the start of an unreadable segment
+		r.pending = &pendingStart{spec: spec, safe: place.lsn - 1, truncations: place.truncations}
+	}
+	return nil
+}
