@@ -130,11 +130,16 @@ func (r *restore) checkNewest(paths []string) error {
 		r.noteDropped(list)
 		return nil
 	}
-	refusal := terminal.Fail(terminal.Unsafe, "the newest backup lacks streams of an older one, so repeat the command with the path of one backup")
-	for _, c := range choices[:min(len(choices), choicesMax)] {
+	return refuseNewest("the newest backup lacks streams of an older one", choices, choice{paths[0], "is the newest, with " + output.Plural(len(list[0].streams), "stream")})
+}
+
+// refuseNewest asks the operator to name a backup.
+func refuseNewest(why string, older []choice, newest choice) error {
+	refusal := terminal.Fail(terminal.Unsafe, "%s, so repeat the command with the path of one backup", why)
+	for _, c := range append(older[:min(len(older), choicesMax)], newest) {
 		refusal.Suggest("millrace restore " + terminal.ShellWord(c.path) + "    " + c.why)
 	}
-	return refusal.Suggest("millrace restore " + terminal.ShellWord(paths[0]) + "    is the newest, with " + output.Plural(len(list[0].streams), "stream"))
+	return refusal
 }
 
 // noteDropped counts the streams that were deleted or skipped between the two newest backups.

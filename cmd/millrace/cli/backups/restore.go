@@ -29,8 +29,8 @@ func RestoreCommand(t *terminal.Terminal) *cobra.Command {
 		Long: `Restores the newest complete backup in FOLDER, or the backup that FOLDER is. It checks all files
 first, and changes nothing if one is damaged, a stream's name is taken or the disks are too small.
 Existing users, permissions, policies and quotas are kept. Repeat an interrupted restore to continue it.
-If the newest backup is of an emptied or another cluster, or could not save a stream that an older one has,
-the command lists the backups to choose from and exits with 7. If the backup is incomplete, or
+If the newest backup is of an emptied or another cluster, or could not save streams or messages that an older
+one has, the command lists the backups to choose from and exits with 7. If the backup is incomplete, or
 --skip-damaged leaves a stream out, it restores the rest and exits with 8.
 
 New messages follow an offset gap, so that consumers that have read lost messages miss no new one.
@@ -117,6 +117,9 @@ type restore struct {
 	saved, behind []key
 	lagging       []restoring.Lagging
 
+	// older has the other backups of a folder, if the command has chosen the newest one by itself.
+	older []string
+
 	empties []*importJob // for the unsaved streams that return; check sets them
 }
 
@@ -152,6 +155,9 @@ func (r *restore) prepare(ctx context.Context, folder string, bucket *bucketFlag
 		return err
 	}
 	r.report.incomplete = r.mayLackStreams()
+	if !r.wasBegun(existing) {
+		r.older = paths[1:]
+	}
 	return r.check(ctx, &cluster, existing)
 }
 
@@ -236,6 +242,9 @@ func (r *restore) wasBegun(existing map[key]*backup.Stream) bool {
 // check finds damaged files, taken names, refused definitions and a lack of free space.
 func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing map[key]*backup.Stream) error {
 	if err := r.checkStreams(ctx, existing); err != nil {
+		return err
+	}
+	if err := r.checkPartial(ctx); err != nil {
 		return err
 	}
 	if err := r.checkSuperStreams(cluster.Definitions); err != nil {
