@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net/http"
+	"path/filepath"
 	"slices"
 	"sync"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -44,11 +46,12 @@ type LocalLimits struct {
 
 // ownFreeSpace measures the disk now, because a restore can fill it between two measurements of the disk watcher.
 func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
-	free, err := vfs.OS{}.FreeSpace(s.Replicas.DataDir)
+	streams := filepath.Join(s.Replicas.DataDir, segfile.StreamsDir)
+	free, err := vfs.OS{}.FreeSpace(streams)
 	disk, watched := s.Replicas.Running.Disk()
 	low := disk.Limits.Low
 	if !watched && err == nil {
-		disk.Total, err = vfs.OS{}.Capacity(s.Replicas.DataDir)
+		disk.Total, err = vfs.OS{}.Capacity(streams)
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking

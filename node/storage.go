@@ -27,6 +27,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/wal"
 	"github.com/millrace/millrace/tracking"
@@ -85,7 +86,7 @@ var duplicates = map[string]replication.Duplicates{
 func (s *storage) open(ctx context.Context, limits *limits, transport *transport, clocks *clocks) error {
 	c := s.config
 	// Deleted files must be freed well before the disk counts as low.
-	s.files = vfs.NewReclaimer(c.DataDir, limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
+	s.files = vfs.NewReclaimer(filepath.Join(c.DataDir, segfile.StreamsDir), limits.deleted, func(capacity uint64) uint64 { return c.Disk.Limits(capacity).Low + reclaimMarginBytes })
 	store, err := segstore.NewStore(segstore.Options{
 		Dir: c.DataDir, FS: s.times.FS(s.files), CacheBytes: limits.cache, HandlesMax: limits.segments, Damaged: s.damaged, Mended: s.fileRestored,
 		ReplayBytes: limits.replay, ReturnAfter: folderReturnsAfter,

@@ -127,15 +127,7 @@ func (d *diskWatch) check() {
 		d.arm(d.every)
 		return
 	}
-	free, err := d.node.config.Store.FreeSpace()
-	var total uint64
-	if err == nil {
-		total, err = d.node.config.Store.Capacity()
-	}
-	if low := d.rule.Limits(total).Low; err == nil && free < low && d.reclaim != nil {
-		d.reclaim(low)
-		free, err = d.node.config.Store.FreeSpace()
-	}
+	free, total, err := d.measure()
 	now := d.node.config.Clock.Now()
 
 	d.mu.Lock()
@@ -165,6 +157,31 @@ func (d *diskWatch) check() {
 	if begin {
 		d.retain() // after arm, because it may bring the next measurement forward
 	}
+}
+
+// measure describes the streams' disk. If the journal and the metadata are on another one that is low and closer
+// to its alarm, it describes that.
+func (d *diskWatch) measure() (free, total uint64, err error) {
+	store := d.node.config.Store
+	if free, err = store.FreeSpace(); err == nil {
+		total, err = store.Capacity()
+	}
+	limits := d.rule.Limits(total)
+	if err == nil && free < limits.Low && d.reclaim != nil {
+		d.reclaim(limits.Low)
+		free, err = store.FreeSpace()
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	dirFree, dirTotal, err := store.DirSpace()
+	dirLimits := d.rule.Limits(dirTotal)
+	closer := int64(dirFree)-int64(dirLimits.Alarm) < int64(free)-int64(limits.Alarm)
+	worse := closer || free >= limits.Low
+	if dirFree < dirLimits.Low && worse {
+		return dirFree, dirTotal, err
+	}
+	return free, total, err
 }
 
 // updateLevel computes the level and reports whether retention should run. The caller holds

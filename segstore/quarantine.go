@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
@@ -22,26 +23,39 @@ type quarantine struct {
 
 func (q quarantine) dir() string { return path.Join(q.dataDir, segfile.QuarantineDir) }
 
+// streamsDir is the quarantine for what can't be moved to dir, because the streams are on another disk.
+func (q quarantine) streamsDir() string {
+	return path.Join(q.dataDir, segfile.StreamsDir, segfile.QuarantineDir)
+}
+
 // move durably moves a file or a folder to quarantine.
 func (q quarantine) move(name string) error {
-	to, err := q.freeName(name)
+	err := q.moveTo(q.dir(), name)
+	if errors.Is(err, syscall.EXDEV) && strings.HasPrefix(name, path.Dir(q.streamsDir())+"/") {
+		return errors.Join(q.moveTo(q.streamsDir(), name), q.fs.SyncDir(path.Dir(q.streamsDir())))
+	}
+	return err
+}
+
+func (q quarantine) moveTo(dir, name string) error {
+	to, err := q.freeName(dir, name)
 	if err == nil {
 		err = q.fs.Rename(name, to)
 	}
 	if err != nil {
 		return fmt.Errorf("quarantine %s: %w", name, err)
 	}
-	return errors.Join(q.fs.SyncDir(q.dir()), q.fs.SyncDir(path.Dir(name)))
+	return errors.Join(q.fs.SyncDir(dir), q.fs.SyncDir(path.Dir(name)))
 }
 
 // freeName returns a free name for something in quarantine.
-func (q quarantine) freeName(name string) (string, error) {
-	if err := q.fs.MkdirAll(q.dir(), segfile.DirPerm); err != nil { // somebody may have tidied up
+func (q quarantine) freeName(dir, name string) (string, error) {
+	if err := q.fs.MkdirAll(dir, segfile.DirPerm); err != nil { // somebody may have tidied up
 		return "", err
 	}
 	flat := strings.ReplaceAll(strings.TrimPrefix(strings.TrimPrefix(name, q.dataDir), "/"), "/", "~")
 	for i := 0; ; i++ {
-		to := path.Join(q.dir(), fmt.Sprintf("%s.%d", flat, i))
+		to := path.Join(dir, fmt.Sprintf("%s.%d", flat, i))
 		if exists, err := vfs.Exists(q.fs, to); err != nil || !exists {
 			return to, err
 		}
@@ -51,7 +65,7 @@ func (q quarantine) freeName(name string) (string, error) {
 // copy durably copies a file to quarantine. Unreadable bytes become zeros if holes
 // is set, and are an error otherwise.
 func (q quarantine) copy(name string, gaps bool) error {
-	to, err := q.freeName(name)
+	to, err := q.freeName(q.dir(), name)
 	if err != nil {
 		return err
 	}
@@ -102,12 +116,16 @@ func copyFile(to, from vfs.File, gaps bool) error {
 // purge removes the folders and files of some streams, and overwrites their records in damaged
 // write-ahead logs.
 func (q quarantine) purge(streams []chunk.Incarnation) error {
-	found, err := q.fs.List(q.dir())
+	return errors.Join(q.purgeIn(q.dir(), streams), q.purgeIn(q.streamsDir(), streams))
+}
+
+func (q quarantine) purgeIn(folder string, streams []chunk.Incarnation) error {
+	found, err := q.fs.List(folder)
 	if err != nil || len(found) == 0 {
 		return ignoreMissing(err)
 	}
 	for _, e := range found {
-		name := path.Join(q.dir(), e.Name)
+		name := path.Join(folder, e.Name)
 		dir, isStream := strings.CutPrefix(e.Name, segfile.StreamsDir+"~")
 		if end := strings.IndexAny(dir, "~."); end >= 0 {
 			dir = dir[:end]
@@ -118,5 +136,5 @@ func (q quarantine) purge(streams []chunk.Incarnation) error {
 			err = errors.Join(err, wal.EraseStreams(q.fs, name, streams))
 		}
 	}
-	return errors.Join(err, q.fs.SyncDir(q.dir()))
+	return errors.Join(err, q.fs.SyncDir(folder))
 }

@@ -208,6 +208,7 @@ func (s *Store) listStreams() error {
 		_, inc, ours := segfile.ParseDirName(base)
 		_, twice := s.dirs[inc]
 		switch {
+		case e.IsDir() && (e.Name == "lost+found" || e.Name == segfile.QuarantineDir): // the folder is a disk of its own
 		case ours && removed && e.IsDir():
 			if err := vfs.RemoveAll(s.fs, name); err != nil {
 				return err
@@ -230,11 +231,19 @@ func (s *Store) Journal() *journal.Journal { return s.journal }
 // Dir returns the data directory.
 func (s *Store) Dir() string { return s.dir }
 
-// FreeSpace returns the bytes that may still be written to the disk.
-func (s *Store) FreeSpace() (uint64, error) { return s.fs.FreeSpace(s.dir) }
+// FreeSpace returns the bytes that may still be written to the disk that holds the streams.
+func (s *Store) FreeSpace() (uint64, error) { return s.fs.FreeSpace(s.streamDir("")) }
 
-// Capacity returns the size in bytes of the disk that holds the store.
-func (s *Store) Capacity() (uint64, error) { return s.fs.Capacity(s.dir) }
+// Capacity returns the size in bytes of that disk.
+func (s *Store) Capacity() (uint64, error) { return s.fs.Capacity(s.streamDir("")) }
+
+// DirSpace is FreeSpace and Capacity for the rest of the data directory, which may be on another disk.
+func (s *Store) DirSpace() (free, capacity uint64, err error) {
+	if free, err = s.fs.FreeSpace(s.dir); err == nil {
+		capacity, err = s.fs.Capacity(s.dir)
+	}
+	return free, capacity, err
+}
 
 // Stream is a stream that has files here.
 type Stream struct {

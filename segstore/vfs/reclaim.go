@@ -75,7 +75,7 @@ func (f *Reclaimer) Remove(name string) error {
 
 // hold opens a file that is about to be removed. It returns nil if the file should go at once.
 func (f *Reclaimer) hold(name string) *orphan {
-	if e, err := f.Stat(name); err != nil || e.Size <= stepBytes || !supported(name) || f.short() || f.behind() {
+	if e, err := f.Stat(name); err != nil || e.Size <= stepBytes || !supported(name) || f.short(f.dir) || f.behind() {
 		return nil
 	}
 	select {
@@ -108,18 +108,18 @@ func (f *Reclaimer) release(o *orphan) {
 // FreeSpace implements vfs.FS. If the disk is short, it first frees all waiting files, so
 // that they never cause a disk alarm.
 func (f *Reclaimer) FreeSpace(dir string) (uint64, error) {
-	if len(f.slots) > 0 && f.short() {
+	if len(f.slots) > 0 && f.short(dir) {
 		f.Flush()
 	}
 	return f.OS.FreeSpace(dir)
 }
 
-func (f *Reclaimer) short() bool {
-	free, err := f.OS.FreeSpace(f.dir)
+func (f *Reclaimer) short(dir string) bool {
+	free, err := f.OS.FreeSpace(dir)
 	if err != nil {
 		return true
 	}
-	capacity, err := f.Capacity(f.dir)
+	capacity, err := f.Capacity(dir)
 	return err != nil || free < f.reserve(capacity)
 }
 
