@@ -8,6 +8,7 @@ import (
 	"math"
 	"net/url"
 	"os"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster"
@@ -247,6 +248,8 @@ type Trimmed struct {
 	Goes        Going  `json:"goes"`
 	// Pending means that the trim is recorded, but the leader has not carried it out yet.
 	Pending bool `json:"pending"`
+	// OneUnit means that nothing goes, and that a single unit holds all messages.
+	OneUnit bool `json:"one_unit,omitempty"`
 }
 
 // trimTimeout is how long the answer to a recorded trim waits for the deletion.
@@ -302,6 +305,8 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	for i := range units {
 		out.Goes.add(&report.Units[i])
 	}
+	used := slices.DeleteFunc(slices.Clone(report.Units), func(u retention.Unit) bool { return u.Records == 0 })
+	out.OneUnit = units == 0 && len(used) == 1 && !used[0].InBucket
 	if body.All && !body.DryRun {
 		if err := awaitAll(r.Context(), replica, report, trim); err != nil {
 			return nil, err

@@ -315,6 +315,8 @@ func goingText(g admin.Going) string {
 func outcome(r *admin.Retention, mode retentionMode) string {
 	text := "to be deleted: " + goingText(r.Goes)
 	switch {
+	case mode.run && heldInOneUnit(r):
+		return runOutcome(r) + "; " + oneUnitNote
 	case mode.run:
 		return runOutcome(r)
 	case r.Goes.Units == 0:
@@ -325,7 +327,24 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 	if more := furtherDeletionsNote(r); more != "" {
 		text += "; " + more
 	}
+	if heldInOneUnit(r) {
+		text += "; " + oneUnitNote
+	}
 	return text
+}
+
+// heldInOneUnit reports whether messages exceed a limit, and stay because one unit holds all of the stream.
+func heldInOneUnit(r *admin.Retention) bool {
+	used := slices.DeleteFunc(slices.Clone(r.Units), func(u admin.Unit) bool { return u.Messages == 0 })
+	if r.Goes.Units > 0 || len(used) != 1 || used[0].InBucket {
+		return false
+	}
+	u := &used[0]
+	old := func(t *time.Time) bool {
+		return r.MaxAgeMS > 0 && t != nil && r.Now.Sub(*t).Milliseconds() > r.MaxAgeMS
+	}
+	tooLarge := r.MaxBytes > 0 && u.UserBytes > uint64(r.MaxBytes)
+	return !old(u.LastTime) && (tooLarge || old(u.FirstTime)) // max-age soon deletes a unit that is old as a whole
 }
 
 // furtherDeletionsNote returns a note on what the limits may delete in addition to the reported messages, or "" if there is

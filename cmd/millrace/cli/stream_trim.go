@@ -70,6 +70,10 @@ after tracking.grace. A replica that is down follows when it returns.`,
 	return cmd
 }
 
+// oneUnitNote explains why a trim or a limit frees no space.
+const oneUnitNote = "all messages are in one unit (group of segments), and only whole units are deleted; " +
+	"to free its space now, delete them all with millrace stream trim NAME --all"
+
 const arrivalsGoToo = " Messages that arrive before you answer are deleted too."
 
 func parseBefore(text string, all bool) (admin.TrimRequest, error) {
@@ -94,6 +98,8 @@ func trimmedText(t admin.Trimmed, all bool) string {
 	switch {
 	case t.Goes.Units == 0 && all:
 		return "nothing to delete: the stream is empty"
+	case t.OneUnit:
+		return "nothing to delete: " + oneUnitNote
 	case t.Goes.Units == 0:
 		return "nothing to delete: a trim deletes only whole units (groups of segments), and none ends before that position; the first offset is " + first
 	case t.DryRun:
