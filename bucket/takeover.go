@@ -32,6 +32,8 @@ type TakeOver struct {
 	Quiet *catalog.Claim `json:"quiet,omitempty"`
 	// Complete comes with Quiet, and is the time up to which the folder is complete. Without it, the last claim decides.
 	Complete chunk.Timestamp `json:"complete,omitempty"`
+	// OnceEmpty asks as if the cluster had no streams. Nodes of release 0.6 refuse the field.
+	OnceEmpty bool `json:"once_empty,omitempty"`
 }
 
 // TakeOverState is the answer to a TakeOver.
@@ -84,9 +86,14 @@ func (s *Service) takeOver(r *admin.Request, q TakeOver) (any, error) {
 		return nil, fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
 	}
 	r.View = s.parts.Cluster.View()
-	if err := r.View.CanTakeOver(q.Folder); err != nil {
+	check := r.View.CanTakeOver
+	if q.OnceEmpty {
+		check = r.View.CanTakeOverOnceEmpty // BeginTakeOver itself never passes streams
+	}
+	if err := check(q.Folder); err != nil {
 		return nil, err
 	}
+	q.OnceEmpty = false // the other nodes need not know it
 	if b := r.View.Bucket(); b != nil && b.TakingOver && b.Halt == "" {
 		return TakeOverState{Begun: true, Claimed: b.Held.Random != 0}, nil
 	}

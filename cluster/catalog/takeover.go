@@ -48,7 +48,12 @@ func (b *Bucket) WhyNotSaving() string {
 func (o *Origin) CopiedNext() chunk.Offset { return max(o.FirstOffset, o.AdoptedNext) }
 
 // CanTakeOver returns an ErrUnsafe unless the cluster is empty, or is taking this folder over already.
-func (s *State) CanTakeOver(folder string) error {
+func (s *State) CanTakeOver(folder string) error { return s.canTakeOver(folder, false) }
+
+// CanTakeOverOnceEmpty is CanTakeOver for a caller that will first delete the cluster's streams.
+func (s *State) CanTakeOverOnceEmpty(folder string) error { return s.canTakeOver(folder, true) }
+
+func (s *State) canTakeOver(folder string, besideStreams bool) error {
 	switch b := s.bucket; {
 	case b != nil && b.TakingOver && b.Cluster == folder:
 		return nil
@@ -58,7 +63,9 @@ func (s *State) CanTakeOver(folder string) error {
 		return refuse(ErrUnsafe, "the folder %s is this cluster's own", folder)
 	}
 	for stream := range s.Streams() {
-		return refuse(ErrUnsafe, "a take-over needs a cluster without streams, and this one has %q in %q", stream.Name, stream.VHost)
+		if !besideStreams || stream.Stored.First < stream.Stored.Next {
+			return refuse(ErrUnsafe, "a take-over needs a cluster without streams, and this one has %q in %q", stream.Name, stream.VHost)
+		}
 	}
 	for _, d := range s.deleted.all() {
 		if stored := &d.Stream.Stored; stored.First < stored.Next {

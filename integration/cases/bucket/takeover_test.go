@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects/objectstest"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/wire"
@@ -48,6 +49,7 @@ func takesOver(t *testing.T, store testStore) {
 	old.run(0, "bucket status")
 	old.Node.Kill()
 	s.create("early")
+	s.Publish("early", 1)
 	s.restore(store.Config, "", takeOver).Want(7, "without streams", "early", "try:", "millrace stream delete")
 	s.run(0, "stream delete early --now --yes")
 
@@ -190,4 +192,38 @@ func TestRestore_downloadsNoUpload(t *testing.T) {
 	if n := downloads.Load(); n > 0 {
 		t.Errorf("the restore has caused %d downloads of its own parts", n)
 	}
+}
+
+// The new cluster has declared its streams already. The take-over deletes them if they are empty, and only once
+// nothing else stands in its way.
+func TestTakeOver_besideEmptyStreams(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	old := startSaver(t, config)
+	old.create("orders")
+	old.run(0, "super create sales --partitions 2")
+	old.fill("orders", 1)
+	old.storeOffset("orders", 7)
+	old.awaitSaved("sales-1")
+	folder := old.folderName()
+
+	s := startSaver(t, config)
+	declared := s.create("orders")
+	s.create("extra")
+	s.run(0, "super create sales --partitions 2")
+	s.restore(config, folder, "--take-over --dry-run").Want(0, "would take over 3 streams", "4 empty streams", `no stream "extra"`)
+	s.restore(config, "", takeOver).Want(7, "another cluster still writes")
+	old.Node.Kill()
+	_, err := s.Conn.DeclarePublisher(s.Context(), client.PublisherConfig{Stream: "extra"})
+	harness.Must(t, err)
+	s.restore(config, "", takeOver).Want(7, `"extra" in "/" has a publisher`)
+	if s.Describe("orders").Incarnation != declared.String() {
+		t.Error("a refused take-over has replaced a stream")
+	}
+	s.Restart(func() { s.Node.Stop() })
+	s.awaitSaved("extra")
+	s.restore(config, "", takeOver+" --no-gap").Want(0, "deleted 4 empty streams", "took over 3 streams")
+	s.want("orders", 0, old.Next["orders"], 7)
+	s.run(0, "super describe sales", "sales-1")
+	s.run(0, "bucket verify --read")
 }

@@ -44,10 +44,10 @@ Add /CLUSTER if it holds several clusters, and /CLUSTER/aside for what bucket re
 A plain restore only reads the bucket. Its last line says up to which time the bucket is known to be
 complete. It exits with 8 if a stream is incomplete, or was not uploaded.
 
-With --take-over, a cluster without streams continues the lost cluster's folder, and serves the old
+With --take-over, a cluster without messages continues the lost cluster's folder, and serves the old
 messages from there. That takes minutes at any size. Its nodes need URL as their bucket.url. The command
-asks first, and refuses while the old cluster still writes to the folder. With --dry-run it is a rehearsal,
-which you can run against any cluster, even the one that still uses the folder.`,
+asks first, refuses while the old cluster still writes to the folder, and deletes the new one's empty streams.
+With --dry-run it is a rehearsal, which you can run against any cluster, even the one that still uses the folder.`,
 		Example: command.Examples(
 			"millrace restore backups --dry-run", "checks files, names and free space",
 			"millrace restore backups", "everything",

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket"
@@ -23,7 +24,7 @@ import (
 
 // A take-over is a restore whose streams keep their incarnations, and whose parts stay in the bucket.
 //
-//	check ─▶ ask ─▶ wait for quiet claims ─▶ claim ─▶ plan ─▶ restore the new logs ─▶ finish
+//	check ─▶ ask ─▶ wait for quiet claims ─▶ delete empty streams ─▶ claim ─▶ plan ─▶ restore the new logs ─▶ finish
 //
 // The check is a whole plan, so a take-over that would fail leaves the folder alone. That plan is then dropped,
 // because the old cluster may have written until the claim.
@@ -66,6 +67,8 @@ type takeOver struct {
 	confirmed bool
 	source    *restoring.Source
 	occupied  bool // the cluster has streams that do not come from source
+	// empties are those streams, if the take-over will delete them.
+	empties []admin.Stream
 }
 
 func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (result, error) {
@@ -78,21 +81,15 @@ func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (res
 		t.note("the cluster has taken this folder over already, so nothing is left to do")
 		return &clusterReport{Backup: t.source.URL, Streams: []*streamReport{}, verb: "took over", fromBucket: true}, nil
 	}
-	state, err := t.ask(ctx, bucket.TakeOver{})
+	state, err := t.askFirst(ctx)
 	if unfit := hasCode(err, terminal.Unsafe) || hasCode(err, terminal.NotFound); unfit && t.dryRun {
 		return t.rehearse(ctx, terminal.Explain(err).What)
-	}
-	if t.occupied && hasCode(err, terminal.Unsafe) {
-		return nil, terminal.Explain(err).Suggest(
-			"use a new cluster, and keep applications away from it until the take-over has finished",
-			"millrace stream delete NAME    for each stream here, if you don't need its messages",
-			"a restore without --take-over makes a copy, and keeps the streams that are here")
 	}
 	if err != nil {
 		return nil, err
 	}
 	if seen := time.Now(); !state.Begun || t.dryRun {
-		r, _, err := t.plan(ctx)
+		r, err := t.checkFirst(ctx)
 		if err != nil {
 			return nil, err
 		}
@@ -128,19 +125,57 @@ func (t *takeOver) chooseFolder(ctx context.Context, url string, flags *bucketFl
 		t.source = sources[own]
 		return !cluster.TakingOver, nil
 	}
+	own := cluster.BucketFolder
 	if t.dryRun && len(cluster.Streams) > 0 { // a rehearsal may be about the cluster's own folder
 		cluster.BucketFolder = ""
 	}
 	t.source, err = t.options.chooseFolder(ctx, url, sources, &cluster, t.options.ignored.checksum(), false)
-	t.occupied = err == nil && len(cluster.Streams) > 0 && !cluster.TakingOver && t.source.Cluster != cluster.BucketFolder
+	t.occupied = err == nil && len(cluster.Streams) > 0 && !cluster.TakingOver && t.source.Cluster != own
 	return false, err
 }
 
 func (t *takeOver) ask(ctx context.Context, q bucket.TakeOver) (state bucket.TakeOverState, err error) {
 	q.URL = t.source.URL
 	q.Folder = t.source.Cluster
+	q.OnceEmpty = len(t.empties) > 0
 	err = t.retry(ctx, "POST", bucket.TakeOverPath, q, &state)
 	return state, err
+}
+
+// askFirst finds out whether the cluster can take the folder over, and sets t.empties if it must delete streams for that.
+func (t *takeOver) askFirst(ctx context.Context) (bucket.TakeOverState, error) {
+	state, refusal := t.ask(ctx, bucket.TakeOver{})
+	if !t.occupied || !hasCode(refusal, terminal.Unsafe) {
+		return state, refusal
+	}
+	var err error
+	if t.empties, err = t.emptyStreams(ctx); err != nil {
+		return state, err
+	}
+	if state, err = t.ask(ctx, bucket.TakeOver{}); hasCode(err, terminal.BadUsage) { // a node runs release 0.6
+		return state, terminal.Explain(refusal).Suggest("millrace stream delete NAME    for each stream here; all are empty")
+	}
+	return state, err
+}
+
+// checkFirst is the check before the operator is asked.
+func (t *takeOver) checkFirst(ctx context.Context) (*restore, error) {
+	if len(t.empties) > 0 {
+		return t.checkBesideEmpties(ctx)
+	}
+	r, _, err := t.plan(ctx)
+	return r, err
+}
+
+// makeRoom deletes the empty streams, and then runs the checks that their names have prevented.
+func (t *takeOver) makeRoom(ctx context.Context) error {
+	if err := t.deleteEmpties(ctx); err != nil {
+		return err
+	}
+	t.note("deleted %s", output.Plural(len(t.empties), "empty stream"))
+	t.empties = nil
+	_, _, err := t.plan(ctx)
+	return err
 }
 
 // begin asks the operator, and begins the take-over once the claim that was seen at a time has lasted long enough.
@@ -157,7 +192,8 @@ func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen, 
 	t.note("making sure that no other cluster uses the folder; that takes %v", quiet)
 	for wait.Sleep(ctx, min(quiet/quietPolls, quiet-time.Since(seen))) {
 		var q bucket.TakeOver
-		if time.Since(seen) >= quiet {
+		over := time.Since(seen) >= quiet
+		if over && len(t.empties) == 0 {
 			q.Quiet = &first.Newest
 		}
 		if first.RecordsOutage && !complete.IsZero() {
@@ -169,6 +205,11 @@ func (t *takeOver) begin(ctx context.Context, first bucket.TakeOverState, seen, 
 		}
 		if state.Newest != first.Newest {
 			return t.inUse()
+		}
+		if over && len(t.empties) > 0 {
+			if err := t.makeRoom(ctx); err != nil {
+				return err
+			}
 		}
 	}
 	return ctx.Err()
@@ -214,6 +255,16 @@ func (t *takeOver) plan(ctx context.Context) (*restore, *restoring.State, error)
 // what an empty cluster would get.
 func (t *takeOver) rehearse(ctx context.Context, obstacle string) (result, error) {
 	t.note("this rehearsal checks only the bucket, because this cluster could not take it over: %s", obstacle)
+	r, err := t.checkBucket(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.report.Rehearsal = obstacle
+	return &r.report, nil
+}
+
+// checkBucket is plan without the checks of the cluster.
+func (t *takeOver) checkBucket(ctx context.Context) (*restore, error) {
 	r, _, err := t.load(ctx, new(backup.Catalog))
 	if err != nil {
 		return nil, err
@@ -221,10 +272,9 @@ func (t *takeOver) rehearse(ctx context.Context, obstacle string) (result, error
 	if err := r.checkStreams(ctx, nil); err != nil {
 		return nil, err
 	}
-	r.report.Rehearsal = obstacle
 	r.reportStreams(ctx, nil)
 	r.adviseConsumers()
-	return &r.report, nil
+	return r, nil
 }
 
 // load lists the folder, and prepares the adoption of each stream.
