@@ -54,23 +54,31 @@ func (c *Cluster) MoveReplica(ctx context.Context, stream chunk.Incarnation, fro
 	})
 }
 
-// RemoveNodes starts to take nodes out of the cluster; see membership.Members.Remove. It also
-// refuses if a stream would keep too few good copies: voters that are in sync and undamaged.
+// RemoveNodes starts to take nodes out of the cluster, unless CheckRemoval refuses; see membership.Members.Remove.
 func (c *Cluster) RemoveNodes(ctx context.Context, nodes ...protocol.NodeID) error {
+	if err := c.CheckRemoval(ctx, nodes...); err != nil {
+		return err
+	}
+	return c.raft.LogUnrecorded(ctx, func(ctx context.Context) error { return c.members.Remove(ctx, nodes...) }, removalsOf(nodes)...)
+}
+
+// CheckRemoval refuses a removal after which too few nodes would answer, or a stream would keep too few
+// good copies: voters that are in sync and undamaged.
+func (c *Cluster) CheckRemoval(ctx context.Context, nodes ...protocol.NodeID) error {
 	if err := c.Current(ctx); err != nil {
 		return err
 	}
 	if err := c.members.CanRemove(nodes...); err != nil {
 		return err
 	}
-	var removals []catalog.Body
+	return c.checkCopies(ctx, removalsOf(nodes)...)
+}
+
+func removalsOf(nodes []protocol.NodeID) (list []catalog.Body) {
 	for _, node := range nodes {
-		removals = append(removals, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
+		list = append(list, &catalog.MarkNode{ID: node, Draining: true, Leaving: true})
 	}
-	if err := c.checkCopies(ctx, removals...); err != nil {
-		return err
-	}
-	return c.raft.LogUnrecorded(ctx, func(ctx context.Context) error { return c.members.Remove(ctx, nodes...) }, removals...)
+	return list
 }
 
 // checkTimeout is how long a command waits for copies to become good. It covers an election.

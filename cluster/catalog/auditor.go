@@ -290,6 +290,10 @@ func (a *auditor) auditCluster(body Body) bool {
 			action := either(now.Leaving, "began to remove node", either(now.Draining, "drained node", "undrained node"))
 			a.add(true, AuditEntry{SettingEvent, action, "", string(c.ID), when(old.Leaving && !now.Leaving, "its removal has ended")})
 		}
+	case *DrainNodes:
+		for _, id := range c.IDs {
+			a.auditCluster(&MarkNode{ID: id})
+		}
 	case *OrderBalance:
 		a.add(true, AuditEntry{Class: SettingEvent, Action: "began to balance the replicas"})
 	case *EndBalance:

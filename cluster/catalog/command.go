@@ -192,6 +192,7 @@ func init() { // the registration table
 	enterSince[RecordAuditEntry](Release04)
 	enterSince[BeginTakeOver](Release05)
 	enterSince[FinishTakeOver](Release05)
+	enterSince[DrainNodes](Release07)
 }
 
 // Encode writes the command as JSON.

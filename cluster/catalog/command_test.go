@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -167,6 +168,7 @@ func story() []Body {
 		&HaltBucket{BucketRef{"c1", 4}, "why", true, 0},
 		&LiftBucketHalt{BucketRef{"c1", 5}},
 		&PauseSweep{"c1", 100},
+		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
 	}
 }
 

@@ -64,6 +64,8 @@ var (
 	ErrNodeExists = errors.New("node id is taken")
 	// ErrNodeInUse: the node still holds replicas.
 	ErrNodeInUse = errors.New("node still holds replicas")
+	// ErrLastServing: a drain would leave no running node that serves clients.
+	ErrLastServing = errors.New("no node would serve clients")
 	// ErrOldMember: a node runs a release that does not know what is asked for.
 	ErrOldMember = errors.New("a node is too old")
 	// ErrNotEnoughNodes: too few nodes run for the replicas that are asked for.
@@ -151,6 +153,7 @@ var codes = []struct {
 	{"exchange-missing", ErrExchangeMissing},
 	{"exchange-differs", ErrExchangeDiffers},
 	{"exchange-internal", ErrExchangeInternal},
+	{"last-serving", ErrLastServing},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

@@ -23,6 +23,7 @@ type Members struct {
 	admit            func(context.Context, applicant) error
 	transfer, remove func(context.Context, protocol.NodeID) error
 	removeAll        func(context.Context, []protocol.NodeID) error
+	drain            func(context.Context, catalog.DrainNodes) error
 	overview         metaraft.Call[metaraft.None, Overview]
 }
 
@@ -32,6 +33,7 @@ func newMembers(c *Config, p *peers) *Members {
 	m.transfer = metaraft.RegisterAction(c.Raft, metaraft.MethodTransfer, m.transferHere)
 	m.remove = metaraft.RegisterAction(c.Raft, metaraft.MethodRemove, m.removeHere)
 	m.removeAll = metaraft.RegisterAction(c.Raft, metaraft.MethodRemoveAll, m.removeAllHere)
+	m.drain = metaraft.RegisterAction(c.Raft, metaraft.MethodDrain, m.drainHere)
 	m.overview = metaraft.Register(c.Raft, metaraft.MethodMembers, m.overviewHere)
 	return m
 }
@@ -165,6 +167,20 @@ func (m *Members) Meet(ctx context.Context, addr string) (protocol.NodeID, error
 func (m *Members) Drain(ctx context.Context, node protocol.NodeID, drain bool) error {
 	n, member := m.c.Raft.View().Node(node)
 	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: drain, Leaving: drain && member && n.Leaving})
+}
+
+// DrainKeepingService is Drain or Remove, but refuses to leave no node that serves clients. It needs Release07.
+func (m *Members) DrainKeepingService(ctx context.Context, command *catalog.DrainNodes) error {
+	return m.drain(ctx, *command)
+}
+
+func (m *Members) drainHere(ctx context.Context, command catalog.DrainNodes) error {
+	if command.Leaving {
+		if err := m.CanRemove(command.IDs...); err != nil {
+			return err
+		}
+	}
+	return m.c.Raft.Do(ctx, &command)
 }
 
 // Remove starts to take nodes out of the cluster: their replicas move to other nodes, and then their

@@ -25,6 +25,7 @@ const (
 	MethodRemoveAll   uint16 = 0x010c
 	MethodOnBehalf    uint16 = 0x010d
 	MethodPropagate   uint16 = 0x010e
+	MethodDrain       uint16 = 0x010f
 	// Every node answers these itself.
 	MethodWho      uint16 = 0x0110
 	MethodUsage    uint16 = 0x0111
