@@ -142,9 +142,15 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 	if err := c.reserve(r); err != nil {
 		return Across[Consumer]{}, err
 	}
+	vhost := r.Query("vhost")
+	stream := r.Query("stream")
+	narrowed := r.fromPeer && stream != "" // for a guard, which also filters an older node's whole list
 	var own []Consumer
 	for _, conn := range c.broker.Connections() {
 		for _, s := range conn.Consumers {
+			if narrowed && (conn.VHost != vhost || s.Stream != stream) {
+				continue
+			}
 			out := Consumer{
 				AtStream: c.identify(&conn, s.SubscriptionID, s.Stream, s.Properties["name"]),
 				Consumed: s.Consumed, Credit: s.Credits, Activity: when(s.Activity != "up", s.Activity), Properties: s.Properties,

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"maps"
 	"net"
-	"net/http"
 	"slices"
 	"time"
 
@@ -120,10 +119,10 @@ func (a clusterAPI) routes() []Route {
 		{"GET", "/api/v1/cluster", Monitor, here, a.show},
 		{"POST", "/api/v1/cluster/transfer", Administrator, here, a.transfer},
 		{"POST", "/api/v1/cluster/join", Administrator, here, withBody(a.join)},
-		{"DELETE", "/api/v1/cluster/members/{node}", Administrator, here, a.remove},
+		{"DELETE", "/api/v1/cluster/members/{node}", Administrator, here | previews, a.remove},
 		{"GET", "/api/v1/cluster/members/{node}/stop", Monitor, here, a.stopCheck},
-		{"PUT", "/api/v1/cluster/members/{node}/drain", Administrator, here, a.drain},
-		{"DELETE", "/api/v1/cluster/members/{node}/drain", Administrator, here, a.drain},
+		{"PUT", "/api/v1/cluster/members/{node}/drain", Administrator, here | previews, a.drain},
+		{"DELETE", "/api/v1/cluster/members/{node}/drain", Administrator, here, a.undrain},
 	}
 }
 
@@ -141,26 +140,6 @@ func (a clusterAPI) transfer(r *Request) (any, error) {
 func (a clusterAPI) join(r *Request, body Joining) (any, error) {
 	node, err := a.cluster.Members().Meet(r.Context(), body.Address)
 	return map[string]string{"node": string(node)}, err
-}
-
-// remove starts the removal of a node, and of those in ?with=NODE. Each leaves once its replicas have moved.
-func (a clusterAPI) remove(r *Request) (any, error) {
-	nodes := []protocol.NodeID{r.node()}
-	for _, name := range r.URL.Query()["with"] {
-		if !slices.Contains(nodes, protocol.NodeID(name)) {
-			nodes = append(nodes, protocol.NodeID(name))
-		}
-	}
-	return Reply{Status: http.StatusAccepted}, a.cluster.RemoveNodes(r.Context(), nodes...)
-}
-
-// drain moves leaders away from a node (PUT) or lets them return (DELETE).
-func (a clusterAPI) drain(r *Request) (any, error) {
-	on := r.Method == http.MethodPut
-	if err := a.cluster.Members().Drain(r.Context(), r.node(), on); err != nil {
-		return nil, err
-	}
-	return a.show(r)
 }
 
 // httpAddress returns where a member serves HTTP. If it listens on all interfaces, that is the host

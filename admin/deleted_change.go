@@ -76,6 +76,7 @@ func (a *deletedAPI) read(r *Request) (q DeletedRequest, list []*catalog.Deleted
 		return q, nil, err
 	}
 	q.VHost = cmp.Or(q.VHost, "/")
+	q.ShortenRetention = q.ShortenRetention || r.Accepts(FindingRetention)
 	ctx, cancel := context.WithTimeout(r.Context(), metadataTimeout)
 	defer cancel()
 	if err := a.Cluster.Current(ctx); err != nil {

@@ -18,6 +18,9 @@
 // The JSON structs are a public contract. openapi.yaml describes them, the command line
 // prints them with -o json, and the golden files in testdata pin them.
 //
+// A handler reports what a caller may not expect as a Finding (findings.go, guards.go). A route refuses
+// dry runs unless it declares a preview (dryrun.go).
+//
 // To add a call, write its route and handler in the topic's file, describe it in
 // openapi.yaml, and state who may call it in rights_test.go.
 //

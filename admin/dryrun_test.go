@@ -3,6 +3,8 @@ package admin
 import (
 	"encoding/json"
 	"net/http"
+	"slices"
+	"strings"
 	"testing"
 )
 
@@ -10,12 +12,23 @@ import (
 func TestDryRun_isForwardedInTheBody(t *testing.T) {
 	n1, _, _ := newCluster(t)
 	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
-	for _, row := range []struct{ method, path string }{{"POST", "trim"}, {"PUT", "tracking/app"}, {"POST", "tracking/copy"}, {"POST", "tracking/expire"}} {
+	for _, row := range []struct{ method, path, body, want string }{
+		{"POST", "trim", `{"all":true}`, `{"all":true,"dry_run":true}`},
+		{"PUT", "tracking/app", `{"dry_run":false}`, `{"dry_run":true}`},
+		{"POST", "tracking/copy", `{"to":"b"}`, `{"dry_run":true,"to":"b"}`},
+		{"POST", "tracking/expire", `null`, `{"dry_run":true}`},
+	} {
 		n1.lastChange = nil
-		call(t, n1.server().Handler(), "root", row.method, "/api/v1/streams/%2F/s/"+row.path+"?dry_run=true", map[string]bool{"dry_run": false})
-		if got := string(n1.lastChange); got != `{"dry_run":true}` {
+		call(t, n1.server().Handler(), "root", row.method, "/api/v1/streams/%2F/s/"+row.path+"?dry_run=true", json.RawMessage(row.body))
+		if got := string(n1.lastChange); got != row.want {
 			t.Errorf("%s: the leader gets %q", row.path, got)
 		}
+	}
+	n1.reset()
+	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
+	ask[Preview](n1, "DELETE", "/api/v1/streams/%2F/s/tracking/app?dry_run=true", nil)
+	if slices.ContainsFunc(n1.asked, func(call string) bool { return strings.Contains(call, " DELETE ") }) {
+		t.Errorf("it forwards a deletion, in which an older leader ignores dry_run everywhere: %q", n1.asked)
 	}
 }
 

@@ -21,6 +21,8 @@ type Failure struct {
 	Try     string `json:"try,omitempty"` // what the operator can do
 	// Cause tells failures of one code apart. HandingOver is the only one.
 	Cause string `json:"cause,omitempty"`
+	// Findings are those that refuse the request, if its code is NotAccepted.
+	Findings []Finding `json:"findings,omitempty"`
 }
 
 // Errors that mounted APIs use too.
@@ -61,6 +63,7 @@ var (
 // Codes of errors that the command line tells apart.
 const (
 	NoSuchCall    = "no_such_call" // the node may run an older version
+	NotAccepted   = "not_accepted"
 	NotReady      = "not_ready"
 	Shortens      = "shortens_retention"
 	StreamDiffers = "stream_differs"
@@ -96,7 +99,7 @@ var statuses = []struct {
 	{errOtherHost, http.StatusMisdirectedRequest, "other_host", "ask it by its IP address, localhost or its node name, or name the host in its setting http.hosts"},
 	{ErrNotAllowed, http.StatusForbidden, "not_allowed", "log in as another user, or have an administrator change the tags (millrace user tags)"},
 	{router.ErrUncleanPath, http.StatusBadRequest, "unclean_path", "the calls of /api/v1 take names in the query: see /api/v1/openapi.yaml"},
-	{errNoDryRun, http.StatusBadRequest, "no_dry_run", "docs/reference/api.md lists the calls that have one"},
+	{errNoDryRun, http.StatusBadRequest, "no_dry_run", "docs/reference/findings.md lists the calls that have one"},
 	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
 	{errHidden, http.StatusConflict, "name_taken", "choose another name, or delete the other one first; millrace stream undelete takes a new name with --as"},
@@ -146,6 +149,7 @@ var statuses = []struct {
 	{hosting.ErrNoPeer, http.StatusPreconditionFailed, "no_peer", "millrace segment verify STREAM names what is damaged; everything else can still be read"},
 	{ErrNoConnection, http.StatusNotFound, "no_connection", "see millrace connection list"},
 	{errManyConnections, http.StatusConflict, "many_connections", "name the node (--node, ?node=)"},
+	{errNotAccepted, http.StatusPreconditionFailed, NotAccepted, "remove the cause, or add the finding's kind to the parameter accept"},
 	{catalog.ErrUnsafe, http.StatusPreconditionFailed, "unsafe", ""},
 	{catalog.ErrOldMember, http.StatusConflict, "old_member", "millrace cluster members -o wide shows the version of each node"},
 	{catalog.ErrNodeMissing, http.StatusNotFound, "node_missing", "see millrace cluster members"},
@@ -168,7 +172,8 @@ func FailureOf(err error) (int, Failure) {
 	}
 	for _, row := range statuses {
 		if errors.Is(err, row.err) {
-			return row.status, Failure{Code: row.code, Message: err.Error(), Try: row.try, Cause: when(errors.Is(err, replication.ErrHandingOver), HandingOver)}
+			findings, _ := errors.AsType[notAccepted](err)
+			return row.status, Failure{Code: row.code, Message: err.Error(), Try: row.try, Findings: findings, Cause: when(errors.Is(err, replication.ErrHandingOver), HandingOver)}
 		}
 	}
 	return http.StatusInternalServerError, Failure{Code: "internal", Message: err.Error(), Try: "see the node's log"}

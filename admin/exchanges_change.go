@@ -24,8 +24,8 @@ func (a exchangesAPI) routes() []Route {
 	return []Route{
 		NewRoute("POST", "/api/v1/exchanges", Administrator, withBody(a.create)),
 		NewRoute("POST", "/api/v1/exchanges/delete", Administrator, withBody(a.delete)),
-		NewRoute("POST", "/api/v1/bindings", Administrator, withBody(a.bind)),
-		NewRoute("POST", "/api/v1/bindings/delete", Administrator, withBody(a.unbind)),
+		NewRoute("POST", "/api/v1/bindings", Administrator, withBody(a.bind)).Previews(),
+		NewRoute("POST", "/api/v1/bindings/delete", Administrator, withBody(a.unbind)).Previews(),
 	}
 }
 
@@ -80,7 +80,10 @@ func (a exchangesAPI) change(r *Request, vhost string, decide func(declare.Rules
 		err = fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
 	}
 	if err != nil || command == nil {
-		return Declared{}, err
+		return Declared{}, cmp.Or(err, r.endDryRun())
+	}
+	if err := r.Check(v.Name, command); err != nil {
+		return nil, err
 	}
 	result, err := a.cluster.Propose(r.Context(), command)
 	return Declared{true}, cmp.Or(err, result.Err())

@@ -25,6 +25,8 @@ type loginAnswer struct {
 	Policymaker   bool   `json:"policymaker"`
 	Administrator bool   `json:"administrator"`
 	ReadOnly      bool   `json:"read_only"`
+	// Guards tells a console that outlives a downgrade of its node whether it may send dry runs to any route.
+	Guards bool `json:"guards"`
 }
 
 // Sessions identifies the user of a request, by a password, a token or a session of the console.
@@ -82,7 +84,7 @@ func (s *Sessions) signIn(r *Request) (any, error) {
 	user, _ := r.View.User(id.Name)
 	secrets := s.Begin(id, user)
 	setSessionCookie(r.writer, r.Request, secrets.Cookie)
-	return loginAnswer{secrets.Token, id.Name, s.node, Monitor.grantedTo(tags), Policymaker.grantedTo(tags), Administrator.grantedTo(tags), s.readOnly}, nil
+	return loginAnswer{secrets.Token, id.Name, s.node, Monitor.grantedTo(tags), Policymaker.grantedTo(tags), Administrator.grantedTo(tags), s.readOnly, true}, nil
 }
 
 func (s *Sessions) signOut(r *Request) (any, error) {

@@ -23,6 +23,12 @@ info:
     such a path, even when it is escaped. The API never redirects: it refuses a path
     that could be shortened with 400 (unclean_path).
 
+    A call that changes something takes `dry_run` in its query or its body. It then
+    changes nothing, or answers 400 (no_dry_run) if it has no preview. With
+    `?accept=KIND,KIND`, even an empty list, it answers 412 (not_accepted) for a
+    blocking Finding of another kind. An answer has each other Finding as JSON in a
+    header `Millrace-Finding`. docs/reference/findings.md lists the previews and the kinds.
+
     Users need a tag for the API. `x-tag` names the least one that a call needs.
     `policymaker` and `monitoring` include `management`; `administrator` includes all.
     Users without `monitoring` see the virtual hosts in which they have a permission,
@@ -549,6 +555,7 @@ paths:
                         vhost: {type: string}
                         stream: {type: string}
                         text: {type: string}
+                        remedy: {type: string}
                         accept: {type: string, description: The flag of the command that accepts it.}
                         lift_helps: {type: boolean, description: lift_max_age would keep some of the messages.}
         default: {$ref: '#/components/responses/Failure'}
@@ -2479,3 +2486,15 @@ components:
         message: {type: string}
         try: {type: string}
         cause: {type: string, description: 'handing_over beside not_led: the leader is moving, and the call has changed nothing'}
+        findings: {type: array, items: {$ref: '#/components/schemas/Finding'}, description: those that refuse the call; only with the code not_accepted}
+    Finding:
+      type: object
+      properties:
+        kind: {type: string, description: what the parameter accept names}
+        verdict: {type: string, enum: [refuses, accepted, note]}
+        vhost: {type: string}
+        stream: {type: string}
+        text: {type: string}
+        remedy: {type: string}
+        accept: {type: string, description: the command line's flag that accepts it}
+        lift_helps: {type: boolean, description: 'in a promotion, lift_max_age would keep some of the messages'}

@@ -144,7 +144,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 		}
 	}
 	values := []any{
-		Status{}, Stream{}, Bytes{}, Segment{}, Chunk{}, VerifyResult{}, Connection{}, Publisher{}, Consumer{}, CreateStream{}, LeaderRequest{}, Failure{},
+		Status{}, Stream{}, Bytes{}, Segment{}, Chunk{}, VerifyResult{}, Connection{}, Publisher{}, Consumer{}, CreateStream{}, LeaderRequest{}, Failure{}, Finding{},
 		TrackingEntry{}, SetOffset{}, CopyOffset{}, MovedOffset{}, ExpireOffsets{}, Retention{}, TrimRequest{}, Trimmed{}, Disk{}, Certificate{}, Cluster{}, Problem{}, Health{}, Member{}, Joining{}, StopCheck{}, Replica{}, Balance{}, Move{}, Group{}, GroupMember{}, ActivateGroup{},
 	}
 	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}, TopicPermission{}, TopicPatterns{}) // access

@@ -208,6 +208,9 @@ func Ask[T any](ctx context.Context, p *Peers, node string, r *PeerRequest) (res
 		}
 		return result, refusal
 	}
+	if response.Status == http.StatusNoContent {
+		return result, nil
+	}
 	if err := json.Unmarshal(response.Body, &result); err != nil {
 		return result, fmt.Errorf("answer of node %s: %w", node, err)
 	}

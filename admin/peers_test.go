@@ -76,6 +76,9 @@ func oneAnswer(t *testing.T, p, _ *fixture) {
 		if row.method == "PUT" && row.path == "/retention" { // it also polls until the leader has the limits
 			p.asked = slices.DeleteFunc(p.asked, func(asked string) bool { return asked == "n2 GET "+ofS+"/retention by root" })
 		}
+		if row.method != "GET" && strings.HasPrefix(row.path, "/tracking") { // the guards ask questions of their own
+			p.asked = slices.DeleteFunc(p.asked, func(asked string) bool { return strings.Contains(asked, " GET ") })
+		}
 		if len(p.asked) != 1 || !strings.HasPrefix(p.asked[0], row.by+" ") || !strings.HasSuffix(p.asked[0], " by root") {
 			t.Errorf("%s %s: asked %q, want node %q for root", row.method, row.path, p.asked, row.by)
 		}

@@ -188,7 +188,7 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 		return nil, fmt.Errorf("%w: %w", cluster.ErrUnavailable, err)
 	}
 	command.VHost = q.VHost
-	command.Shorten = q.ShortenRetention || q.DryRun
+	command.Shorten = q.ShortenRetention || r.Accepts(FindingRetention) || q.DryRun
 	view := a.cluster.View()
 	_, trial, changes := view.Do(catalog.Command{Body: command})
 	if err := cmp.Or(view.Permits(catalog.Command{Body: command}), trial.Err()); err != nil {

@@ -100,6 +100,7 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 		}
 	}
 	out.Plan = fingerprint(out.Streams, steps)
+	a.peers.noteRewinds(r, out.Streams)
 	switch {
 	case body.DryRun:
 		return out, nil

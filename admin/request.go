@@ -103,6 +103,9 @@ type Request struct {
 	writer   http.ResponseWriter
 	log      hclog.Logger
 	record   func(context.Context, catalog.AuditEntry)
+
+	findings        []Finding // that the handler has reported
+	definitionsFile string    // of this node
 }
 
 // FromPeer reports whether another node has sent the request.
@@ -191,25 +194,29 @@ func findStream(view *catalog.State, vhost, name string) (*catalog.Stream, error
 const BodyBytesMax = 64 << 10
 
 // ReadJSON decodes the body and rejects unknown fields.
-func (r *Request) ReadJSON(into any) error { return r.decode(into, BodyBytesMax, true) }
+func (r *Request) ReadJSON(into any) error { return r.ReadJSONUpTo(into, BodyBytesMax) }
 
 // ReadJSONUpTo is ReadJSON for a body that may be larger.
-func (r *Request) ReadJSONUpTo(into any, bytesMax int64) error { return r.decode(into, bytesMax, true) }
+func (r *Request) ReadJSONUpTo(into any, bytesMax int64) error {
+	_, err := r.decode(into, bytesMax, true)
+	return err
+}
 
 // ReadLenientJSON decodes a body of up to bytesMax and ignores unknown fields.
 func (r *Request) ReadLenientJSON(into any, bytesMax int64) error {
-	return r.decode(into, bytesMax, false)
+	_, err := r.decode(into, bytesMax, false)
+	return err
 }
 
-func (r *Request) decode(into any, bytesMax int64, strict bool) error {
-	text, err := io.ReadAll(http.MaxBytesReader(r.writer, r.Body, bytesMax))
-	if err == nil {
-		err = usertext.DecodeJSON(text, into, strict)
+// decode also returns the body, for a request that is passed on.
+func (r *Request) decode(into any, bytesMax int64, strict bool) (body []byte, err error) {
+	if body, err = io.ReadAll(http.MaxBytesReader(r.writer, r.Body, bytesMax)); err == nil {
+		err = usertext.DecodeJSON(body, into, strict)
 	}
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrBadBody, err)
+		return nil, fmt.Errorf("%w: %w", ErrBadBody, err)
 	}
-	return nil
+	return body, nil
 }
 
 // respond writes a Handler's result, or returns its error.

@@ -58,11 +58,14 @@ type Server struct {
 	throttle   throttle
 	deleted    *deletedAPI // set by ServeDeleted
 	log        hclog.Logger
+
+	definitionsFile string
 }
 
 // New returns a Server.
 func New(p Parts) *Server {
 	s := &Server{view: p.Cluster.View, catchUp: p.Cluster.Current, record: p.Cluster.Record, Sessions: newSessions(p), hosts: hostsOf(hostNames(p.Config)), throttle: make(throttle, answersAtOnce), log: p.Log}
+	s.definitionsFile = p.Config.DefinitionsFile
 	s.Peers = &Peers{self: p.Config.NodeName, network: p.Network}
 	s.Streams = &Streams{p.Cluster, p.Replicas, s.Peers}
 	s.Policies = &Policies{p.Cluster, p.Replicas, s.Peers}
@@ -89,7 +92,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),
-		trackingAPI{p.Replicas, s.Subscribers, s.Lags}.routes(),
+		trackingAPI{p.Replicas, s.Subscribers, s.Lags}.routes(offsetGuards{s.Peers, s.Streams}),
 		groupsAPI{p.Cluster, s.Clients}.routes(),
 		usersAPI{p.Cluster}.routes(),
 		exchangesAPI{p.Cluster}.routes(),
@@ -202,8 +205,9 @@ func (s *Server) handler(route Route, port string, explain func(error) (int, any
 		r := &Request{}
 		serve := func() (err error) {
 			defer s.recoverPanic(w, req, &err)
+			w.Header().Del(FindingHeader)
 			// A second attempt must remember a dry run, because the first one has consumed the body.
-			r = &Request{Request: req, DryRun: r.DryRun, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted}
+			r = &Request{Request: req, DryRun: r.DryRun, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted, definitionsFile: s.definitionsFile}
 			return s.serve(&route, r)
 		}
 		view := s.view()
@@ -272,7 +276,7 @@ func (s *Server) serve(route *Route, r *Request) error {
 		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))
 	}
 	r.View = s.view() // the request may have waited
-	return r.respond(route.Handle(r))
+	return r.respond(r.conclude(route.Handle(r)))
 }
 
 // securityHeaders keeps the page from loading other sites' content, and other sites from

@@ -83,7 +83,7 @@ func (s *Streams) routes() []Route {
 		{"GET", "/api/v1/streams", Tenant, here, s.list},
 		{"POST", "/api/v1/streams", Administrator, here, withBody(s.create)},
 		{"GET", streamRoute, Tenant, atNamed, withStream(s.show)},
-		{"DELETE", streamRoute, Administrator, here, withStream(s.delete)},
+		{"DELETE", streamRoute, Administrator, here | previews, withStream(s.delete)},
 		{"GET", streamRoute + "/lag/{reference}", Tenant, here, s.totalLag},
 		{"PUT", streamRoute + "/leader", Administrator, here, withStreamAndBody(s.moveLeader)},
 		{"DELETE", streamRoute + "/pin", Administrator, here, withStream(s.unpin)},
@@ -172,6 +172,9 @@ func (s *Streams) show(r *Request, stream *catalog.Stream) (any, error) {
 
 func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
 	finality, err := r.finality()
+	if err == nil {
+		err = r.CheckDeletion(stream)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -129,21 +129,21 @@ const (
 	trackingTimeout = 8 * time.Second
 )
 
-// trackingAPI shows and changes references. All its calls run on the stream's leader.
+// trackingAPI shows and changes references. All its calls run on the stream's leader, after offsetGuards.
 type trackingAPI struct {
 	local       *LocalReplicas
 	subscribers *Subscribers
 	lags        *Lags
 }
 
-func (a trackingAPI) routes() []Route {
+func (a trackingAPI) routes(g offsetGuards) []Route {
 	return []Route{
 		{"GET", streamRoute + "/tracking", Tenant, atLeader, a.local.with(a.list)},
 		{"GET", streamRoute + "/tracking/{reference}", Tenant, atLeader, a.local.with(a.show)},
-		{"PUT", streamRoute + "/tracking/{reference}", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.set))},
-		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, atLeader, unlessRestoring(a.local.with(a.delete))},
-		{"POST", streamRoute + "/tracking/copy", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.copy))},
-		{"POST", streamRoute + "/tracking/expire", Administrator, atLeader | previewsByBody, unlessRestoring(a.local.with(a.expire))},
+		{"PUT", streamRoute + "/tracking/{reference}", Administrator, here | previewsByBody, guarded(g.set, a.local.with(a.set))},
+		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, here | previews, guarded(g.delete, a.local.with(a.delete))},
+		{"POST", streamRoute + "/tracking/copy", Administrator, here | previewsByBody, guarded(g.copy, a.local.with(a.copy))},
+		{"POST", streamRoute + "/tracking/expire", Administrator, here | previewsByBody, guarded(g.expire, a.local.with(a.expire))},
 	}
 }
 
@@ -340,6 +340,9 @@ func recordReference(r *Request, action, reference, how string) {
 }
 
 func (trackingAPI) delete(r *Request, replica *replication.Replica) (any, error) {
+	if r.DryRun { // an older node has forwarded it
+		return nil, errNoDryRun
+	}
 	kind := cmp.Or(r.Query("kind"), KindOffset)
 	name := r.PathValue("reference")
 	if err := cmp.Or(checkReference(name), checkKind(kind)); err != nil {

@@ -116,12 +116,12 @@ func (a usersAPI) routes() []Route {
 		{"DELETE", "/api/v1/vhosts/{vhost}/protection", Administrator, here, Protection(a.cluster, false)},
 		{"GET", "/api/v1/users", Administrator, here, a.listUsers},
 		{"POST", "/api/v1/users", Administrator, here, withBody(a.createUser)},
-		{"DELETE", "/api/v1/users/{user}", Administrator, here, a.deleteUser},
+		{"DELETE", "/api/v1/users/{user}", Administrator, here | previews, a.deleteUser},
 		{"PUT", "/api/v1/users/{user}/password", Administrator, here, withBody(a.setPassword)},
-		{"PUT", "/api/v1/users/{user}/tags", Administrator, here, withBody(a.setTags)},
+		{"PUT", "/api/v1/users/{user}/tags", Administrator, here | previews, withBody(a.setTags)},
 		{"GET", "/api/v1/permissions", Administrator, here, a.listPermissions},
 		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, withBody(a.setPermission)},
-		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here, a.clearPermission},
+		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here | previews, a.clearPermission},
 		{"GET", "/api/v1/topic-permissions", Administrator, here, a.listTopicPermissions},
 		{"PUT", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, withBody(a.setTopicPermission)},
 		{"DELETE", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, a.clearTopicPermission},
@@ -203,6 +203,9 @@ func (a usersAPI) createUser(r *Request, body NewUser) (any, error) {
 
 func (a usersAPI) deleteUser(r *Request) (any, error) {
 	name := r.PathValue("user")
+	if err := r.Check("", &catalog.DeleteUser{Name: name}); err != nil {
+		return nil, err
+	}
 	return nil, a.cluster.DeleteUser(r.Context(), name)
 }
 
@@ -228,6 +231,9 @@ func (a usersAPI) setTags(r *Request, body UserTags) (any, error) {
 		return nil, err
 	}
 	tags := orEmpty(slices.Sorted(slices.Values(body.Tags))) // the command would encode nil as "no change"
+	if err := r.Check("", &catalog.ChangeUser{Name: name, Tags: &tags}); err != nil {
+		return nil, err
+	}
 	return nil, a.cluster.ChangeUser(r.Context(), name, nil, &tags)
 }
 
@@ -287,5 +293,8 @@ func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
 func (a usersAPI) clearPermission(r *Request) (any, error) {
 	vhost := r.PathValue("vhost")
 	user := r.PathValue("user")
+	if err := r.Check(vhost, &catalog.ClearPermission{VHost: vhost, User: user}); err != nil {
+		return nil, err
+	}
 	return nil, a.cluster.ClearPermission(r.Context(), vhost, user)
 }

@@ -214,6 +214,8 @@ func (s *Service) resumeAtLeader(r *admin.Request, q Resume) (any, error) {
 	if !known {
 		return nil, cluster.ErrUnavailable
 	}
+	q.Force = q.Force || r.Accepts(admin.FindingTakeOver)
+	q.AcceptLoss = q.AcceptLoss || r.Accepts(admin.FindingLoss)
 	return admin.Post[Resumed](r.Context(), s.peers, string(leader), resumePath, r.User, q)
 }
 

@@ -189,7 +189,7 @@ func TestAudit_refusesWhileRevocationsWait(t *testing.T) {
 		}
 		a := &audit{here: auditedCluster(t, commands...), feed: &feed.Feed}
 		a.there, _ = choose(&backup.Catalog{Definitions: file}, a.feed, nil)
-		wantFindings(t, name, without(a.run(), func(f Finding) bool { return f.Kind != KindRights || !f.refuses() }), c.want...)
+		wantFindings(t, name, without(a.run(), func(f Finding) bool { return f.Kind != KindRights || !f.Blocks() }), c.want...)
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -21,22 +22,12 @@ type Promotion struct {
 	ComparedAt time.Time `json:"compared_at,omitzero"`
 }
 
-// A Finding is something that an application would notice after a promotion.
-type Finding struct {
-	Kind     Kind     `json:"kind"`
-	Severity Severity `json:"verdict"`
-	VHost    string   `json:"vhost,omitempty"`
-	Stream   string   `json:"stream,omitempty"`
-	Text     string   `json:"text"`
-	// Accept is the flag with which a promotion goes on in spite of it.
-	Accept string `json:"accept,omitempty"`
-	// LiftHelps means that promoting with --lift-max-age would keep some of the messages that retention would
-	// otherwise delete.
-	LiftHelps bool `json:"lift_helps,omitempty"`
-}
-
-// Kind says what a Finding is about.
-type Kind string
+// The types of a promotion's findings. A Finding is something that an application would notice afterwards.
+type (
+	Finding  = admin.Finding
+	Kind     = admin.FindingKind
+	Severity = admin.Severity
+)
 
 // The kinds.
 const (
@@ -57,15 +48,12 @@ const (
 // Acceptable are the kinds that Request.Accept may name.
 var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable}
 
-// Severity says what a Finding does to a promotion. Its JSON key is "verdict".
-type Severity string
-
 // The severities. A finding refuses the promotion if messages would be lost, applications locked out,
 // or revoked rights kept.
 const (
-	Refuses  Severity = "refuses"
-	Accepted Severity = "accepted" // it would refuse, but a flag has accepted it
-	Noted    Severity = "note"
+	Refuses  = admin.Refuses
+	Accepted = admin.Accepted
+	Noted    = admin.Noted
 )
 
 // findingList collects the findings of an audit.
@@ -84,7 +72,16 @@ func refusesIf(harmful bool) Severity {
 	return Noted
 }
 
-func (f Finding) refuses() bool { return f.Severity == Refuses }
+// acceptQuery adds what the parameter accept names. Older nodes, to which the request may go on, know only its fields.
+func (q *Request) acceptQuery(r *admin.Request) {
+	q.ShortenRetention = q.ShortenRetention || r.Accepts(KindRetention)
+	q.AcceptGap = q.AcceptGap || r.Accepts(admin.FindingGap)
+	for _, kind := range Acceptable {
+		if r.Accepts(kind) {
+			q.Accept = append(q.Accept, kind)
+		}
+	}
+}
 
 // acceptance returns the flag that accepts a kind, and whether the request has it.
 func (q *Request) acceptance(kind Kind) (flag string, given bool) {
@@ -101,7 +98,7 @@ func (q *Request) acceptance(kind Kind) (flag string, given bool) {
 func (l findingList) judged(q *Request) []Finding {
 	list := append([]Finding{}, l...)
 	for i := range list {
-		if f := &list[i]; f.refuses() {
+		if f := &list[i]; f.Blocks() {
 			flag, given := q.acceptance(f.Kind)
 			if given || q.Force {
 				f.Severity = Accepted
@@ -145,7 +142,7 @@ func (p *Promotion) Refusal() error {
 	var reasons []string
 	for _, f := range p.Findings {
 		switch {
-		case !f.refuses():
+		case !f.Blocks():
 		case f.Stream == "":
 			reasons = append(reasons, f.Text)
 		default:

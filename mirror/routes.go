@@ -128,6 +128,9 @@ func withBody[B any](s *Service, handle func(*admin.Request, B) (any, error)) ad
 		if err := r.ReadJSON(&body); err != nil {
 			return nil, err
 		}
+		if q, ok := any(&body).(*Request); ok {
+			q.acceptQuery(r)
+		}
 		if r.View, err = s.currentView(r.Context()); err != nil {
 			return nil, err
 		}

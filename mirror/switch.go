@@ -200,7 +200,7 @@ func (o Outcome) failed() bool { return o.Error != "" }
 
 // isPermanentRefusal reports whether a finding refuses, and waiting would not end it.
 func isPermanentRefusal(f Finding) bool {
-	return f.refuses() && !slices.Contains([]Kind{KindChanging, KindMessages, KindWritable, KindPublisher}, f.Kind)
+	return f.Blocks() && !slices.Contains([]Kind{KindChanging, KindMessages, KindWritable, KindPublisher}, f.Kind)
 }
 
 // mirrors returns those of the feed, unless another command has taken a step.

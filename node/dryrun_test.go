@@ -18,10 +18,11 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// An apiNode is a node that a test drives over HTTP, as guest.
+// An apiNode is a node that a test drives over HTTP.
 type apiNode struct {
 	*Node
-	t *testing.T
+	t     *testing.T
+	login string // user:password
 }
 
 func startAPINode(t *testing.T, change func(*config.Config)) *apiNode {
@@ -40,7 +41,7 @@ func startAPINode(t *testing.T, change func(*config.Config)) *apiNode {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = n.Stop(context.Background()) })
-	return &apiNode{n, t}
+	return &apiNode{n, t, "guest:guest"}
 }
 
 // send takes a call such as "PUT /api/v1/…". RabbitMQ's paths go to the management port.
@@ -51,7 +52,7 @@ func (n *apiNode) send(call, body string) (*http.Response, string) {
 	if !regexp.MustCompile("^/(api/v1|api/backup|console)/").MatchString(path) {
 		addr = n.Addresses().Management
 	}
-	req, err := http.NewRequestWithContext(n.t.Context(), method, "http://guest:guest@"+addr+path, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.login+"@"+addr+path, strings.NewReader(body))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -71,6 +72,13 @@ func (n *apiNode) must(call, body string) string {
 		n.t.Fatalf("%s %s: %s %s", call, body, res.Status, text)
 	}
 	return text
+}
+
+func (n *apiNode) wantStatus(call, body string, want int) {
+	n.t.Helper()
+	if res, text := n.send(call, body); res.StatusCode != want {
+		n.t.Errorf("%s %s: %s %s, want %d", call, body, res.Status, text, want)
+	}
 }
 
 // await repeats a call until its answer has a text.
@@ -102,12 +110,15 @@ type sample struct {
 	call, body string
 	// idle marks a call that finds nothing to do on one healthy node. Its answer must say "dry_run":true.
 	idle bool
+	// refused marks a call that one node alone refuses with 412. Its dry run must predict that.
+	refused bool
 }
 
 // samples run in this order, each as dry runs and then for real. FROM stands for another node's address.
 var samples = []sample{
 	{call: "PUT /api/v1/streams/%2F/s/tracking/a", body: `{"offset":0}`},
 	{call: "POST /api/v1/streams/%2F/s/tracking/copy", body: `{"from":"a","to":"b"}`},
+	{call: "DELETE /api/v1/streams/%2F/s/tracking/b"},
 	{call: "POST /api/v1/streams/%2F/s/tracking/expire", body: `{"older_than_ms":1}`},
 	{call: "POST /api/v1/streams/%2F/s/trim", body: `{"all":true}`},
 	{call: "POST /api/v1/policies/set", body: `{"vhost":"/","name":"p","pattern":"^none$","definition":{"max-age":"1D"}}`},
@@ -122,6 +133,14 @@ var samples = []sample{
 	{call: "POST /api/v1/mirrors/create", body: `{"name":"g","match":"^promoted$","from_http":["FROM"],"from_user":"guest","from_password":"guest"}`},
 	{call: "POST /api/v1/mirrors/promote", body: `{"feed":"g","force":true}`},
 	{call: "POST /api/v1/mirrors/switch", body: `{"feed":"f"}`},
+	{call: "POST /api/v1/bindings", body: `{"exchange":"amq.direct","destination":"s"}`},
+	{call: "POST /api/v1/bindings/delete", body: `{"exchange":"amq.direct","destination":"s"}`},
+	{call: "DELETE /api/v1/streams/%2F/s"},
+	{call: "PUT /api/v1/users/app/tags", body: `{"tags":["monitoring"]}`},
+	{call: "DELETE /api/v1/permissions/%2F/app"},
+	{call: "DELETE /api/v1/users/app"},
+	{call: "PUT /api/v1/cluster/members/n1/drain"},
+	{call: "DELETE /api/v1/cluster/members/n1", refused: true},
 }
 
 // dryRunsOf returns the ways to ask a call for a dry run.
@@ -159,9 +178,7 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 		call := route.Method + " " + router.Fill(route.Path, func(string) string { return "s" })
 		before := n.changes()
 		for _, wrong := range []sample{{call: call + "?dry_run"}, {call: call + "?dry_run=1"}, {call: call, body: `{"dry_run":"true"}`}, {call: call, body: "dry_run=true"}} {
-			if res, text := n.send(wrong.call, wrong.body); res.StatusCode != http.StatusBadRequest {
-				t.Errorf("%s %s: %s %s", wrong.call, wrong.body, res.Status, text)
-			}
+			n.wantStatus(wrong.call, wrong.body, http.StatusBadRequest)
 		}
 		if !hasSample(route) {
 			for _, dry := range dryRunsOf(sample{call: call}) {
@@ -178,12 +195,17 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 		s.body = from.Replace(s.body)
 		before := n.changes()
 		for _, dry := range dryRunsOf(s) {
-			if text := n.must(dry.call, dry.body); s.idle && !strings.Contains(text, `"dry_run":true`) {
+			if s.refused {
+				n.wantStatus(dry.call, dry.body, http.StatusPreconditionFailed)
+			} else if text := n.must(dry.call, dry.body); s.idle && !strings.Contains(text, `"dry_run":true`) {
 				t.Errorf("%s %s is no dry run: %s", dry.call, dry.body, text)
 			}
 		}
 		if after := n.changes(); !slices.Equal(after, before) {
 			t.Fatalf("a dry run of %s has changed %q", s.call, after[len(before):])
+		}
+		if s.refused {
+			continue
 		}
 		if text := n.must(s.call+"?dry_run=false", s.body); !s.idle && slices.Equal(n.changes(), before) {
 			t.Errorf("%s changes nothing even without a dry run: %s", s.call, text)
@@ -199,6 +221,8 @@ func prepareSamples(n, source *apiNode, from *strings.Replacer) {
 		n.must("POST /api/v1/streams", `{"name":"`+name+`"}`)
 	}
 	n.must("POST /console/streams/%2F/s/messages", `{"body":"x"}`)
+	n.must("POST /api/v1/users", `{"name":"app"}`)
+	n.must("PUT /api/v1/permissions/%2F/app", `{"read":".*"}`)
 	n.must("DELETE /api/v1/streams/%2F/undeleted", "")
 	n.must("DELETE /api/v1/streams/%2F/purged", "")
 	source.must("POST /api/v1/streams", `{"name":"promoted"}`)

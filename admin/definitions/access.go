@@ -125,8 +125,13 @@ func (p *Plan) user(e Entry, u *User) {
 	if exists && hash == old.Hash { // somebody may change the password while the import runs
 		command = &catalog.ChangeUser{Name: u.Name, Tags: new(append([]string{}, tags...))}
 	}
+	before := p.state
 	if !p.change(e, outcome, command) {
 		return
+	}
+	if admin.LosesResumeTag(before, p.state, u.Name) {
+		p.losingResume = append(p.losingResume, u.Name)
+		p.note(Entry{Kind: "user tag", Name: u.Name}, Updated, admin.ResumeFinding(u.Name).Text)
 	}
 	p.limits(Entry{Kind: "limit", Name: u.Name + ": "}, u.Limits, old.Limits, func(l ...catalog.Limit) catalog.Body {
 		return &catalog.LimitUser{Name: u.Name, Limits: l}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -92,6 +93,16 @@ type Plan struct {
 	home    string         // the virtual host of entries that name none
 	steps   []step
 	seen    map[Entry]bool
+
+	losingResume []string // users
+}
+
+// Findings returns what the importer may not expect of the plan.
+func (p *Plan) Findings() []admin.Finding {
+	if p.losingResume == nil {
+		return nil
+	}
+	return []admin.Finding{admin.ResumeFinding(p.losingResume...)}
 }
 
 // A step is one command for some adjacent entries.

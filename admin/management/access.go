@@ -162,12 +162,12 @@ func (a access) storeUser(r *admin.Request, name string, body *definitions.User)
 	} else if exists && len(old.Tags) > 0 {
 		return nil, fmt.Errorf(`%w: it lacks "tags", and the user has %q; send them to keep them, or "" to remove them`, admin.ErrBadBody, old.Tags)
 	}
-	return nil, a.propose(r, change)
+	return nil, a.proposeChecked(r, change)
 }
 
 func (a access) deleteUser(r *admin.Request) (any, error) {
 	name := r.PathValue("user")
-	return nil, a.propose(r, &catalog.DeleteUser{Name: name})
+	return nil, a.proposeChecked(r, &catalog.DeleteUser{Name: name})
 }
 
 func listPermissions(r *admin.Request) (list []object, err error) {
@@ -198,7 +198,7 @@ func (a access) putPermission(r *admin.Request) (any, error) {
 func (a access) deletePermission(r *admin.Request) (any, error) {
 	vhost := r.PathValue("vhost")
 	user := r.PathValue("user")
-	return nil, a.propose(r, &catalog.ClearPermission{VHost: vhost, User: user})
+	return nil, a.proposeChecked(r, &catalog.ClearPermission{VHost: vhost, User: user})
 }
 
 func listVHostLimits(r *admin.Request) (list []object, _ error) {

@@ -78,7 +78,7 @@ func (x exchanges) bind(r *admin.Request) (any, error) {
 	b.Arguments = body.Arguments
 	command, err := rules.Bind(b.Declaration())
 	if err == nil && command != nil {
-		err = x.propose(r, command)
+		err = x.proposeChecked(r, command)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Location", url.PathEscape(b.Destination)+"/"+url.PathEscape(propertiesKey(b.RoutingKey)))
@@ -98,5 +98,5 @@ func (x exchanges) unbind(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, x.propose(r, command)
+	return nil, x.proposeChecked(r, command)
 }

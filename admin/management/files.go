@@ -46,7 +46,8 @@ func (f files) importWithReport(r *admin.Request) (any, error) {
 		}
 	}
 	options := definitions.Options{
-		VHost: r.Query("vhost"), AccessOnly: r.Query("access_only") == "true", ShortenRetention: r.Query("shorten_retention") == "true",
+		VHost: r.Query("vhost"), AccessOnly: r.Query("access_only") == "true",
+		ShortenRetention: r.Query("shorten_retention") == "true" || r.Accepts(admin.FindingRetention),
 	}
 	return f.run(r, options)
 }
@@ -95,7 +96,7 @@ func (f files) run(r *admin.Request, options definitions.Options) (*definitions.
 		options.SourceStreams = f.SourceStreams(r.Context())
 	}
 	plan := definitions.NewPlan(file, f.Cluster.View(), options)
-	if err := r.Context().Err(); err != nil || r.DryRun {
+	if err := cmp.Or(r.Context().Err(), r.Report(plan.Findings()...)); err != nil || r.DryRun {
 		return &plan.Report, err
 	}
 	return &plan.Report, plan.Apply(r.Context(), f.Cluster, func(definitions.Entry) {})

@@ -124,6 +124,9 @@ func (q queues) delete(r *admin.Request) (any, error) {
 	if err := q.checkConditions(r, stream); err != nil {
 		return nil, err
 	}
+	if err := r.CheckDeletion(stream); err != nil {
+		return nil, err
+	}
 	return nil, q.Cluster.DeleteStream(r.Context(), stream.VHost, stream.Name, cluster.Undoable)
 }
 

@@ -151,6 +151,14 @@ func call(method string, right admin.Right, path string, handle admin.Handler) [
 	})}
 }
 
+// proposeChecked is propose for a command that may have findings.
+func (p *backend) proposeChecked(r *admin.Request, command catalog.Body) error {
+	if err := r.Check(r.PathValue("vhost"), command); err != nil {
+		return err
+	}
+	return p.propose(r, command)
+}
+
 // propose runs a command, and returns its refusal as the error.
 func (p *backend) propose(r *admin.Request, command catalog.Body) error {
 	result, err := p.Cluster.Propose(r.Context(), command)
