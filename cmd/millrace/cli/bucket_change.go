@@ -65,8 +65,9 @@ It also refuses if another cluster has taken the folder over. An interrupted run
 	q.addFlags(cmd, t)
 	q.DefaultTimeout(cmd, 90*time.Minute)
 	cmd.Flags().BoolVar(&read, "read", false, "first download every object, to find those with damaged bytes")
-	cmd.Flags().BoolVar(&force, "force", false, "take the folder back after a take-over; the new cluster's messages move to aside/")
-	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, "let readers and restores skip the offsets that are missing now")
+	command.AddAccept(cmd,
+		command.Override{Kind: admin.FindingTakeOver, Alias: "force", Given: &force, Meaning: "it take the folder back, and move the new cluster's messages to aside/"},
+		command.Override{Kind: admin.FindingLoss, Alias: "accept-loss", Given: &acceptLoss, Meaning: "readers and restores skip the offsets that are missing now"})
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		status, err := fetchBucket(cmd, &q.apiCall)
 		if err != nil {

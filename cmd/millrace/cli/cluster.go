@@ -226,6 +226,7 @@ once.`,
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until they are no longer members")
+	l.addAccept(cmd, admin.FindingLastNode, "", "it remove the last node that serves clients")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := l.cluster(cmd.Context())
 		if err != nil {
@@ -248,7 +249,11 @@ once.`,
 			return terminal.Fail(terminal.Failed, "removing several nodes at once needs version 0.4.0 on all nodes").
 				Suggest("millrace node drain NODE      for each of them; then remove one after the other")
 		}
-		l.noteLostCopies(cmd.Context(), nodes)
+		if !yes || !l.nodesGuard(cmd.Context()) { // a dry run inspects every replica
+			l.showNotes(cmd.Context(), "DELETE", removalPath(nodes), func() []admin.Finding {
+				return admin.UndeleteFindings(l.kept(cmd.Context(), func(admin.DeletedStream) bool { return true }), nodes)
+			})
+		}
 		if !yes {
 			warning := fmt.Sprintf("This moves %s of %s to other nodes, then ends its membership.", output.Plural(replicas, "replica"), strings.Join(described, ", "))
 			if len(nodes) > 1 {
@@ -263,12 +268,16 @@ once.`,
 	return cmd
 }
 
-func (l *apiCall) removeNodes(ctx context.Context, t *terminal.Terminal, nodes []string, wait bool) error {
+func removalPath(nodes []string) string {
 	path := "/api/v1/cluster/members/" + url.PathEscape(nodes[0])
 	if len(nodes) > 1 {
 		path += "?" + url.Values{"with": nodes[1:]}.Encode()
 	}
-	if err := l.Call(ctx, "DELETE", path, nil, nil); err != nil {
+	return path
+}
+
+func (l *apiCall) removeNodes(ctx context.Context, t *terminal.Terminal, nodes []string, wait bool) error {
+	if err := l.Call(ctx, "DELETE", removalPath(nodes), nil, nil); err != nil {
 		return err
 	}
 	done := "leaving"

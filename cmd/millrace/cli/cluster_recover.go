@@ -110,7 +110,7 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 	for i := range survivors {
 		r.add(&survivors[i], noGap, now)
 	}
-	mayBeAhead := besideShortened(r.Streams)
+	mayBeAhead := admin.BesideShortened(r.Streams)
 	for i := range survivors {
 		if s := survivors[i].Stream; len(r.Lost) > 0 || mayBeAhead(s.VHost, s.Name) {
 			for _, name := range slices.Sorted(slices.Values(survivors[i].Consumers)) {

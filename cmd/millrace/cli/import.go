@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
@@ -43,7 +44,10 @@ You can repeat an import. The exit code is 1 if an entry is skipped, also in a d
 	l.addFlags(cmd, t)
 	l.DefaultTimeout(cmd, remote.LogTimeout)
 	dryRun := cmd.Flags().Bool("dry-run", false, "print what would happen, and change nothing")
-	shorten := cmd.Flags().Bool("shorten-retention", false, "let the file shorten the retention of existing streams, which deletes messages")
+	shorten := new(bool)
+	command.AddAccept(cmd,
+		command.Override{Kind: admin.FindingRetention, Alias: "shorten-retention", Given: shorten, Meaning: "the file shorten the retention of existing streams, which deletes messages"},
+		command.Override{Kind: admin.FindingResume, Given: l.Acceptance(admin.FindingResume), Meaning: "it take that tag from users"})
 	vhost := cmd.Flags().String("into-vhost", "", "virtual host that receives the export of a single one, in place of the one that the file names")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		report, err := l.importFile(cmd.Context(), args[0], url.Values{

@@ -6,6 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
@@ -74,7 +75,7 @@ Without --stream, --vhost and --accept-gap it also accepts the deletions that mi
 	}
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)
-	cmd.Flags().BoolVar(&q.request.AcceptGap, "accept-gap", false, "skip the messages that the source has deleted")
+	command.AddAccept(cmd, command.Override{Kind: admin.FindingGap, Alias: "accept-gap", Given: &q.request.AcceptGap, Meaning: "mirrors skip the messages that the source has deleted"})
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		q.request.Feed = args[0]
 		return resumeFeed(cmd, &q)

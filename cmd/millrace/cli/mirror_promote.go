@@ -32,14 +32,18 @@ func (q *auditFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
 	flags := cmd.Flags()
 	flags.BoolVar(&q.request.DryRun, "dry-run", false, "print the report, and promote nothing")
 	flags.BoolVar(&q.request.LiftMaxAge, "lift-max-age", false, "remove max-age from the streams in which it would delete messages at once")
-	flags.BoolVar(&q.request.ShortenRetention, "shorten-retention", false, "accept that streams keep less than their sources, even unread messages")
-	flags.StringSliceVar(&q.accept, "accept", nil, "proceed despite findings of these kinds, separated by commas: left-out, offsets, routes, rights, publisher, writable")
+	flags.BoolVar(&q.request.ShortenRetention, "shorten-retention", false, "same as --accept retention")
+	flags.StringSliceVar(&q.accept, "accept", nil, "proceed despite findings of these kinds, separated by commas: left-out, offsets, routes, rights, publisher, writable, retention")
 }
 
 // ask sends the request. A node of release 0.3 answers with the streams alone.
 func (q *auditFlags) ask(cmd *cobra.Command, call string) (*mirror.Promotion, error) {
 	for _, kind := range q.accept {
-		q.request.Accept = append(q.request.Accept, mirror.Kind(kind))
+		if mirror.Kind(kind) == mirror.KindRetention { // the body has a field of its own for it
+			q.request.ShortenRetention = true
+		} else {
+			q.request.Accept = append(q.request.Accept, mirror.Kind(kind))
+		}
 	}
 	var answer json.RawMessage
 	if err := q.Call(cmd.Context(), "POST", mirror.Path+"/"+call, q.request, &answer); err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/url"
-	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -60,7 +59,7 @@ func showMember(w io.Writer, m admin.Member) error {
 
 func nodeDrain(t *terminal.Terminal) *cobra.Command {
 	var l apiCall
-	var wait, force bool
+	var wait bool
 	cmd := &cobra.Command{
 		Use: "drain NODE", Short: "move leaders off a node, and place nothing new on it", Args: command.Arguments(1, 1),
 		Long: `Use this before you stop or upgrade a node. The streams that it leads get leaders on other
@@ -71,12 +70,11 @@ leader until you undrain one of them.`,
 	}
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until it leads nothing any more, at most --wait-timeout")
-	cmd.Flags().BoolVar(&force, "force", false, "drain it even though all other nodes are drained or down")
+	l.addAccept(cmd, admin.FindingLastNode, "force", "it drain the last node that serves clients")
 	timeout := cmd.Flags().Duration("wait-timeout", 2*time.Minute, "how long --wait waits")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if c, err := l.cluster(cmd.Context()); err == nil && !force && isLastServing(c, args[0]) {
-			return terminal.Fail(terminal.Unsafe, "all nodes but %s are drained or down", args[0]).Because("no node would serve clients").
-				Suggest("millrace node undrain NODE    for each node whose maintenance is over", "--force    drain it anyway")
+		if err := l.guardLastNode(cmd.Context(), args[0]); err != nil {
+			return err
 		}
 		c, err := setDrain(cmd, &l, "PUT", args[0])
 		if err != nil {
@@ -95,12 +93,6 @@ leader until you undrain one of them.`,
 		return showDrain(t, &l, c, args[0])
 	}
 	return cmd
-}
-
-// isLastServing is false for a single node, whose operator knows that nobody takes over.
-func isLastServing(c admin.Cluster, node string) bool {
-	serving := slices.DeleteFunc(slices.Clone(c.Members), func(m admin.Member) bool { return m.Draining || m.State != admin.StateOf(true) })
-	return len(c.Members) > 1 && len(serving) == 1 && serving[0].Node == node
 }
 
 func nodeUndrain(t *terminal.Terminal) *cobra.Command {

@@ -2,12 +2,14 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
@@ -69,24 +71,6 @@ func (l *apiCall) noteDown(ctx context.Context, holds func(admin.Member) bool) {
 	}
 }
 
-// noteLostCopies names the deleted streams that could not be undeleted without a node's copies.
-func (l *apiCall) noteLostCopies(ctx context.Context, leaving []string) {
-	lost := l.kept(ctx, func(s admin.DeletedStream) bool {
-		nodes := slices.Concat(s.Copies, s.Silent)
-		left := slices.DeleteFunc(slices.Clone(nodes), func(n string) bool { return slices.Contains(leaving, n) })
-		if gone := len(nodes) - len(left); gone != 1 {
-			return gone > 1
-		}
-		// SurvivesRemoval is the node's word that a deleted stream outlasts the removal of one copy. Nodes before 0.4
-		// never set it, so count the copies too. Those nodes also drop a stream with an even number of copies,
-		// because its quorum would shrink.
-		return !s.SurvivesRemoval && (len(nodes) <= s.CopiesNeeded || len(nodes)%2 == 0)
-	})
-	if len(lost) > 0 {
-		l.note("without %s, %s may be purged%s; undelete first what you need", strings.Join(leaving, ", "), output.Plural(len(lost), "deleted stream"), nameList(namesOf(lost)))
-	}
-}
-
 // noteLoggedIn says that a user's connections outlive its password.
 func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 	var all admin.Across[admin.Connection]
@@ -103,17 +87,17 @@ func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 	}
 }
 
-// noteImported says that a start may bring back a user or a permission.
-func (l *apiCall) noteImported(ctx context.Context, what string) {
-	var status admin.Status
-	_ = l.Call(ctx, "GET", "/api/v1/status", nil, &status)
-	if status.DefinitionsFile != "" {
-		l.note("every start imports %s, and creates the %s again if that file has it; remove it there too, on every node", status.DefinitionsFile, what)
-	}
-}
-
-// tryDelete gives a dry run the refusals that the deletion of stored offsets or sequences would get.
+// tryDelete refuses the deletion of a connected consumer's offset, and gives a dry run all other refusals too.
 func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
+	if c.nodesGuard(ctx) {
+		for _, l := range list {
+			err := c.change(ctx, "DELETE", c.trackingEntryPath(l.Stream, l.Name, l.Kind), dryRunBody, nil)
+			if failsDryRun := c.dry && err != nil && !isMissing(err); failsDryRun || errors.Is(err, remote.ErrNotAccepted) {
+				return err
+			}
+		}
+		return nil
+	}
 	if err := c.mayChange(ctx, c.dry); err != nil {
 		return err
 	}

@@ -86,22 +86,10 @@ type streamRecovery struct {
 
 func (q *vhostCall) recoverStreams(ctx context.Context, request admin.Recover) (r streamRecovery, err error) {
 	err = q.Call(ctx, "POST", recoverPath, request, &r.Recovered)
-	if err == nil && slices.ContainsFunc(r.Streams, isShortened) {
-		r.Ahead = q.ConsumersAhead(ctx, besideShortened(r.Streams))
+	if err == nil && slices.ContainsFunc(r.Streams, admin.RecoveredStream.IsShortened) {
+		r.Ahead = q.ConsumersAhead(ctx, admin.BesideShortened(r.Streams))
 	}
 	return r, err
-}
-
-// isShortened reports whether a recovery may lose confirmed messages of a stream.
-func isShortened(s admin.RecoveredStream) bool { return s.From != "" && !s.Complete }
-
-// besideShortened selects the streams whose consumers may have published what another stream loses. A
-// stream's own offsets are in its log, so they are never ahead of it.
-func besideShortened(streams []admin.RecoveredStream) func(vhost, stream string) bool {
-	shortened := slices.DeleteFunc(slices.Clone(streams), func(s admin.RecoveredStream) bool { return !isShortened(s) })
-	return func(vhost, stream string) bool {
-		return slices.ContainsFunc(shortened, func(s admin.RecoveredStream) bool { return s.VHost != vhost || s.Stream != stream })
-	}
 }
 
 // confirmRecover shows the plan and asks the user. It returns the plan that the user has seen.
@@ -156,7 +144,7 @@ func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) err
 }
 
 func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead) error {
-	if slices.ContainsFunc(streams, isShortened) {
+	if slices.ContainsFunc(streams, admin.RecoveredStream.IsShortened) {
 		fmt.Fprintln(w, output.StopConsumers)
 		fmt.Fprintln(w, output.NewerConsumers)
 		fmt.Fprintln(w, output.ResendFirst)

@@ -106,7 +106,10 @@ Deleted streams are kept for the setting undelete.window (a day), unless their s
 	}
 	o := k.addOptions(cmd, t)
 	o.addChangeFlags(cmd)
-	cmd.Flags().BoolVar(&o.request.ShortenRetention, "shorten-retention", false, "let policies give it shorter retention than it had, and let its max-age delete all its messages")
+	command.AddAccept(cmd, command.Override{
+		Kind: admin.FindingRetention, Alias: "shorten-retention", Given: &o.request.ShortenRetention,
+		Meaning: "policies give it shorter retention than it had, and its max-age delete all its messages",
+	})
 	cmd.Flags().BoolVar(&o.request.LiftMaxAge, "lift-max-age", false, "bring it back without its max-age, so that messages stay that are too old by now")
 	line := "millrace " + k.group + " undelete orders"
 	examples := []string{line, "", line + " --dry-run", "check that it can come back"}

@@ -207,7 +207,6 @@ func trackingGet(t *terminal.Terminal) *cobra.Command {
 func trackingSet(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
-	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "set STREAM CONSUMER OFFSET|first|last|next|@TIME", Short: "reset a consumer's stored offset", Args: command.Arguments(3, 3),
 		Long: `Stores an offset under a consumer name, and answers once a quorum has it on disk.
@@ -226,7 +225,7 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 	}
 	c.addFlags(cmd, t)
 	encoded.addFlag(cmd)
-	connected.addFlag(cmd)
+	c.addAcceptConnected(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		body, err := parsePlace(args[2])
 		if err != nil {
@@ -239,15 +238,17 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 		if err != nil {
 			return err
 		}
-		if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[1]); err != nil {
+		if err := c.guardConnected(cmd.Context(), args[0], super, args[1]); err != nil {
 			return err
 		}
 		if super != nil {
 			return c.setSuper(cmd.Context(), super, args[1], body)
 		}
 		path := c.trackingEntryPath(args[0], args[1], "")
-		if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
-			return err
+		if !c.nodesGuard(cmd.Context()) {
+			if err := c.noteEnds(cmd.Context(), args[0], path, body); err != nil {
+				return err
+			}
 		}
 		return c.move(cmd.Context(), "PUT", path, func(dry bool) any {
 			body.DryRun = dry
@@ -257,15 +258,12 @@ If the consumer has an offset already, you must type its name, or give --yes.`,
 	return cmd
 }
 
-// noteEnds warns of a position at either end of a stream that a consumer will not continue from.
+// noteEnds warns, in place of older nodes, of a position at either end of a stream that a consumer will not continue from.
 func (c *confirmedCall) noteEnds(ctx context.Context, stream, path string, to admin.SetOffset) error {
 	if to.Offset != nil {
 		var s admin.Stream
 		err := c.Call(ctx, "GET", remote.StreamPath(c.vhost, stream), nil, &s)
-		if s.StatsOf != "" && *to.Offset >= s.NextMessage() {
-			fmt.Fprintf(c.Terminal.Err, "note: offset %d is beyond the end: the next message gets offset %d, so the consumer will skip new messages\n", *to.Offset, s.NextMessage())
-		}
-		return err
+		return cmp.Or(err, c.Report(admin.BeyondEndFindings(&s, *to.Offset)...))
 	}
 	var m admin.MovedOffset
 	to.DryRun = true
@@ -310,7 +308,7 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 		}
 	}
 	if method == "PUT" && m.isNewName() { // a copy usually goes to a new name
-		c.noteNewName(m.Name)
+		_ = c.Report(admin.NewNameFinding(m.Name)) // for older nodes; a note never fails
 	}
 	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, moveReport(&m))
@@ -325,11 +323,6 @@ type offsetMove struct {
 }
 
 func (m *offsetMove) isNewName() bool { return m.Before == nil && !m.FromStart }
-
-// noteNewName points out a set under a name that may be mistyped.
-func (c *confirmedCall) noteNewName(name string) {
-	_, _ = terminal.Fprintf(c.Terminal.Err, "note: %s had no stored offset; if you meant an existing consumer, find its name with millrace tracking list\n", name)
-}
 
 // moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
 func moveWarning(m *offsetMove) string {
@@ -378,14 +371,13 @@ func did(dry bool, done, would string) string {
 func trackingCopy(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var encoded inBase64
-	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "copy STREAM FROM TO", Short: "copy one consumer's stored offset to another", Args: command.Arguments(3, 3),
 		Example: command.Examples("millrace tracking copy orders billing billing-v2", "asks first if billing-v2 has an offset"),
 	}
 	c.addFlags(cmd, t)
 	encoded.addFlag(cmd)
-	connected.addFlag(cmd)
+	c.addAcceptConnected(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1], &args[2]); err != nil {
 			return err
@@ -394,7 +386,7 @@ func trackingCopy(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[2]); err != nil {
+		if err := c.guardConnected(cmd.Context(), args[0], super, args[2]); err != nil {
 			return err
 		}
 		if super != nil {
@@ -411,7 +403,6 @@ func trackingDelete(t *terminal.Terminal) *cobra.Command {
 	var c confirmedCall
 	var kind string
 	var encoded inBase64
-	var connected connectedGuard
 	cmd := &cobra.Command{
 		Use: "delete STREAM CONSUMER", Short: "delete a consumer's stored offset, or a disconnected publisher's sequence", Args: command.Arguments(2, 2),
 		Long: `Deletes the offset stored under a consumer name. Its consumer then chooses where to
@@ -425,7 +416,7 @@ must not be connected.`,
 	c.addFlags(cmd, t)
 	cmd.Flags().StringVar(&kind, "kind", admin.KindOffset, "offset or writer")
 	encoded.addFlag(cmd)
-	connected.addFlag(cmd)
+	c.addAcceptConnected(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := encoded.decode(&args[1]); err != nil {
 			return err
@@ -435,7 +426,7 @@ must not be connected.`,
 			return err
 		}
 		if kind != admin.KindWriter {
-			if err := connected.check(cmd.Context(), &c.vhostCall, args[0], super, args[1]); err != nil {
+			if err := c.guardConnected(cmd.Context(), args[0], super, args[1]); err != nil {
 				return err
 			}
 		}

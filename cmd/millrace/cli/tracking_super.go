@@ -74,6 +74,8 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 			Suggest("first, last, next or @TIME, or the name of one partition")
 	}
 	newName := true
+	quiet := c.Acceptance(admin.FindingNewName)
+	*quiet = true // the name is new only if no partition has it
 	err := c.moveSuper(ctx, super, reference, func(p *admin.Stream, dry bool) (m offsetMove, err error) {
 		to.DryRun = dry
 		err = c.change(ctx, "PUT", c.trackingEntryPath(p.Name, reference, ""), to, &m)
@@ -83,8 +85,8 @@ func (c *confirmedCall) setSuper(ctx context.Context, super *admin.SuperStream, 
 		newName = newName && m.isNewName()
 		return m, err
 	})
-	if err == nil && newName {
-		c.noteNewName(reference)
+	if *quiet = false; err == nil && newName {
+		return c.Report(admin.NewNameFinding(reference))
 	}
 	return err
 }
@@ -116,10 +118,13 @@ func (c *confirmedCall) removeOffset(ctx context.Context, p *admin.Stream, refer
 		return m, nil
 	}
 	m.Before = &r.Value
-	if err == nil && !dry {
-		err = c.change(ctx, "DELETE", path, nil, nil)
+	switch {
+	case err != nil:
+		return m, err
+	case dry:
+		return m, c.tryDelete(ctx, readerLag{Stream: p.Name, TrackingEntry: r})
 	}
-	return m, err
+	return m, c.change(ctx, "DELETE", path, nil, nil)
 }
 
 // moveSuper tries the move in every partition, asks once, and then makes it.
@@ -202,6 +207,7 @@ func (c *confirmedCall) deleteAll(ctx context.Context, list []readerLag) error {
 // expireSuper deletes the consumers that have stored nothing in any partition for the given time.
 // A consumer that is active keeps its offset in a quiet partition.
 func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStream, age time.Duration, period string) error {
+	*c.Acceptance(admin.FindingPartition) = true // this command looks at all partitions
 	idle := func() ([]readerLag, error) {
 		list, err := c.superTrackingEntries(ctx, super, admin.KindOffset)
 		if err != nil {

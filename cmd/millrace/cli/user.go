@@ -2,10 +2,8 @@ package cli
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -186,13 +184,11 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 		Example: command.Examples("millrace user tags ops monitoring", "may see everything", "millrace user tags ops", "may not use the HTTP API"),
 	}
 	l.addFlags(cmd, t)
-	force := cmd.Flags().Bool("force", false, "allow removing the tag resume")
+	l.addAccept(cmd, admin.FindingResume, "force", "the user lose that tag")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		tags := args[1:]
-		if !*force && !slices.Contains(tags, catalog.ResumeTag) {
-			if err := guardResumeTag(cmd.Context(), &l, args[0]); err != nil {
-				return err
-			}
+		if err := l.guardResumeTag(cmd.Context(), args[0], tags); err != nil {
+			return err
 		}
 		if err := l.Call(cmd.Context(), "PUT", userPath(args[0])+"/tags", admin.UserTags{Tags: tags}, nil); err != nil {
 			return err
@@ -200,21 +196,6 @@ func userTags(t *terminal.Terminal) *cobra.Command {
 		return l.done(admin.User{Name: args[0], Tags: tags}, "tags of %s: %s\n", args[0], cmp.Or(strings.Join(tags, ", "), "none"))
 	}
 	return cmd
-}
-
-// guardResumeTag fails if a user has the tag resume, which is easy to forget in a new list of tags.
-func guardResumeTag(ctx context.Context, l *apiCall, name string) error {
-	var users []admin.User
-	if err := l.Call(ctx, "GET", "/api/v1/users", nil, &users); err != nil {
-		return err
-	}
-	resumes := func(u admin.User) bool { return u.Name == name && slices.Contains(u.Tags, catalog.ResumeTag) }
-	if !slices.ContainsFunc(users, resumes) {
-		return nil
-	}
-	return terminal.Fail(terminal.Unsafe, "user %q would lose the tag resume", name).
-		Because("its AMQP consumers would then miss the messages that arrive while they are disconnected").
-		Suggest("name resume as a further argument to keep it", "--force    remove it")
 }
 
 func userDelete(t *terminal.Terminal) *cobra.Command {
@@ -228,7 +209,7 @@ func userDelete(t *terminal.Terminal) *cobra.Command {
 	l.addFlags(cmd, t)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		l.noteImported(cmd.Context(), "user")
+		l.showNotes(cmd.Context(), "DELETE", userPath(args[0]), l.fileFindings(cmd.Context(), "user"))
 		if !yes {
 			if err := terminal.Confirm(t, terminal.Sprintf("This deletes user %s and closes its connections.", args[0]), args[0]); err != nil {
 				return err

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -30,7 +31,10 @@ func newRetentionGuard(shorten bool) *retentionGuard {
 
 func addRetentionGuard(cmd *cobra.Command) *retentionGuard {
 	g := newRetentionGuard(false)
-	cmd.Flags().BoolVar(&g.mayLowerLimits, "shorten-retention", false, "let policies give streams shorter retention than they had, which deletes messages")
+	command.AddAccept(cmd, command.Override{
+		Kind: admin.FindingRetention, Alias: "shorten-retention", Given: &g.mayLowerLimits,
+		Meaning: "policies give streams shorter retention than they had, which deletes messages",
+	})
 	return g
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
@@ -54,6 +55,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 	s := &session{moved: new(atomic.Uint64), scanned: new(atomic.Uint64), bodyBytesMax: new(atomic.Int64), notes: new(sync.Mutex), waits: new(nodeWaits)}
 	s.bodyBytesMax.Store(math.MaxInt64)
 	s.AddFlags(cmd.Flags(), t)
+	*s.Acceptance(admin.FindingResume) = true // a restore brings users back as they were
 	s.DefaultTimeout(cmd, time.Minute)
 	command.AddFormat(cmd, &s.format)
 	cmd.Flags().BoolVar(&s.dryRun, "dry-run", false, "print what would happen, and change nothing")

@@ -12,6 +12,7 @@ import (
 	"net/url"
 	"path"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -30,11 +31,16 @@ type API struct {
 	Addr     string
 	Timeout  time.Duration
 	candidates
+
+	accepted map[admin.FindingKind]*bool
+	reported *sync.Map // the texts of the findings that are printed
 }
 
 // AddFlags declares the flags for address, login, TLS and timeout.
 func (a *API) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
 	a.Terminal = t
+	a.accepted = map[admin.FindingKind]*bool{}
+	a.reported = new(sync.Map)
 	a.Login.addFlags(flags, t)
 	a.Trust.addFlags(flags, t)
 	flags.StringVar(&a.Addr, "addr", cmp.Or(t.Getenv("MILLRACE_ADDR"), "http://localhost:7080"), "URL of a node's HTTP API, or several with commas: the first that is ready is asked (MILLRACE_ADDR; port 7080 where none is given)")
@@ -119,7 +125,7 @@ func (a *API) ask(ctx context.Context, method, path string, body, into any) erro
 	if err := a.connect(); err != nil {
 		return err
 	}
-	res, err := a.send(ctx, method, path, body)
+	res, err := a.send(ctx, method, a.withAccept(method, path), body)
 	if err != nil {
 		return err
 	}
@@ -127,8 +133,8 @@ func (a *API) ask(ctx context.Context, method, path string, body, into any) erro
 	if res.StatusCode >= 300 {
 		return refusal(res)
 	}
-	if into == nil {
-		return nil
+	if err := a.Report(admin.FindingsIn(res.Header)...); err != nil || into == nil {
+		return err
 	}
 	answer, err := io.ReadAll(res.Body)
 	if err != nil {
@@ -259,6 +265,9 @@ func refusal(res *http.Response) error {
 		}
 		return terminal.Fail(code, "%s %s answers %s", res.Request.Method, res.Request.URL.Path, res.Status).
 			Because("this does not look like a Millrace node's HTTP API").Suggest("--addr http://HOST:" + httpPort)
+	}
+	if len(f.Findings) > 0 {
+		return notAccepted(f.Findings)
 	}
 	p := terminal.Fail(code, "%s", f.Message)
 	if code == terminal.NotFound {

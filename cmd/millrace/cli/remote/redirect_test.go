@@ -28,10 +28,10 @@ func TestCall_redirects(t *testing.T) {
 		{"GET", "/api/v1/users?a=b", "/api/v1/users?a=b", http.StatusMovedPermanently, true, ""},
 		{"GET", "/api/v1/users?x=y", "/api/v1/streams?x=y", http.StatusTemporaryRedirect, false, ""},
 		{"GET", "/api/v1/users?a=b", "/api/v1/users", http.StatusFound, false, ""},
-		{"DELETE", "/api/v1/user?user=x", "/api/v1/user?user=x", http.StatusPermanentRedirect, false, "--addr " + end.URL},
-		{"DELETE", "/api/v1/user?user=x", "/api/v1/user?user=y", http.StatusTemporaryRedirect, false, ""},
-		{"POST", "/api/v1/users", "/api/v1/users", http.StatusSeeOther, false, "--addr " + end.URL},
-		{"PUT", "/api/v1/user?user=x", "/api/v1/user?user=x", http.StatusMovedPermanently, false, "--addr " + end.URL},
+		{"DELETE", "/api/v1/user?user=x", "/api/v1/user?user=x&accept=", http.StatusPermanentRedirect, false, "--addr " + end.URL},
+		{"DELETE", "/api/v1/user?user=x", "/api/v1/user?user=y&accept=", http.StatusTemporaryRedirect, false, ""},
+		{"POST", "/api/v1/users", "/api/v1/users?accept=", http.StatusSeeOther, false, "--addr " + end.URL},
+		{"PUT", "/api/v1/user?user=x", "/api/v1/user?user=x&accept=", http.StatusMovedPermanently, false, "--addr " + end.URL},
 	} {
 		reached = ""
 		way := httptest.NewServer(http.RedirectHandler(end.URL+c.to, c.status))
