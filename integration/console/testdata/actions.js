@@ -48,7 +48,7 @@ export async function streamActions() {
   await act(button("Move leader"), `replica transfer sensor-5 ${to}`, { choose: { "New leader": to } });
   assert.equal((await api("streams/%2F/sensor-5")).leader, to);
   await open("stream?stream=invoices-eu");
-  await act(button("Delete stream"), "stream delete invoices-eu", { warns: /300 messages.*super stream "invoices"/, confirm: "invoices-eu" });
+  await act(button("Delete stream"), "stream delete invoices-eu", { warns: /super stream "invoices" goes from/, confirm: "invoices-eu" });
   assert.equal((await api("streams/%2F/invoices-eu")).code, "stream_missing");
   const [{ id }] = (await api("deleted-streams")).streams;
   await act(button("Undelete"), `stream undelete invoices-eu --id ${id} --as back`, { fill: { "New name": "back" }, warns: "brings back 1 stream" });
@@ -94,7 +94,7 @@ export async function nodeActions() {
 export async function mirrorActions() {
   await open("mirrors");
   await row("mirrors", /copied.*overtaken.*offsets 1 to 4/).waitFor();
-  await act(button("Accept gap"), "mirror resume old --stream copied --accept-gap", { warns: "for good", confirm: "copied" });
+  await act(button("Accept gap"), "mirror resume old --stream copied --accept gap", { warns: "for good", confirm: "copied" });
   await row("mirrors", /copied.*caught up\s*6/).waitFor();
   await act(button("Promote"), "mirror promote old", { warns: "opens 1 stream", confirm: "old" });
   await see("There are no feeds");
@@ -119,7 +119,9 @@ export async function policyActions() {
 export async function userActions() {
   const password = (text) => ({ "New password": text, "Repeat the password": text });
   await open("users");
-  await act(page.getByTitle("Delete user guest"), "user delete guest", { confirm: "guest", ends: "last administrator" });
+  await page.getByTitle("Delete user guest").press("Enter");
+  await dialog.getByText("last administrator").waitFor();
+  await page.keyboard.press("Escape");
   await act(button("Add user"), "user add ann --tags management", { fill: { Name: "ann", ...password("first") }, tick: "management" });
   await act(page.getByTitle("Set the tags of ann"), "user tags ann management monitoring", { tick: "monitoring" });
   await row("users", "management, monitoring").waitFor();

@@ -21,25 +21,6 @@ function positionOf(text) {
   return { at: "time", timestamp_ms: ms };
 }
 
-// edgeNote warns of a position at either end of the stream.
-async function edgeNote({ vhost, stream }, offset) {
-  if (offset === 0) return " It continues at offset 1. To read offset 0 too, delete the stored offset instead.";
-  const stats = await get(url("/api/v1/stream", { vhost, stream }));
-  const next = stats.continues_at ?? stats.next_offset;
-  return offset >= next ? ` The next message gets offset ${count(next)}, so the consumer will skip new messages.` : "";
-}
-
-/**
- * Warns of a consumer that would undo a change.
- * @param {{vhost: string, reference: string, reference_base64?: string}} reader
- * @param {string[]} streams
- */
-async function connectedNote({ vhost, reference, reference_base64: raw }, streams) {
-  const { items } = await get("/api/v1/consumers").catch(() => ({ items: [] }));
-  const connected = items.some((c) => c.vhost === vhost && c.reference === reference && c.reference_base64 === raw && streams.includes(c.stream));
-  return connected ? " The consumer is connected, and its next store undoes this change. Stop it first." : "";
-}
-
 export const setOffset = (reader) => ({
   label: "Set offset",
   title: `Set the offset of ${reader.reference} on ${reader.stream}`,
@@ -48,8 +29,8 @@ export const setOffset = (reader) => ({
     hint: "The offset of the last message read, or first, last, next or @TIME. Stop the consumer first, or it overwrites the offset.",
   }],
   command: (v) => commandFor("tracking set", reader, v.to),
-  async preview(v) {
-    const { before, value, removed, from_start: fromStart } = await call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
+  async preview(v, guard) {
+    const { before, value, removed, from_start: fromStart } = await guard.call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
     if (removed) {
       const text = "This moves the consumer to the start. It then gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.";
       return { text, confirm: reader.reference };
@@ -59,9 +40,10 @@ export const setOffset = (reader) => ({
     if (before == null) return { text: `This stores the offset ${count(value)}.` };
     const effect = value > before ? "skip the messages in between" : "read the messages in between again";
     const text = `This moves the offset from ${count(before)} to ${count(value)}. The consumer will ${effect}.`;
-    return { text: text + await edgeNote(reader, value) + await connectedNote(reader, [reader.stream]), confirm: reader.reference };
+    const edge = value === 0 ? " It continues at offset 1. To read offset 0 too, delete the stored offset instead." : "";
+    return { text: text + edge, confirm: reader.reference };
   },
-  run: (v) => call("PUT", pathOf(reader), positionOf(v.to)),
+  run: (v, guard) => guard.call("PUT", pathOf(reader), positionOf(v.to)),
 });
 
 export const deleteOffset = (reader) => ({
@@ -69,12 +51,13 @@ export const deleteOffset = (reader) => ({
   title: `Delete the offset of ${reader.reference} on ${reader.stream}`,
   danger: true,
   command: () => commandFor("tracking delete", reader),
-  async preview() {
+  async preview(_, guard) {
+    await guard.check("DELETE", pathOf(reader));
     const { value, state } = await get(pathOf(reader));
     const what = state === "unstored" ? "the start at offset 0" : `the stored offset ${count(value)}`;
     return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
   },
-  run: () => call("DELETE", pathOf(reader)),
+  run: (_, guard) => guard.call("DELETE", pathOf(reader)),
 });
 
 /** @typedef {{vhost: string, stream: string, partitions: string[], reference: string, reference_base64?: string}} SuperReader stream names the super stream */
@@ -129,10 +112,10 @@ export const setOffsets = (reader) => ({
   title: `Set the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
   fields: [{ key: "to", label: "New position", required: true, hint: "first, last, next or @TIME. Stop the consumer first, or it overwrites the offsets." }],
   command: (v) => commandFor("tracking set", reader, v.to || "POSITION"),
-  async preview(v) {
+  async preview(v, guard) {
     if (!v.to) return {};
     const position = sharedPositionOf(v.to);
-    const moves = await tryPartitions(reader, (path) => call("PUT", path, { ...position, dry_run: true }));
+    const moves = await tryPartitions(reader, (path) => guard.call("PUT", `${path}&accept=new-name`, { ...position, dry_run: true })); // a quiet partition may lack the name
     const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1)).length;
     const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before)).length;
     const sentences = [
@@ -141,9 +124,9 @@ export const setOffsets = (reader) => ({
       repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
       moves.some((m) => m.removed) && "At the start it gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.",
     ];
-    return { text: sentences.filter(Boolean).join(" ") + await connectedNote(reader, reader.partitions), confirm: reader.reference };
+    return { text: sentences.filter(Boolean).join(" "), confirm: reader.reference };
   },
-  run: (v) => changePartitions(reader, (path) => call("PUT", path, sharedPositionOf(v.to))),
+  run: (v, guard) => changePartitions(reader, (path) => guard.call("PUT", path, sharedPositionOf(v.to))),
 });
 
 /** @param {SuperReader} reader */
@@ -152,12 +135,13 @@ export const deleteOffsets = (reader) => ({
   title: `Delete the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
   danger: true,
   command: () => commandFor("tracking delete", reader),
-  async preview() {
+  async preview(_, guard) {
+    await tryPartitions(reader, (path) => guard.check("DELETE", path).catch(unlessMissing));
     const stored = (await tryPartitions(reader, (path) => get(path).catch(unlessMissing))).filter(Boolean);
     const text = `This deletes the offsets in ${counted(stored.length, "partition")}. The consumer loses its position.`;
-    return { text: text + await connectedNote(reader, reader.partitions), confirm: reader.reference };
+    return { text, confirm: reader.reference };
   },
-  run: () => changePartitions(reader, (path) => call("DELETE", path).catch(unlessMissing)),
+  run: (_, guard) => changePartitions(reader, (path) => guard.call("DELETE", path).catch(unlessMissing)),
 });
 
 export const activateGroup = ({ vhost, stream, name }) => ({

@@ -89,7 +89,7 @@ export function resumeMirror({ feed, vhost, stream, state, reason }) {
     label: gap ? "Accept gap" : "Compare again",
     title: gap ? `Accept the gap in ${stream}` : `Compare ${stream} again`,
     danger: gap,
-    command: () => command("mirror resume", [feed], { vhost, stream, "accept-gap": gap }),
+    command: () => command("mirror resume", [feed], { vhost, stream, accept: gap && "gap" }),
     preview: gap ? async () => ({ text: `The mirror will lack these messages for good: ${reason}.`, confirm: stream }) : undefined,
     run: () => change("resume", { feed, vhost, streams: [stream], accept_gap: gap }),
   };

@@ -8,12 +8,13 @@ export const drain = ({ node, leaders }) => ({
   label: "Drain",
   title: `Drain ${node}`,
   command: () => command("node drain", [node]),
-  async preview() {
+  async preview(_, guard) {
+    await guard.check("PUT", drainPath(node));
     const check = await get(url("/api/v1/cluster/member/stop", { node }));
     const advice = check.safe ? "You can stop the node afterwards." : `Do not stop the node: ${check.metadata || check.streams[0]}.`;
     return { text: `This moves ${counted(leaders, "leader")} away and gives the node nothing new. ${advice}` };
   },
-  run: () => call("PUT", drainPath(node)),
+  run: (_, guard) => guard.call("PUT", drainPath(node)),
 });
 
 export const undrain = ({ node }) => ({

@@ -36,14 +36,10 @@ export const deleteStream = (at) => ({
   title: `Delete stream ${at.stream}`,
   danger: true,
   command: () => command("stream delete", [at.stream], { vhost: at.vhost }),
-  async preview() {
-    const [stream, supers] = await Promise.all([
-      get(url("/api/v1/stream", at)),
-      get(url("/api/v1/super-streams", { vhost: at.vhost, partition: at.stream })),
-    ]);
+  async preview(_, guard) {
+    const [stream] = await Promise.all([get(url("/api/v1/stream", at)), guard.check("DELETE", url("/api/v1/stream", at))]);
     const lost = stream.figures_of ? `${counted(stream.messages, "message")} (${bytes(stream.bytes.user + (stream.history?.user_bytes ?? 0))})` : "all messages";
-    const partitions = supers.map((s) => ` It is a partition of super stream "${s.name}", so routing keys will go to other partitions.`);
-    return { text: `This deletes the stream with ${lost} and all stored offsets.${partitions.join("")} ${await outlook()}`, confirm: at.stream };
+    return { text: `This deletes the stream with ${lost} and all stored offsets. ${await outlook()}`, confirm: at.stream };
   },
   run: () => call("DELETE", url("/api/v1/stream", at)).then(() => go("streams")),
 });
@@ -150,7 +146,7 @@ export function undelete({ vhost, name, id, super_stream: parent }) {
     ].filter(Boolean),
     command(v) {
       const q = request(v);
-      const flags = { id, as: q.as, "lift-max-age": q.lift_max_age, "shorten-retention": q.shorten_retention, vhost };
+      const flags = { id, as: q.as, "lift-max-age": q.lift_max_age, accept: q.shorten_retention && "retention", vhost };
       return command(q.super ? "super undelete" : "stream undelete", [q.name], flags);
     },
     async preview(v) {

@@ -37,9 +37,9 @@ export const changeTags = ({ name, tags }) => ({
   label: "Set tags",
   title: `Set the tags of ${name}`,
   fields: [tagsField(tags)],
-  command: (v) => command("user tags", [name, ...v.tags], { force: tags.includes("resume") && !v.tags.includes("resume") }),
-  preview: endsSessions,
-  run: (v) => call("PUT", url("/api/v1/user/tags", { user: name }), v),
+  command: (v) => command("user tags", [name, ...v.tags]),
+  preview: (v, guard) => guard.check("PUT", url("/api/v1/user/tags", { user: name }), v).then(endsSessions),
+  run: (v, guard) => guard.call("PUT", url("/api/v1/user/tags", { user: name }), v),
 });
 
 export const deleteUser = ({ name }) => ({
@@ -47,7 +47,10 @@ export const deleteUser = ({ name }) => ({
   title: `Delete user ${name}`,
   danger: true,
   command: () => command("user delete", [name]),
-  preview: async () => ({ text: "This deletes the user and its permissions, and closes its connections.", confirm: name }),
+  async preview(_, guard) {
+    await guard.check("DELETE", url("/api/v1/user", { user: name }));
+    return { text: "This deletes the user and its permissions, and closes its connections.", confirm: name };
+  },
   run: () => call("DELETE", url("/api/v1/user", { user: name })),
 });
 
@@ -71,6 +74,7 @@ export const clearPermission = ({ user, vhost }) => ({
   title: `Clear the permission of ${user} in ${vhost}`,
   danger: true,
   command: () => command("permission clear", [user, vhost]),
+  preview: (_, guard) => guard.check("DELETE", url("/api/v1/permission", { vhost, user })).then(() => ({})),
   run: () => call("DELETE", url("/api/v1/permission", { vhost, user })),
 });
 

@@ -16,10 +16,19 @@ export function url(path, params) {
   return `${path}?${pairs.map(([key, value]) => `${key}=${encode(value)}`).join("&")}`;
 }
 
-export async function call(method, path, body, headers) {
+/**
+ * Sends a request. The node refuses a change that has a blocking finding, unless the guard accepts its kind.
+ * @param {string} method
+ * @param {string} path
+ * @param {object} [body]
+ * @param {Record<string, string>} [headers]
+ * @param {import("./guard.js").Guard} [guard] receives the findings
+ */
+export async function call(method, path, body, headers, guard) {
+  const accept = method === "GET" || !path.startsWith("/api/v1/") ? "" : `${path.includes("?") ? "&" : "?"}accept=${guard?.accept ?? ""}`;
   const token = session.get()?.token ?? "new";
   // location.origin omits any password in the page's address, which fetch would refuse.
-  const response = await fetch(location.origin + path, {
+  const response = await fetch(location.origin + path + accept, {
     method,
     headers: { [sessionHeader]: token, "Content-Type": "application/json", ...headers },
     body: body && JSON.stringify(body),
@@ -29,6 +38,7 @@ export async function call(method, path, body, headers) {
   });
   const isJSON = response.headers.get("Content-Type") === "application/json";
   const answer = await (isJSON ? response.json() : response.text());
+  guard?.findings.push(...answer?.findings ?? JSON.parse(`[${response.headers.get("Millrace-Finding") ?? ""}]`));
   if (response.ok) return answer;
   const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), {
     advice: answer.try, code: answer.code, status: response.status,

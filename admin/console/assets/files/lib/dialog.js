@@ -5,11 +5,14 @@
 //   danger         true if it destroys something
 //   fields         [{ key, label, value, hint, type, options, rows, required }]
 //   command(v)     the same action on the command line; v holds the values of the fields
-//   preview(v)     a dry run that resolves to { text, confirm }; the user must type confirm
-//   run(v)         makes the change, and may resolve to { report } for the dialog, or { note } for the page;
+//   preview(v, g)  a dry run that resolves to { text, confirm }; the user must type confirm
+//   run(v, g)      makes the change, and may resolve to { report } for the dialog, or { note } for the page;
 //                  its error has the field partly if some of the change is made
+//
+// The dialog shows the findings of the requests that go through g, a Guard.
 import { session } from "./api.js";
 import { visible } from "./format.js";
+import { Findings, newGuard } from "./guard.js";
 import { html, store, useLayoutEffect, useRef, useState } from "./html.js";
 import { refresh } from "./live.js";
 import { Command, Failure } from "./parts.js";
@@ -51,20 +54,21 @@ function Field({ field: { key, label, hint, type = "text", options, rows, requir
 }
 
 // usePreview returns the latest dry run. ready is set if it has succeeded for these very values.
-function usePreview(action, values) {
+function usePreview(action, values, accepted) {
   const [preview, setPreview] = useState({ text: action.preview && "Checking…" });
   useLayoutEffect(() => {
     let current = true;
     const timer = action.preview && setTimeout(async () => {
-      const result = await action.preview(values).catch((error) => ({ error }));
-      if (current) setPreview({ ...result, values });
+      const guard = newGuard(accepted);
+      const result = await action.preview(values, guard).catch((error) => ({ error }));
+      if (current) setPreview({ ...result, values, accepted, findings: guard.findings });
     }, typingPauseMs);
     return () => {
       current = false;
       clearTimeout(timer);
     };
-  }, [values]);
-  return { ...preview, ready: !action.preview || (preview.values === values && !preview.error) };
+  }, [values, accepted]);
+  return { ...preview, ready: !action.preview || (preview.values === values && preview.accepted === accepted && !preview.error) };
 }
 
 /** @param {string} text */
@@ -74,27 +78,34 @@ function announce(text) {
   setTimeout(() => done.get() === note && done.set(null), doneShownMs);
 }
 
+/** Puts the flag before a "--", after which only names may follow. @type {(command: string, kinds: string[]) => string} */
+const withAccept = (command, kinds) => (kinds.length > 0 ? command.replace(/ -- |$/, ` --accept ${kinds}$&`) : command);
+
 function Form({ action, close }) {
   const fields = action.fields ?? [];
   const [values, setValues] = useState(() => Object.fromEntries(fields.map((f) => [f.key, f.value ?? f.options?.[0] ?? ""])));
   const [typed, setTyped] = useState("");
   const [outcome, setOutcome] = useState({});
-  const preview = usePreview(action, values);
+  const [accepted, setAccepted] = useState([]);
+  const preview = usePreview(action, values, accepted);
+  const refusedPreview = preview.findings?.some((f) => f.verdict === "refuses");
+  const failure = refusedPreview || outcome.error?.code === "not_accepted" ? null : preview.error ?? outcome.error;
   const allowed = preview.ready && !outcome.running && (!preview.confirm || typed === visible(preview.confirm));
 
   async function submit(event) {
     event.preventDefault();
     if (!allowed) return;
     setOutcome({ running: true });
+    const guard = newGuard(accepted);
     try {
-      const { report, note } = await action.run(values) ?? {};
+      const { report, note } = await action.run(values, guard) ?? {};
       setOutcome({ report });
       refresh();
       if (report) return;
       announce(note ?? `Done: ${action.title}`);
       close();
     } catch (error) {
-      setOutcome({ error });
+      setOutcome({ error, findings: guard.findings });
       if (error.partly) refresh();
     }
   }
@@ -103,9 +114,10 @@ function Form({ action, close }) {
       <h2 id="dialog-title">${action.title}</h2>
       ${fields.map((f) => html`<${Field} field=${f} value=${values[f.key]} onChange=${(v) => setValues((old) => ({ ...old, [f.key]: v }))} />`)}
       ${preview.text && html`<p role="status" class="notice ${preview.confirm ? "warning" : "plain"}">${preview.text}</p>`}
+      <${Findings} findings=${[...preview.findings ?? [], ...outcome.findings ?? []]} accepted=${accepted} onAccept=${setAccepted} />
       ${preview.confirm && html`<${Field} field=${{ key: "confirm", label: `Type "${preview.confirm}" to confirm` }} value=${typed} onChange=${setTyped} />`}
-      <div class="field"><small>On the command line</small><${Command} text=${action.command(values)} /></div>
-      <${Failure} error=${preview.error ?? outcome.error} />
+      <div class="field"><small>On the command line</small><${Command} text=${withAccept(action.command(values), accepted)} /></div>
+      <${Failure} error=${failure} />
       ${outcome.report && html`<p role="status" class="notice plain">${outcome.report}</p>`}
       <div class="buttons">
         <button type="button" onClick=${close}>${outcome.report ? "Close" : "Cancel"}</button>
