@@ -149,6 +149,10 @@ func streamDescribe(t *terminal.Terminal) *cobra.Command {
 			return q.orSuper(cmd.Context(), args[0], err, func(*admin.SuperStream) error { return q.describeSuper(cmd.Context(), args[0]) })
 		}
 		return output.PrintOne(t.Out, q.format, s, func(w io.Writer) error {
+			var replicas []admin.Replica
+			if q.Call(cmd.Context(), "GET", remote.StreamPath(q.vhost, args[0])+"/replicas", nil, &replicas) == nil && lacksQuorum(replicas) {
+				fmt.Fprintln(w, "State        it has lost quorum, so no message is confirmed; see millrace replica list")
+			}
 			if err := describe(w, s, q.format == "wide"); err != nil || q.format != "wide" {
 				return err
 			}

@@ -65,6 +65,7 @@ func TestRemedy_ofAMajorityThatIsLostForGood(t *testing.T) {
 	c.Nodes[2].Kill()
 	remedy := rig.AwaitProblem(t, n1, "no_majority")
 	remedy.Names("cluster recover")
+	rig.WantCommand(t, n1, "stream describe orders", 0, "it has lost quorum")
 	n1.Stop()
 	harness.Run(t, "cluster", "recover", "--no-gap", "--i-understand-data-loss", "--data-dir", n1.DataDir)
 	n1.Restart()

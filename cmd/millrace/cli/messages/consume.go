@@ -124,10 +124,16 @@ func (o *consumeOptions) addPrintFlags(flags *pflag.FlagSet) {
 	flags.StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
 }
 
+// nameBytesMax is the protocol's limit. A node refuses a longer name with a code that gives no reason.
+const nameBytesMax = 255
+
 // check checks the flags, and returns where to start.
 func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
 	if !slices.Contains(consumeFormats, o.format) {
 		return wire.OffsetSpec{}, terminal.Usage("-o %s is not an output format", o.format).Suggest("one of " + strings.Join(consumeFormats, ", "))
+	}
+	if len(o.name) > nameBytesMax {
+		return wire.OffsetSpec{}, terminal.Usage("--name has %d bytes, and a consumer name may have %d", len(o.name), nameBytesMax)
 	}
 	conditions, err := console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
 	if err != nil {
