@@ -58,6 +58,7 @@ step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step pairs integration cases/limits '^TestPairs_' PAIRS=full
 step growth integration cases/cluster '^TestGrowth_' CASES=all
+step guards integration cases/upgrades '^TestGuards_' CASES=all
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration . '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cases make cases CASES=all
