@@ -100,6 +100,7 @@ type Addresses struct {
 	HTTP          string `json:"http"`
 	HTTPTLS       string `json:"http_tls,omitempty"`
 	Management    string `json:"management,omitempty"`
+	ManagementTLS string `json:"management_tls,omitempty"`
 }
 
 const (

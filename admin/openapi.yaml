@@ -1809,6 +1809,7 @@ components:
             advertised_tls: {type: string, description: what clients over TLS are told to connect to}
             http: {type: string}
             http_tls: {type: string}
+            management_tls: {type: string}
             amqp: {type: string}
             amqp_tls: {type: string}
             management: {type: string}

@@ -35,6 +35,7 @@ func (n *Node) serveHealth(context.Context) error {
 	h.serve(guard, h.main, guard.Listen(n.ports.HTTP))
 	h.serve(guard, h.main, n.certificates.WrapHTTP(guard.Listen(n.ports.HTTPTLS)))
 	h.serve(guard, h.management, guard.Listen(n.ports.Management))
+	h.serve(guard, h.management, n.certificates.WrapHTTP(guard.Listen(n.ports.ManagementTLS)))
 	return nil
 }
 

@@ -1,9 +1,12 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -111,6 +114,36 @@ func TestCertificates_newFilesAreTaken(t *testing.T) {
 	if s := r.certs.status(); s.Error != "" || s.For != "clients" || !slices.Equal(s.Hosts, []string{"second.example"}) {
 		t.Errorf("status %+v", s)
 	}
+}
+
+func TestCertificates_serveTheManagementAPI(t *testing.T) {
+	t.Parallel()
+	r := newRotating(t)
+	start := func(addr string) *apiNode {
+		return startAPINode(t, func(c *config.Config) {
+			c.TLSCert = r.certs.cert
+			c.TLSKey = r.certs.key
+			c.StreamTLSAddr = "127.0.0.1:0"
+			c.ManagementAddr = ""
+			c.ManagementTLSAddr = cmp.Or(addr, c.ManagementTLSAddr)
+		})
+	}
+	if got := start("").Addresses().ManagementTLS; got != "" {
+		t.Errorf("a certificate alone opens %s", got)
+	}
+	r.addr = start("127.0.0.1:0").Addresses().ManagementTLS
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(r.authority.CertPEM)
+	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, ServerName: "first.example"}}}
+	for url, want := range map[string]int{"https://guest:guest@": http.StatusOK, "https://": http.StatusUnauthorized, "http://guest:guest@": http.StatusBadRequest} {
+		res, err := client.Get(url + r.addr + "/api/overview")
+		if err != nil || res.StatusCode != want {
+			t.Fatalf("%s: %v, %v", url, res, err)
+		}
+		res.Body.Close()
+	}
+	r.put("", "second.example")
+	until(t, "the second is shown", func() bool { return r.shown() == "second.example" })
 }
 
 // TestCertificates_linkedFolders: secrets in a container are links to a folder that

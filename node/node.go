@@ -142,7 +142,8 @@ func (n *Node) Addresses() admin.Addresses {
 	a := admin.Addresses{
 		Stream: portAddress(c.StreamAddr, p.Stream), StreamTLS: portAddress(c.StreamTLSAddr, p.StreamTLS),
 		AMQP: portAddress(c.AMQPAddr, p.AMQP), AMQPTLS: portAddress(c.AMQPTLSAddr, p.AMQPTLS),
-		HTTP: portAddress(c.HTTPAddr, p.HTTP), HTTPTLS: portAddress(c.HTTPTLSAddr, p.HTTPTLS), Management: portAddress(c.ManagementAddr, p.Management),
+		HTTP: portAddress(c.HTTPAddr, p.HTTP), HTTPTLS: portAddress(c.HTTPTLSAddr, p.HTTPTLS),
+		Management: portAddress(c.ManagementAddr, p.Management), ManagementTLS: portAddress(c.ManagementTLSAddr, p.ManagementTLS),
 		Advertised: net.JoinHostPort(c.AdvertisedHost, strconv.Itoa(c.AdvertisedPort)),
 	}
 	if c.Broker.Container != nil { // the answer that operators on the host get

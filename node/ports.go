@@ -25,8 +25,8 @@ type port interface {
 // portSet holds a node's ports. A service has one port for each address of its host. The stream and
 // AMQP ports are only reserved until the node can serve clients.
 type portSet struct {
-	Stream, StreamTLS, AMQP, AMQPTLS []ReservedPort
-	HTTP, HTTPTLS, Management        []net.Listener
+	Stream, StreamTLS, AMQP, AMQPTLS         []ReservedPort
+	HTTP, HTTPTLS, Management, ManagementTLS []net.Listener
 }
 
 // takePorts takes all configured ports, or none.
@@ -40,6 +40,7 @@ func takePorts(sockets Sockets, c config.Config) (l portSet, err error) {
 	l.HTTPTLS, err = takePort(c.HTTPTLSAddr, sockets.Listen, err)
 	l.HTTP, err = takePort(c.HTTPAddr, sockets.Listen, err)
 	l.Management, err = takePort(c.ManagementAddr, sockets.Listen, err)
+	l.ManagementTLS, err = takePort(c.ManagementTLSAddr, sockets.Listen, err)
 	l.AMQPTLS, err = takePort(c.AMQPTLSAddr, sockets.Reserve, err)
 	if c.AMQPIfFree {
 		l.AMQP, _ = takePort(c.AMQPAddr, sockets.Reserve, err) // last, so that it takes no port from another service
@@ -118,6 +119,7 @@ func (l *portSet) Close() {
 	closePorts(l.HTTP)
 	closePorts(l.HTTPTLS)
 	closePorts(l.Management)
+	closePorts(l.ManagementTLS)
 }
 
 func closePorts[P port](ports []P) {
@@ -166,7 +168,7 @@ func (l *portSet) remoteTLSHost(tlsAddr string, certificate *x509.Certificate) s
 
 // Exposed reports whether any port is open beyond loopback.
 func (l *portSet) Exposed() bool {
-	return slices.ContainsFunc(slices.Concat(l.Stream, l.StreamTLS, l.AMQP, l.AMQPTLS), exposed) || slices.ContainsFunc(slices.Concat(l.HTTP, l.HTTPTLS, l.Management), exposed)
+	return slices.ContainsFunc(slices.Concat(l.Stream, l.StreamTLS, l.AMQP, l.AMQPTLS), exposed) || slices.ContainsFunc(slices.Concat(l.HTTP, l.HTTPTLS, l.Management, l.ManagementTLS), exposed)
 }
 
 func exposed[P port](p P) bool { return !p.Addr().(*net.TCPAddr).IP.IsLoopback() }

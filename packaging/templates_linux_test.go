@@ -115,6 +115,22 @@ func TestTemplates_services(t *testing.T) {
 	}
 }
 
+func TestTemplates_managementOverTLS(t *testing.T) {
+	for values, want := range map[string][2]bool{
+		"{management: {enabled: true}, tlsSecret: tls}": {true, false}, "{management: {tls: true}, tlsSecret: tls}": {false, true},
+	} {
+		objects := installation{values: values}.objects(t)
+		for _, name := range []string{"Service/millrace", "Service/millrace-http", "NetworkPolicy/millrace", "StatefulSet/millrace"} {
+			if got := [2]bool{strings.Contains(string(objects[name]), "15672"), strings.Contains(string(objects[name]), "15671")}; got != want {
+				t.Errorf("%s: %s has the plain port and the TLS port: %v", values, name, got)
+			}
+		}
+		if got := strings.Contains(string(objects["StatefulSet/millrace"]), "MILLRACE_MANAGEMENT__TLS__ADDR"); got != want[1] {
+			t.Errorf("%s: the nodes get the setting: %v", values, got)
+		}
+	}
+}
+
 func TestTemplates_amqp(t *testing.T) {
 	for values, want := range map[string][2]bool{
 		"tlsSecret: tls": {false, false}, "amqp: {enabled: true}": {true, false}, "{amqp: {enabled: true}, tlsSecret: tls}": {true, true},

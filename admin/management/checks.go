@@ -87,7 +87,7 @@ func (c checks) ports() map[string][]int {
 	ports := map[string][]int{}
 	for _, l := range [][2]string{
 		{"stream", at.Stream}, {"stream/ssl", at.StreamTLS}, {"amqp", at.AMQP}, {"amqp/ssl", at.AMQPTLS},
-		{"http", at.Management}, {"http", at.HTTP}, {"https", at.HTTPTLS},
+		{"http", at.Management}, {"http", at.HTTP}, {"https", at.ManagementTLS}, {"https", at.HTTPTLS},
 	} {
 		if _, port := splitAddress(l[1]); port != 0 {
 			ports[l[0]] = append(ports[l[0]], port)

@@ -217,10 +217,12 @@ func (n nodes) clusterName(*admin.Request) (any, error) { return object{"name": 
 func (n nodes) redirectToPage(r *admin.Request) (any, error) {
 	at := n.Server.Health.Own().Addresses
 	page := url.URL{Scheme: "http", Path: "/"}
-	if at.HTTP == "" {
+	address := at.HTTP
+	if prefersTLS := r.TLS != nil || at.HTTP == ""; prefersTLS && at.HTTPTLS != "" {
 		page.Scheme = "https"
+		address = at.HTTPTLS
 	}
-	_, port, err := net.SplitHostPort(cmp.Or(at.HTTP, at.HTTPTLS))
+	_, port, err := net.SplitHostPort(address)
 	if err != nil {
 		return nil, errNotFound
 	}

@@ -34,6 +34,7 @@ type Config struct {
 	HTTPAddr              string
 	HTTPTLSAddr           string // empty: not served
 	ManagementAddr        string // empty: not served
+	ManagementTLSAddr     string // empty: not served
 	// HTTPHosts are further host names that the HTTP ports accept.
 	HTTPHosts   []string
 	HTTPMetrics string // MetricsOpen or MetricsLogin
@@ -219,8 +220,8 @@ func (c Config) validateTogether(bad func(key, format string, args ...any)) {
 	if (c.TLSCert != "") != (c.TLSKey != "") {
 		bad("tls.cert", "tls.cert and tls.key must be set together")
 	}
-	if c.TLSCert == "" && (c.TLSClientCA != "" || c.TLSVerify != "" || c.HTTPTLSAddr != "" || c.AMQPTLSAddr != "") {
-		bad("tls.cert", "tls.client_ca, tls.verify, amqp.tls.addr and http.tls.addr need it; millrace cert server makes one")
+	if c.TLSCert == "" && c.TLSClientCA+c.TLSVerify+c.HTTPTLSAddr+c.AMQPTLSAddr+c.ManagementTLSAddr != "" {
+		bad("tls.cert", "tls.client_ca, tls.verify, amqp.tls.addr, http.tls.addr and management.tls.addr need it; millrace cert server makes one")
 	}
 	if v := c.Verify(); slices.Contains(verifications, v) && (v != VerifyNone) != (c.TLSClientCA != "") {
 		bad("tls.verify", "%s and tls.client_ca %q do not go together: certificates are verified by those authorities", v, c.TLSClientCA)

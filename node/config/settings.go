@@ -65,6 +65,8 @@ func (c *Config) settings() []setting {
 			"maximum number of connections to all HTTP ports; at the limit the node closes the one that has kept it waiting longest; one address may use half"),
 		row("management.addr", &c.ManagementAddr, "", addressOrOff,
 			"address of the RabbitMQ-compatible management API; empty = off"),
+		row("management.tls.addr", &c.ManagementTLSAddr, "", addressOrOff,
+			"address of that API over TLS, usually :15671; empty = off"),
 		row("node.addr", &c.NodeAddr, "localhost:7081", address,
 			"where other nodes connect"),
 		row("node.advertised", &c.NodeAdvertised, "", perNode(checked(checkAdvertised)),

@@ -25,7 +25,7 @@ podAnnotations: {team: shop}
 priorityClassName: high
 podLabels: {team: shop, app.kubernetes.io/name: other}
 amqp: {enabled: true}
-management: {enabled: true}
+management: {enabled: true, tls: true}
 definitionsSecret: definitions
 userId: 1000620000
 extraVolumes: [{name: authorities, configMap: {name: authorities}}]

@@ -174,6 +174,9 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	if a.Management != "" {
 		parts = append(parts, "management http://"+a.Management)
 	}
+	if a.ManagementTLS != "" {
+		parts = append(parts, "management over TLS https://"+a.ManagementTLS)
+	}
 	if a.AMQP != "" {
 		parts = append(parts, "AMQP "+a.AMQP)
 	} else if c.AMQPAddr != "" {
@@ -196,7 +199,7 @@ func inImage() bool { return os.Getenv(config.ImageVariable) != "" }
 func showWildcards(a admin.Addresses, c config.Config) admin.Addresses {
 	for shown, setting := range map[*string]string{
 		&a.Stream: c.StreamAddr, &a.StreamTLS: c.StreamTLSAddr, &a.AMQP: c.AMQPAddr, &a.AMQPTLS: c.AMQPTLSAddr,
-		&a.HTTP: c.HTTPAddr, &a.HTTPTLS: c.HTTPTLSAddr, &a.Management: c.ManagementAddr,
+		&a.HTTP: c.HTTPAddr, &a.HTTPTLS: c.HTTPTLSAddr, &a.Management: c.ManagementAddr, &a.ManagementTLS: c.ManagementTLSAddr,
 	} {
 		if strings.HasPrefix(setting, ":") {
 			*shown = strings.Replace(*shown, "localhost", "0.0.0.0", 1)

@@ -39,9 +39,12 @@ serviceAccountName: ""
 amqp:
   enabled: false
 
-# RabbitMQ's management API on port 15672, without TLS.
+# RabbitMQ's management API.
 management:
+  # On port 15672, without TLS.
   enabled: false
+  # On port 15671, over TLS. It needs tlsSecret, but not `enabled`.
+  tls: false
 
 # A Secret of type kubernetes.io/tls. With it, the nodes serve TLS on ports 5551 and 7443 too.
 tlsSecret: ""

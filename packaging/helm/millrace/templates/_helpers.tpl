@@ -39,6 +39,10 @@ labels:
 {{- if (.Values.management).enabled }}yes{{ end }}
 {{- end }}
 
+{{- define "millrace.managementTLS" -}}
+{{- if (.Values.management).tls }}yes{{ end }}
+{{- end }}
+
 {{- define "millrace.httpPorts" -}}
 - {name: http, port: 7080}
 {{- if .Values.tlsSecret }}
@@ -46,6 +50,9 @@ labels:
 {{- end }}
 {{- if include "millrace.management" . }}
 - {name: management, port: 15672}
+{{- end }}
+{{- if include "millrace.managementTLS" . }}
+- {name: management-tls, port: 15671}
 {{- end }}
 {{- end }}
 
@@ -121,6 +128,12 @@ labels:
 {{- end }}
 {{- if include "millrace.management" . }}
   {{- $_ := set $settings "management.addr" ":15672" }}
+{{- end }}
+{{- if include "millrace.managementTLS" . }}
+  {{- if not .Values.tlsSecret }}
+    {{- fail "management.tls needs tlsSecret" }}
+  {{- end }}
+  {{- $_ := set $settings "management.tls.addr" ":15671" }}
 {{- end }}
 {{- range $key, $value := .Values.settings }}
   {{- $_ := set $settings $key $value }}

@@ -95,6 +95,9 @@ spec:
         {{- if include "millrace.management" . }}
         - {name: management, containerPort: 15672}
         {{- end }}
+        {{- if include "millrace.managementTLS" . }}
+        - {name: management-tls, containerPort: 15671}
+        {{- end }}
       # /healthz answers while the node starts, so no startup probe is needed.
       livenessProbe:
         httpGet: {path: /healthz, port: 7080}

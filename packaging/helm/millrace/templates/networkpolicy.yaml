@@ -30,6 +30,9 @@ spec:
         {{- if include "millrace.management" . }}
         - port: 15672
         {{- end }}
+        {{- if include "millrace.managementTLS" . }}
+        - port: 15671
+        {{- end }}
       {{- /* Kubernetes drops an empty list, and `kubectl diff` would then always find a change. */}}
       {{- with .Values.networkPolicy.clients }}
       from: {{ toJson . }}
