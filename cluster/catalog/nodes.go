@@ -89,6 +89,9 @@ func (c *MarkNode) apply(e *edit) []Outcome {
 	if c.ForStop && old.Draining && !old.Stopping {
 		return singleResult(nil)
 	}
+	if c.Leaving && !old.Leaving && e.Agreed() >= Release07 && !e.staysBeside(c.ID) {
+		return singleResult(refuse(ErrUnsafe, "without %q no node would stay", c.ID))
+	}
 	node := *old
 	node.Stopping = c.ForStop && c.Draining
 	node.Draining = c.Draining || c.Leaving
@@ -98,6 +101,16 @@ func (c *MarkNode) apply(e *edit) []Outcome {
 		e.nodeChanged(c.ID)
 	}
 	return singleResult(nil)
+}
+
+// staysBeside tells whether a member other than id is not leaving.
+func (s *State) staysBeside(id protocol.NodeID) bool {
+	for n := range s.Nodes() {
+		if n.ID != id && !n.Leaving {
+			return true
+		}
+	}
+	return false
 }
 
 // RemoveNode ends a membership. The node must hold no replica any more.

@@ -23,13 +23,28 @@ func TestMarkNode_forStop(t *testing.T) {
 		{"drained while it is down", []Body{stop, drain, back}, true, false},
 		{"being removed", []Body{remove, stop, back}, true, true},
 	} {
-		w := newWorld(t, "n1")
+		w := newWorld(t, "n1", "n2")
 		w.upgrade()
 		for _, command := range c.commands {
 			w.ok(command)
 		}
 		if n, _ := w.state.Node("n1"); n.Draining != c.draining || n.Leaving != c.leaving {
 			t.Errorf("%s: %+v", c.name, n)
+		}
+	}
+}
+
+// Overlapping calls pass the leader's check together, so the catalog has the last word. Older nodes would accept the command.
+func TestMarkNode_oneNodeStays(t *testing.T) {
+	for release, want := range map[string]error{"0.6.0": nil, "0.7.0": ErrUnsafe} {
+		w := newWorld(t, "n1", "n2")
+		w.ok(&PutNode{ID: "n1", Disk: "disk-n1", Version: release})
+		w.ok(&PutNode{ID: "n2", Disk: "disk-n2", Version: release})
+		w.ok(w.state.Raise())
+		w.ok(&MarkNode{ID: "n1", Leaving: true})
+		w.ok(&MarkNode{ID: "n1", Leaving: true})
+		if err := w.do(&MarkNode{ID: "n2", Leaving: true}).Err(); !errors.Is(err, want) {
+			t.Errorf("release %s: %v, want %v", release, err, want)
 		}
 	}
 }
