@@ -26,6 +26,7 @@ var (
 	ErrFailed       = metaraft.ErrFailed
 	ErrDisk         = metaraft.ErrDisk
 	ErrRemoved      = metaraft.ErrRemoved
+	ErrOldCopy      = metaraft.ErrOldCopy
 	ErrTwin         = metaraft.ErrTwin
 	ErrOtherCluster = metaraft.ErrOtherCluster
 )

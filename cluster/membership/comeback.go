@@ -8,9 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/raftstore"
@@ -34,8 +32,6 @@ import (
 // ErrReplaced reports that the cluster knows this node by a newer data directory.
 var ErrReplaced = fmt.Errorf("%w: it has taken this one's place with another data directory", metaraft.ErrTwin)
 
-var errAlone = errors.New("too few of the cluster's other nodes answer")
-
 // record is what another node has on file about this one.
 type record struct {
 	identity.Peer
@@ -54,7 +50,7 @@ type roster struct {
 
 // roster is empty unless this node is part of a working quorum.
 func (l *Local) roster() (r roster) {
-	if !l.peers.entered.Load() || !l.knowsLeader() {
+	if !l.peers.isMember() || !l.knowsLeader() {
 		return r
 	}
 	view := l.Raft.View()
@@ -70,8 +66,7 @@ func (l *Local) roster() (r roster) {
 
 // othersToAsk returns the other members of which a start needs a majority. Members may have left or lost their votes, so
 // a working quorum can shorten that list. The data directory alone can't, because it may be the old copy.
-func (l *Local) othersToAsk(records map[protocol.NodeID]record) []protocol.NodeID {
-	known := l.Addresses.Others(l.Node)
+func othersToAsk(self protocol.NodeID, known []protocol.NodeID, records map[protocol.NodeID]record) []protocol.NodeID {
 	var newest roster
 	for _, r := range records {
 		if r.roster.Version > newest.Version {
@@ -80,7 +75,7 @@ func (l *Local) othersToAsk(records map[protocol.NodeID]record) []protocol.NodeI
 	}
 	current := slices.AppendSeq(slices.Clone(newest.Nodes), maps.Keys(records)) // a node that has answered always counts
 	slices.Sort(current)
-	current = slices.DeleteFunc(slices.Compact(current), func(n protocol.NodeID) bool { return n == l.Node })
+	current = slices.DeleteFunc(slices.Compact(current), func(n protocol.NodeID) bool { return n == self })
 	if newest.Version == 0 || len(current) >= len(known) {
 		return known
 	}
@@ -135,42 +130,6 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 	return unsure
 }
 
-// comeBack waits until it knows whether this data directory is the node's newest one. Its one-shot RPCs
-// also give the others the node's current address. It returns an ErrTwin if another process has the node's
-// name.
-func (l *Local) comeBack(ctx context.Context) (dirFreshness, error) {
-	id := l.Identity.Get()
-	records := map[protocol.NodeID]record{}
-	enough := func() bool {
-		others := l.othersToAsk(records)
-		return id.Together && len(others) > 0 && judge(id, records, len(others)) != unsure
-	}
-	for reported := time.Now(); ; {
-		if err := l.peers.collectRecords(ctx, records, enough); err != nil {
-			return unsure, err
-		}
-		others := l.othersToAsk(records)
-		switch judge(id, records, len(others)) {
-		case replaced:
-			return replaced, nil
-		case current:
-			l.noticeOutdated(records)
-			return current, l.awaitMark(ctx)
-		case unsure:
-		}
-		answered := slices.Sorted(maps.Keys(records))
-		missing := silentNodes(others, records)
-		l.Waiting(waitsForNodes(missing))
-		if time.Since(reported) >= reportEvery {
-			reported = time.Now()
-			l.Log.Warn("waiting for the cluster's other nodes", "missing", missing, "answered", answered)
-		}
-		if err := l.Raft.Pause(ctx, enterPause, errAlone); err != nil {
-			return unsure, err
-		}
-	}
-}
-
 // silentNodes returns the nodes that have sent no record.
 func silentNodes(nodes []protocol.NodeID, records map[protocol.NodeID]record) []protocol.NodeID {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n protocol.NodeID) bool {
@@ -179,58 +138,8 @@ func silentNodes(nodes []protocol.NodeID, records map[protocol.NodeID]record) []
 	})
 }
 
-// collectRecords asks every linked node and every known address once. When enough returns true, the
-// rest get answerTimeout, because one of them may know that this directory is an old copy
-// (generation.go). The only error is an ErrTwin.
-func (p *peers) collectRecords(ctx context.Context, records map[protocol.NodeID]record, enough func() bool) error {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	type answer struct {
-		from protocol.NodeID
-		record
-		err error
-	}
-	known := p.known()
-	linked := p.Presence.Nodes(true)
-	answers := make(chan answer, len(known)+len(linked))
-	for _, addr := range known {
-		go func() {
-			r, err := p.oneShotRPC(ctx, addr, question{Ask: askHello})
-			if errors.Is(err, metaraft.ErrOtherCluster) {
-				p.Log.Error("another cluster's node is at an address that was given for this one's; it is left alone", "address", addr, "error", err)
-			}
-			answers <- answer{r.Me.Node, record{r.You, r.Me.Member, r.Me.Outdated, r.YourGeneration, addr, r.Roster}, err}
-		}()
-	}
-	for _, node := range linked {
-		go func() {
-			s, err := p.status(ctx, node)
-			answers <- answer{node, record{s.You, s.Entered, s.Outdated, s.YourGeneration, p.Addresses.Address(node), s.Roster}, err}
-		}()
-	}
-	var late <-chan time.Time
-	for range cap(answers) {
-		var a answer
-		select {
-		case a = <-answers:
-		case <-late:
-			return nil
-		}
-		switch {
-		case errors.Is(a.err, metaraft.ErrTwin):
-			return a.err
-		case a.err == nil && a.from != p.Node:
-			records[a.from] = a.record
-		}
-		if late == nil && enough() {
-			late = time.After(answerTimeout)
-		}
-	}
-	return nil
-}
-
 // replacedInCatalog tells whether the current catalog lists this node with another data
-// directory. comeBack misses that if the others run an older release, which sends no records.
+// directory. FindCluster misses that if the others run an older release, which sends no records.
 func (l *Local) replacedInCatalog(ctx context.Context) bool {
 	if l.Network == nil || l.Identity.Get().Joining || !l.listedWithOtherDisk() {
 		return false
@@ -267,41 +176,4 @@ func (l *Local) dropStale() error {
 		return fmt.Errorf("remove outdated metadata: %w", err)
 	}
 	return l.Identity.Change(func(id *identity.Identity) { id.Stale = false })
-}
-
-const replacementCheckEvery = 3 * time.Second
-
-// WatchReplacement makes the metadata fail if another process has taken this node's place, which
-// can happen while this one hangs. It also notices a removal. It asks only while the node has no
-// links, or is leaving and has no majority: nodes that were removed together stay linked.
-func (l *Local) WatchReplacement(ctx context.Context) {
-	for tick := time.Tick(replacementCheckEvery); l.Network != nil && next(ctx, tick); {
-		mayBeRemoved := l.Raft.View().Leaving(l.Node) && l.members.NoMajority() != ""
-		if !l.peers.entered.Load() || len(l.Presence.Nodes(true)) > 0 && !mayBeRemoved {
-			continue
-		}
-		records := map[protocol.NodeID]record{}
-		err := l.peers.collectRecords(ctx, records, func() bool { return false })
-		if err == nil && judge(l.Identity.Get(), records, len(l.othersToAsk(records))) == replaced {
-			err = ErrReplaced
-		}
-		if err != nil {
-			l.Raft.Fail(err)
-			return
-		}
-		if self, ok := l.Raft.View().Node(l.Node); ok && self.Leaving && l.Raft.View().Agreed() >= catalog.Release02 && forgotten(records) {
-			l.peers.forgotten.Store(true)
-		}
-	}
-}
-
-// forgotten tells whether a current member has no record of this node. The others may cut a removed
-// node's links before it hears that its removal is committed, so its own catalog never shows it.
-func forgotten(records map[protocol.NodeID]record) bool {
-	for _, r := range records {
-		if r.entered && r.Disk == "" {
-			return true
-		}
-	}
-	return false
 }

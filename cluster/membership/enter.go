@@ -78,7 +78,7 @@ func (l *Local) Register(ctx context.Context) error {
 	me := applicant{*l.self(), l.peers.boot, l.Identity.Get().Cluster}
 	for {
 		var err error
-		if l.Network == nil || l.Raft.Leads() {
+		if l.Network == nil || l.Raft.Leads() || l.members.isSoleVoter() { // nodes that a recovery has given up may still answer
 			err = l.members.admitHere(ctx, me)
 			if err == nil || isPermanent(err) && l.Raft.Leads() || l.Network == nil && !metaraft.IsRetriable(err) {
 				return err

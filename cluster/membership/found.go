@@ -20,6 +20,9 @@ import (
 //	waiting ── sees enough, comes first ──► pledged to itself ── enough pledges ──► founds
 //	   └────── asked by a founder ────────► pledged to it ─────── it is a member ──► joins
 //
+// A node that has heard of a cluster neither founds one nor pledges, even if that cluster has no quorum or
+// has fallen silent. An address that never answers can't block the founding, so see split.go too.
+//
 // A founder gives up when it meets a founder with a lower name. Its supporters learn that
 // the next time that they ask it, and are free again.
 
@@ -32,31 +35,8 @@ func (x introduction) support() identity.Pledge {
 
 func (x introduction) isFounder() bool { return x.Pledge != noPledge && x.Pledge.Founder == x.Node }
 
-// found takes one step towards a new cluster. It returns true once this node has founded it.
-func (s *search) found(ctx context.Context) (bool, error) {
-	if s.Streams > 0 {
-		s.obstacle = identity.StrayStreams(s.Dir, s.Streams).Error()
-		return false, nil
-	}
-	me := s.peers.introduce()
-	others := slices.DeleteFunc(s.peers.neighbours.present(), func(x introduction) bool { return x.Cluster != "" || x.Node == me.Node })
-	switch {
-	case me.Pledge == noPledge:
-		return false, s.volunteer(me, others)
-	case !me.isFounder():
-		return false, s.checkFounder(me, others)
-	}
-	for _, x := range others {
-		if x.Node < me.Node && x.isFounder() {
-			s.obstacle = fmt.Sprintf("leaving the founding to %s", x.Node)
-			return false, s.withdrawPledge()
-		}
-	}
-	return s.collectPledges(ctx, me, others)
-}
-
-func (s *search) withdrawPledge() error {
-	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = noPledge })
+func (l *Local) withdrawPledge() error {
+	return l.Identity.Change(func(id *identity.Identity) { id.Pledge = noPledge })
 }
 
 // precedes tells whether x is to found the cluster rather than y. The founder creates the first
@@ -68,52 +48,35 @@ func (x introduction) precedes(y introduction) bool {
 	return x.Node < y.Node
 }
 
-// volunteer makes this node the founder if it sees enough others, none of them is a founder,
-// and it precedes them all.
-func (s *search) volunteer(me introduction, others []introduction) error {
-	s.obstacle = fmt.Sprintf("%d of %d expected nodes are here (%s)", len(others)+1, me.Expect, names(me, others))
-	if len(others)+1 < me.Expect {
-		return nil
-	}
-	for _, x := range others {
-		if x.precedes(me) || x.isFounder() {
-			s.obstacle = fmt.Sprintf("waiting for %s to found the cluster", x.Node)
-			return nil
-		}
-	}
-	// Another founder may have got this node's pledge since me was read.
-	return s.Identity.Change(func(id *identity.Identity) { id.Pledge = cmp.Or(id.Pledge, me.support()) })
+// volunteer makes this node the founder, unless another one has got its pledge since the decision.
+func (l *Local) volunteer() error {
+	return l.Identity.Change(func(id *identity.Identity) {
+		id.Pledge = cmp.Or(id.Pledge, identity.Pledge{Founder: id.Node, Disk: id.Disk})
+	})
 }
 
-// checkFounder takes this node's pledge back if its founder has given up.
-func (s *search) checkFounder(me introduction, others []introduction) error {
-	s.obstacle = fmt.Sprintf("waiting for %s to found the cluster; if that node is lost for good, empty this one's data directory", me.Pledge.Founder)
-	for _, x := range others {
-		if me.Pledge == x.support() && !x.isFounder() {
-			return s.withdrawPledge()
-		}
-	}
-	return nil
-}
-
-// collectPledges asks the others for their pledges, and founds the cluster if it gets enough.
-func (s *search) collectPledges(ctx context.Context, me introduction, others []introduction) (bool, error) {
+// found asks the others for their pledges, and founds the cluster if it gets enough.
+func (l *Local) found(ctx context.Context, d *decision) (bool, error) {
+	me := l.peers.introduce()
 	var pledged []introduction
-	for _, x := range others {
-		if r, err := s.peers.oneShotRPC(ctx, x.Address, question{Ask: askPledge}); err == nil && r.Pledged {
+	for _, x := range d.nodes {
+		r, err := l.peers.oneShotRPC(ctx, x.Address, question{Ask: askPledge})
+		if err == nil && r.Pledged {
 			pledged = append(pledged, x)
+		} else if err == nil && r.Me.Cluster != "" {
+			l.peers.neighbours.met(r.Me)
 		}
 	}
-	if len(pledged)+1 < me.Expect {
-		s.obstacle = fmt.Sprintf("%d of %d expected nodes agree to a founding by this one (%s)", len(pledged)+1, me.Expect, names(me, pledged))
+	d.why = fmt.Sprintf("%d of %d expected nodes agree to a founding by this one (%s)", len(pledged)+1, me.Expect, names(me, pledged))
+	if len(pledged)+1 < me.Expect || len(l.peers.neighbours.inClusters()) > 0 {
 		return false, nil
 	}
-	cluster, err := s.Network.Certified()
+	cluster, err := l.Network.Certified()
 	if err != nil {
 		return false, err
 	}
 	cluster = cmp.Or(cluster, identity.NewID())
-	err = s.Identity.Change(func(id *identity.Identity) {
+	err = l.Identity.Change(func(id *identity.Identity) {
 		id.Cluster = cluster
 		id.Founding = true
 		id.Joining = false
@@ -123,13 +86,16 @@ func (s *search) collectPledges(ctx context.Context, me introduction, others []i
 	if err != nil {
 		return false, err
 	}
-	s.Log.Info("founding a cluster", "cluster", cluster, "with", names(me, pledged))
-	s.Network.Belong(cluster)
+	l.Log.Info("founding a cluster", "cluster", cluster, "with", names(me, pledged))
+	l.Network.Belong(cluster)
 	return true, nil
 }
 
-// givePledge pledges this node to a founder, unless it is pledged to another one.
+// givePledge pledges this node to a founder, unless it is pledged to another one or has heard of a cluster.
 func (l *Local) givePledge(to introduction) (bool, error) {
+	if len(l.peers.neighbours.inClusters()) > 0 {
+		return false, nil
+	}
 	given := false
 	err := l.Identity.Change(func(id *identity.Identity) {
 		if id.Joining && id.Cluster == "" && l.Streams == 0 {

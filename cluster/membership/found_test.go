@@ -6,8 +6,7 @@ import (
 	"github.com/millrace/millrace/cluster/identity"
 )
 
-// A pledge survives a restart, is given to one founder alone, and is free again
-// once that founder says that it founds nothing.
+// A pledge survives a restart, and is given to one founder alone.
 func TestFound_pledges(t *testing.T) {
 	t.Parallel()
 	l := emptyNode(t)
@@ -28,23 +27,15 @@ func TestFound_pledges(t *testing.T) {
 	if err != nil || id.Pledge.Founder != "f" {
 		t.Fatalf("after a restart: %+v, %v", id.Pledge, err)
 	}
-	s := search{Config: l.Config}
-	still := introduction{Node: "f", Disk: "1", Pledge: identity.Pledge{Founder: "f", Disk: "1"}}
-	for _, row := range []struct {
-		name string
-		seen []introduction
-		free bool
-	}{
-		{"nobody is there", nil, false},
-		{"it still founds", []introduction{still}, false},
-		{"another of its name", []introduction{{Node: "f", Disk: "2"}}, false},
-		{"it gave up", []introduction{{Node: "f", Disk: "1"}}, true},
-	} {
-		if err := s.checkFounder(l.peers.introduce(), row.seen); err != nil {
-			t.Fatal(err)
-		}
-		if free := l.Identity.Get().Pledge == noPledge; free != row.free {
-			t.Errorf("%s: free %v", row.name, free)
+}
+
+func TestFound_noPledgeBesideACluster(t *testing.T) {
+	t.Parallel()
+	l := emptyNode(t)
+	for _, cluster := range []string{"c", ""} { // the neighbour is emptied
+		l.peers.neighbours.met(introduction{Node: "a", Cluster: cluster})
+		if given, err := l.givePledge(introduction{Node: "f", Disk: "1"}); given != (cluster == "") || err != nil {
+			t.Errorf("beside cluster %q: %v, %v", cluster, given, err)
 		}
 	}
 }
@@ -64,11 +55,11 @@ func emptyNode(t *testing.T) *Local {
 // A founder's one-shot RPC may arrive while this node is deciding to found a cluster itself.
 func TestFound_keepsAPledgeGivenMeanwhile(t *testing.T) {
 	l := emptyNode(t)
-	free, founder := l.peers.introduce(), introduction{Node: "f", Disk: "1"}
+	founder := introduction{Node: "f", Disk: "1"}
 	if given, err := l.givePledge(founder); !given || err != nil {
 		t.Fatal(given, err)
 	}
-	if err := (&search{Config: l.Config}).volunteer(free, []introduction{{Node: "q"}, {Node: "r"}}); err != nil {
+	if err := l.volunteer(); err != nil {
 		t.Fatal(err)
 	}
 	if got := l.Identity.Get().Pledge; got != founder.support() {

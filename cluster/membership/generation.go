@@ -92,16 +92,17 @@ func (l *Local) heard(from protocol.NodeID, body []byte) {
 }
 
 // advance begins a generation, and forgets the missed generations up to settled. Unless settled is
-// set, it does nothing on a node that runs alone, or while a member's release is too old for the
-// command that marks a directory as outdated.
+// set, it does nothing while a member's release is too old for the command that marks a directory as
+// outdated, or on a node that runs alone: an old copy would otherwise overtake what its witnesses remember.
 func (l *Local) advance(settled uint64) {
-	if settled == 0 && (!l.Identity.Get().Together || l.Raft.View().Agreed() < catalog.Release04) {
+	alone := !l.Identity.Get().Together || len(l.Addresses.Others(l.Node)) == 0
+	if settled == 0 && (alone || l.Raft.View().Agreed() < catalog.Release04) {
 		return
 	}
 	l.advancing.Lock()
 	defer l.advancing.Unlock()
 	last := l.peers.generation()
-	err := l.Generations.Advance(last.Disk, uint64(max(time.Now().UnixMilli(), 0)), settled, l.Raft.CheckDir)
+	err := l.Generations.Advance(last.Disk, generationNow(), settled, l.Raft.CheckDir)
 	if err == nil {
 		l.skipped.begin(last.Number, l.peers.generation().Number, settled > 0)
 	}
@@ -139,6 +140,8 @@ func (l *Local) announce(ctx context.Context, timeout time.Duration) {
 	asking.Wait()
 }
 
+func generationNow() uint64 { return uint64(max(time.Now().UnixMilli(), 0)) }
+
 func timeOf(number uint64) string { return time.UnixMilli(int64(number)).UTC().Format(time.RFC3339) }
 
 // WatchGenerations saves what the other nodes announce, and announces this node's generations,
@@ -148,12 +151,18 @@ func (l *Local) WatchGenerations(ctx context.Context) {
 		return
 	}
 	var written uint64
+	greeted := l.lastJoin()
 	for due := time.After(generationEvery); ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-l.noted:
 		case <-l.linked:
+			// A new member must hear a generation that no copy from before its time has.
+			if joined := l.lastJoin(); l.peers.entered.Load() && joined > greeted {
+				greeted = joined
+				l.advance(0)
+			}
 			l.announce(ctx, statusTimeout)
 		case <-due:
 			due = time.After(max(generationEvery, time.Duration(len(l.Addresses.Peers()))*time.Second))
@@ -170,6 +179,14 @@ func (l *Local) WatchGenerations(ctx context.Context) {
 			cancel()
 		}
 	}
+}
+
+// lastJoin returns the version of the catalog in which this node saw the newest of the other members arrive.
+func (l *Local) lastJoin() (version uint64) {
+	for _, p := range l.Addresses.Peers() {
+		version = max(version, p.Version)
+	}
+	return version
 }
 
 // EndGeneration lets the other nodes tell the stopped node's directory from every copy that was

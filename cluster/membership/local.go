@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"sync"
@@ -106,6 +107,7 @@ func (l *Local) self() *catalog.PutNode {
 // nodesChanged keeps addresses and links in step with the catalog. It runs on raft's goroutine.
 func (l *Local) nodesChanged(changes []catalog.Change) {
 	view := l.Raft.View()
+	before := l.Addresses.Peers()
 	for _, change := range changes {
 		if change.Kind != catalog.NodeChanged {
 			continue
@@ -117,11 +119,7 @@ func (l *Local) nodesChanged(changes []catalog.Change) {
 			}
 			continue
 		case member:
-			newDisk := l.Addresses.Peers()[n.ID].Disk != n.Disk
 			l.Addresses.Put(n.ID, identity.Peer{Address: n.Endpoints.Node, Disk: n.Disk, Version: view.Version()})
-			if newDisk { // a crash must not make this node confirm the other node's old data directory
-				l.SaveAddresses()
-			}
 			l.Connect(n.ID)
 		case l.Addresses.Peers()[change.Node].Version > view.Version():
 			// This node replays an old removal, and the other node has joined again since.
@@ -131,6 +129,10 @@ func (l *Local) nodesChanged(changes []catalog.Change) {
 		l.members.Wake()
 	}
 	l.forgetRemoved(view)
+	// A crash must not make this node confirm another one's old data directory, or wait for a removed one.
+	if !maps.EqualFunc(before, l.Addresses.Peers(), func(a, b identity.Peer) bool { return a.Disk == b.Disk }) {
+		l.SaveAddresses()
+	}
 }
 
 // Connect keeps a link to another node and tracks its presence.
@@ -166,9 +168,7 @@ func (l *Local) WatchPeers(ctx context.Context) {
 		switch {
 		case missing != "" && before == "":
 			l.Log.Warn("this node has lost quorum: streams get no leaders, and messages wait for their confirms", "why", missing)
-		case missing == "" && before != "" && l.members.Removed():
-			l.Log.Info("this node was removed from the cluster, and can be stopped")
-		case missing == "" && before != "":
+		case missing == "" && before != "" && !l.members.Removed():
 			l.Log.Info("this node has regained quorum")
 		}
 		before = missing

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"sync"
 	"time"
@@ -25,10 +26,12 @@ const (
 // neighbours are the nodes that this one has met by one-shot RPCs lately. They let a node without a
 // catalog find the others.
 type neighbours struct {
-	mu     sync.Mutex // guards all below
-	all    map[protocol.NodeID]neighbour
-	heard  map[string]time.Time // second-hand addresses, and when each was last heard
-	logged time.Time            // when a refusal was last logged
+	mu    sync.Mutex // guards all below
+	all   map[protocol.NodeID]neighbour
+	heard map[string]time.Time // second-hand addresses, and when each was last heard
+	// clustered has the neighbours whose latest introduction names a cluster. They don't expire.
+	clustered map[protocol.NodeID]neighbour
+	logged    time.Time // when a refusal was last logged
 }
 
 type neighbour struct {
@@ -41,9 +44,27 @@ func (n *neighbours) met(who introduction) {
 	defer n.mu.Unlock()
 	if n.all == nil {
 		n.all = make(map[protocol.NodeID]neighbour)
+		n.clustered = make(map[protocol.NodeID]neighbour)
 	}
 	n.all[who.Node] = neighbour{who, time.Now()}
-	trim(n.all, neighbourAgeMax, neighboursMax, func(x neighbour) time.Time { return x.seen })
+	delete(n.clustered, who.Node)
+	if who.Cluster != "" {
+		n.clustered[who.Node] = n.all[who.Node]
+	}
+	seen := func(x neighbour) time.Time { return x.seen }
+	trim(n.all, neighbourAgeMax, neighboursMax, seen)
+	trim(n.clustered, math.MaxInt64, neighboursMax, seen)
+}
+
+// inClusters returns the neighbours whose latest introduction names a cluster, sorted by name.
+func (n *neighbours) inClusters() (list []introduction) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, x := range n.clustered {
+		list = append(list, x.introduction)
+	}
+	slices.SortFunc(list, byNode)
+	return list
 }
 
 // present returns the recent neighbours, sorted by name.

@@ -65,13 +65,17 @@ func (l *Local) Address(node protocol.NodeID) (string, error) {
 }
 
 // Member implements Host. It accepts the nodes in the catalog or the address book. A node
-// that is still joining has neither, and the leader must connect to it to send the catalog.
-// So it accepts every node of its cluster.
+// that is still joining, or has lost its address book, has neither, and the leader must connect to it to send the
+// catalog. So it accepts every node of its cluster. A sole voter does not, because it may be an old copy.
 func (l *Local) Member(node protocol.NodeID) error {
 	view := l.Raft.View()
 	peers := l.Addresses.Peers()
 	_, known := peers[node]
-	if _, member := view.Node(node); member || known || len(peers) == 0 && view.Version() == 0 {
+	if _, member := view.Node(node); member || known {
+		return nil
+	}
+	awaitsLeader := l.Identity.Get().Joining || l.Raft.IsOpen() && !l.members.isSoleVoter()
+	if awaitsLeader && len(peers) == 0 && view.Version() == 0 {
 		return nil
 	}
 	return nodeMissing(node)
@@ -86,7 +90,7 @@ func (l *Local) Asked(ctx context.Context, from protocol.NodeID, method uint16, 
 	before := l.peers.generationOf(from)
 	l.heard(from, body)
 	return metaraft.StatusDone, metaraft.Encode(status{
-		Boot: l.peers.boot, Entered: l.peers.entered.Load(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
+		Boot: l.peers.boot, Entered: l.peers.isMember(), Applied: l.Raft.Applied(), You: peers[from], Members: peers,
 		NoLeader: !l.knowsLeader(), Roster: l.roster(),
 		Outdated: l.peers.outdated(), YourGeneration: before,
 	})
@@ -130,13 +134,20 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 		}
 		return response{}, err
 	}
+	if err := l.checkSoleCopy(q); err != nil {
+		return response{}, err
+	}
 	l.peers.neighbours.met(q.Me)
 	if q.Me.Cluster == l.Identity.Get().Cluster {
 		l.Addresses.Announce(q.Me.Node, q.Me.Disk, q.Me.Address)
 	}
 	switch q.Ask {
 	case askHello:
-		return response{Roster: l.roster()}, nil
+		r := response{Roster: l.roster()}
+		if r.Roster.Version > 0 && l.Addresses.Address(q.Me.Node) == "" { // a removed node shows who is left
+			r.Members = l.Addresses.Peers()
+		}
+		return r, nil
 	case askPledge:
 		pledged, err := l.givePledge(q.Me)
 		return response{Pledged: pledged}, err
@@ -153,8 +164,8 @@ func (l *Local) forwardJoin(ctx context.Context, q question) (response, error) {
 	if q.Join == nil || q.Join.ID != q.Me.Node || q.Join.Disk != q.Me.Disk {
 		return response{}, errors.New("the join is not the node's own")
 	}
-	if !l.peers.entered.Load() {
-		return response{}, fmt.Errorf("%w: node %s has not been admitted itself yet", metaraft.ErrUnavailable, l.Node)
+	if err := l.checkMember(); err != nil {
+		return response{}, err
 	}
 	err := l.members.admit(ctx, applicant{*q.Join, q.Me.Boot, q.Me.Cluster})
 	members := l.Addresses.Peers()
@@ -164,6 +175,17 @@ func (l *Local) forwardJoin(ctx context.Context, q question) (response, error) {
 		l.Raft.AnnounceCommit()
 	}
 	return response{Members: members, Index: l.Raft.Applied()}, err
+}
+
+// checkMember returns an error unless this node can pass a request on to the leader.
+func (l *Local) checkMember() error {
+	switch {
+	case l.peers.removed():
+		return fmt.Errorf("%w: node %s was removed from the cluster", metaraft.ErrUnavailable, l.Node)
+	case !l.peers.entered.Load():
+		return fmt.Errorf("%w: node %s has not been admitted itself yet", metaraft.ErrUnavailable, l.Node)
+	}
+	return nil
 }
 
 func (l *Local) knowsLeader() (known bool) {

@@ -3,13 +3,10 @@ package membership
 import (
 	"context"
 	"errors"
-	"fmt"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -53,68 +50,28 @@ func turnOf(self protocol.NodeID, others []protocol.NodeID, records map[protocol
 	return turn
 }
 
-// noticeOutdated compares this directory's generation, a number that rises while the node
-// runs, with what the other nodes remember.
-func (l *Local) noticeOutdated(records map[protocol.NodeID]record) {
-	own := l.peers.generation()
-	for node, r := range records {
-		if seen := r.generation; seen.Disk == own.Disk && seen.Number > max(own.Number, l.Generations.Missed()) {
-			l.Log.Warn("the data directory is an old copy: its replicas vote again once they have caught up, and streams "+
-				"without another replica lack their newer messages", "witness", node, "last_seen", timeOf(seen.Number))
-			l.Generations.Miss(seen.Number)
-		}
+// noticeOutdated compares this directory's generation, a number that rises while the node runs, with
+// the one that a witness remembers. listed is the witness's entry for this node.
+func (l *Local) noticeOutdated(witness protocol.NodeID, listed identity.Peer, seen identity.Generation) {
+	id := l.Identity.Get()
+	// A node with other members learns of a newer disk from a majority, and starts over (comeback.go).
+	newerDisk := listed.Version > id.Since && !id.Joining && len(l.Addresses.Others(l.Node)) == 0
+	comparable := seen.Disk == id.Disk || newerDisk
+	if !comparable || seen.Number <= max(l.peers.generation().Number, l.Generations.Missed()) {
+		return
 	}
+	l.Log.Warn("the data directory is an old copy, and lacks what this node has acknowledged since", "witness", witness, "last_seen", timeOf(seen.Number))
+	l.Generations.Miss(seen.Number)
 	l.logUnsaved(l.Generations.Save(l.Raft.CheckDir))
 }
 
-// awaitMark returns when this node may open its raft.
-func (l *Local) awaitMark(ctx context.Context) error {
-	others := l.Addresses.Others(l.Node)
-	accept := filepath.Join(l.Dir, AcceptFile)
-	for waiting, reported := time.Now(), time.Now(); l.Generations.Missed() > 0; {
-		records := map[protocol.NodeID]record{}
-		if err := l.peers.collectRecords(ctx, records, func() bool { return false }); err != nil {
-			return err
-		}
-		l.noticeOutdated(records)
-		if l.askForMark(ctx, records) {
-			l.advance(l.Generations.Missed())
-			return nil
-		}
-		if _, err := os.Lstat(accept); err == nil {
-			l.Log.Warn("the node starts from an old copy without the missing nodes", "because_of", accept)
-			return nil
-		}
-		if turn := turnOf(l.Node, others, records); turn == 0 {
-			waiting = time.Now()
-		} else if time.Since(waiting) >= time.Duration(turn)*turnTimeout {
-			l.Log.Warn("too few nodes have a current data directory: the cluster continues from the newest copies")
-			return nil
-		}
-		why := "its data directory is an old copy, so it waits for the other nodes to form a quorum"
-		if missing := silentNodes(others, records); len(missing) > 0 {
-			why += fmt.Sprintf("; missing: %s; if they are lost for good, create the file %s to give up what only they have", commaList(missing), accept)
-		}
-		l.Waiting(why)
-		if time.Since(reported) >= reportEvery {
-			reported = time.Now()
-			l.Log.Warn("the node is not ready", "why", why)
-		}
-		if err := l.Raft.Pause(ctx, searchPause, errAlone); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// askForMark asks a running member to propose a catalog.MarkOutdated for this node, and tells whether it
+// askForMark asks running members to propose a catalog.MarkOutdated for this node, and tells whether it
 // is committed.
-func (l *Local) askForMark(ctx context.Context, records map[protocol.NodeID]record) bool {
-	for _, r := range records {
-		if !r.entered {
-			continue
-		}
-		if _, err := l.peers.oneShotRPC(ctx, r.address, question{Ask: askMark}); err == nil {
+func (l *Local) askForMark(ctx context.Context, addresses []string) bool {
+	missed := l.Generations.Missed()
+	for _, addr := range addresses {
+		if _, err := l.peers.oneShotRPC(ctx, addr, question{Ask: askMark}); err == nil {
+			l.advance(missed)
 			return true
 		}
 	}
@@ -123,8 +80,8 @@ func (l *Local) askForMark(ctx context.Context, records map[protocol.NodeID]reco
 
 // forwardMark answers askMark.
 func (l *Local) forwardMark(ctx context.Context, node protocol.NodeID) error {
-	if !l.peers.entered.Load() {
-		return fmt.Errorf("%w: node %s has not been admitted itself yet", metaraft.ErrUnavailable, l.Node)
+	if err := l.checkMember(); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, oneShotTimeout)
 	defer cancel()
@@ -136,6 +93,10 @@ func (l *Local) markOutdated(ctx context.Context) error {
 	missed := l.Generations.Missed()
 	if missed == 0 {
 		return nil
+	}
+	if l.members.isSoleVoter() { // no other node holds what it has lost (sole.go)
+		l.Raft.Fail(oldCopyError(l.Node, l.Dir))
+		return l.Raft.Err()
 	}
 	err := l.proposeMark(ctx, l.Node)
 	if err == nil {

@@ -39,7 +39,7 @@ type introduction struct {
 	Boot    string          `json:"boot"`    // the random id of the process
 	Address string          `json:"address"` // where it listens for other nodes
 	Cluster string          `json:"cluster,omitempty"`
-	// Member means that the node has been admitted, so it can forward joins.
+	// Member means that the node has been admitted and not removed, so it can forward joins.
 	Member bool            `json:"member,omitempty"`
 	Expect int             `json:"expect,omitempty"`
 	Pledge identity.Pledge `json:"pledge,omitzero"`
@@ -57,6 +57,8 @@ type question struct {
 	Join *catalog.PutNode `json:"join,omitempty"`
 	// Missed is the member that the asker expects at this address, and has no link to.
 	Missed protocol.NodeID `json:"missed,omitempty"`
+	// Remembers has all members, because the asker may not know who is at an address of its join list.
+	Remembers map[protocol.NodeID]memory `json:"remembers,omitempty"`
 }
 
 type response struct {
@@ -65,7 +67,7 @@ type response struct {
 	Others []string `json:"others,omitempty"`
 	// Pledged answers askPledge.
 	Pledged bool `json:"pledged,omitempty"`
-	// Members and Index answer askJoin. Index is a log position that shows the admission.
+	// Members answers askJoin, and askHello if there is a Roster. Index answers askJoin, and is a log position that shows the admission.
 	Members map[protocol.NodeID]identity.Peer `json:"members,omitempty"`
 	Index   uint64                            `json:"index,omitempty"`
 	Failure *metaraft.Failure                 `json:"failure,omitempty"`
@@ -98,9 +100,11 @@ type status struct {
 // peers asks other nodes about themselves, and introduces this process to them.
 type peers struct {
 	*Config
-	boot       string      // the random id of this process
-	entered    atomic.Bool // this node has been admitted and has caught up
-	forgotten  atomic.Bool // this node was leaving, and the others no longer know it
+	boot      string      // the random id of this process
+	entered   atomic.Bool // this node has been admitted and has caught up
+	forgotten atomic.Bool // the others no longer know this node
+	// remaining has the members as a removed node has last heard of them, or nil.
+	remaining  atomic.Pointer[[]protocol.NodeID]
 	neighbours neighbours
 	split      lastSplit
 }
@@ -109,7 +113,7 @@ func (p *peers) introduce() introduction {
 	id := p.Identity.Get()
 	return introduction{
 		Node: id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
-		Member: p.entered.Load(), Expect: p.Joins.Expect, Pledge: id.Pledge, Outdated: p.outdated(),
+		Member: p.isMember(), Expect: p.Joins.Expect, Pledge: id.Pledge, Outdated: p.outdated(),
 		Administrator: slices.ContainsFunc(p.Users, func(u catalog.User) bool { return u.Hash != password.GuestHash }),
 	}
 }
@@ -132,6 +136,8 @@ func (p *peers) oneShotRPC(ctx context.Context, addr string, q question) (respon
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q.Me = p.introduce()
+	q.Missed = p.missedAt(addr)
+	q.Remembers = p.memories()
 	text, err := p.Network.OneShotRPC(ctx, addr, metaraft.Encode(q))
 	if err != nil {
 		return response{}, err
@@ -175,7 +181,7 @@ func (p *peers) ask(ctx context.Context, node protocol.NodeID, request []byte) (
 func (p *peers) checkCaller(ctx context.Context, other introduction) error {
 	mine := p.Identity.Get()
 	if other.Cluster != "" && mine.Cluster != "" && other.Cluster != mine.Cluster {
-		if other.Member && p.entered.Load() {
+		if other.Member && p.isMember() {
 			p.split.note(other)
 		}
 		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)

@@ -77,6 +77,11 @@ func Recover(dir string, gaps map[chunk.Incarnation]chunk.Holes) (err error) {
 	if err := id.Write(dir); err != nil {
 		return err
 	}
+	// No lost node remembers this generation or a later one, so none can call the directory an old copy.
+	generations := identity.OpenGenerations(dir)
+	if err := generations.Advance(id.Disk, generationNow(), generations.Missed(), func() error { return nil }); err != nil {
+		return err
+	}
 	if err := metaraft.ForceAlone(store, id.Node, gaps); err != nil {
 		return err
 	}

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -21,8 +20,11 @@ import (
 
 const (
 	splitCheckEvery = time.Second
-	// founderListens outlasts a round of calls in which another address times out.
-	founderListens = oneShotTimeout + splitCheckEvery/2
+	// joinListCheckEvery is longer, because those calls go on for ever where the list has other names for the members.
+	joinListCheckEvery = 5 * time.Second
+	// soleListens is how long a starting node without other members waits for a call. It outlasts a
+	// round of calls in which another address times out.
+	soleListens = oneShotTimeout + splitCheckEvery/2
 	// splitReportedFor outlasts a few failed checks.
 	splitReportedFor = 15 * time.Second
 )
@@ -47,13 +49,26 @@ func (m *Members) Split() string {
 	return ""
 }
 
-// WatchSplit asks the addresses of missing members for their cluster. A single node asks its join list.
+// WatchSplit asks the addresses of missing members for their cluster, and those of the join list at which it knows no member.
 func (l *Local) WatchSplit(ctx context.Context) {
+	var askedJoinList time.Time
 	for tick := time.Tick(splitCheckEvery); l.Network != nil && next(ctx, tick); {
+		if !l.peers.isMember() { // a starting node calls its members anyway
+			continue
+		}
+		var addresses []string
+		for _, node := range slices.DeleteFunc(l.Addresses.Others(l.Node), l.Presence.Linked) {
+			addresses = append(addresses, l.Addresses.Address(node))
+		}
+		if time.Since(askedJoinList) >= joinListCheckEvery {
+			askedJoinList = time.Now()
+			members := append(l.Addresses.All(), l.Endpoints.Node)
+			addresses = append(addresses, slices.DeleteFunc(slices.Clone(l.Joins.Addresses), func(a string) bool { return slices.Contains(members, a) })...)
+		}
 		var asking sync.WaitGroup
-		for addr, member := range l.missingAddresses() {
+		for _, addr := range addresses {
 			asking.Go(func() {
-				if r, err := l.peers.oneShotRPC(ctx, addr, question{Ask: askHello, Missed: member}); errors.Is(err, metaraft.ErrOtherCluster) && r.Me.Member {
+				if r, err := l.peers.oneShotRPC(ctx, addr, question{Ask: askHello}); errors.Is(err, metaraft.ErrOtherCluster) && r.Me.Member {
 					l.peers.split.note(r.Me)
 				}
 			})
@@ -62,38 +77,20 @@ func (l *Local) WatchSplit(ctx context.Context) {
 	}
 }
 
-// missingAddresses maps addresses to the members that should be there, or to "" for those of the join list.
-func (l *Local) missingAddresses() map[string]protocol.NodeID {
-	if !l.peers.entered.Load() || l.members.Removed() {
-		return nil
+// missedAt returns the member that should be at an address and has no link, or "".
+func (p *peers) missedAt(addr string) protocol.NodeID {
+	if p.removed() {
+		return ""
 	}
-	missing := map[string]protocol.NodeID{}
-	others := l.Addresses.Others(l.Node)
-	if len(others) == 0 {
-		for _, addr := range l.Joins.Addresses {
-			missing[addr] = ""
+	for _, node := range p.Addresses.Others(p.Node) {
+		if p.Addresses.Address(node) == addr && !p.Presence.Linked(node) {
+			return node
 		}
 	}
-	for _, node := range slices.DeleteFunc(others, l.Presence.Linked) {
-		missing[l.Addresses.Address(node)] = node
-	}
-	return missing
+	return ""
 }
 
-// joinIfMissed turns a founder into a joining node if a cluster calls it as a member.
-func (l *Local) joinIfMissed(ctx context.Context) error {
-	if !next(ctx, time.After(founderListens)) {
-		return ctx.Err()
-	}
-	caller := l.missedBy.Load()
-	if caller == nil {
-		return nil
-	}
-	l.Log.Warn("a cluster misses this node, so it joins that one instead of founding another", "cluster", caller.Cluster, "address", caller.Address)
-	l.peers.neighbours.met(*caller)
-	return l.Identity.Change(func(id *identity.Identity) {
-		id.StartOver()
-		id.Founding = false
-		id.Cluster = caller.Cluster
-	})
+// LacksJoinList tells whether this node is one of several, and could not find them with an empty data directory.
+func (m *Members) LacksJoinList() bool {
+	return m.c.Network != nil && m.c.Joins.Alone() && m.peers.isMember() && m.c.Raft.View().NodeCount() > 1
 }

@@ -99,10 +99,12 @@ var startCases = []startCase{
 	{name: "a single node without a network", id: soleDisk, offline: true, want: "returns"},
 	{name: "one of several without a network", id: usedDisk, offline: true, want: "stops", text: "no way to talk"},
 
-	{name: "a first node that nobody calls", id: firstDisk, want: "founds", after: founderListens},
+	{name: "a first node that nobody calls", id: firstDisk, want: "founds", after: soleListens},
 	{name: "a first node that a member misses", id: firstDisk, want: "joins anew",
 		calls: []question{{Ask: askHello, Me: member("a").Me, Missed: "m"}}, neighbours: []fakeNode{member("a")}},
-	{name: "a first node that a new node calls", id: firstDisk, want: "founds", after: founderListens,
+	{name: "a founder that a member of its own cluster misses", id: identity.Identity{Cluster: "c", Founding: true}, want: "founds", after: soleListens,
+		calls: []question{{Ask: askHello, Me: member("a").Me, Missed: "m"}}},
+	{name: "a first node that a new node calls", id: firstDisk, want: "founds", after: soleListens,
 		calls: []question{{Ask: askHello, Me: emptyNeighbour("a").Me}}, neighbours: []fakeNode{emptyNeighbour("a")}},
 
 	{name: "a new node beside a member", id: emptyDisk, joins: joinList(3, "a", "b"), neighbours: []fakeNode{member("b")}, want: "joins"},
@@ -120,6 +122,10 @@ var startCases = []startCase{
 
 	{name: "the first of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
 	{name: "three of five listed hosts", id: emptyDisk, joins: joinList(3, "a", "b", "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
+	{name: "three new nodes beside a starting member", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a at a, which is in cluster c",
+		neighbours: []fakeNode{startingMember("a"), emptyNeighbour("x"), emptyNeighbour("y")}},
+	{name: "three new nodes after a member has fallen silent", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a",
+		neighbours: []fakeNode{startingMember("a").with(func(n *fakeNode) { n.goesAfter = time.Second }), emptyNeighbour("x"), emptyNeighbour("y")}},
 	{name: "two of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "2 of 3 expected nodes are here (m, x)"},
 	{name: "the second of three new nodes", id: emptyDisk, joins: joinList(3, "a", "x"), neighbours: []fakeNode{emptyNeighbour("a"), emptyNeighbour("x")}, want: "waits", text: "waiting for a to found"},
 	{name: "a later node has the administrator", id: emptyDisk, joins: joinList(2, "x"), want: "waits", text: "waiting for x to found",
@@ -133,7 +139,18 @@ var startCases = []startCase{
 	{name: "a supporter whose founder has given up", id: pledgedTo("z", "z"), joins: joinList(2, "z"), neighbours: []fakeNode{emptyNeighbour("z")}, want: "founds"},
 	{name: "streams without metadata", id: emptyDisk, streams: 2, joins: joinList(2, "x"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "has lost the metadata"},
 
-	{name: "a sole member", id: soleDisk, voters: []string{"m"}, want: "returns"},
+	{name: "a sole member", id: soleDisk, voters: []string{"m"}, want: "returns", after: soleListens},
+	{name: "a sole member whose address book lags", id: usedDisk, book: []string{"a"}, voters: []string{"m"}, want: "returns", after: soleListens},
+	{name: "a sole member that a removed node calls", id: soleDisk, voters: []string{"m"}, generation: 4, calls: witnessCall("mine", 4, 5), want: "returns"},
+	{name: "a sole member that a node remembers by an earlier disk", id: soleDisk, voters: []string{"m"}, generation: 3, calls: witnessCall("older", 4, 2), want: "returns"},
+	{name: "a sole member's old copy that a witness calls", id: soleDisk, voters: []string{"m"}, calls: witnessCall("mine", 4, 5), want: "stops", text: "stream export"},
+	{name: "a sole member's replaced disk", id: soleDisk, voters: []string{"m"}, calls: witnessCall("newer", 4, 9), want: "stops", text: "old copy"},
+	{name: "a sole member's old copy that lists a witness", id: soleDisk, voters: []string{"m"}, joins: joinList(1, "a"), want: "stops", text: "old copy",
+		neighbours: []fakeNode{member("a").with(remembers(4))}},
+	{name: "a copy from before the second vote", id: usedDisk, book: []string{"a"}, voters: []string{"m"}, want: "stops", text: "old copy",
+		neighbours: []fakeNode{member("a").with(remembers(4))}},
+	{name: "a recovered node", id: identity.Identity{Cluster: "c", Since: 5, Recovered: true}, voters: []string{"m"}, generation: 9, joins: joinList(1, "a"), want: "returns",
+		neighbours: []fakeNode{member("a").with(knowsNewerDisk)}},
 	{name: "a member with a majority", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{startingMember("a")}, want: "returns"},
 	{name: "a member without a majority", id: usedDisk, book: []string{"a", "b", "d", "e"}, neighbours: []fakeNode{startingMember("a")}, want: "waits", text: "missing: b, d, e"},
 	{name: "a quorum shortens the list of members", id: usedDisk, book: []string{"a", "b", "d", "e"}, want: "returns",
@@ -150,6 +167,12 @@ var startCases = []startCase{
 		neighbours: []fakeNode{startingMember("a").with(remembers(4))}, want: "returns"},
 	{name: "the second of two old copies", id: usedDisk, book: []string{"a", "b"}, generation: 3, want: "returns", after: 2 * turnTimeout,
 		neighbours: []fakeNode{startingMember("a").with(func(n *fakeNode) { n.Me.Outdated = true }), startingMember("b").with(remembers(4))}},
+}
+
+// witnessCall is the call of a member that remembers a generation of node m.
+func witnessCall(disk string, generation, version uint64) []question {
+	remembered := memory{Generation: identity.Generation{Disk: disk, Number: generation}, Version: version}
+	return []question{{Ask: askHello, Me: member("a").Me, Missed: "m", Remembers: map[protocol.NodeID]memory{"m": remembered}}}
 }
 
 func pledgedTo(founder protocol.NodeID, disk string) identity.Identity {

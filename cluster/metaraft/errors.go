@@ -28,6 +28,8 @@ var (
 	ErrTwin = errors.New("another node of this name is running")
 	// ErrOtherCluster reports that the node belongs to another cluster.
 	ErrOtherCluster = errors.New("node belongs to another cluster")
+	// ErrOldCopy reports an old copy of a data directory that can't rejoin its cluster by itself.
+	ErrOldCopy = errors.New("the data directory is an old copy")
 	// ErrNotLeader makes a Call try again at the current leader.
 	ErrNotLeader = errors.New("this node does not lead the metadata")
 )

@@ -77,3 +77,18 @@ func Replay(s *raftstore.Store) (*catalog.State, error) {
 	}
 	return m.state, *failed
 }
+
+// StoredServers returns raft's latest configuration in a store, committed or not.
+func StoredServers(s *raftstore.Store) ([]raft.Server, error) {
+	m, _ := offlineMachine()
+	_, transport := raft.NewInmemTransport("reader")
+	config := raft.DefaultConfig()
+	config.LocalID = "reader"
+	config.Logger = hclog.NewNullLogger()
+	config.NoSnapshotRestoreOnStart = true
+	stored, err := raft.GetConfiguration(config, m, s.Logs, raft.NewInmemStore(), s.Snapshots, transport)
+	if err != nil {
+		return nil, fmt.Errorf("read raft's voters: %w", err)
+	}
+	return stored.Servers, nil
+}
