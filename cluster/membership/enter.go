@@ -66,6 +66,9 @@ func (l *Local) Enter(ctx context.Context) error {
 	_ = os.Remove(filepath.Join(l.Dir, AcceptFile)) // it holds for one start, and is usually missing
 	l.advance(0)
 	l.announce(ctx, answerTimeout)
+	if err == nil && id.Joining {
+		l.members.awaitVote(ctx)
+	}
 	if err == nil && id.Founding {
 		l.Log.Info("cluster founded", "cluster", id.Cluster, "node", l.Node)
 	}

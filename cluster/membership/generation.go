@@ -88,6 +88,7 @@ func (l *Local) heard(from protocol.NodeID, body []byte) {
 	if json.Unmarshal(body, &a) == nil && a.Generation.Number > 0 && a.Generation.Disk == l.Addresses.Peers()[from].Disk {
 		l.Generations.Note(from, a.Generation)
 		l.noted.Notify()
+		l.members.Wake() // a node announces itself when it has finished joining, and may get its vote then
 	}
 }
 

@@ -2,6 +2,7 @@ package membership
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -21,6 +22,8 @@ const (
 	// come too late: a new cluster looks ready by then, but would not survive the loss of its founder.
 	contactChecks = 100
 	contactPause  = 2 * time.Millisecond
+	// voteTimeout bounds the wait of a new node for its vote. The leader may choose otherwise, or fail.
+	voteTimeout = 2 * time.Second
 	// changeTimeout bounds the wait for a place in raft's queue.
 	changeTimeout = 5 * time.Second
 )
@@ -184,15 +187,36 @@ func (m *Members) stopBeingAlone() {
 }
 
 // caughtUp also requires that raft reaches the node. A link does not show that, because the node may have dialed it.
+// And the node must have recorded that it is a member. After a crash it would otherwise wait for its admission,
+// which may need its own vote.
 func (m *Members) caughtUp(ctx context.Context, node protocol.NodeID) bool {
 	for range contactChecks {
 		s, err := m.peers.status(ctx, node)
-		if err != nil || !s.NoLeader {
+		if err != nil || !s.NoLeader && !s.Outdated {
 			return err == nil && s.Applied+promoteLagMax >= m.c.Raft.Applied()
 		}
 		wait.Sleep(ctx, contactPause)
 	}
 	return false
+}
+
+// awaitVote waits until a node that has just joined votes, if a vote is due to it. A cluster whose nodes
+// are all ready then survives the loss of its founder.
+func (m *Members) awaitVote(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, voteTimeout)
+	defer cancel()
+	for m.voteIsDue() && wait.Sleep(ctx, contactPause) {
+	}
+}
+
+func (m *Members) voteIsDue() bool {
+	servers := m.servers()
+	leader, _ := m.c.Raft.Leader()
+	e := voterSelector{
+		view: m.c.Raft.View(), self: leader, voters: votersOf(servers), servers: []protocol.NodeID{m.c.Node},
+		up: m.c.Presence.Up, lost: func(protocol.NodeID) bool { return false },
+	}
+	return !slices.Contains(e.voters, m.c.Node) && slices.Contains(e.wanted(), m.c.Node)
 }
 
 // servers returns raft's latest configuration. Raft answers from memory, at once and without fail.
