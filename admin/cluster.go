@@ -34,6 +34,8 @@ type Cluster struct {
 	UnderReplicated int    `json:"under_replicated"` // streams with a replica that is missing, down or catching up
 	// Moving counts the streams with a replica that is on its way out, usually to another node.
 	Moving int `json:"moving,omitempty"`
+	// RemovalAwaits has the staying voters that must catch up before a leaving node that runs can go.
+	RemovalAwaits []string `json:"removal_awaits,omitempty"`
 	// Balancing is set while the cluster carries out an operator's request to rebalance the replicas.
 	Balancing bool `json:"balancing,omitempty"`
 	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
@@ -170,6 +172,9 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 			DiskAlarm: states[m.ID].Is(disks.Full), DiskPace: paceOf(states[m.ID]),
 			Leaders: m.Load.Leaders, Replicas: m.Load.Replicas, Rack: m.Rack, Version: m.Version, Joined: timeOf(m.Joined), Addresses: addresses,
 		})
+	}
+	for _, node := range o.RemovalAwaits {
+		c.RemovalAwaits = append(c.RemovalAwaits, string(node))
 	}
 	if c.Removed {
 		return c // this node's catalog is out of date

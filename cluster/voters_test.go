@@ -1,12 +1,14 @@
 package cluster
 
 import (
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -72,15 +74,18 @@ func TestStart_afterHalfOfTheMembersHaveLeft(t *testing.T) {
 		sites := newTestbed(t).gather("n1", "n2", "n3", "n4", "n5", "n6")
 		voting(t, sites, 5, 1)
 		time.Sleep(time.Second)
-		sites[2].stop()
-		if err := sites[0].Members().Remove(within(t), "n4", "n5", "n6"); err != nil {
+		members := sites[0].Members().Overview(within(t)).Members
+		absent := sites[slices.IndexFunc(members, func(m membership.Member) bool { return !m.Voter })] // a removal waits for a voter
+		absent.stop()
+		leaving := others(sites, absent)[2:]
+		if err := sites[0].Members().Remove(within(t), leaving[0].name, leaving[1].name, leaving[2].name); err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, sites[0].Cluster, "the nodes are removed", func(v *catalog.State) bool { return v.NodeCount() == 3 })
-		for _, s := range sites[3:] {
+		for _, s := range leaving {
 			s.stop()
 		}
-		sites[2].start(Joins{})
+		absent.start(Joins{})
 	})
 }
 

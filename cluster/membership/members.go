@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/metaraft"
@@ -16,6 +17,8 @@ type Members struct {
 	c     *Config
 	peers *peers
 	wake  metaraft.Signal
+	// awaited has the staying voters for which the last FinishRemovals has held a removal back.
+	awaited atomic.Pointer[[]protocol.NodeID]
 
 	admit            func(context.Context, applicant) error
 	transfer, remove func(context.Context, protocol.NodeID) error
@@ -52,6 +55,8 @@ type Overview struct {
 	Members []Member        `json:"members"`
 	// Seen is false if no leader answered. The rest is then the asked node's own knowledge.
 	Seen bool `json:"seen"`
+	// RemovalAwaits has the staying voters that must catch up before a running voter can leave.
+	RemovalAwaits []protocol.NodeID `json:"removal_awaits,omitempty"`
 	// Removed means that the asked node is no longer a member.
 	Removed bool `json:"-"`
 }
@@ -75,6 +80,9 @@ func (m *Members) overviewHere(context.Context, metaraft.None) (Overview, error)
 	}
 	o := m.localOverview()
 	o.Seen = true
+	if awaited := m.awaited.Load(); awaited != nil {
+		o.RemovalAwaits = *awaited
+	}
 	return o, nil
 }
 

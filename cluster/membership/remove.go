@@ -107,7 +107,14 @@ func some(names []string) string {
 
 // FinishRemovals runs on the leader. It ends the membership of leaving nodes that hold no replica.
 func (m *Members) FinishRemovals(ctx context.Context) {
+	var awaited []protocol.NodeID
+	defer func() { m.awaited.Store(&awaited) }()
 	for _, node := range catalog.Departed(m.c.Raft.View()) {
+		if voter := slices.Contains(votersOf(m.servers()), node); voter && m.c.Presence.Up(node) {
+			if awaited = m.votersBehind(ctx); len(awaited) > 0 {
+				continue
+			}
+		}
 		if node == m.c.Node {
 			_ = m.transferHere(ctx, "") // the next leader removes it
 			return
@@ -126,6 +133,23 @@ func (m *Members) FinishRemovals(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// votersBehind returns the staying voters that lack an entry of the leader's log, or don't answer.
+//
+// Such a voter would miss a removal. Example: five nodes shrink to n1, n2 and n3 while n3 is down. If n2 fails
+// and n3 returns, n3 still counts five members, so it waits for a third node and the cluster stands still.
+func (m *Members) votersBehind(ctx context.Context) (behind []protocol.NodeID) {
+	index := m.c.Raft.AnnounceCommit()
+	for _, node := range votersOf(m.servers()) {
+		if node == m.c.Node || m.c.Raft.View().Leaving(node) {
+			continue
+		}
+		if !m.c.Presence.Linked(node) || !m.c.Raft.HasApplied(ctx, node, index) {
+			behind = append(behind, node)
+		}
+	}
+	return behind
 }
 
 // endMembership takes a node's vote away first. A removed node loses its connections, so raft could lack the

@@ -84,6 +84,20 @@ func (r *Raft) askApplied(ctx context.Context, node protocol.NodeID, index uint6
 	}
 }
 
+// appliedTimeout is how long HasApplied waits for a node.
+const appliedTimeout = time.Second
+
+// HasApplied tells whether a linked node shows an index within appliedTimeout.
+func (r *Raft) HasApplied(ctx context.Context, node protocol.NodeID, index uint64) bool {
+	if r.View().Agreed() < catalog.Release05 { // older nodes can't be asked
+		return true
+	}
+	ctx, cancel := context.WithTimeout(ctx, appliedTimeout)
+	defer cancel()
+	status, _, err := r.config.Network.Ask(ctx, node, MethodApplied, Encode(index))
+	return err == nil && status == StatusDone
+}
+
 // trackFollowers lets propagateHere work until the term ends.
 func (r *Raft) trackFollowers(term context.Context) {
 	r.followers.Store(&followers{
