@@ -7,6 +7,7 @@ type Suspension uint8
 const (
 	StalledDisk Suspension = 1 << iota
 	StaleMetadata
+	RemovedNode
 )
 
 // Suspend closes all connections and refuses new ones, until no reason is on. To its clients the

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"context"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -124,10 +125,14 @@ func (c *Cluster) RaftStatus() RaftStatus {
 }
 
 // Contact returns the time since this node last heard from the leader of the metadata. It is 0 on
-// the leader, even on a partitioned one until its lease ends.
+// the leader, even on a partitioned one until its lease ends. It is endless on a leaving node whose
+// link the leader has cut, because changes stop waiting for a node the moment it is removed.
 func (c *Cluster) Contact() time.Duration {
 	if c.raft.Leads() {
 		return 0
+	}
+	if leader, _ := c.Leader(); !c.presence.Linked(leader) && c.departed() {
+		return math.MaxInt64
 	}
 	return time.Since(c.raft.Instance().LastContact())
 }

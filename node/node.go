@@ -238,6 +238,7 @@ func (n *Node) openBroker(context.Context) (err error) {
 	n.watchStalls()
 	n.watchDelays()
 	n.tasks.run(n.watchStale)
+	n.tasks.run(n.watchRemoval)
 	return nil
 }
 

@@ -2,8 +2,10 @@ package node
 
 import (
 	"context"
+	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // watchStale keeps clients away while this node misses the changes of users, permissions and bindings.
@@ -17,4 +19,18 @@ func (n *Node) watchStale(ctx context.Context) {
 			n.log.Info("this node serves clients again")
 		}
 	})
+}
+
+const removalCheckEvery = 250 * time.Millisecond
+
+// watchRemoval sends clients away once this node has left the cluster, because it knows no newer stream, user or leader.
+// The process and its HTTP ports stay, so that a liveness probe does not restart it.
+func (n *Node) watchRemoval(ctx context.Context) {
+	for !n.cluster.Members().Removed() {
+		if !wait.Sleep(ctx, removalCheckEvery) {
+			return
+		}
+	}
+	n.broker.Suspend(broker.RemovedNode, true)
+	n.log.Warn("this node was removed from the cluster: it disconnects its clients, and can be stopped")
 }
