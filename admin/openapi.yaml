@@ -1558,6 +1558,7 @@ components:
         without_leader: {type: integer, description: streams}
         under_replicated: {type: integer, description: streams with a replica that is missing or out of sync}
         moving: {type: integer, description: streams with a replica that is being moved or removed}
+        removal_awaits: {type: array, items: {type: string}, description: the staying voters that must catch up before a leaving node that runs can go}
         balancing: {type: boolean, description: a balance of the replicas that an operator has ordered is under way}
         blocked_streams: {type: integer, description: streams whose publishers wait or are refused}
         blocked:
@@ -1710,6 +1711,7 @@ components:
         late: {type: array, items: {type: string}, description: some of them}
         short_streams: {type: integer, description: streams that keep less than the node's definitions.file asks for}
         short: {type: array, items: {type: string}, description: the first 100 of them}
+        no_join_list: {type: boolean, description: 'the node is one of several, and its settings name none of them'}
         split: {type: string, description: 'a node that should be in this cluster, and is in another'}
         notices:
           type: array

@@ -24,6 +24,7 @@ type Health struct {
 	NoMajority  string `json:"no_majority,omitempty"`  // the nodes that are missing for a majority
 	Split       string `json:"split,omitempty"`        // a node that should be in this cluster, and is in another
 	Stale       bool   `json:"stale,omitempty"`        // the node may lack definitions that the others have
+	NoJoinList  bool   `json:"no_join_list,omitempty"` // the node is one of several, and its settings name none of them
 	DiskFailure string `json:"disk_failure,omitempty"` // why the disk can't be read or written
 	DiskLevel   string `json:"disk_level,omitempty"`   // ok, low or alarm
 	DiskPace    string `json:"disk_pace,omitempty"`    // slow, stalled or recovering
@@ -188,6 +189,12 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string { return because("clients may reach two separate clusters", h.Split) },
 	remedy: "export the streams of the node that has founded a cluster by mistake, set its join list, and start it with an empty data directory; " +
 		"if both clusters are intended, correct the join list, or remove the member whose address is taken",
+}, {
+	kind: "no_join_list", level: LevelAdvice,
+	text: func(h *Health) string {
+		return when(h.NoJoinList, "it has no join list, so with an empty disk it would found another cluster unless a member reaches it within seconds")
+	},
+	remedy: "set join on NODE to the addresses of the other nodes; it applies at the next start",
 }, {
 	kind: "disk_failed", level: LevelCritical, unready: true,
 	text:   func(h *Health) string { return because("the disk has failed", h.DiskFailure) },
@@ -432,6 +439,12 @@ var clusterConditions = []condition[Cluster]{{
 	text:       (*Cluster).downText,
 	remedy:     "start the node" + scaleBack + ", or use millrace cluster remove if it is gone for good",
 	particular: func(c *Cluster) string { return cmp.Or(c.linkRemedy(), c.copies.downRemedy) },
+}, {
+	kind: "removal_waiting", level: LevelWarning,
+	text: func(c *Cluster) string {
+		return when(len(c.RemovalAwaits) > 0, "a removal waits until these voters have caught up: "+strings.Join(c.RemovalAwaits, ", "))
+	},
+	remedy: "start them, or use millrace cluster remove if they are gone for good; keep the leaving nodes running until then",
 }, {
 	kind: "stream_damaged", level: LevelCritical,
 	text: func(c *Cluster) string {

@@ -57,6 +57,7 @@ func (n *Node) Health() admin.Health {
 	if c := n.startup.cluster.Load(); c != nil {
 		h.Removed = c.Members().Removed()
 		h.Split = c.Members().Split()
+		h.NoJoinList = c.Members().LacksJoinList()
 		h.NoMajority = c.Members().NoMajority()
 		if self, member := c.View().Node(c.Node()); member {
 			h.Drained = self.Draining
