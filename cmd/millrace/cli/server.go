@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/password"
@@ -278,7 +279,7 @@ func startProblem(err error, c config.Config) error {
 	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
 		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
 	case errors.Is(err, context.Canceled):
-	case node.CheckFiles(c) != nil:
+	case errors.Is(err, cluster.ErrRemoved), errors.Is(err, cluster.ErrOldCopy), node.CheckFiles(c) != nil:
 		return forGood(p)
 	case errors.Is(err, os.ErrPermission) && errors.As(err, new(*fs.PathError)) && inImage():
 		return forGood(p).Because(fmt.Sprintf("the container runs as user %d, which must own the folder that is mounted for %s", os.Geteuid(), c.DataDir)).

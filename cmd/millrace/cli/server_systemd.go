@@ -21,7 +21,7 @@ const exitBadSettings = 78
 
 func underSystemd() bool { return os.Getenv("NOTIFY_SOCKET") != "" }
 
-// forGood marks a failed start that only a change of the settings cures.
+// forGood marks a failed start that only a change of the settings or of the data directory cures.
 func forGood(p *terminal.Problem) *terminal.Problem {
 	if underSystemd() {
 		p.Code = exitBadSettings
