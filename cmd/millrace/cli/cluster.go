@@ -219,6 +219,9 @@ lost permanently. The command refuses (exit 7) if the metadata or a stream would
 quorum afterwards. A removed node can't come back with its old data, but it can join
 again with an empty data directory.
 
+A running node that votes on metadata stays until all staying voters are up and have
+caught up, because a voter that misses the change may be unable to form a quorum.
+
 To shrink a cluster, name all its surplus nodes at once. Each replica is then copied only
 once.`,
 		Example: command.Examples("millrace cluster remove n3", "asks for the name first", "millrace cluster remove n4 n5 n6 --yes --wait", "in scripts"),
@@ -283,18 +286,7 @@ func (l *apiCall) removeNodes(ctx context.Context, t *terminal.Terminal, nodes [
 	done := "leaving"
 	if wait {
 		done = "removed"
-		if _, err := poll(ctx, t, l.cluster, func(c admin.Cluster) (bool, string) {
-			var left []string
-			for _, node := range nodes {
-				switch m, still := member(c, node); {
-				case still && m.Replicas == 0:
-					left = append(left, node+" is empty, and its membership is ending")
-				case still:
-					left = append(left, fmt.Sprintf("%s still has %s", m.Node, output.Plural(m.Replicas, "replica")))
-				}
-			}
-			return len(left) == 0, strings.Join(left, ", ")
-		}); err != nil {
+		if err := l.awaitRemoval(ctx, t, nodes); err != nil {
 			return err
 		}
 	}
