@@ -3,7 +3,6 @@ package cluster
 import (
 	"encoding/json"
 	"errors"
-	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
@@ -175,36 +174,6 @@ func TestJoin_anotherCluster(t *testing.T) {
 	})
 }
 
-// A single node that was alone for long takes a second and a third one in.
-func TestJoin_growsFromOne(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		w := newTestbed(t)
-		one := w.site("n1")
-		one.start(Joins{Expect: 1})
-		for i := range 5 {
-			create(t, one.Cluster, fmt.Sprintf("s%d", i))
-		}
-		sites := []*site{one}
-		for _, name := range []protocol.NodeID{"n2", "n3"} {
-			s := w.site(name)
-			s.start(Joins{Addresses: []string{one.addr}})
-			sites = append(sites, s)
-			if n := s.View().StreamCount(); n != 5 {
-				t.Errorf("%s sees %d streams", name, n)
-			}
-		}
-		voting(t, sites, 3, 0)
-		until(t, "the same catalog everywhere", func() bool {
-			return string(sites[1].View().Encode()) == string(one.View().Encode()) && string(sites[2].View().Encode()) == string(one.View().Encode())
-		})
-		if err := one.Close(); err != nil {
-			t.Fatal(err)
-		}
-		create(t, sites[2].Cluster, "without-the-founder")
-	})
-}
-
 // The leader that drains makes another one lead the metadata.
 func TestDrain_movesTheMetadata(t *testing.T) {
 	t.Parallel()
@@ -331,29 +300,6 @@ func TestJoin_newcomerThatWasRemoved(t *testing.T) {
 		for _, node := range []protocol.NodeID{"ahead", "n2", "n3"} {
 			if err := s.local.Member(node); err != nil {
 				t.Errorf("%s is refused: %v", node, err)
-			}
-		}
-	})
-}
-
-// The first node of a grown cluster has no join list.
-func TestJoin_founderReturnsWithAnEmptyDisk(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		sites := newTestbed(t).gather("n1", "n2", "n3")
-		voting(t, sites, 3, 0)
-		sites[0].stop()
-		sites[0].wipe()
-		if err := sites[0].open(within(t), sites[0].testbed.listen(sites[0].addr), Joins{Expect: 1}); err != nil {
-			t.Fatal(err)
-		}
-		if sites[0].ID() != sites[1].ID() {
-			t.Fatal("the node has founded a second cluster")
-		}
-		voting(t, sites, 3, 0)
-		for _, s := range sites {
-			if split := s.Members().Split(); split != "" {
-				t.Errorf("%s reports: %s", s.name, split)
 			}
 		}
 	})

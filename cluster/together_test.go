@@ -17,7 +17,6 @@ import (
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/membership"
 	"github.com/millrace/millrace/cluster/metaraft"
-	"github.com/millrace/millrace/replication/protocol"
 )
 
 // Three empty nodes that start at the same moment are one cluster; each takes
@@ -167,50 +166,6 @@ func TestTogether_allComeBack(t *testing.T) {
 	})
 }
 
-// Nodes that are started one after the other form one cluster too; as long as
-// one is missing there is none, and a node that gives up waiting can come again.
-func TestFound_staggered(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		w := newTestbed(t)
-		sites := []*site{w.site("a"), w.site("b"), w.site("c")}
-		listeners := []net.Listener{sites[0].bind(), sites[1].bind(), sites[2].bind()}
-		joins := Joins{Expect: 3}
-		for _, s := range sites {
-			joins.Addresses = append(joins.Addresses, s.addr)
-		}
-		_ = listeners[2].Close() // the third never comes yet
-		short, cancel := context.WithTimeout(t.Context(), 4*time.Second)
-		defer cancel()
-		var work sync.WaitGroup
-		for i, s := range sites[:2] {
-			work.Go(func() {
-				err := s.open(short, listeners[i], joins)
-				if !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "2 of 3 expected nodes are here (") {
-					t.Errorf("%s, with one missing: %v", s.name, err)
-				}
-			})
-		}
-		work.Wait()
-		ctx := within(t)
-		for i, s := range sites {
-			l := w.listen(joins.Addresses[i])
-			work.Go(func() {
-				if err := s.open(ctx, l, joins); err != nil {
-					t.Errorf("%s: %v", s.name, err)
-				}
-			})
-			time.Sleep(300 * time.Millisecond)
-		}
-		work.Wait()
-		for _, s := range sites {
-			if s.Cluster == nil || s.ID() != sites[0].ID() {
-				t.Fatalf("%s is not of the cluster", s.name)
-			}
-		}
-	})
-}
-
 // Each node pledges only once, so there is at most one cluster, whichever nodes see each
 // other.
 func TestFound_oneAtMostInEveryHalf(t *testing.T) {
@@ -269,42 +224,6 @@ func TestTogether_cutOffNodeIsNoCluster(t *testing.T) {
 				t.Errorf("emptied %v: a node alone opened: %v", empty, err)
 			}
 		}
-	})
-}
-
-// More than five nodes: five vote, the others have everything all the same; a
-// voter that is removed is replaced by another.
-func TestTogether_sevenNodes(t *testing.T) {
-	t.Parallel()
-	inVirtualTime(t, func(t *testing.T) {
-		w := newTestbed(t)
-		sites := w.gather("n1", "n2", "n3")
-		for _, name := range []protocol.NodeID{"n4", "n5", "n6", "n7"} {
-			s := w.site(name)
-			s.start(Joins{Addresses: []string{sites[1].addr}})
-			sites = append(sites, s)
-		}
-		voting(t, sites, 5, 2)
-		create(t, sites[6].Cluster, "by-a-non-voter")
-		for _, s := range sites {
-			eventually(t, s.Cluster, "all see the stream", func(v *catalog.State) bool {
-				_, ok := v.Stream("/", "by-a-non-voter")
-				return ok
-			})
-		}
-		// The replicas of these tests don't move.
-		if err := sites[5].DeleteStream(within(t), "/", "by-a-non-voter", ForGood); err != nil {
-			t.Fatal(err)
-		}
-		leader := leaderOf(t, sites)
-		gone := others(sites[:5], leader)[0]
-		gone.stop()
-		until(t, "the node is missed", func() bool { return !leader.Up(gone.name) })
-		if err := sites[6].Members().Remove(within(t), gone.name); err != nil {
-			t.Fatal(err)
-		}
-		rest := others(sites, gone)
-		voting(t, rest, 5, 1)
 	})
 }
 

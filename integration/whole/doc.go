@@ -1,0 +1,12 @@
+// Package whole runs whole nodes and the Go client in virtual time, under a scripted or random operator.
+//
+// Everything but the network and the clock is real: raft and its store, gossip, replication, the broker
+// and the HTTP API. So it tests membership, which integration/sim only models. It knows no power loss,
+// because a kill keeps all that a node has written, and it resolves no names.
+//
+// A Script is a list of steps (script.go), and Generate draws one from a seed. Run carries it out, and
+// checks the rules M1 to M5 of integration/INVARIANTS.md (founding.go, quorum.go, workload.go, settle.go).
+//
+// The scheduler is not seeded, so two runs of one script can differ. A failure prints its script,
+// which belongs in testdata once the fault is fixed.
+package whole
