@@ -553,6 +553,8 @@ func TestServePeer_badRequests(t *testing.T) {
 		{"resume from truncated in the age", 19, number + "00", malformed},
 		{"resume from truncated", 19, number + number + stream + epoch + "0261", malformed},
 		{"resume from", 19, number + number + stream + epoch + "0161", done},
+		{"held back truncated", 20, stream + empty + "0261", malformed},
+		{"held back", 20, stream + empty + "0161", done},
 		{"extent truncated", 7, "00000000", malformed},
 		{"extent with bytes behind", 7, stream + "00", malformed},
 		{"extent of no stream", 7, empty, notLeader},

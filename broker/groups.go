@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // groups keeps this node's single active consumers in step with the catalog. Each is a member of a
@@ -66,6 +67,13 @@ func (g *groups) all() (members []*member) {
 		members = slices.AppendSeq(members, maps.Keys(group))
 	}
 	return members
+}
+
+// heldBack implements route.Config.HeldBack.
+func (g *groups) heldBack(stream chunk.Incarnation, group string) bool {
+	return slices.ContainsFunc(g.all(), func(m *member) bool {
+		return m.sub.use.stream.Incarnation == stream && m.group.Name == group && m.hasEnd()
+	})
 }
 
 // leave removes closed subscriptions from their groups. They leave in one command, so that the

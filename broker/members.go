@@ -107,6 +107,12 @@ func (m *member) setEnd(end chunk.Offset) {
 	m.endAtJoin = end
 }
 
+func (m *member) hasEnd() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.endAtJoin != route.AtEnd
+}
+
 // takeEnd returns what "next" means in the member's answer.
 func (m *member) takeEnd() chunk.Offset {
 	m.mu.Lock()

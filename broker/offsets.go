@@ -41,7 +41,7 @@ func (o *offsetStore) store(payload []byte) error {
 	if len(q.Reference) > referenceMax {
 		return nil
 	}
-	if q.Offset == 0 && o.library.storesZero && o.hasHadNoMessage(q.Stream) {
+	if q.Offset == 0 && o.library.storesZero && o.hasHadNoMessage(strings.Clone(q.Stream), strings.Clone(q.Reference)) {
 		return nil
 	}
 	q.Reference = cmp.Or(q.Reference, emptyConsumerName)
@@ -56,9 +56,16 @@ func (o *offsetStore) store(payload []byte) error {
 	return nil
 }
 
-func (o *offsetStore) hasHadNoMessage(stream string) bool {
-	bounds, err := askAnyReplica(o.streams, strings.Clone(stream), (*route.Target).Bounds)
-	return err == nil && bounds.Next == 0
+// hasHadNoMessage reports whether a consumer can't have processed offset 0: the stream is empty, or the broker still
+// holds back the first turn of its group. The member would take that 0 for its stored offset, and ignore its start.
+func (o *offsetStore) hasHadNoMessage(stream, consumerName string) bool {
+	if bounds, err := askAnyReplica(o.streams, stream, (*route.Target).Bounds); err == nil && bounds.Next == 0 {
+		return true
+	}
+	view := o.access.directory.View()
+	s, exists := view.Stream(o.access.vhost, stream)
+	_, grouped := view.Group(o.access.vhost, stream, consumerName)
+	return exists && grouped && o.streams.router.HeldBack(o.streams.waiter, s.Incarnation, consumerName)
 }
 
 // forget drops the cached permission.

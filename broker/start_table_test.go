@@ -215,3 +215,21 @@ func TestStart_theBrokersDelayLosesNothing(t *testing.T) {
 		}
 	}
 }
+
+// Java's manual tracking stores 0 after a pause, through another connection. The broker's delay must not cause that.
+func TestStart_theBrokersDelayStoresNoZero(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(4, 8)
+		member, tracker := m.nodes["n2"].openLibrary(t, "Java", "guest", "guest"), m.nodes["n1"].openLibrary(t, "Java", "guest", "guest")
+		storeZero := func(want wire.ResponseCode) {
+			t.Helper()
+			tracker.send(&wire.StoreOffset{Reference: "app", Stream: "s"})
+			tracker.wantCode(tracker.ask(&wire.QueryOffset{Reference: "app", Stream: "s"}), want)
+		}
+		member.subscribe(0, "s", first, 1, "name", "app", "single-active-consumer", "true")
+		storeZero(wire.CodeNoOffset)
+		member.answers(member.wantUpdate(0, true), first)
+		member.wantDeliver()
+		storeZero(wire.CodeOK)
+	})
+}

@@ -2,6 +2,7 @@ package route
 
 import (
 	"bytes"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
@@ -24,22 +25,36 @@ func (r *Router) RemoteCounts(w *wait.Waiter, user, vhost string) (sum admission
 
 // Subscribed reports whether Config.Subscribed holds on any node. Nodes before release 0.6 refuse the question.
 func (r *Router) Subscribed(w *wait.Waiter, stream chunk.Incarnation, consumerName string) bool {
-	q := nameQuery{stream: stream, reference: consumerName}
-	for _, body := range r.poll(w, methodSubscribed, q.append(nil)) {
-		if _, subscribed, err := decodeKnown(body); err == nil && subscribed {
-			return true
-		}
-	}
-	return r.config.Subscribed(stream, consumerName)
+	return r.config.Subscribed(stream, consumerName) || r.holdsElsewhere(w, methodSubscribed, nameQuery{stream: stream, reference: consumerName})
+}
+
+// HeldBack reports whether Config.HeldBack holds on any node. Nodes before release 0.7 refuse the question.
+func (r *Router) HeldBack(w *wait.Waiter, stream chunk.Incarnation, group string) bool {
+	return r.config.HeldBack(stream, group) || r.holdsElsewhere(w, methodHeldBack, nameQuery{stream: stream, reference: group})
+}
+
+func (r *Router) holdsElsewhere(w *wait.Waiter, method Method, q nameQuery) bool {
+	return slices.ContainsFunc(r.poll(w, method, q.append(nil)), func(body []byte) bool {
+		_, holds, err := decodeKnown(body)
+		return err == nil && holds
+	})
 }
 
 func (s *Server) subscribed(body []byte, reply replyFunc) {
+	answerWhether(s.router.config.Subscribed, body, reply)
+}
+
+func (s *Server) heldBack(body []byte, reply replyFunc) {
+	answerWhether(s.router.config.HeldBack, body, reply)
+}
+
+func answerWhether(holds func(chunk.Incarnation, string) bool, body []byte, reply replyFunc) {
 	q, err := decodeQuestion(body)
 	if err != nil {
 		reply.with(nil, err)
 		return
 	}
-	go func() { reply.known(0, s.router.config.Subscribed(q.stream, q.reference), nil) }()
+	go func() { reply.known(0, holds(q.stream, q.reference), nil) }()
 }
 
 // poll sends a request to all other nodes that are up, and returns the answers that come in time.

@@ -25,6 +25,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodClaim:         (*Server).claim,
 	methodResume:        (*Server).resume,
 	methodResumeFrom:    (*Server).resumeFrom,
+	methodHeldBack:      (*Server).heldBack,
 	methodSubscribed:    (*Server).subscribed,
 }
 
