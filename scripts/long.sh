@@ -41,6 +41,11 @@ duckdb() {
   integration cases/bucket '^TestCat_intoDuckDB$' DUCKDB="$PWD/build/duckdb/bin/duckdb"
 }
 
+applications() {
+  scripts/promtool.sh "$PWD/build/promtool" || return
+  env PROMTOOL="$PWD/build/promtool" APPLICATIONS=java,python go -C integration/goclient test -run '^TestApplications$' -count 1 -timeout 30m -v
+}
+
 move_from_3_13() {
   local prefix=$PWD/build/rabbitmq-3.13
   [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
@@ -77,6 +82,10 @@ step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
 step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
+step applications applications
+step applications-recorded env RABBITMQ="$rabbitmq" APPLICATIONS=java,python go -C integration/goclient test -run '^TestApplications_onOtherBrokers$' -count 1 -timeout 30m -v # needs micromamba
+step examples-0.5 scripts/old-examples.sh 0.5
+step examples-0.6 scripts/old-examples.sh 0.6
 step expressions env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestExpressions_' -count 1 -timeout 30m -v # needs micromamba
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
