@@ -222,7 +222,7 @@ func TestChanges_sayWhatStays(t *testing.T) {
 	harness.Must(t, err)
 	o.run("tracking set orders audit 0")
 	for _, line := range []string{"tracking set orders billing 0", "tracking copy orders audit billing", "tracking delete orders billing --dry-run"} {
-		o.expect(terminal.Conflict, "--force", line)
+		o.expect(terminal.Conflict, "--accept connected", line)
 		o.expect(0, "", line, "--force")
 	}
 	o.fill("orders", 1, 100)

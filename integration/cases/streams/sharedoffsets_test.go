@@ -82,7 +82,7 @@ func TestTrackingSet_noticesASubscriptionWithoutAName(t *testing.T) {
 
 	_, err = conn.QueryOffset(t.Context(), "billing", "orders")
 	harness.Must(t, err)
-	site.Expect(terminal.Conflict, "--force", "tracking set orders billing 1")
+	site.Expect(terminal.Conflict, "--accept connected", "tracking set orders billing 1")
 }
 
 func TestStatus_reportsMistakenFilters(t *testing.T) {
