@@ -79,6 +79,7 @@ func (l *Local) Enter(ctx context.Context) error {
 // need no membership, because a removed node gets no link and must still learn why.
 func (l *Local) Register(ctx context.Context) error {
 	me := applicant{*l.self(), l.peers.boot, l.Identity.Get().Cluster}
+	var admitted uint64 // the log index of the first admission; a later one would be a moving target
 	for {
 		var err error
 		if l.Network == nil || l.Raft.Leads() || l.members.isSoleVoter() { // nodes that a recovery has given up may still answer
@@ -89,7 +90,10 @@ func (l *Local) Register(ctx context.Context) error {
 		} else {
 			var index uint64
 			if index, err = l.askToEnter(ctx, &me.Node); err == nil {
-				return l.Raft.AwaitApplied(ctx, index)
+				admitted = cmp.Or(admitted, index)
+				if err = l.catchUp(ctx, admitted); err == nil {
+					return nil
+				}
 			}
 			if isRejection(err) {
 				return err
@@ -102,6 +106,14 @@ func (l *Local) Register(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// catchUp waits for one round at most. A node that is removed meanwhile gets no further entries, and learns
+// that only by asking again.
+func (l *Local) catchUp(ctx context.Context, index uint64) error {
+	ctx, cancel := context.WithTimeout(ctx, enterRound)
+	defer cancel()
+	return l.Raft.AwaitApplied(ctx, index)
 }
 
 // isRejection tells whether this node's own cluster has refused it for good. A node of another
