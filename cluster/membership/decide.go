@@ -22,7 +22,7 @@ type facts struct {
 	dir      string
 	streams  int               // that have files there
 	others   []protocol.NodeID // the other members in its address book
-	missed   bool              // a witness has shown that the directory is an old copy
+	oldCopy  bool              // a witness has shown that the directory is an old copy
 	accepted bool              // AcceptFile exists
 	stored   storedMembership  // read only for a member that is an old copy or lacks answers
 
@@ -75,7 +75,7 @@ func (decision) complaint(f facts) string {
 	switch {
 	case f.id.Joining:
 		return "no cluster yet"
-	case f.missed:
+	case f.oldCopy:
 		return "the node is not ready"
 	}
 	return "waiting for the cluster's other nodes"
@@ -83,7 +83,7 @@ func (decision) complaint(f facts) string {
 
 func decide(f facts) decision {
 	switch {
-	case f.missed && f.stored.soleVoter:
+	case f.oldCopy && f.stored.soleVoter:
 		return stopWith(oldCopyError(f.id.Node, f.dir))
 	case f.offline && (f.id.Joining || f.id.Together):
 		return stopWith(fmt.Errorf("%w: node %q is one of several and has no way to talk to them; give it cluster.secret_file or node.tls.cert",
@@ -115,7 +115,7 @@ func (f facts) search() decision {
 		return stopWith(errors.Join(slices.Collect(maps.Values(f.answers.strangers))...))
 	case len(f.inClusters) > 0:
 		x := f.inClusters[0]
-		return waitFor("it waits for %s at %s, which is in cluster %s and can't admit nodes now; if that cluster is gone for good, %s",
+		return waitFor("it waits for %s at %s, which knows cluster %s but can't admit nodes now; start that cluster's missing members, or if it is gone for good, %s",
 			x.Node, x.Address, x.Cluster, f.howToForget())
 	case f.joins.Expect <= 1 || f.id.Cluster != "":
 		return waitFor("no member of a cluster answers")
@@ -146,7 +146,7 @@ func (f facts) comeBack() decision {
 		return decision{step: stepStartOver, why: "it joins anew"}
 	case freshness == unsure:
 		return waitFor("%s", waitsForNodes(silentNodes(others, f.records)))
-	case f.missed:
+	case f.oldCopy:
 		return f.awaitMark()
 	case len(known) == 0 && f.listened < soleListens:
 		return waitFor("it listens for the call of a cluster that misses it")
@@ -212,9 +212,6 @@ func (f facts) found() decision {
 	return decision{step: stepFound, nodes: others}
 }
 
-// oldCopyError tells the operator what to do with an old copy of a sole voter's directory.
 func oldCopyError(node protocol.NodeID, dir string) error {
-	return fmt.Errorf("%w: %s is from a time when %q decided alone, and other nodes have seen a later state; its files are kept. "+
-		"To rejoin, move it away and start the node with --join. To export the messages that only it has, run millrace cluster recover on "+
-		"the moved directory, serve it with millrace server --data-dir and no cluster settings, and run millrace stream export", metaraft.ErrOldCopy, dir, node)
+	return fmt.Errorf("%w: %s is from a time when %q was the only voter, and other nodes have seen a later state", metaraft.ErrOldCopy, dir, node)
 }

@@ -137,6 +137,9 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	if err := l.checkSoleCopy(q); err != nil {
 		return response{}, err
 	}
+	if err := l.checkFork(q.Me); err != nil {
+		return response{}, err
+	}
 	l.peers.neighbours.met(q.Me)
 	if q.Me.Cluster == l.Identity.Get().Cluster {
 		l.Addresses.Announce(q.Me.Node, q.Me.Disk, q.Me.Address)

@@ -40,7 +40,9 @@ type introduction struct {
 	Address string          `json:"address"` // where it listens for other nodes
 	Cluster string          `json:"cluster,omitempty"`
 	// Member means that the node has been admitted and not removed, so it can forward joins.
-	Member bool            `json:"member,omitempty"`
+	Member bool `json:"member,omitempty"`
+	// Leader is the leader of the metadata that a member follows, or "".
+	Leader protocol.NodeID `json:"leader,omitempty"`
 	Expect int             `json:"expect,omitempty"`
 	Pledge identity.Pledge `json:"pledge,omitzero"`
 	// Administrator means that the node would found a cluster with another first user than guest.
@@ -111,8 +113,13 @@ type peers struct {
 
 func (p *peers) introduce() introduction {
 	id := p.Identity.Get()
+	var leader protocol.NodeID
+	if p.isMember() {
+		leader, _ = p.Raft.Leader()
+	}
 	return introduction{
-		Node: id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
+		Leader: leader,
+		Node:   id.Node, Disk: id.Disk, Boot: p.boot, Address: p.Endpoints.Node, Cluster: id.Cluster,
 		Member: p.isMember(), Expect: p.Joins.Expect, Pledge: id.Pledge, Outdated: p.outdated(),
 		Administrator: slices.ContainsFunc(p.Users, func(u catalog.User) bool { return u.Hash != password.GuestHash }),
 	}
@@ -182,7 +189,7 @@ func (p *peers) checkCaller(ctx context.Context, other introduction) error {
 	mine := p.Identity.Get()
 	if other.Cluster != "" && mine.Cluster != "" && other.Cluster != mine.Cluster {
 		if other.Member && p.isMember() {
-			p.split.note(other)
+			p.split.note(other, mine.Cluster)
 		}
 		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)
 	}

@@ -33,20 +33,48 @@ const (
 type lastSplit struct{ seen atomic.Pointer[split] }
 
 type split struct {
-	text string
-	at   time.Time
+	text   string
+	forked bool // the other side has the same cluster id
+	at     time.Time
 }
 
-func (l *lastSplit) note(other introduction) {
-	l.seen.Store(&split{fmt.Sprintf("%q at %s is in cluster %s", other.Node, other.Address, other.Cluster), time.Now()})
+func (l *lastSplit) note(other introduction, ownCluster string) {
+	s := &split{text: fmt.Sprintf("%q at %s is in cluster %s", other.Node, other.Address, other.Cluster), at: time.Now()}
+	if other.Cluster == ownCluster {
+		s.forked = true
+		s.text = fmt.Sprintf("%q at %s has this cluster's id but other members, as after cluster recover", other.Node, other.Address)
+	}
+	l.seen.Store(s)
+}
+
+func (l *lastSplit) recent() split {
+	if s := l.seen.Load(); s != nil && time.Since(s.at) < splitReportedFor {
+		return *s
+	}
+	return split{}
 }
 
 // Split names a node that should share a cluster with this one and does not, or returns "".
-func (m *Members) Split() string {
-	if s := m.peers.split.seen.Load(); s != nil && time.Since(s.at) < splitReportedFor {
-		return s.text
+func (m *Members) Split() string { return m.peers.split.recent().text }
+
+// checkFork runs on the leader, and notices a second raft under this cluster's id. A recovery makes one if the nodes
+// that it has given up still have a quorum. They are not told that they were removed, because they would stop.
+func (l *Local) checkFork(caller introduction) error {
+	own := l.Identity.Get().Cluster
+	if caller.Cluster != own || !l.peers.isMember() || !l.Raft.Leads() {
+		return nil
 	}
-	return ""
+	view := l.Raft.View()
+	if _, member := view.Node(caller.Node); member {
+		return nil
+	}
+	if _, member := view.Node(caller.Leader); caller.Leader != "" && !member {
+		l.peers.split.note(caller, own)
+	}
+	if s := l.peers.split.recent(); s.forked {
+		return fmt.Errorf("%w: %s", metaraft.ErrOtherCluster, s.text)
+	}
+	return nil
 }
 
 // WatchSplit asks the addresses of missing members for their cluster, and those of the join list at which it knows no member.
@@ -69,7 +97,7 @@ func (l *Local) WatchSplit(ctx context.Context) {
 		for _, addr := range addresses {
 			asking.Go(func() {
 				if r, err := l.peers.oneShotRPC(ctx, addr, question{Ask: askHello}); errors.Is(err, metaraft.ErrOtherCluster) && r.Me.Member {
-					l.peers.split.note(r.Me)
+					l.peers.split.note(r.Me, l.Identity.Get().Cluster)
 				}
 			})
 		}

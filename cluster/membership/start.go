@@ -81,10 +81,10 @@ func (s *start) gather(ctx context.Context) (f facts, err error) {
 	f.dir = s.Dir
 	f.streams = s.Streams
 	f.others = s.Addresses.Others(s.Node)
-	f.missed = s.Generations.Missed() > 0
+	f.oldCopy = s.Generations.Missed() > 0
 	f.listened = time.Since(s.began)
 	waits := f.listened >= soleListens && judge(f.id, s.records, len(f.others)) == unsure
-	if !f.id.Joining && (f.missed || waits) {
+	if !f.id.Joining && (f.oldCopy || waits) {
 		if f.stored, err = s.readStore(); err != nil {
 			return f, err
 		}

@@ -122,7 +122,7 @@ var startCases = []startCase{
 
 	{name: "the first of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
 	{name: "three of five listed hosts", id: emptyDisk, joins: joinList(3, "a", "b", "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
-	{name: "three new nodes beside a starting member", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a at a, which is in cluster c",
+	{name: "three new nodes beside a starting member", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a at a, which knows cluster c",
 		neighbours: []fakeNode{startingMember("a"), emptyNeighbour("x"), emptyNeighbour("y")}},
 	{name: "three new nodes after a member has fallen silent", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a",
 		neighbours: []fakeNode{startingMember("a").with(func(n *fakeNode) { n.goesAfter = time.Second }), emptyNeighbour("x"), emptyNeighbour("y")}},
@@ -143,7 +143,7 @@ var startCases = []startCase{
 	{name: "a sole member whose address book lags", id: usedDisk, book: []string{"a"}, voters: []string{"m"}, want: "returns", after: soleListens},
 	{name: "a sole member that a removed node calls", id: soleDisk, voters: []string{"m"}, generation: 4, calls: witnessCall("mine", 4, 5), want: "returns"},
 	{name: "a sole member that a node remembers by an earlier disk", id: soleDisk, voters: []string{"m"}, generation: 3, calls: witnessCall("older", 4, 2), want: "returns"},
-	{name: "a sole member's old copy that a witness calls", id: soleDisk, voters: []string{"m"}, calls: witnessCall("mine", 4, 5), want: "stops", text: "stream export"},
+	{name: "a sole member's old copy that a witness calls", id: soleDisk, voters: []string{"m"}, calls: witnessCall("mine", 4, 5), want: "stops", text: "only voter"},
 	{name: "a sole member's replaced disk", id: soleDisk, voters: []string{"m"}, calls: witnessCall("newer", 4, 9), want: "stops", text: "old copy"},
 	{name: "a sole member's old copy that lists a witness", id: soleDisk, voters: []string{"m"}, joins: joinList(1, "a"), want: "stops", text: "old copy",
 		neighbours: []fakeNode{member("a").with(remembers(4))}},

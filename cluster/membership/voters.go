@@ -192,7 +192,7 @@ func (m *Members) stopBeingAlone() {
 func (m *Members) caughtUp(ctx context.Context, node protocol.NodeID) bool {
 	for range contactChecks {
 		s, err := m.peers.status(ctx, node)
-		if err != nil || !s.NoLeader && !s.Outdated {
+		if entered := !s.NoLeader && !s.Outdated; err != nil || entered {
 			return err == nil && s.Applied+promoteLagMax >= m.c.Raft.Applied()
 		}
 		wait.Sleep(ctx, contactPause)
