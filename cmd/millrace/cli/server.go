@@ -144,7 +144,11 @@ func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(
 	stop, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
 	if err := errors.Join(failure, n.Stop(stop)); err != nil {
-		return terminal.Fail(terminal.Failed, "the node stopped with an error: %w", err)
+		p := terminal.Fail(terminal.Failed, "the node stopped with an error: %w", err)
+		if errors.Is(err, cluster.ErrOldCopy) {
+			return oldCopyProblem(p, c.DataDir)
+		}
+		return p
 	}
 	return nil
 }
@@ -268,6 +272,18 @@ func holdsNode(dir string) bool {
 	return errFolder == nil && !errors.Is(errFile, os.ErrNotExist)
 }
 
+// oldCopyProblem adds the ways on for an old copy of a sole voter's directory. The export uses free
+// ports and no settings file, because the cluster's clients would otherwise publish to the copy.
+func oldCopyProblem(p *terminal.Problem, dir string) *terminal.Problem {
+	moved := terminal.ShellWord(filepath.Clean(dir) + ".old")
+	return forGood(p).Because("it would overrule the cluster that it has since grown into; its files are kept").Suggest(
+		"to rejoin: move the directory's content to "+moved+", and start the node with --join",
+		"to export what only the copy has: millrace cluster recover --data-dir "+moved,
+		"    then, without --config: millrace server --data-dir "+moved+" --stream-addr localhost:0 --http-addr localhost:0",
+		"    then millrace stream export, with the --addr that this prints",
+		"only if no other member is left: millrace cluster recover --data-dir "+terminal.ShellWord(dir)+", and start the node as usual")
+}
+
 // startProblem says what to do about a node that did not start.
 func startProblem(err error, c config.Config) error {
 	var opErr *net.OpError
@@ -279,7 +295,9 @@ func startProblem(err error, c config.Config) error {
 	case errors.As(err, &opErr) && errors.Is(opErr.Err, syscall.EADDRINUSE):
 		return p.Because("another process, perhaps another millrace, listens there").Suggest(freePort(c, opErr.Addr))
 	case errors.Is(err, context.Canceled):
-	case errors.Is(err, cluster.ErrRemoved), errors.Is(err, cluster.ErrOldCopy), node.CheckFiles(c) != nil:
+	case errors.Is(err, cluster.ErrOldCopy):
+		return oldCopyProblem(p, c.DataDir)
+	case errors.Is(err, cluster.ErrRemoved), node.CheckFiles(c) != nil:
 		return forGood(p)
 	case errors.Is(err, os.ErrPermission) && errors.As(err, new(*fs.PathError)) && inImage():
 		return forGood(p).Because(fmt.Sprintf("the container runs as user %d, which must own the folder that is mounted for %s", os.Geteuid(), c.DataDir)).
