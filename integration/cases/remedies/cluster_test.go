@@ -57,6 +57,18 @@ func TestRemedy_ofMissingNodes(t *testing.T) {
 	f.wantAll()
 }
 
+func TestRemedy_ofARemovalThatWaitsForADeadVoter(t *testing.T) {
+	t.Parallel()
+	c := harness.StartCluster(t, 4)
+	n1 := c.Nodes[0]
+	c.Nodes[2].Kill()
+	rig.AwaitProblem(t, n1, "node_down")
+	rig.WantCommand(t, n1, "cluster remove n4 --yes", 0, "n4 is leaving")
+	waiting := rig.AwaitProblem(t, n1, "removal_waiting")
+	waiting.Run("cluster remove n3 --yes --wait", "n3 is removed")
+	waiting.Ends()
+}
+
 func TestRemedy_ofAMajorityThatIsLostForGood(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
