@@ -1910,6 +1910,7 @@ components:
         dry_run: {type: boolean}
         first_offset: {type: integer, description: after the trim}
         goes: *going
+        one_unit: {type: boolean, description: 'nothing goes, because a single unit holds all messages'}
         pending: {type: boolean, description: 'the trim is recorded, but the leader has not carried it out yet'}
     Replica:
       type: object
