@@ -66,6 +66,7 @@ func (w *world) restartAll() {
 		case errors.Is(exit, cluster.ErrRemoved) && m.removal == staying && w.protected():
 			w.fail("M5: nobody has removed %s, but it has ended with: %v", m.name(), exit)
 		case errors.Is(exit, cluster.ErrRemoved):
+		case errors.Is(exit, cluster.ErrOldCopy) && m.removal == mustLeave: // it would join as a new node
 		case errors.Is(exit, cluster.ErrOldCopy):
 			w.emptyOldCopy(m)
 		case !m.runs() && time.Since(m.process.started) >= restartEvery:
