@@ -118,6 +118,27 @@ func TestFindings_ofEachRoute(t *testing.T) {
 	}
 }
 
+func TestFindings_retentionInTheManagementAPI(t *testing.T) {
+	n := startWithFindings(t)
+	policy := func(age string) string { return `{"pattern":"^s$","definition":{"max-age":"` + age + `"}}` }
+	file := `{"policies":[{"vhost":"/","name":"p","pattern":"^s$","definition":{"max-age":"1D"}}]}`
+	for _, row := range []struct {
+		call, body string
+		acts       bool
+	}{
+		{"PUT /api/policies/%2F/p", policy("9D"), true},
+		{"PUT /api/policies/%2F/p?accept=", policy("8D"), false},
+		{"PUT /api/policies/%2F/p?accept=retention", policy("8D"), true},
+		{"POST /api/definitions?accept=", file, false},
+		{"POST /api/definitions?accept=retention", file, true},
+	} {
+		before := len(n.changes())
+		if got, _ := n.findings(row.call, row.body); (got[0] == '2') != row.acts || (len(n.changes()) > before) != row.acts {
+			t.Errorf("%s: %s, with the changes %q", row.call, got, n.changes()[before:])
+		}
+	}
+}
+
 func TestFindings_expiryInAQuietPartition(t *testing.T) {
 	n := startWithFindings(t)
 	n.must("PUT /api/v1/streams/%2F/sales-0/tracking/app", `{"offset":0}`)

@@ -55,7 +55,7 @@ func (f files) importWithReport(r *admin.Request) (any, error) {
 // importAll serves RabbitMQ's tools. They show nothing of a successful answer, so an
 // incomplete import must be an error.
 func (f files) importAll(r *admin.Request) (any, error) {
-	report, err := f.run(r, definitions.Options{VHost: r.PathValue("vhost")})
+	report, err := f.run(r, definitions.Options{VHost: r.PathValue("vhost"), ShortenRetention: r.Accepts(admin.FindingRetention)})
 	if err != nil {
 		return nil, err
 	}

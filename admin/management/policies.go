@@ -33,7 +33,8 @@ func (p policies) list(r *admin.Request) (list []object, _ error) {
 func (p policies) request(r *admin.Request, body *definitions.Policy) admin.PolicyRequest {
 	body.VHost = r.PathValue("vhost")
 	body.Name = r.PathValue("policy")
-	return admin.PolicyRequest{Policy: body.Native(p.operator), ShortenRetention: true}
+	// RabbitMQ shortens retention without asking, so only a caller that sends accept gets the guard.
+	return admin.PolicyRequest{Policy: body.Native(p.operator), ShortenRetention: !r.URL.Query().Has("accept")}
 }
 
 func (p policies) put(r *admin.Request) (any, error) {
