@@ -23,8 +23,9 @@ func TestMarkNode_forStop(t *testing.T) {
 		{"drained while it is down", []Body{stop, drain, back}, true, false},
 		{"being removed", []Body{remove, stop, back}, true, true},
 	} {
-		w := newWorld(t, "n1", "n2")
+		w := newWorld(t, "n1")
 		w.upgrade()
+		w.ok(&PutNode{ID: "n2", Disk: "disk-n2", Version: ReleaseOf(Version)}) // one node must stay
 		for _, command := range c.commands {
 			w.ok(command)
 		}
