@@ -47,7 +47,7 @@ func (l *Local) Enter(ctx context.Context) error {
 	var reporter sync.WaitGroup
 	reporting, stop := context.WithCancel(ctx)
 	reporter.Go(func() { l.reportWaiting(reporting) })
-	err := l.markOutdated(ctx)
+	err := l.awaitMark(ctx)
 	if err == nil {
 		err = l.Register(ctx)
 	}
@@ -73,6 +73,22 @@ func (l *Local) Enter(ctx context.Context) error {
 		l.Log.Info("cluster founded", "cluster", id.Cluster, "node", l.Node)
 	}
 	return err
+}
+
+// awaitMark is markOutdated for a starting node. A removed node reaches no leader, so it asks between its attempts.
+func (l *Local) awaitMark(ctx context.Context) error {
+	for {
+		attempt, cancel := context.WithTimeout(ctx, metaraft.CallTimeout)
+		err := l.markOutdated(attempt)
+		timedOut := attempt.Err() != nil && ctx.Err() == nil
+		cancel()
+		if err == nil || !timedOut {
+			return err
+		}
+		if _, err := l.askToEnter(ctx, l.self()); isRejection(err) {
+			return err
+		}
+	}
 }
 
 // Register has the leader record this node with its current Endpoints. It uses one-shot RPCs, which

@@ -49,14 +49,14 @@ func (w *world) watchWitnesses() {
 	}
 }
 
-// witnesses tells whether a member can tell a restored node that its disk is an old copy.
+// witnesses tells whether a member can tell a restored node that its disk is an old copy. Members forget a removed node.
 func (w *world) witnesses(member, restored *machine) bool {
 	if !member.runs() || member.process.signaled.Err() != nil || member.removal != staying || !w.network.connected(member.number, restored.number) {
 		return false
 	}
 	id, _ := identity.Load(restored.snapshot)
 	own := identity.OpenGenerations(restored.snapshot).Own(id.Disk)
-	return member.dir != "" && identity.OpenGenerations(member.dir).Of(protocol.NodeID(restored.name())).Number > own.Number
+	return member.dir != "" && member.knows(restored) && identity.OpenGenerations(member.dir).Of(protocol.NodeID(restored.name())).Number > own.Number
 }
 
 // recoverAlone gives up all other nodes.
