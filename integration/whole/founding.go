@@ -107,6 +107,15 @@ func (m *machine) knows(other *machine) bool {
 	return err == nil && book.Address(protocol.NodeID(other.name())) != ""
 }
 
+// isSplit tells whether the disks hold members of two clusters, whether those run or not.
+func (w *world) isSplit() bool {
+	clusters := map[string]bool{}
+	for _, m := range w.where((*machine).isMember) {
+		clusters[m.identity().Cluster] = true
+	}
+	return len(clusters) > 1
+}
+
 // readyClusters groups the ready nodes by their clusters.
 func (w *world) readyClusters() map[string][]*machine {
 	clusters := map[string][]*machine{}

@@ -73,7 +73,7 @@ func (w *world) checkQuorum() {
 	w.recordCalls()
 	why := w.eventually(quorumTimeout, func() string {
 		majority := w.connectedMajority()
-		if len(majority) == 0 || !w.protected() || len(w.readyClusters()) > 1 {
+		if len(majority) == 0 || !w.protected() || w.isSplit() {
 			return ""
 		}
 		for _, m := range majority {

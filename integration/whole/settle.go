@@ -34,7 +34,7 @@ func (w *world) settle() {
 	var seen admin.Cluster
 	why := w.eventually(settleTimeout, func() string {
 		w.restartAll()
-		if len(w.readyClusters()) > 1 {
+		if w.isSplit() {
 			w.exempt("there are two clusters")
 		}
 		if !w.protected() && time.Since(began) > exemptSettleTimeout {
