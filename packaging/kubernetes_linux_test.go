@@ -144,7 +144,7 @@ func TestKubernetes_upgrade(t *testing.T) {
 			t.Errorf("%v has become %v", before[i], m)
 		}
 	}
-	n.wantRacks("", "", "")
+	n.wantRacks(before[0].Rack, before[1].Rack, before[2].Rack) // an upgrade moves no replica
 	n.survive("racks from a list", guide(t, "install.md", "racks={"))
 	n.wantRacks("eu-west-1b", "eu-west-1a", "eu-west-1c")
 	n.app.finish()
