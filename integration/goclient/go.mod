@@ -4,7 +4,6 @@ go 1.26.0
 
 require (
 	github.com/Azure/go-amqp v1.7.0
-	github.com/anishathalye/porcupine v1.3.1
 	github.com/michaelklishin/rabbit-hole/v3 v3.5.0
 	github.com/millrace/millrace v0.0.0
 	github.com/rabbitmq/amqp091-go v1.17.0
@@ -13,6 +12,7 @@ require (
 )
 
 require (
+	github.com/anishathalye/porcupine v1.3.1 // indirect
 	github.com/armon/go-metrics v0.4.1 // indirect
 	github.com/beorn7/perks v1.0.1 // indirect
 	github.com/boltdb/bolt v1.3.1 // indirect
