@@ -304,3 +304,28 @@ func TestJoin_newcomerThatWasRemoved(t *testing.T) {
 		}
 	})
 }
+
+// The removal of a node ends while the leader is still checking that node's request to enter.
+func TestRemove_overtakesAnAdmission(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3")
+		voting(t, sites, 3, 0)
+		leader := leaderOf(t, sites)
+		gone := others(sites, leader)[0]
+		put := &catalog.PutNode{ID: gone.name, Disk: gone.identity.Get().Disk, Version: catalog.Announce("")}
+		setLink(leader, gone, broken) // both checks for a twin now take a second
+		answer := make(chan response)
+		go func() {
+			answer <- oneShotRPC(t, leader.Cluster, gone.name, question{Ask: "join", Join: put, Me: introduction{Node: gone.name, Disk: put.Disk, Cluster: leader.ID()}})
+		}()
+		time.Sleep(1200 * time.Millisecond)
+		if err := leader.raft.Do(within(t), &catalog.RemoveNode{ID: gone.name}); err != nil {
+			t.Fatal(err)
+		}
+		r := <-answer
+		if _, member := leader.View().Node(gone.name); member || r.Failure == nil || !errors.Is(r.Failure.Err(), ErrRemoved) {
+			t.Errorf("member: %v; the answer is %+v", member, r.Failure)
+		}
+	})
+}

@@ -40,7 +40,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	case a.Cluster != "" && a.Cluster != id.Cluster:
 		return fmt.Errorf("%w: node %q is of cluster %s, this is %s", metaraft.ErrOtherCluster, put.ID, a.Cluster, id.Cluster)
 	case !ok && a.Cluster != "" && !founder:
-		return fmt.Errorf("%w: %q; to join anew, move its data directory away and start it with --join", metaraft.ErrRemoved, put.ID)
+		return removedError(put.ID)
 	case ok && old.Disk != put.Disk:
 		if err := m.dropOldDisk(ctx, put.ID, a.Boot); err != nil {
 			return err
@@ -50,11 +50,8 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	if err := m.peers.checkTwin(ctx, put.ID, a.Boot); err != nil {
 		return err
 	}
-	old, ok := m.c.Raft.View().Node(put.ID)
-	if !ok || old.Disk != put.Disk || old.Endpoints != put.Endpoints || old.Rack != put.Rack || old.Version != put.Version {
-		if err := m.c.Raft.Do(ctx, &put); err != nil {
-			return err
-		}
+	if err := m.record(ctx, &put, a.Cluster == "" || founder); err != nil {
+		return err
 	}
 	if err := m.raiseVersion(ctx); err != nil {
 		return err
@@ -64,6 +61,26 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	}
 	m.Wake()
 	return nil
+}
+
+func removedError(node protocol.NodeID) error {
+	return fmt.Errorf("%w: %q; to join anew, move its data directory away and start it with --join", metaraft.ErrRemoved, node)
+}
+
+// record proposes a node's entry, unless the catalog has it already. A PutNode also adds a node that
+// the catalog lacks, so no removal may come between the look at the catalog and the commit.
+func (m *Members) record(ctx context.Context, put *catalog.PutNode, mayBeNew bool) error {
+	if err := m.changing.Acquire(ctx, 1); err != nil {
+		return fmt.Errorf("%w: %w", metaraft.ErrUnavailable, err)
+	}
+	defer m.changing.Release(1)
+	switch old, ok := m.c.Raft.View().Node(put.ID); {
+	case !ok && !mayBeNew:
+		return removedError(put.ID)
+	case ok && old.Disk == put.Disk && old.Endpoints == put.Endpoints && old.Rack == put.Rack && old.Version == put.Version:
+		return nil
+	}
+	return m.c.Raft.Do(ctx, put)
 }
 
 // dropOldDisk removes a member from raft because it returns with another disk. Its votes and

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
@@ -17,6 +19,8 @@ type Members struct {
 	c     *Config
 	peers *peers
 	wake  metaraft.Signal
+	// changing orders the leader's admissions and removals.
+	changing *semaphore.Weighted
 	// awaited has the staying voters for which the last FinishRemovals has held a removal back.
 	awaited atomic.Pointer[[]protocol.NodeID]
 
@@ -28,7 +32,7 @@ type Members struct {
 }
 
 func newMembers(c *Config, p *peers) *Members {
-	m := &Members{c: c, peers: p, wake: metaraft.NewSignal()}
+	m := &Members{c: c, peers: p, wake: metaraft.NewSignal(), changing: semaphore.NewWeighted(1)}
 	m.admit = metaraft.RegisterAction(c.Raft, metaraft.MethodEnter, m.admitHere)
 	m.transfer = metaraft.RegisterAction(c.Raft, metaraft.MethodTransfer, m.transferHere)
 	m.remove = metaraft.RegisterAction(c.Raft, metaraft.MethodRemove, m.removeHere)

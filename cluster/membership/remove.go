@@ -160,5 +160,9 @@ func (m *Members) endMembership(ctx context.Context, node protocol.NodeID) error
 			return err
 		}
 	}
+	if err := m.changing.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer m.changing.Release(1)
 	return m.c.Raft.Do(ctx, &catalog.RemoveNode{ID: node})
 }
