@@ -56,21 +56,24 @@ func (n *Node) serveOperators(context.Context) error {
 	server := admin.New(n.AdminParts())
 	n.http.api = server
 	admin.ServeDeleted(server, n.AdminParts(), n.storage.keeper.Load())
-	n.tasks.run(console.New(server, n.AdminParts()).Run)
+	web := console.New(server, n.AdminParts())
 	backup.Extend(server, n.AdminParts())
 	mirrors := mirror.New(server, n.AdminParts())
+	saver := bucket.New(server, n.AdminParts(), n.objects, n.storage.history, n.limits.bucket)
+	withFeeds := n.AdminParts()
+	withFeeds.SourceStreams = mirrors.SourceStreams
+	managementAPI, measureRates := management.New(server, withFeeds)
+
+	// Each part above adds routes, and the tasks call them. So no task starts before the last route is added.
+	n.tasks.run(web.Run)
 	n.startup.mirrors.Store(mirrors)
 	n.tasks.run(mirrors.Run)
-	saver := bucket.New(server, n.AdminParts(), n.objects, n.storage.history, n.limits.bucket)
 	n.startup.bucket.Store(saver)
 	n.tasks.run(saver.Run)
 	if saver.Tiered() {
 		n.storage.tiered.Store(saver)
 		n.tasks.run(n.storage.evictWhileFull)
 	}
-	withFeeds := n.AdminParts()
-	withFeeds.SourceStreams = mirrors.SourceStreams
-	managementAPI, measureRates := management.New(server, withFeeds)
 	n.tasks.run(measureRates)
 	n.http.management.Open(managementAPI)
 	n.http.main.Open(server.Handler())
