@@ -35,6 +35,7 @@ type Client struct {
 	mu       sync.Mutex // guards what follows
 	closed   bool
 	routes   map[string]*routes
+	pinned   map[string]pinnedRoutes
 	outboxes map[string]*outbox
 	reported map[string]uint64 // each stream's id at the last LastPublishingID; a restore may precede the first message
 }
@@ -103,6 +104,7 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 	cfg.usesBook = false
 	options.Log = cmp.Or(options.Log, slog.Default())
 	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
+	c.pinned = map[string]pinnedRoutes{}
 	c.life, c.end = context.WithCancel(context.Background())
 	return c, nil
 }
@@ -156,6 +158,7 @@ func (c *Client) DeclareStream(ctx context.Context, name string, arguments map[s
 
 // DeclareSuperStream creates a super stream with the partitions name-0, name-1 and so on, unless it exists.
 // It fails if it exists without one of those partitions, or if a stream of that name would hide it.
+// An existing super stream keeps its arguments, and Options.Log is told if they differ.
 func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions int, arguments map[string]string) error {
 	// A broker's refusal of these arguments would look like an outage.
 	if _, problem := convertArguments(arguments); problem != "" {
@@ -179,6 +182,9 @@ func (c *Client) DeclareSuperStream(ctx context.Context, name string, partitions
 		if Code(err) == wire.CodeStreamDoesNotExist || lacksOne {
 			return fmt.Errorf("it exists with other partitions, or a stream has one of its names: %w",
 				&CodeError{Command: wire.KeyCreateSuperStream, Code: wire.CodePreconditionFailed})
+		}
+		if err == nil && len(streams) > 0 {
+			c.logOtherArguments(ctx, conn, name, streams[0], arguments)
 		}
 		return err
 	})

@@ -90,6 +90,15 @@ func (c *Client) declare(ctx context.Context, name string, written map[string]st
 	return fmt.Errorf("declare %q: %w", name, err)
 }
 
+// logOtherArguments warns if an existing partition has other arguments. Brokers compare them only when a single
+// stream is declared.
+func (c *Client) logOtherArguments(ctx context.Context, conn *Conn, super, partition string, arguments map[string]string) {
+	if exists(ctx, conn, partition) && Code(conn.Create(ctx, partition, arguments)) == wire.CodePreconditionFailed {
+		c.options.Log.Warn("the super stream exists with other arguments, and keeps them; millrace stream retention changes its limits",
+			"stream", super, "declared", arguments)
+	}
+}
+
 func exists(ctx context.Context, conn *Conn, stream string) bool {
 	answer, err := conn.Metadata(ctx, stream)
 	return err == nil && slices.ContainsFunc(answer.Streams.Slice(), func(s wire.StreamMetadata) bool { return s.Code == wire.CodeOK })

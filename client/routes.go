@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -61,11 +62,11 @@ func (c *Client) routesOf(ctx context.Context, name string) (*routes, error) {
 	}
 	wasIdle := age >= 2*discoverEvery
 	if age >= discoverEvery && !wasIdle { // a busy publisher must not wait
-		c.running.Go(func() { c.dropRemoved(c.life, r) })
+		c.running.Go(func() { c.refresh(c.life, r, discoverEvery) })
 	}
 	c.mu.Unlock()
 	if wasIdle {
-		return c.dropRemoved(ctx, r), nil
+		return c.refresh(ctx, r, discoverTimeout), nil
 	}
 	if r != nil {
 		return r, nil
@@ -83,17 +84,51 @@ func (c *Client) cacheRoutes(r *routes) {
 	c.routes[r.Name] = r
 }
 
-// dropRemoved replaces the routes if a partition has left the super stream, because new consumers don't read it. An
-// added partition loses nothing, and is no reason to reorder keys.
-func (c *Client) dropRemoved(ctx context.Context, old *routes) *routes {
-	ctx, cancel := context.WithTimeout(ctx, discoverTimeout)
+// refresh replaces the routes if the super stream's partitions have changed.
+func (c *Client) refresh(ctx context.Context, old *routes, timeout time.Duration) *routes {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := c.lookUp(ctx, old.Name)
-	if err != nil || !found.super || containsAll(found.Partitions, old.Partitions) {
+	if err != nil || !found.super || slices.Equal(found.Partitions, old.Partitions) {
 		return old
 	}
 	c.cacheRoutes(found)
 	return found
+}
+
+// pinnedRoutes are the routes of a super stream's messages that have a PublishingID.
+type pinnedRoutes struct {
+	*routes
+	compared *routes // the last result of routesOf that had all these partitions
+}
+
+// routesForIDs is routesOf for messages with a PublishingID. It ignores added partitions, because each partition
+// deduplicates by itself: a resend that hashes to another one would be stored twice, or dropped. It does follow a
+// removal, because new consumers don't read that partition.
+func (c *Client) routesForIDs(ctx context.Context, name string) (*routes, error) {
+	current, err := c.routesOf(ctx, name)
+	if err != nil || !current.super || !current.Hashes() {
+		return current, err
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	pinned, known := c.pinned[name]
+	if pinned.compared != current {
+		if !known || !containsAll(current.Partitions, pinned.Partitions) {
+			pinned.routes = current
+		}
+		pinned.compared = current
+		c.pinned[name] = pinned
+	}
+	return pinned.routes, nil
+}
+
+// forgetRoutes follows the failure of a stream's outbox. Pinned routes stay unless the stream is gone. It needs mu.
+func (c *Client) forgetRoutes(stream string, failure error) {
+	clear(c.routes)
+	if errors.Is(failure, ErrStreamReplaced) || Code(failure) == wire.CodeStreamDoesNotExist {
+		maps.DeleteFunc(c.pinned, func(_ string, p pinnedRoutes) bool { return slices.Contains(p.Partitions, stream) })
+	}
 }
 
 func containsAll(list, wanted []string) bool {

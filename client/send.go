@@ -15,6 +15,9 @@ import (
 //
 // Each call waits for the brokers' disks. For speed, pass many messages, call it from many
 // goroutines, or use Send.
+//
+// The Client uses a super stream's added partitions after about 10 s, which moves hashed keys. Messages with a
+// PublishingID keep to the partitions that the Client began with, so that a resend finds its original.
 func (c *Client) Publish(ctx context.Context, stream string, messages ...Message) error {
 	confirmation, err := c.send(ctx, stream, messages, false)
 	if err != nil {
@@ -91,7 +94,11 @@ func (c *Client) send(ctx context.Context, name string, messages []Message, flus
 	if err := ctx.Err(); err != nil {
 		return fail(err)
 	}
-	r, err := c.routesOf(ctx, name)
+	routesOf := c.routesOf
+	if ownIDs {
+		routesOf = c.routesForIDs
+	}
+	r, err := routesOf(ctx, name)
 	if err != nil {
 		return fail(err)
 	}
@@ -168,7 +175,7 @@ func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, e
 	if c.options.Reference == "" {
 		return 0, errNoReference
 	}
-	r, err := c.routesOf(ctx, stream)
+	r, err := c.routesForIDs(ctx, stream)
 	if err != nil {
 		return 0, publishError(stream, err)
 	}
@@ -253,7 +260,7 @@ func (c *Client) runOutbox(o *outbox) {
 	}
 	for o.stable != nil {
 		c.mu.Lock()
-		clear(c.routes)
+		c.forgetRoutes(o.stream, err)
 		c.mu.Unlock()
 		o.restart(err)
 		if !o.awaitUnsent(c.life) {
@@ -266,6 +273,6 @@ func (c *Client) runOutbox(o *outbox) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		delete(c.outboxes, o.stream)
-		clear(c.routes)
+		c.forgetRoutes(o.stream, err)
 	})
 }

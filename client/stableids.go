@@ -220,7 +220,7 @@ func (c *Client) checkStable(name string, call *handlerCall, messages []Message)
 
 // forgetStored drops the unsent ids that another client has stored meanwhile.
 func (c *Client) forgetStored(ctx context.Context, name string) error {
-	r, err := c.routesOf(ctx, name)
+	r, err := c.routesForIDs(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -16,9 +16,14 @@ type Router struct {
 	bound      sync.Map // the partitions of each binding key that was used
 }
 
+// Hashes reports whether a key's partition depends on the number of partitions.
+func (r *Router) Hashes() bool {
+	return cmp.Or(r.Strategy, routing.Default(r.Name, r.Partitions)) == routing.Hash
+}
+
 // Route returns the partitions of a key. It calls askBroker for a binding key that it does not know yet.
 func (r *Router) Route(key string, askBroker func() ([]string, error)) ([]string, error) {
-	if cmp.Or(r.Strategy, routing.Default(r.Name, r.Partitions)) == routing.Hash {
+	if r.Hashes() {
 		return routing.ByHash(key, r.Partitions), nil
 	}
 	if known, ok := r.bound.Load(key); ok {
