@@ -66,7 +66,8 @@ type Options struct {
 	// Patience is the outage timeout: how long an outage may last before a call fails with ErrNoBroker. By
 	// default Consume waits for ever, and all else for 30 s.
 	Patience time.Duration
-	// Log is told of a consumer's outages and slow handlers, and of messages that expired before it read them; default slog.Default.
+	// Log is told of a consumer's outages and slow handlers, of messages that expired before it read them, and of
+	// reused publishing ids; default slog.Default.
 	Log *slog.Logger
 }
 

@@ -73,6 +73,9 @@ const (
 // idleAfter is how long an outbox must have had no messages before it gives up its connection.
 const idleAfter = time.Minute
 
+// logReusedIDs is the only sign of such messages, because they never reach the broker and its alert.
+const logReusedIDs = "messages up to the last stored id are dropped as duplicates; if they are new, use higher ids or another publisher name"
+
 // errIdle ends an outbox that has no messages. A caller that still has it takes a new one.
 var errIdle = errors.New("the publisher was idle")
 
@@ -230,6 +233,7 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options, release f
 	defer context.AfterFunc(ctx, p.Close)() // ends a write that is blocked
 	stored := p.Last()
 	var batch []outgoing
+	var logReuse sync.Once
 	idleCheck := time.Tick(idleAfter)
 	for {
 		select {
@@ -258,6 +262,11 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options, release f
 		fresh := batch
 		if ownIDs {
 			p.ownIDs.Store(true)
+			if len(fresh) > 0 && fresh[0].id <= stored && o.stable == nil {
+				logReuse.Do(func() {
+					options.Log.Warn(logReusedIDs, "stream", o.stream, "publisher", options.Reference, "id", fresh[0].id, "last_stored_id", stored)
+				})
+			}
 			// The broker can't drop these itself, because a sub-batch has only its last message's id.
 			for ; len(fresh) > 0 && fresh[0].id <= stored; fresh = fresh[1:] {
 				o.settle(0, nil, fresh[0].id)
