@@ -20,7 +20,8 @@ type BatchHandler func(context.Context, []Message) error
 type BatchOptions struct {
 	// Start is where a consumer without a position begins: First(), which is the default, Next() or Since(t).
 	Start wire.OffsetSpec
-	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB.
+	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB. While the handler
+	// runs, each partition reads one batch ahead, up to 10,000 messages.
 	Size int
 	// Linger is how long a batch waits to fill up. By default it takes only what has arrived.
 	Linger time.Duration
@@ -97,7 +98,7 @@ func (o *BatchOptions) resumesAfter(err error) bool {
 	return lost && o.Retry && o.Resume != nil
 }
 
-// credit returns how many chunks of a stream may be on their way or queued.
+// credit returns how many chunks of a stream may be on their way or queued, besides those of readAhead.
 func (o *BatchOptions) credit() uint16 {
 	if o.Filter != "" {
 		return expressionCredit
@@ -198,9 +199,9 @@ func (b *batcher) run(ctx context.Context) (err error) {
 	return err
 }
 
-// add takes a chunk's messages. It returns the credit although some of them still wait, because a batch
-// may need more chunks than there are credits.
+// add takes a chunk's messages.
 func (b *batcher) add(ctx context.Context, c received) error {
+	b.reader.ahead.taken(c)
 	if len(b.batch) > 0 && !c.sameTurn(b.from) {
 		if err := b.flush(ctx); err != nil {
 			return err
@@ -219,7 +220,6 @@ func (b *batcher) add(ctx context.Context, c received) error {
 			}
 		}
 	}
-	c.returnCredit()
 	return b.flushOrLinger(ctx)
 }
 

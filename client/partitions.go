@@ -69,7 +69,8 @@ func (p *partitions) add(ctx context.Context, partition string, start wire.Offse
 	r := &reader{client: p.client, stream: partition, name: p.name, options: p.options, worker: p.shared, stop: p.stop, ranBefore: p.ranBefore}
 	r.options.Start = start
 	if r.worker == nil {
-		r.worker = newWorker(int(p.options.credit()) + 1) // one more for enqueueSkipped
+		r.ahead = &readAhead{messagesMax: min(p.options.Size, readAheadMessagesMax)}
+		r.worker = newWorker(r.ahead.messagesMax + int(p.options.credit()) + 1) // one more for enqueueSkipped
 	}
 	if err := r.subscribe(ctx, p.routes, p.self); err != nil {
 		return p.explain(partition, err)

@@ -27,6 +27,7 @@ type reader struct {
 	options      BatchOptions
 	ranBefore    bool // see partitions
 	worker       *worker
+	ahead        *readAhead              // nil for Consume
 	stop         context.CancelCauseFunc // ends Consume
 
 	consumer   *ReliableConsumer
@@ -76,14 +77,14 @@ func (c received) sameTurn(other received) bool {
 }
 
 // returnCredit asks for another chunk.
-func (c received) returnCredit() {
-	if !c.via.ended.Load() { // else its id may have been reused
-		c.via.Credit(1)
+func (s *Consumer) returnCredit() {
+	if !s.ended.Load() { // else its id may have been reused
+		s.Credit(1)
 	}
 }
 
 const (
-	// readerCredit is how many chunks of a stream may be on their way or queued.
+	// readerCredit is how many chunks of a stream may be on their way or queued, besides those of readAhead.
 	readerCredit = 10
 	logNoBroker  = "the consumer has no broker and keeps trying"
 	// forever is a timeout that never expires.
@@ -146,8 +147,12 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 		r.lastQueued.Store(&received{turn: turn, via: d.consumer})
 	}
 	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from}
+	c := received{reader: r, turn: turn, via: d.consumer, delivery: own}
+	if r.ahead != nil {
+		r.ahead.queued(c)
+	}
 	select {
-	case r.worker.queue <- received{reader: r, turn: turn, via: d.consumer, delivery: own}:
+	case r.worker.queue <- c:
 	case <-ctx.Done():
 	}
 }
@@ -329,7 +334,7 @@ func (r *reader) handleChunk(ctx context.Context, c received, handle Handler) er
 	r.mu.Lock()
 	r.store()
 	r.mu.Unlock()
-	c.returnCredit()
+	c.via.returnCredit()
 	return nil
 }
 
