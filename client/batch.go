@@ -50,7 +50,19 @@ type BatchOptions struct {
 	// Rebalanced, if set, is called when the consumer gets a partition, and when it loses it. Neither it nor Resume
 	// runs during that partition's handler. After a lost connection, another member may have the partition already.
 	Rebalanced func(partition string, assigned bool)
+
+	// beginTurn takes the place of Resume for Relay. It gets the stored position, and returns where the turn begins.
+	beginTurn func(ctx context.Context, via *Consumer, partition string, stored uint64) (uint64, error)
 }
+
+// partialError is how Relay's handler says that the first messages of a batch are done, and the next one has failed.
+type partialError struct {
+	done int
+	err  error
+}
+
+func (e *partialError) Error() string { return e.err.Error() }
+func (e *partialError) Unwrap() error { return e.err }
 
 const (
 	batchSizeDefault = 1000
@@ -95,7 +107,8 @@ func (o *BatchOptions) check(name string) error {
 // resumesAfter reports whether a handler's error calls for a new turn, because the results of earlier batches are lost.
 func (o *BatchOptions) resumesAfter(err error) bool {
 	lost := errors.Is(err, errCheckpointBehind) || errors.Is(err, ErrMessagesLost)
-	return lost && o.Retry && o.Resume != nil
+	resumes := o.Resume != nil || o.beginTurn != nil
+	return lost && o.Retry && resumes
 }
 
 // credit returns how many chunks of a stream may be on their way or queued, besides those of readAhead.
@@ -245,7 +258,6 @@ func (b *batcher) flush(ctx context.Context) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	first := batch[0].Offset
 	last := batch[len(batch)-1].Offset
 	return r.retry(ctx, func() error {
 		r.beginWork()
@@ -270,8 +282,16 @@ func (b *batcher) flush(ctx context.Context) error {
 			via.leave(err)
 			pause(ctx, pauseLongest) // delays the rejoin, because the error may persist
 		}
+		if partial, ok := errors.AsType[*partialError](err); ok {
+			if partial.done > 0 {
+				r.advance(via, batch[partial.done-1].Offset)
+				r.store()
+			}
+			batch = batch[partial.done:]
+			return r.errorAt(batch[0].Offset, partial.err)
+		}
 		if err != nil {
-			return fmt.Errorf("offsets %d to %d of %q: %w", first, last, r.stream, err)
+			return fmt.Errorf("offsets %d to %d of %q: %w", batch[0].Offset, last, r.stream, err)
 		}
 		if time.Since(began) < r.options.HandlerTimeout/4 { // twice as many would still leave a margin
 			b.size = min(max(b.size, 2*len(batch)), r.options.Size)
@@ -289,8 +309,9 @@ func (b *batcher) call(ctx context.Context, batch []Message) error {
 	call.checkpoint = b.reader.checkpoint.Load()
 	err := b.handle(call, batch)
 	sends := call.end()
-	if err == nil && b.reader.name != "" {
-		err = cmp.Or(awaitSends(ctx, sends), b.reader.client.failures.elsewhere.hiddenSince(call.toldUntil.Load()))
+	_, partial := errors.AsType[*partialError](err)
+	if advances := err == nil || partial; advances && b.reader.name != "" {
+		err = cmp.Or(awaitSends(ctx, sends), b.reader.client.failures.elsewhere.hiddenSince(call.toldUntil.Load()), err)
 	}
 	if err == nil {
 		return nil

@@ -7,6 +7,7 @@
 //   - To publish a [Message]: [Client.Publish], or [Client.Send] and then [Client.Flush].
 //   - To consume: [Client.Consume], or [Client.ConsumeBatch] with [BatchOptions] for batches, parallel
 //     partitions, retries and a graceful stop. [First], [Next] and [Since] say where to start.
+//   - To turn one stream into another, exactly once: [Client.Relay].
 //   - To set a bad message aside: [Client.DeadLetter].
 //
 // A service can ignore the types Conn, Publisher, Consumer, ReliablePublisher, ReliableConsumer and Raw, and

@@ -65,13 +65,17 @@ func (c *Conn) StoreStart(ctx context.Context, reference, stream string, start w
 // bounds returns the offsets that a stream has. It has no end if the broker does not tell.
 func (c *Conn) bounds(ctx context.Context, stream string) (offsetRange, error) {
 	stats, err := c.Stats(ctx, stream)
+	return boundsIn(stats), err
+}
+
+func boundsIn(stats map[string]int64) offsetRange {
 	first := stats[wire.StatFirstChunkID] // negative for an empty stream
 	last, told := stats[wire.StatCommittedOffset]
 	if !told {
-		return offsetRange{from: uint64(max(first, 0)), to: math.MaxUint64}, err
+		return offsetRange{from: uint64(max(first, 0)), to: math.MaxUint64}
 	}
 	next := uint64(last + 1)
-	return offsetRange{from: min(uint64(first), next), to: max(next, uint64(stats[wire.StatGapEnd]))}, err
+	return offsetRange{from: min(uint64(first), next), to: max(next, uint64(stats[wire.StatGapEnd]))}
 }
 
 // storeAndQuery stores a position, and returns the one that the broker has afterwards.

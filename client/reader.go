@@ -44,7 +44,7 @@ type reader struct {
 	closing    sync.Once
 	closeErr   error
 
-	mu       sync.Mutex // held while the handler runs; guards what follows
+	mu       longLock // held while the handler runs; guards what follows
 	position position.Position
 	// unconfirmed lists the messages after position that Consume has handled, but whose sends it has not awaited.
 	unconfirmed []handled
@@ -186,10 +186,14 @@ func (r *reader) update(ctx context.Context, via *Consumer, active bool) wire.Of
 		own.Handled(saved.Next)
 		r.checkpoint.Store(saved.Next)
 	}
+	if r.options.beginTurn != nil { // the results behind the reader's own position may be lost
+		r.restart(own.Start())
+		own.Started(own.Start())
+	}
 	if via.ended.Load() {
 		return own.Start()
 	}
-	from, err := r.startOfTurn(ctx, via.conn, own, saved)
+	from, err := r.startOfTurn(ctx, via, own, saved)
 	switch {
 	case err == nil:
 		return from
@@ -221,7 +225,8 @@ func (r *reader) announce(assigned bool) {
 }
 
 // startOfTurn returns where the reader goes on. own is how far it has come itself.
-func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Position, saved Checkpoint) (from wire.OffsetSpec, err error) {
+func (r *reader) startOfTurn(ctx context.Context, via *Consumer, own position.Position, saved Checkpoint) (from wire.OffsetSpec, err error) {
+	conn := via.conn
 	if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
 		return from, err
 	}
@@ -241,6 +246,9 @@ func (r *reader) startOfTurn(ctx context.Context, conn *Conn, own position.Posit
 	}
 	switch {
 	case err != nil:
+	case r.options.beginTurn != nil:
+		from.Type = wire.OffsetAt
+		from.Offset, err = r.options.beginTurn(ctx, via, r.stream, from.Offset)
 	case saved.Next > 0:
 		from = wire.FromOffset(saved.Next)
 	case r.options.Resume != nil:
@@ -293,7 +301,7 @@ func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.O
 func (r *reader) retry(ctx context.Context, call func() error) error {
 	for wait := pauseFirst; ; wait = min(2*wait, retryPauseMax) {
 		err := call()
-		if err == nil || !r.options.Retry || errors.Is(err, errDrainTimeout) {
+		if err == nil || !r.options.Retry || errors.Is(err, errDrainTimeout) || errors.Is(err, ErrRelayUnsafe) {
 			return err
 		}
 		r.client.options.Log.Warn("the consumer has failed and will try again", "stream", r.stream, "consumer", r.name, "error", err)

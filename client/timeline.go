@@ -22,12 +22,16 @@ var (
 
 func (c *Conn) timeline(ctx context.Context, stream string) (timeline, error) {
 	stats, err := c.Stats(ctx, stream)
+	return timelineIn(stats), err
+}
+
+func timelineIn(stats map[string]int64) timeline {
 	return timeline{
 		id:          cmp.Or(stats[wire.StatTimeline], stats[wire.StatIncarnation]),
 		incarnation: stats[wire.StatIncarnation],
 		forked:      stats[wire.StatForked] == 1,
 		mirror:      stats[wire.StatMirror] == 1,
-	}, err
+	}
 }
 
 // continues returns nil if a position from an earlier connection is still valid.

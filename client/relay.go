@@ -1,0 +1,177 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/client/router"
+	"github.com/millrace/millrace/wire"
+)
+
+// RelayFunc returns the result of one input, or nil if it has none. It may get an input more than once, and must then
+// choose the same RoutingKey, or again no result. It must be safe for concurrent use, because partitions run in parallel.
+type RelayFunc func(context.Context, Message) (*Message, error)
+
+// RelayOptions adjust Relay. The zero value is valid.
+type RelayOptions struct {
+	// Prefix, followed by an input partition's name, is the publisher name of that partition's results. The default is
+	// the group's name and "-". A new prefix starts at the group's stored offsets, with all present partitions of the
+	// output. It can't deduplicate the old prefix's results, so stop all workers cleanly before you change it.
+	Prefix string
+	// Size is the most inputs whose results share one wait for confirms; default 100.
+	Size int
+	// Oversized names a stream that gets a DeadLetter for each input whose result is too large. By default such an
+	// input counts as an error of the function.
+	Oversized string
+}
+
+// ErrRelayUnsafe ends a Relay that would otherwise lose or duplicate results. The error's text says how to go on.
+var ErrRelayUnsafe = errors.New("the relay can't store each result exactly once")
+
+const (
+	// relaySizeDefault lets a function take 200 ms, and still finish its batch within drainTimeoutDefault.
+	relaySizeDefault = 100
+	// relayTimeout ends a batch's wait in an outage, so that the outage is logged and the partition can be handed over.
+	relayTimeout = 3 * time.Second
+)
+
+// Relay reads input as a member of a consumer group, and stores each result of transform in output exactly once. Both
+// may be super streams. When ctx ends, it finishes the running batches and returns nil.
+//
+// Relay logs an error of transform or of publishing, and tries again while the other partitions carry on. If transform has
+// failed, the stored offset is right before its input. Relay fails if a stream is deleted, if the input is forbidden, or
+// with ErrRelayUnsafe. It redoes the results that a restore of the output has lost.
+//
+// It keeps its record in the stream GROUP-inputs, which it creates if necessary. It keeps to the partitions that
+// the output had at its first run. The user needs to read the input, and to read and write the other two.
+func (c *Client) Relay(ctx context.Context, input, group, output string, options RelayOptions, transform RelayFunc) error {
+	options.Prefix = cmp.Or(options.Prefix, group+"-")
+	r := &relay{client: c, input: input, group: group, output: output, options: options, transform: transform,
+		record: relayRecord{client: c, stream: group + "-inputs"}}
+	if err := r.prepare(ctx); ctx.Err() != nil {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("relay %q to %q: %w", input, output, err)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	watching.Go(func() { r.watchOutput(ctx) })
+	defer func() {
+		cancel()
+		watching.Wait()
+		for partition := range r.turns.Range {
+			r.endTurn(partition.(string))
+		}
+	}()
+	return c.ConsumeBatch(ctx, input, group, BatchOptions{
+		Size: cmp.Or(options.Size, relaySizeDefault), Retry: true, beginTurn: r.beginTurn,
+		Rebalanced: func(partition string, _ bool) { r.endTurn(partition) },
+	}, r.handle)
+}
+
+// relay is one call of Relay. A result's publishing id is its input's offset plus one, so the output drops repeats.
+// That is exact while an offset means the same input, a result goes to the same partition, and the output keeps
+// what it has confirmed. The record (relayrecord.go) shows when one of these has changed, and relayplan.go decides what follows.
+type relay struct {
+	client               *Client
+	input, group, output string
+	options              RelayOptions
+	transform            RelayFunc
+	record               relayRecord
+	turns                sync.Map // a *relayTurn for each input partition that this member has
+	pinning              longLock // keeps the first turns from competing to record the output's partitions
+}
+
+// prepare checks the arguments, and creates the record's stream. That comes last, so a typing error leaves nothing behind.
+func (r *relay) prepare(ctx context.Context) error {
+	if r.group == "" || r.options.Size < 0 {
+		return errors.New("it needs a group's name, and a Size that is not negative")
+	}
+	for _, name := range []string{r.input, r.output, cmp.Or(r.options.Oversized, r.output)} {
+		if err := r.awaitStream(ctx, name); err != nil {
+			return err
+		}
+	}
+	err := r.awaitStream(ctx, r.record.stream)
+	if Code(err) == wire.CodeStreamDoesNotExist {
+		return r.client.DeclareStream(ctx, r.record.stream, nil)
+	}
+	return err
+}
+
+// awaitStream looks a name up, with the timeout of a running consumer.
+func (r *relay) awaitStream(ctx context.Context, name string) error {
+	p := partitions{client: r.client, name: r.group}
+	if err := p.awaitRoutes(ctx, name); err != nil {
+		return fmt.Errorf("look up %q: %w", name, err)
+	}
+	return nil
+}
+
+// pinnedRoutes returns the output's recorded partitions. The first call of any member records the present ones.
+func (r *relay) pinnedRoutes(ctx context.Context) (*routes, error) {
+	found, err := r.client.lookUp(ctx, r.output)
+	if err != nil {
+		return nil, err
+	}
+	r.pinning.Lock()
+	recorded, err := r.record.setOnce(ctx, r.options.Prefix+r.input+fieldPartitions, stampOf(uint64(len(found.Partitions)), found.Partitions))
+	r.pinning.Unlock()
+	if err != nil {
+		return nil, err
+	}
+	pinned := found.Partitions[:min(int(recorded.count()), len(found.Partitions))]
+	if !recorded.matches(pinned) {
+		return nil, fmt.Errorf("%w: %q no longer begins with the %d partitions of its first run; bring them back, or choose a new RelayOptions.Prefix to go on at the stored offsets",
+			ErrRelayUnsafe, r.output, recorded.count())
+	}
+	return &routes{Router: router.Router{Name: r.output, Partitions: pinned, Strategy: found.Strategy}, super: found.super}, nil
+}
+
+// timelinesOf returns the timeline ids of streams, and whether any of them has forked.
+func (c *Client) timelinesOf(ctx context.Context, streams []string) (ids []int64, forked bool, err error) {
+	ids = make([]int64, len(streams))
+	err = c.ask(ctx, relayTimeout, func(conn *Conn) error {
+		for i, stream := range streams {
+			t, err := conn.timeline(ctx, stream)
+			if err != nil {
+				return fmt.Errorf("read %q: %w", stream, err)
+			}
+			ids[i] = t.id
+			forked = forked || t.forked
+		}
+		return nil
+	})
+	return ids, forked, err
+}
+
+var errOutputChanged = errors.New("the relay's output has changed")
+
+// watchOutput ends the turns whose output has changed, so that the next ones decide anew. A publisher would notice
+// neither a removed partition, nor a loss in a partition for which it has no further result.
+func (r *relay) watchOutput(ctx context.Context) {
+	for pause(ctx, discoverEvery) {
+		var turns []*relayTurn
+		for _, t := range r.turns.Range {
+			turns = append(turns, t.(*relayTurn))
+		}
+		if len(turns) == 0 {
+			continue
+		}
+		pinned := turns[0].routes.Partitions
+		found, err := r.client.lookUp(ctx, r.output)
+		removed := err == nil && !containsAll(found.Partitions, pinned)
+		timelines, _, err := r.client.timelinesOf(ctx, pinned)
+		deleted := Code(err) == wire.CodeStreamDoesNotExist
+		for _, t := range turns {
+			if replaced := err == nil && !slices.Equal(timelines, t.timelines); removed || deleted || replaced {
+				t.via.leave(errOutputChanged)
+			}
+		}
+	}
+}

@@ -1,0 +1,92 @@
+package client
+
+import "fmt"
+
+// relayState is what a relay finds when it gets an input partition.
+type relayState struct {
+	partition, group string
+	record           relayFields
+
+	input  timeline
+	kept   offsetRange // of the input
+	gapEnd uint64      // of the input
+	stored uint64      // the group's position
+
+	outputs         []int64 // the timelines of the recorded partitions
+	outputForked    bool
+	lowest, highest uint64 // of those partitions' last publishing ids
+}
+
+// relayPlan is how a turn begins.
+type relayPlan struct {
+	record relayFields // to be written before any result
+	from   uint64
+	redo   bool // the output may lack results below the stored offset
+}
+
+// planTurn resumes at the stored offset, unless the output may have lost results. It then plans a redo.
+//
+// Moving the stored offset back would not be enough, because a leader that dies may forget the move. So the
+// record shows the redo and its progress until it has passed every offset that can have been stored before.
+func planTurn(s relayState) (relayPlan, error) {
+	if s.reusesOffsets() {
+		return relayPlan{}, fmt.Errorf("%w: %q may reuse offsets that have results, as after it was created again or restored without an offset gap; choose a new RelayOptions.Prefix",
+			ErrRelayUnsafe, s.partition)
+	}
+	p := relayPlan{record: s.record, from: s.stored}
+	if s.input.id != 0 {
+		p.record.input = s.record.input.with(s.input.id)
+	}
+	if s.isNew() && s.stored > s.kept.from {
+		p.record.start = max(s.record.start, s.stored+1)
+	}
+	if !s.mayLackResults() {
+		p.record.output = s.record.output.with(s.outputs)
+		return p, nil
+	}
+	p.redo = true
+	p.record.output = s.record.output.with(redoOf(s.outputs))
+	start := max(s.record.start, 1) - 1
+	if begins := p.record.output != s.record.output; begins {
+		p.record.redo = 0
+		if s.lowest < start && start < s.stored { // a redo from lowest would duplicate the results of an earlier prefix
+			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d, where this prefix began; run millrace tracking set %s %s %d, or give a lower offset if those are lost too",
+				ErrRelayUnsafe, start, s.partition, s.group, start-1)
+		}
+	}
+	progress := p.record.redo
+	if skipped := progress.failed() && s.stored == progress.next()+1; !skipped {
+		p.from = min(s.stored, max(s.lowest, start, progress.next()))
+	}
+	return p, nil
+}
+
+// isNew reports whether the publisher name has never been used.
+func (s *relayState) isNew() bool {
+	return s.record.output == 0 && s.record.recipe == 0 && s.highest == 0
+}
+
+// reusesOffsets reports whether the results of new inputs could count as duplicates.
+func (s *relayState) reusesOffsets() bool {
+	switch {
+	case s.highest == 0, s.input.id == 0, s.record.input.matches(s.input.id):
+		return false
+	case s.record.input != 0:
+		return !s.input.forked || s.highest > s.gapEnd
+	case s.highest > s.kept.to && !s.input.mirror: // a mirror may still catch up
+		return true
+	case s.record.recipe != 0: // the recipe has not recorded the forks that it has passed
+		return s.record.recipe != uint64(s.input.id) && !s.input.forked
+	}
+	return s.stored <= s.kept.from // the record is lost, so only the group's progress ties the results to this stream
+}
+
+func (s *relayState) mayLackResults() bool {
+	switch {
+	case s.record.output != 0:
+		return !s.record.output.matches(s.outputs)
+	case s.isNew():
+		return false
+	}
+	return s.outputForked || s.highest == 0
+}

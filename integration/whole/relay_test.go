@@ -1,0 +1,172 @@
+package whole
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestRelay_isExactThroughFaults(t *testing.T) {
+	runRelayTest(t, "n1 n2 n3", func(s *relaySite) {
+		a := s.startWorker()
+		for _, node := range []string{"n1", "n2", "n3"} { // so each stream's leader dies
+			b := s.startWorker()
+			s.keepBusy(b)
+			a.kill()
+			a = b
+			s.keepBusy(a)
+			s.steps("kill "+node, "wait 5s", "start "+node, "settle")
+		}
+		b := s.startWorker()
+		s.keepBusy(b)
+		b.frozen.Store(true)
+		s.network.setCut([]int{b.machine})
+		s.publish(100)
+		s.expectExact()
+
+		s.keepBusy(a)
+		s.network.setCut(nil)
+		b.frozen.Store(false)
+		s.keepBusy(b)
+		s.stopWorker(a)
+		s.expectExact()
+		s.expectNoProblems()
+	})
+}
+
+func TestRelay_resumesAtTheStoredOffset(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(100)
+		s.command("stream trim app-inputs --all --yes")
+		s.steps("wait 10s", "kill n1", "start n1", "settle")
+		if calls := s.relayAll(10); calls != 10 {
+			s.fail("a clean restart has made %d calls for 10 inputs", calls)
+		}
+		s.bad.Store(150)
+		s.publish(100)
+		s.skipBad()
+		s.relayAll(10)
+		s.expectNoProblems()
+
+		s.log.say("the record has outlasted the trim, and a redo meets the bad input again")
+		s.command("super delete out --yes", "super create out --partitions 3")
+		s.skipBad()
+		s.relayAll(10)
+	})
+}
+
+func TestRelay_afterRestores(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(100)
+		s.command("backup b")
+		s.relayAll(300)
+		s.command("super delete out --yes", "restore b --only out")
+
+		s.log.say("the worker dies in its redo, and the old offsets return as after a failover")
+		w := s.startWorker()
+		s.until("the redo has begun", func() bool { return w.calls.Load() > 220 })
+		w.kill()
+		s.command("tracking set in app next --yes --force")
+		s.relayAll(50)
+		if calls := s.relayAll(10); calls != 10 {
+			s.fail("after the redo, a restart has made %d calls for 10 inputs", calls)
+		}
+
+		s.log.say("an idle worker notices a restore")
+		w = s.startWorker()
+		time.Sleep(time.Second)
+		s.command("super delete out --yes", "restore b --only out")
+		s.expectExact()
+		s.stopWorker(w)
+
+		s.command("super delete in --yes", "restore b --only in")
+		s.relayAll(50)
+		s.command("backup b", "super delete in --yes", "super delete out --yes", "stream delete app-inputs --yes", "restore b")
+		s.relayAll(50)
+		s.expectNoProblems()
+	})
+}
+
+func TestRelay_stopsIfTheInputReusesOffsets(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(20)
+		s.command("backup b")
+		s.relayAll(20)
+		for i, commands := range [][]string{
+			{"restore b --only in --no-gap"},
+			{"super create in --partitions 2"},
+			{"super create in --partitions 2", "stream delete app-inputs --yes"},
+		} {
+			s.command("super delete in --yes")
+			s.command(commands...)
+			s.publish(60 * (i + 1))
+			s.expectUnsafe(s.startWorker(), "RelayOptions.Prefix")
+			s.options.Prefix = fmt.Sprint("app", i, "-")
+			s.relayAll(10)
+		}
+	})
+}
+
+func TestRelay_keepsToItsPartitions(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(100)
+		s.command("stream create out-3", "exchange bind out out-3 --binding-key 3 --yes", "tracking set in app first --yes")
+		s.relayAll(50)
+
+		s.log.say("a new prefix takes all four")
+		s.options.Prefix = "four-"
+		s.relayAll(50)
+		w := s.startWorker()
+		time.Sleep(time.Second)
+		s.command("exchange unbind out out-3 --binding-key 3 --yes")
+		s.expectUnsafe(w, "bring them back")
+		s.command("exchange bind out out-3 --binding-key 3 --yes", "backup b")
+		s.relayAll(50)
+
+		s.log.say("a redo does not reach into the old prefix's results")
+		s.command("super delete out --yes", "restore b --only out")
+		for range 2 {
+			advice, _, _ := strings.Cut(s.expectUnsafe(s.startWorker(), "run millrace "), ",")
+			s.command(advice + " --yes")
+		}
+		s.relayAll(50)
+	})
+}
+
+// The recipe is killed in a batch, so its results are ahead of its stored offsets.
+func TestRelay_continuesTheRecipe(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.command("stream create app-inputs")
+		s.publish(600)
+		life, kill := context.WithCancel(context.Background())
+		time.AfterFunc(900*time.Millisecond, kill)
+		_ = runRecipe(life, s.open(life, 0, "")) // it can't store its last offsets
+		s.command("backup b")
+		if calls := s.relayAll(0); calls == 0 || calls >= 600 {
+			s.fail("the recipe has left %d of 600 inputs", calls)
+		}
+
+		s.log.say("with only the recipe's record, it notices a restored output and a new input")
+		backToRecipe := []string{"stream delete app-inputs --yes", "restore b --only app-inputs"}
+		s.command(append(backToRecipe, "super delete out --yes", "restore b --only out")...)
+		s.relayAll(10)
+		s.command(append(backToRecipe, "super delete in --yes", "super create in --partitions 2")...)
+		s.publish(1000)
+		s.expectUnsafe(s.startWorker(), "RelayOptions.Prefix")
+	})
+}
+
+func TestRelay_routesByBindingKey(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.command("super delete out --yes", "super create out --binding-keys hello1,other")
+		s.publish(100)
+		w := s.startWorker()
+		time.Sleep(time.Second)
+		s.command("stream create out-new", "exchange bind out out-new --binding-key hello2 --yes")
+		s.expectUnsafe(w, "RelayOptions.Prefix")
+		s.options.Prefix = "new-"
+		s.relayAll(10)
+	})
+}
