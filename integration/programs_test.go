@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"github.com/millrace/millrace/client"
@@ -53,7 +54,7 @@ func TestReadme_goPrograms(t *testing.T) {
 			t.Fatal(err)
 		}
 		line, _ := bufio.NewReader(out).ReadString('\n')
-		_ = run.Process.Signal(os.Interrupt) // Wait tells if it has ended early
+		_ = run.Process.Signal([]os.Signal{syscall.SIGTERM, os.Interrupt}[offset]) // Wait tells if it has ended early
 		if err, want := run.Wait(), fmt.Sprintln(offset, "hello map[region:eu]"); err != nil || line != want {
 			t.Fatalf("the consumer printed %q, want %q: %v", line, want, err)
 		}
@@ -68,7 +69,7 @@ func buildProgram(t *testing.T, main, addr string) (binary string) {
 		t.Fatalf("a program must connect to %s in at most %d lines; this one has %d:\n%s", readmeAddr, linesMax, lines, main)
 	}
 	source := "package main\n"
-	for _, path := range []string{"context", "fmt", "log", "os", "os/signal", "github.com/millrace/millrace/client"} {
+	for _, path := range []string{"context", "fmt", "log", "os", "os/signal", "syscall", "github.com/millrace/millrace/client"} {
 		if regexp.MustCompile(`\b` + filepath.Base(path) + `\.`).MatchString(main) {
 			source += fmt.Sprintf("import %q\n", path)
 		}

@@ -48,6 +48,5 @@ func declare(ctx context.Context, c *client.Client) error {
 		c.DeclareSuperStream(ctx, "orders", partitions, week),
 		c.DeclareStream(ctx, "invoices", week),
 		c.DeclareStream(ctx, "invoicing-dead", nil),
-		c.DeclareStream(ctx, "invoicing-inputs", nil),
 	)
 }

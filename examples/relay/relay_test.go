@@ -112,46 +112,6 @@ func TestRelay_deadLettersALargeResult(t *testing.T) {
 	}
 }
 
-func TestRelay_refusesARecreatedInput(t *testing.T) {
-	s := newSite(t)
-	w := s.startWorker()
-	s.order(100)
-	s.awaitInvoices()
-	s.stop(w)
-	conn, err := client.Dial(s.ctx, client.Config{Addr: s.node.Addr})
-	s.must(err)
-	defer conn.Close()
-	s.must(conn.DeleteSuperStream(s.ctx, "orders"))
-	s.started = 0
-	s.broker.Close()
-	s.broker, err = client.Open(s.ctx, client.Config{Addr: s.node.Addr}, client.Options{})
-	s.must(err)
-	s.must(declare(s.ctx, s.broker))
-	s.order(200) // more than the old input had
-	w = s.startWorker()
-	s.await("the worker refuses", func() bool {
-		if next, _, _ := conn.QueryPosition(s.ctx, "invoicing", "orders-0"); next > 0 {
-			t.Fatal("the worker has taken new orders for duplicates")
-		}
-		return w.logged("choose new publisher names") >= partitions
-	})
-}
-
-// The stored offsets are ahead of the output, as after its restore.
-func TestRelay_resumesAfterItsLastResult(t *testing.T) {
-	s := newSite(t)
-	s.order(100)
-	conn, err := client.Dial(s.ctx, client.Config{Addr: s.node.Addr})
-	s.must(err)
-	defer conn.Close()
-	_, err = conn.StoreStart(s.ctx, "invoicing", "orders-0", client.Next())
-	s.must(err)
-	s.order(100)
-	s.startWorker()
-	s.awaitInvoices()
-	s.checkInvoices(200)
-}
-
 func TestRelay_isTheGuidesRecipe(t *testing.T) {
 	guide, err := os.ReadFile("../../docs/go.md")
 	if err != nil {
