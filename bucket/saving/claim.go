@@ -104,7 +104,7 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	if wait := millis(b.IntervalMillis)*3/2 - time.Since(c.started); wait > 0 && renewed.IsZero() && b.Held.Random != 0 {
 		return wait + c.config.tick()/2, nil
 	}
-	if listed, err = c.claim(ctx, b); err != nil {
+	if listed, err = c.claim(ctx, b, listed); err != nil {
 		return interval / 4, err
 	}
 	for _, old := range listed {
@@ -145,8 +145,8 @@ func (c *claimer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog
 	return nil, errOvertaken
 }
 
-// claim writes and holds a new claim. It returns the claims that the bucket then has.
-func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalog.Claim, err error) {
+// claim writes and holds a new claim. It takes the claims that the bucket has before, and returns those after.
+func (c *claimer) claim(ctx context.Context, b *catalog.Bucket, before []catalog.Claim) (listed []catalog.Claim, err error) {
 	// A pending claim (recorded, but not yet held) of another process is never used, because a copy of
 	// the cluster may have it too.
 	if len(b.Pending) == 0 || b.Newest() != c.drawn {
@@ -158,7 +158,7 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket) (listed []catalo
 			return nil, err
 		}
 	}
-	statement, err := c.statement(ctx, b)
+	statement, err := c.statement(ctx, b, before)
 	if err != nil {
 		return nil, err
 	}

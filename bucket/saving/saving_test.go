@@ -369,6 +369,39 @@ func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
 	})
 }
 
+// A dead node has led both the metadata and an idle stream. If its successor forgot how far that stream is complete, a
+// restore would rewind all consumers to the stream's last message.
+func TestClaim_keepsWhatADeadLeaderHasStated(t *testing.T) {
+	for _, dies := range []string{"between two claims", "before it holds its claim"} {
+		t.Run(dies, func(t *testing.T) {
+			scene(t, 0, func(t *testing.T, c *site, _ *model) {
+				complete := func() chunk.Timestamp {
+					_, s, err := newestStatement(t.Context(), c.folder())
+					if err != nil {
+						t.Fatal(err)
+					}
+					return s.Streams[1].Complete
+				}
+				c.pass(time.Minute)
+				for before := complete(); complete() == before; {
+					time.Sleep(time.Millisecond)
+				}
+				if dies == "between two claims" {
+					time.Sleep(time.Second)
+				}
+				c.nodes[0].stop()
+				stated, held := complete(), c.view().Bucket().Held
+				c.noLags.Store(true)
+				c.locked(func() { c.leader = "n2" })
+				c.pass(time.Minute)
+				if got := complete(); got != stated || c.view().Bucket().Held == held {
+					t.Errorf("the claim says %d, want a new one with %d", got, stated)
+				}
+			})
+		})
+	}
+}
+
 func TestFindClaim_blamesOnlyAWrongStore(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, _ *model) {
 		n := c.nodes[1]

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -122,8 +123,8 @@ func (s *Service) Lags() (lags []Lag) {
 }
 
 // statement prepares the content of the next claim. If a stream's leader does not report, the time up to which that
-// stream is complete is copied from the current claim.
-func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement, error) {
+// stream is complete is copied from the newest of the listed claims.
+func (c *claimer) statement(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) (*Statement, error) {
 	if b.TakingOver {
 		_, inherited, err := newestStatement(ctx, c.config.folder(b))
 		if err == nil && len(b.Outages) > 0 {
@@ -134,8 +135,10 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
 	defer cancel()
 	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}
-	lags := c.config.Lags(asking)
-	held := c.heldStatement(asking, b)
+	reported := make(chan []Lag, 1)
+	go func() { reported <- c.config.Lags(asking) }() // a dead node uses up the whole timeout
+	held := c.lastStatement(asking, b, listed)
+	lags := <-reported
 	view, err := c.config.current(ctx) // it has the restore points of the lags, and shows whether their leaders still led
 	if err != nil {
 		return nil, err
@@ -165,16 +168,18 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket) (*Statement,
 	return s, nil
 }
 
-// heldStatement returns the held claim's statement, or an empty one if that can't be read. The next claim then
-// says less.
-func (c *claimer) heldStatement(ctx context.Context, b *catalog.Bucket) *Statement {
-	switch {
-	case b.Held.Random == 0:
-	case b.Held == c.statedIn:
-		return c.stated
-	default:
-		if s, err := ReadClaim(ctx, c.config.folder(b), b.Held); err == nil {
-			return s
+// lastStatement returns the statement of the cluster's newest readable claim. That claim is still pending if its writer
+// has died. Without one the result is empty, and the next claim says less.
+func (c *claimer) lastStatement(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) *Statement {
+	for _, claim := range slices.Backward(listed) {
+		switch {
+		case claim != b.Held && !slices.Contains(b.Pending, claim):
+		case claim == c.statedIn:
+			return c.stated
+		default:
+			if s, err := ReadClaim(ctx, c.config.folder(b), claim); err == nil {
+				return s
+			}
 		}
 	}
 	return new(Statement)

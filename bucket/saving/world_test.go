@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -40,6 +41,7 @@ type world struct {
 	swallows bool            // while there are faults, a gateway acknowledges some uploads and drops them
 	bucket   objectstest.Memory
 	group    sync.WaitGroup
+	noLags   atomic.Bool // no node answers that question
 
 	mu              sync.Mutex
 	random          *rand.Rand                        // only for the test's own goroutine
@@ -351,7 +353,11 @@ type node struct {
 func (n *node) now() chunk.Timestamp { return chunk.Timestamp(time.Now().UnixMilli()) + n.ahead }
 
 // lags lets even a node answer that is cut off from the metadata.
-func (n *node) lags(context.Context) (all []Lag) {
+func (n *node) lags(ctx context.Context) (all []Lag) {
+	if n.noLags.Load() {
+		<-ctx.Done()
+		return nil
+	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, other := range n.running {
