@@ -109,7 +109,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
-		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected, HeldBack: b.groups.heldBack,
+		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected, PostponeZero: b.groups.postponeZero,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)

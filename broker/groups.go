@@ -69,10 +69,10 @@ func (g *groups) all() (members []*member) {
 	return members
 }
 
-// heldBack implements route.Config.HeldBack.
-func (g *groups) heldBack(stream chunk.Incarnation, group string) bool {
+// postponeZero implements route.Config.PostponeZero.
+func (g *groups) postponeZero(stream chunk.Incarnation, group string) bool {
 	return slices.ContainsFunc(g.all(), func(m *member) bool {
-		return m.sub.use.stream.Incarnation == stream && m.group.Name == group && m.hasEnd()
+		return m.sub.use.stream.Incarnation == stream && m.group.Name == group && m.postponeZero()
 	})
 }
 

@@ -55,6 +55,8 @@ type member struct {
 	// endAtJoin is the stream's end at Subscribe, until the turn that began with the join is answered or lost. Otherwise
 	// it is route.AtEnd, because another member may have read on.
 	endAtJoin chunk.Offset
+	// zeroPostponed means that the group's first store waits for that answer; see offsetStore.withholdsZero.
+	zeroPostponed bool
 }
 
 type memberStage uint8
@@ -107,19 +109,20 @@ func (m *member) setEnd(end chunk.Offset) {
 	m.endAtJoin = end
 }
 
-func (m *member) hasEnd() bool {
+func (m *member) postponeZero() bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.endAtJoin != route.AtEnd
+	m.zeroPostponed = m.endAtJoin != route.AtEnd
+	return m.zeroPostponed
 }
 
-// takeEnd returns what "next" means in the member's answer.
-func (m *member) takeEnd() chunk.Offset {
+// takeEnd returns what "next" means in the member's answer, and whether a store of 0 has waited for that answer.
+func (m *member) takeEnd() (end chunk.Offset, zeroPostponed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	end := m.endAtJoin
+	end = m.endAtJoin
 	m.endAtJoin = route.AtEnd
-	return end
+	return end, m.zeroPostponed && end != route.AtEnd
 }
 
 func (m *member) isActive() bool {

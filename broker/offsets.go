@@ -41,7 +41,7 @@ func (o *offsetStore) store(payload []byte) error {
 	if len(q.Reference) > referenceMax {
 		return nil
 	}
-	if q.Offset == 0 && o.library.storesZero && o.hasHadNoMessage(strings.Clone(q.Stream), strings.Clone(q.Reference)) {
+	if q.Offset == 0 && o.library.storesZero && o.withholdsZero(strings.Clone(q.Stream), strings.Clone(q.Reference)) {
 		return nil
 	}
 	q.Reference = cmp.Or(q.Reference, emptyConsumerName)
@@ -56,16 +56,22 @@ func (o *offsetStore) store(payload []byte) error {
 	return nil
 }
 
-// hasHadNoMessage reports whether a consumer can't have processed offset 0: the stream is empty, or the broker still
-// holds back the first turn of its group. The member would take that 0 for its stored offset, and ignore its start.
-func (o *offsetStore) hasHadNoMessage(stream, consumerName string) bool {
+// withholdsZero reports whether a store of offset 0 must not be made now. On an empty stream it is dropped, because it
+// would skip the first message. A new group's is postponed while the broker delays its first ConsumerUpdate. Otherwise
+// the member would find that 0, and ignore its own start.
+func (o *offsetStore) withholdsZero(stream, consumerName string) bool {
 	if bounds, err := askAnyReplica(o.streams, stream, (*route.Target).Bounds); err == nil && bounds.Next == 0 {
 		return true
 	}
-	view := o.access.directory.View()
-	s, exists := view.Stream(o.access.vhost, stream)
-	_, grouped := view.Group(o.access.vhost, stream, consumerName)
-	return exists && grouped && o.streams.router.HeldBack(o.streams.waiter, s.Incarnation, consumerName)
+	if _, grouped := o.access.directory.View().Group(o.access.vhost, stream, consumerName); !grouped || !o.access.may(catalog.Read, stream) {
+		return false
+	}
+	leader, err := o.streams.leader(stream)
+	if err != nil {
+		return false
+	}
+	_, known, err := leader.QueryOffset(consumerName)
+	return err == nil && !known && o.streams.router.PostponeZero(o.streams.waiter, leader.Stream.Incarnation, consumerName)
 }
 
 // forget drops the cached permission.

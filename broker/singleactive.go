@@ -138,7 +138,11 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 	if subscribed := specOf(m.spec); subscribed.Kind == segstore.AtOffset && from.Type != wire.OffsetAt {
 		s.checkStartAhead(m.sub, subscribed.Offset) // the Java client still drops what precedes that offset
 	}
-	reader, at, err := s.openReader(m.sub, m.group.Name, from, m.takeEnd())
+	end, zeroPostponed := m.takeEnd()
+	reader, at, err := s.openReader(m.sub, m.group.Name, from, end)
+	if zeroPostponed {
+		s.storeZero(m)
+	}
 	if err != nil {
 		m.fail(err)
 	} else if !m.activate(reader, at) {

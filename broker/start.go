@@ -127,6 +127,13 @@ func (s *session) noteEndAtJoin(m *member) {
 	}
 }
 
+// storeZero makes up for a postponed store, unless the group has an offset by now. Like any store, it may get lost.
+func (s *session) storeZero(m *member) {
+	if leader, err := s.streams.leader(m.group.Stream); err == nil {
+		_ = leader.StoreIfAbsent(m.group.Name, 0)
+	}
+}
+
 // noteHiddenStart records the reference whose start the stream's latest QueryOffset has answered with
 // "no offset". It is empty after any other answer.
 func (us *streamUses) noteHiddenStart(stream chunk.Incarnation, consumerName string) {

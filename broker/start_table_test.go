@@ -216,20 +216,27 @@ func TestStart_theBrokersDelayLosesNothing(t *testing.T) {
 	}
 }
 
-// Java's manual tracking stores 0 after a pause, through another connection. The broker's delay must not cause that.
-func TestStart_theBrokersDelayStoresNoZero(t *testing.T) {
+// Java's manual tracking stores 0 once after a pause, through another connection. The broker's delay must not put that
+// store before the member's choice of a start. An existing group's 0 is a rewind, and applies at once.
+func TestStart_theBrokersDelayPostponesZero(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(4, 8)
-		member, tracker := m.nodes["n2"].openLibrary(t, "Java", "guest", "guest"), m.nodes["n1"].openLibrary(t, "Java", "guest", "guest")
-		storeZero := func(want wire.ResponseCode) {
-			t.Helper()
-			tracker.send(&wire.StoreOffset{Reference: "app", Stream: "s"})
-			tracker.wantCode(tracker.ask(&wire.QueryOffset{Reference: "app", Stream: "s"}), want)
+		tracker := m.nodes["n1"].openLibrary(t, "Java", "guest", "guest")
+		tracker.send(&wire.StoreOffset{Reference: "old", Stream: "s", Offset: 2})
+		for group, duringDelay := range map[string]wire.ResponseCode{"new": wire.CodeNoOffset, "old": wire.CodeOK} {
+			wantZero := func(code wire.ResponseCode) {
+				t.Helper()
+				if got := tracker.ask(&wire.QueryOffset{Reference: group, Stream: "s"}).(*wire.QueryOffsetResponse); got.Code != code || got.Offset != 0 {
+					t.Errorf("the group %s has %+v, want 0 with code %v", group, got, code)
+				}
+			}
+			member := m.nodes["n2"].openLibrary(t, "Java", "guest", "guest")
+			member.subscribe(0, "s", first, 1, "name", group, "single-active-consumer", "true")
+			tracker.send(&wire.StoreOffset{Reference: group, Stream: "s"})
+			wantZero(duringDelay)
+			member.answers(member.wantUpdate(0, true), first)
+			member.wantDeliver()
+			wantZero(wire.CodeOK)
 		}
-		member.subscribe(0, "s", first, 1, "name", "app", "single-active-consumer", "true")
-		storeZero(wire.CodeNoOffset)
-		member.answers(member.wantUpdate(0, true), first)
-		member.wantDeliver()
-		storeZero(wire.CodeOK)
 	})
 }

@@ -69,8 +69,8 @@ const (
 	methodSubscribed
 	// methodResumeFrom: the start to store u64, and then as methodResume.
 	methodResumeFrom
-	// methodHeldBack is methodSubscribed for Config.HeldBack.
-	methodHeldBack
+	// methodPostponeZero is methodSubscribed for Config.PostponeZero.
+	methodPostponeZero
 )
 
 // declaration is the body of methodDeclare.

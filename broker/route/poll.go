@@ -28,9 +28,10 @@ func (r *Router) Subscribed(w *wait.Waiter, stream chunk.Incarnation, consumerNa
 	return r.config.Subscribed(stream, consumerName) || r.holdsElsewhere(w, methodSubscribed, nameQuery{stream: stream, reference: consumerName})
 }
 
-// HeldBack reports whether Config.HeldBack holds on any node. Nodes before release 0.7 refuse the question.
-func (r *Router) HeldBack(w *wait.Waiter, stream chunk.Incarnation, group string) bool {
-	return r.config.HeldBack(stream, group) || r.holdsElsewhere(w, methodHeldBack, nameQuery{stream: stream, reference: group})
+// PostponeZero calls Config.PostponeZero on all nodes, and reports whether one has taken the store. Nodes before
+// release 0.7 refuse it.
+func (r *Router) PostponeZero(w *wait.Waiter, stream chunk.Incarnation, group string) bool {
+	return r.config.PostponeZero(stream, group) || r.holdsElsewhere(w, methodPostponeZero, nameQuery{stream: stream, reference: group})
 }
 
 func (r *Router) holdsElsewhere(w *wait.Waiter, method Method, q nameQuery) bool {
@@ -44,8 +45,8 @@ func (s *Server) subscribed(body []byte, reply replyFunc) {
 	answerWhether(s.router.config.Subscribed, body, reply)
 }
 
-func (s *Server) heldBack(body []byte, reply replyFunc) {
-	answerWhether(s.router.config.HeldBack, body, reply)
+func (s *Server) postponeZero(body []byte, reply replyFunc) {
+	answerWhether(s.router.config.PostponeZero, body, reply)
 }
 
 func answerWhether(holds func(chunk.Incarnation, string) bool, body []byte, reply replyFunc) {

@@ -25,7 +25,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodClaim:         (*Server).claim,
 	methodResume:        (*Server).resume,
 	methodResumeFrom:    (*Server).resumeFrom,
-	methodHeldBack:      (*Server).heldBack,
+	methodPostponeZero:  (*Server).postponeZero,
 	methodSubscribed:    (*Server).subscribed,
 }
 

@@ -40,8 +40,9 @@ type Config struct {
 	RelayFailed func(chunk.Incarnation)
 	// Subscribed reports whether a consumer of that name reads a stream through this node.
 	Subscribed func(stream chunk.Incarnation, consumerName string) bool
-	// HeldBack reports whether a member of the group was chosen as it joined, and has not begun to read.
-	HeldBack func(stream chunk.Incarnation, group string) bool
+	// PostponeZero hands a store of offset 0 to a member of the group that was chosen as it joined, and has not yet
+	// said where it starts. It reports whether this node has such a member.
+	PostponeZero func(stream chunk.Incarnation, group string) bool
 }
 
 // Router finds the replicas of streams for the clients of one node.
