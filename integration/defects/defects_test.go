@@ -87,8 +87,8 @@ func notice(root, overlay, test string) (string, error) {
 		return failure("violation: |panic: ", "replication/protocol", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-invariants")
 	case "simulator":
 		return failure(`seed \d+: `, "integration/sim", "-run", "^TestSeeds$", ".", "-args", "-once", "-failures", "1", "-seeds", *seeds)
-	case "whole":
-		return failure(`script \S+: `, "integration/whole", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
+	case "whole": // the scheduler is not seeded, so one run can miss a narrow window
+		return failure(`script \S+: `, "integration/whole", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
 	case "log": // the full walks take minutes, and most defects don't need them
 		if seen, err := failure(failed, "segstore", "."); err == nil {
 			return seen, nil
