@@ -36,6 +36,8 @@ type CreateStream struct {
 	Mirror bool `json:",omitempty"`
 	// Stored is set in a take-over; see catalog.NewStream.
 	Stored catalog.Stored `json:",omitzero"`
+	// Partition places the leader as CreateSuperStream does.
+	Partition bool `json:"-"`
 }
 
 func (r CreateStream) adopts() bool { return r.Stored.Since != 0 }
@@ -47,6 +49,9 @@ func (c *Cluster) CreateStream(ctx context.Context, request CreateStream) (err e
 		return err
 	}
 	request.Local = cmp.Or(request.Local, c.node)
+	if request.Partition && request.Arguments.LeaderLocator == "" {
+		request.Local = ""
+	}
 	if !request.adopts() {
 		request.Incarnation = newIncarnation()
 	}

@@ -17,7 +17,7 @@ func changesDefinitions(body catalog.Body) bool {
 		*catalog.PutUser, *catalog.ChangeUser, *catalog.LimitUser, *catalog.DeleteUser,
 		*catalog.SetPermission, *catalog.ClearPermission, *catalog.SetTopicPermission, *catalog.ClearTopicPermissions,
 		*catalog.DeclareExchange, *catalog.DeleteExchange, *catalog.Bind, *catalog.Unbind,
-		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.UnbindPartition,
+		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.BindPartitions, *catalog.UnbindPartition,
 		*catalog.DeleteStreams, *catalog.UndeleteStreams, *catalog.RenameStream,
 		*catalog.SetRetention, *catalog.ChangePolicies:
 		return true

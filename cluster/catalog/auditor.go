@@ -208,6 +208,10 @@ func (a *auditor) auditExchanges(body Body) bool {
 		a.binding(c.VHost, c.Source, c.Binding)
 	case *UnbindPartition:
 		a.binding(c.VHost, c.Name, Binding{Key: c.Key, To: c.Stream})
+	case *BindPartitions:
+		for _, p := range c.Partitions {
+			a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
+		}
 	case *BindPartition:
 		p := c.Partition
 		a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})

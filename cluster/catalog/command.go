@@ -193,6 +193,7 @@ func init() { // the registration table
 	enterSince[BeginTakeOver](Release05)
 	enterSince[FinishTakeOver](Release05)
 	enterSince[DrainNodes](Release07)
+	enterSince[BindPartitions](Release07)
 }
 
 // Encode writes the command as JSON.

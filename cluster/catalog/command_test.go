@@ -169,6 +169,7 @@ func story() []Body {
 		&LiftBucketHalt{BucketRef{"c1", 5}},
 		&PauseSweep{"c1", 100},
 		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
+		&BindPartitions{"/", "super", []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
 	}
 }
 

@@ -241,6 +241,27 @@ func (c *BindPartition) apply(e *edit) []Outcome {
 	return singleResult(nil)
 }
 
+// BindPartitions is BindPartition for several streams. It binds all or none, so hashed keys move only once.
+type BindPartitions struct {
+	VHost      string      `json:"vhost"`
+	Name       string      `json:"name"` // of the super stream
+	Partitions []Partition `json:"partitions"`
+}
+
+func (*BindPartitions) kind() string { return "superstream.bind-all" }
+
+func (c *BindPartitions) apply(e *edit) []Outcome {
+	before := *e
+	for _, p := range c.Partitions {
+		bind := BindPartition{VHost: c.VHost, Name: c.Name, Partition: p}
+		if outcomes := bind.apply(e); outcomes[0].Refusal != nil {
+			*e = before
+			return outcomes
+		}
+	}
+	return singleResult(nil)
+}
+
 // UnbindPartition takes a partition out of a super stream and keeps its stream. It
 // succeeds if there is no such partition.
 type UnbindPartition struct {

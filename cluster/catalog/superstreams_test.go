@@ -99,3 +99,14 @@ func TestSuperStream_bindsALongKeyOnceAllNodesAgree(t *testing.T) {
 	w.upgrade()
 	w.ok(bind)
 }
+
+func TestBindPartitions_bindsAllOrNone(t *testing.T) {
+	w := newWorld(t, "n1")
+	w.upgrade()
+	w.ok(&CreateSuperStream{VHost: "/", Name: "super", Partitions: partitions("p")})
+	added := []Partition{{Stream: "p", Key: "second"}, {Stream: "missing", Key: "third"}}
+	w.refused(&BindPartitions{VHost: "/", Name: "super", Partitions: added}, ErrStreamMissing)
+	if super, _ := w.state.SuperStream("/", "super"); len(super.Partitions) != 1 {
+		t.Errorf("it has %v", super.Partitions)
+	}
+}
