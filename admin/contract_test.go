@@ -69,6 +69,7 @@ func TestContract_fields(t *testing.T) {
 		"group": Group{}, "activate": ActivateGroup{}, "vhost": VHost{}, "new_vhost": NewVHost{}, "limits": Limits{},
 		"user": User{}, "new_user": NewUser{}, "secret": Secret{}, "tags": UserTags{}, "permission": Permission{}, "patterns": Patterns{},
 		"super_stream": SuperStream{}, "create_super_stream": CreateSuperStream{}, "routed": Routed{}, "total_lag": TotalLag{},
+		"grow": GrowSuperStream{}, "grown": Grown{}, "partition_results": PartitionResults{},
 		"peer_request": PeerRequest{}, "recount": Recount{}, "recounted": Recounted{}, "events": EventList{},
 		"policy": ListedPolicy{}, "policy_request": PolicyRequest{}, "policy_effect": PolicyEffect{},
 	} {

@@ -103,6 +103,7 @@ var statuses = []struct {
 	{ErrBadBody, http.StatusBadRequest, "bad_body", "see /api/v1/openapi.yaml"},
 	{catalog.ErrBadArgument, http.StatusBadRequest, "bad_argument", ""},
 	{errHidden, http.StatusConflict, "name_taken", "choose another name, or delete the other one first; millrace stream undelete takes a new name with --as"},
+	{errPartitionTaken, http.StatusConflict, "partition_exists", "delete that stream, or make it a partition with millrace exchange bind"},
 	{errPartitionExists, http.StatusConflict, "partition_exists", "choose another name; a super stream creates its own partitions"},
 	{catalog.ErrSuperStreamExists, http.StatusConflict, "super_stream_exists", "millrace super describe NAME shows its partitions"},
 	{catalog.ErrSuperStreamMissing, http.StatusNotFound, "super_stream_missing", "see millrace super list"},
@@ -135,7 +136,7 @@ var statuses = []struct {
 	{errNoReplica, http.StatusNotFound, "no_replica", ""},
 	{errElsewhere, http.StatusConflict, "elsewhere", "ask again; the stream's leader has just changed"},
 	{ErrNoSegment, http.StatusNotFound, "no_segment", "see millrace segment list STREAM"},
-	{errNoReference, http.StatusNotFound, "reference_missing", "see millrace tracking list STREAM"},
+	{errNoReference, http.StatusNotFound, referenceMissing, "see millrace tracking list STREAM"},
 	{errReferenceTaken, http.StatusConflict, "reference_exists", "repeat the request with overwrite"},
 	{replication.ErrReferenceInUse, http.StatusConflict, "reference_in_use", "close the publisher first"},
 	{errNothingRead, http.StatusConflict, StreamEmpty, "give an offset, or wait until the stream has messages"},
@@ -164,6 +165,8 @@ var statuses = []struct {
 	{replication.ErrClosed, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{os.ErrDeadlineExceeded, http.StatusGatewayTimeout, "timeout", "ask again; the node may be electing or its disk slow"},
 }
+
+const referenceMissing = "reference_missing"
 
 // FailureOf returns the HTTP status and the body for an error.
 func FailureOf(err error) (int, Failure) {

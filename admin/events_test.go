@@ -17,7 +17,7 @@ import (
 var recordedBy = map[string][]string{
 	"the catalog": {
 		"POST streams", "DELETE streams", "PUT streams/retention", "POST streams/trim", "PUT streams/leader", "DELETE streams/pin",
-		"PUT streams/replicas", "DELETE streams/replicas", "POST streams/groups/activate", "POST super-streams", "DELETE super-streams",
+		"PUT streams/replicas", "DELETE streams/replicas", "POST streams/groups/activate", "POST super-streams", "POST super-streams/grow", "DELETE super-streams",
 		"POST deleted-streams/undelete", "POST deleted-streams/purge", "POST definitions", "POST policies/set", "POST policies/delete",
 		"POST exchanges", "POST exchanges/delete", "POST bindings", "POST bindings/delete",
 		"POST vhosts", "DELETE vhosts", "PUT vhosts/protection", "DELETE vhosts/protection", "PUT vhosts/limits", "DELETE vhosts/limits",

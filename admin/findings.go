@@ -59,11 +59,18 @@ const (
 	FindingTakeOver  FindingKind = "take-over" // another cluster has taken the bucket's folder over
 )
 
+// The kinds that always block new partitions. A promotion has them too.
+const (
+	FindingPublisher FindingKind = "publisher" // deduplication would fail
+	FindingRights    FindingKind = "rights"    // a user's permissions would not suffice
+)
+
 // The kinds of notes.
 const (
 	FindingBeyondEnd FindingKind = "beyond-end"       // a consumer will skip new messages
 	FindingNewName   FindingKind = "new-name"         // a consumer name may be mistyped
 	FindingPartition FindingKind = "partition"        // a change of one partition affects its super stream
+	FindingSettings  FindingKind = "settings"         // partitions differ in retention or tiered storage
 	FindingRewind    FindingKind = "rewind"           // consumers may be ahead of a recovered stream
 	FindingUndelete  FindingKind = "undelete"         // deleted streams would be lost for good
 	FindingFile      FindingKind = "definitions-file" // a start may undo the change
@@ -136,7 +143,8 @@ func (r *Request) Accepts(kind FindingKind) bool { return slices.Contains(r.Acce
 
 // refuses reports whether a blocking finding of a kind stops the request.
 func (r *Request) refuses(kind FindingKind) bool {
-	return r.URL.Query().Has("accept") && !r.Accepts(kind)
+	guarded := r.alwaysGuarded || r.URL.Query().Has("accept")
+	return guarded && !r.Accepts(kind)
 }
 
 // Report adds findings to the answer. If it returns an error, the handler must return it and change nothing.

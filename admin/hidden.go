@@ -28,13 +28,32 @@ func routesElsewhere(view *catalog.State, vhost, name string) bool {
 	})
 }
 
+// namesSuperStream reports whether a name stands for a super stream's partitions. A stream of that name wins.
+func namesSuperStream(view *catalog.State, vhost, name string) bool {
+	_, exists := view.Stream(vhost, name)
+	return !exists && routesElsewhere(view, vhost, name)
+}
+
+// SuperStreamsByPartition returns, for each partition of a virtual host, the names that pass namesSuperStream.
+func SuperStreamsByPartition(view *catalog.State, vhost string) map[string][]string {
+	supers := map[string][]string{}
+	for super := range view.SuperStreamsOf(vhost) {
+		if namesSuperStream(view, vhost, super.Name) {
+			for _, p := range super.Partitions {
+				supers[p.Stream] = slices.Compact(append(supers[p.Stream], super.Name))
+			}
+		}
+	}
+	return supers
+}
+
 func isHidden(view *catalog.State, vhost, name string) bool {
 	_, exists := view.Stream(vhost, name)
 	return exists && routesElsewhere(view, vhost, name)
 }
 
 func checkNewStream(view *catalog.State, vhost, name string) error {
-	if _, exists := view.Stream(vhost, name); !exists && routesElsewhere(view, vhost, name) {
+	if namesSuperStream(view, vhost, name) {
 		return fmt.Errorf("%w: %q is a super stream", errHidden, name)
 	}
 	return nil

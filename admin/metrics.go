@@ -78,6 +78,7 @@ var trafficMetrics = []metric[broker.Stats]{
 		add(float64(s.Returned), "returned")
 	}, "outcome"),
 	scalar("delivered_messages_total", "Messages sent to consumers.", func(s *broker.Stats) uint64 { return s.Delivered }),
+	scalar("published_bytes_total", "Bytes of messages received from publishers, including duplicates.", func(s *broker.Stats) uint64 { return s.PublishedBytes }),
 	scalar("delivered_bytes_total", "Bytes of chunks sent to consumers.", func(s *broker.Stats) uint64 { return s.SentBytes }),
 	family("relayed_bytes_total", "Bytes of chunks fetched from other nodes' replicas for this node's consumers, by racks: within this node's rack, or across racks.", func(s *broker.Stats, add addSeries) {
 		add(float64(s.Relayed.AcrossRacks), "across")

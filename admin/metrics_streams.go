@@ -103,6 +103,11 @@ var streamMetrics = []streamMetric{
 			p.series(s).label("node", f.Node).value(f.Behind)
 		}
 	}},
+	{"stream_partition_info", "1 for each super stream that has the stream as a partition.", func(p *metricsText, s *streamStats) {
+		for _, super := range s.supers {
+			p.series(s).label("super_stream", super).value(1)
+		}
+	}},
 	{"stream_max_age_seconds", "The stream's max-age, if it has one.", func(p *metricsText, s *streamStats) {
 		if seconds, ok := s.stream.InForce().MaxAgeSeconds(); ok {
 			p.series(s).value(uint64(seconds))
@@ -156,6 +161,7 @@ type streamStats struct {
 	LogStats
 	stream    *catalog.Stream
 	labels    string // vhost and stream, escaped once
+	supers    []string
 	consumers []lag.Consumer
 }
 
@@ -191,12 +197,16 @@ func (a *streamScraper) serve(r *Request) (any, error) {
 
 func (a *streamScraper) gather(view *catalog.State) []streamStats {
 	list := make([]streamStats, 0, view.StreamCount())
+	supers := map[string]map[string][]string{}
+	for v := range view.VHosts() {
+		supers[v.Name] = SuperStreamsByPartition(view, v.Name)
+	}
 	for stream := range view.Streams() {
 		f, err := a.local.Stats(stream.Incarnation)
 		if err != nil {
 			continue
 		}
-		list = append(list, streamStats{LogStats: f, stream: stream, labels: streamLabels(stream)})
+		list = append(list, streamStats{LogStats: f, stream: stream, labels: streamLabels(stream), supers: supers[stream.VHost][stream.Name]})
 	}
 	lags := a.lags.Report(lagTimeout)
 	for i := range list {

@@ -66,7 +66,7 @@ func manyStreams(n int) []streamStats {
 	for i := range list {
 		stream := &catalog.Stream{VHost: "/", Name: fmt.Sprintf("stream-%05d", i), Arguments: catalog.Arguments{MaxAge: "7D"}}
 		stats := LogStats{NextOffset: 1 << 32, Messages: 1 << 30, Bytes: Bytes{User: 1 << 36, Disk: 1 << 36}, WindowMS: 5250, Followers: []Follower{{Node: "n2"}, {Node: "n3"}}}
-		list[i] = streamStats{stats, stream, streamLabels(stream), []lag.Consumer{
+		list[i] = streamStats{stats, stream, streamLabels(stream), nil, []lag.Consumer{
 			{Name: "billing", Messages: 123_456, AgeMS: 98_765, AgeKnown: true}, {Name: "shipping", Messages: 12, AgeMS: 345, AgeKnown: true},
 		}}
 	}

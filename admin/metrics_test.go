@@ -99,7 +99,7 @@ func TestMetrics_streams(t *testing.T) {
 	_, served := call(t, handler, "", "GET", "/metrics/streams", nil)
 	var list []streamStats
 	for stream := range h.view().StreamsOf("/") {
-		list = append(list, streamStats{stats, stream, streamLabels(stream), []lag.Consumer{
+		list = append(list, streamStats{stats, stream, streamLabels(stream), []string{"sales"}, []lag.Consumer{
 			{Name: "billing", Messages: 9, AgeMS: 1500, AgeKnown: true, ExpiredTotal: 4, Backlog: &retention.Backlog{Bytes: 900, Headroom: 4000}},
 			{Name: "age unknown", Messages: 1}, {Name: "\xff", AgeKnown: true},
 		}})

@@ -251,6 +251,20 @@ paths:
       responses:
         '204': {description: It is gone.}
         default: {$ref: '#/components/responses/Failure'}
+  /api/v1/super-streams/{vhost}/{super}/grow:
+    parameters: *super
+    post: &postSuperGrow
+      summary: Adds partitions with the settings of the last one. Known consumers begin at their first messages.
+      description: It has a dry run, and can be repeated. The findings publisher and rights refuse it unless accept names them.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content: {application/json: {schema: {$ref: '#/components/schemas/GrowSuperStream'}}}
+      responses:
+        '200':
+          description: What was added.
+          content: {application/json: {schema: {$ref: '#/components/schemas/Grown'}}}
+        default: {$ref: '#/components/responses/Failure'}
   /api/v1/super-streams/{vhost}/{super}/route:
     parameters: *super
     get: &getSuperRoute
@@ -834,6 +848,7 @@ paths:
       summary: What the stream's retention deletes. Retention settings in the query make it a dry run.
       x-tag: management
       parameters:
+        - &allPartitions {name: partitions, in: query, description: 'lets stream name a super stream; the answer is then a PartitionResults', schema: {type: string, enum: [all]}}
         - {name: max-length-bytes, in: query, description: 'a dry run; empty for no bound, or default', schema: {type: string}}
         - {name: max-age, in: query, description: 'a dry run; empty for no bound, or default', schema: {type: string}}
       responses:
@@ -842,6 +857,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamRetention
+      parameters: [*allPartitions]
       summary: Changes the stream's retention. The change applies at once and survives restarts.
       x-tag: policymaker
       requestBody:
@@ -855,6 +871,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/retention/run:
     parameters: *stream
     post: &postStreamRetentionRun
+      parameters: [*allPartitions]
       summary: Applies retention now instead of at next_check.
       x-tag: policymaker
       responses:
@@ -865,6 +882,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/trim:
     parameters: *stream
     post: &postStreamTrim
+      parameters: [*allPartitions]
       summary: Deletes the whole retention units before an offset or a time, on all replicas. The newest unit stays.
       x-tag: administrator
       requestBody:
@@ -917,7 +935,7 @@ paths:
     get: &getStreamTracking
       summary: The stream's stored offsets and publisher sequences, by consumer name or publisher name.
       x-tag: management
-      description: Answered by the stream's leader; 503 while there is none.
+      description: Answered by the stream's leader; 503 while there is none. For a super stream's name, the answer is a PartitionResults.
       parameters:
         - {name: kind, in: query, description: only these, schema: {type: string, enum: [offset, writer]}}
         - {name: subscribed, in: query, description: 'also list the named subscriptions that have stored nothing, and the consumers that have offsets only in other partitions; both may be a second old', schema: {type: boolean, default: false}}
@@ -946,6 +964,7 @@ paths:
       - {name: stream, in: path, required: true, schema: {type: string}}
       - {name: reference, in: path, required: true, schema: {type: string}}
     get: &getStreamReference
+      description: For a super stream's name, the answer is a PartitionResults.
       summary: What is stored under one consumer name or publisher name.
       x-tag: management
       parameters:
@@ -959,6 +978,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Reference'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamReference
+      description: For a super stream's name, the answer is a PartitionResults.
       summary: Stores an offset; waits until it is committed.
       x-tag: administrator
       requestBody:
@@ -970,6 +990,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/MovedOffset'}}}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteStreamReference
+      description: For a super stream's name, the answer is a PartitionResults.
       summary: Forgets a stored offset, or a publisher that is not connected.
       x-tag: administrator
       parameters:
@@ -1380,6 +1401,9 @@ paths:
       - {name: super, in: query, required: true, schema: {type: string}}
     get: *getSuper
     delete: *deleteSuper
+  /api/v1/super-stream/grow:
+    parameters: *byVhostSuper
+    post: *postSuperGrow
   /api/v1/super-stream/route:
     parameters: *byVhostSuper
     get: *getSuperRoute
@@ -2133,6 +2157,31 @@ components:
           type: object
           description: the protocol's own, such as max-length-bytes, max-age, stream-max-segment-size-bytes
           additionalProperties: {type: string}
+    GrowSuperStream:
+      type: object
+      description: Give either partitions or binding_keys.
+      additionalProperties: false
+      properties:
+        partitions: {type: integer, minimum: 1, maximum: 1000, description: how many there are afterwards}
+        binding_keys: {type: array, maxItems: 1000, items: {type: string}, description: 'each gets a partition, unless it has one'}
+    Grown:
+      type: object
+      properties:
+        dry_run: {type: boolean}
+        partitions: {type: integer, description: how many there are afterwards}
+        added: {type: array, items: {type: string}}
+        consumers: {type: integer, description: the consumer names that begin at the first messages of the new partitions}
+    PartitionResults:
+      type: object
+      description: The answer, with status 200, of a call about offsets, retention or trim that names a super stream.
+      properties:
+        super_stream: {type: string}
+        partitions: {type: array, description: without those that lack the requested reference, items: {$ref: '#/components/schemas/PartitionResult'}}
+    PartitionResult:
+      type: object
+      properties:
+        stream: {type: string}
+        result: {description: 'what the call answers for this stream, if anything'}
     CreateSuperStream:
       type: object
       description: Give either partitions or binding_keys. Each partition is named NAME-KEY.
@@ -2489,7 +2538,7 @@ components:
         code: {type: string}
         message: {type: string}
         try: {type: string}
-        cause: {type: string, description: 'handing_over beside not_led: the leader is moving, and the call has changed nothing'}
+        cause: {type: string, description: 'handing_over beside not_led: the leader is moving, and the call has changed nothing; partly_done: only some partitions have the change'}
         findings: {type: array, items: {$ref: '#/components/schemas/Finding'}, description: those that refuse the call; only with the code not_accepted}
     Finding:
       type: object

@@ -149,6 +149,7 @@ func TestOpenAPI_describesEveryField(t *testing.T) {
 	}
 	values = append(values, VHost{}, NewVHost{}, User{}, NewUser{}, Secret{}, UserTags{}, Permission{}, Patterns{}, TopicPermission{}, TopicPatterns{}) // access
 	values = append(values, SuperStream{}, Partition{}, CreateSuperStream{}, Routed{}, TotalLag{}, ListedPolicy{}, PolicyRequest{}, PolicyEffect{}, Event{}, EventList{})
+	values = append(values, GrowSuperStream{}, Grown{}, PartitionResults{}, PartitionResult{})
 	for _, v := range values {
 		of := reflect.TypeOf(v)
 		compare(of.Name(), of, schemas[of.Name()])

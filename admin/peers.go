@@ -194,6 +194,18 @@ type peerError struct {
 
 func (e *peerError) Error() string { return e.failure.Message }
 
+// refusal returns the failure in a node's response, or nil.
+func (p PeerResponse) refusal(node string) *peerError {
+	if p.Status < http.StatusMultipleChoices {
+		return nil
+	}
+	refusal := &peerError{status: p.Status}
+	if json.Unmarshal(p.Body, &refusal.failure) != nil || refusal.failure.Message == "" {
+		refusal.failure = Failure{Code: "internal", Message: fmt.Sprintf("node %s answers %s", node, http.StatusText(p.Status))}
+	}
+	return refusal
+}
+
 // Ask sends a request to a node, which may be this one, and decodes the answer. If the node
 // answers with a Failure, FailureOf recovers it from the error.
 func Ask[T any](ctx context.Context, p *Peers, node string, r *PeerRequest) (result T, err error) {
@@ -201,11 +213,7 @@ func Ask[T any](ctx context.Context, p *Peers, node string, r *PeerRequest) (res
 	if err != nil {
 		return result, err
 	}
-	if response.Status >= http.StatusMultipleChoices {
-		refusal := &peerError{status: response.Status}
-		if json.Unmarshal(response.Body, &refusal.failure) != nil || refusal.failure.Message == "" {
-			refusal.failure = Failure{Code: "internal", Message: fmt.Sprintf("node %s answers %s", node, http.StatusText(response.Status))}
-		}
+	if refusal := response.refusal(node); refusal != nil {
 		return result, refusal
 	}
 	if response.Status == http.StatusNoContent {

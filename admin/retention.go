@@ -89,10 +89,10 @@ type retentionAPI struct {
 
 func (a retentionAPI) routes() []Route {
 	return []Route{
-		{"GET", streamRoute + "/retention", Tenant, atLeader, withStream(a.show)},
-		{"PUT", streamRoute + "/retention", Policymaker, here, withStreamAndBody(a.set)},
-		{"POST", streamRoute + "/retention/run", Policymaker, atLeader, withStream(a.run)},
-		{"POST", streamRoute + "/trim", Administrator, here | previewsByBody, withStream(a.trimAtLeader)},
+		{"GET", streamRoute + "/retention", Tenant, atLeader | takesSuperIfAsked, withStream(a.show)},
+		{"PUT", streamRoute + "/retention", Policymaker, here | takesSuperIfAsked, withStreamAndBody(a.set)},
+		{"POST", streamRoute + "/retention/run", Policymaker, atLeader | takesSuperIfAsked, withStream(a.run)},
+		{"POST", streamRoute + "/trim", Administrator, here | previewsByBody | takesSuperIfAsked, withStream(a.trimAtLeader)},
 	}
 }
 

@@ -67,6 +67,7 @@ var needs = map[string]string{
 	"POST /api/v1/streams/{vhost}/{stream}/groups/activate":        "administrator",
 	"PUT /api/v1/streams/{vhost}/{stream}/replicas/{node}":         "administrator",
 	"DELETE /api/v1/streams/{vhost}/{stream}/replicas/{node}":      "administrator",
+	"POST /api/v1/super-streams/{vhost}/{super}/grow":              "administrator",
 	"POST /api/v1/super-streams":                                   "administrator",
 	"DELETE /api/v1/super-streams/{vhost}/{super}":                 "administrator",
 	"POST /api/v1/exchanges":                                       "administrator",

@@ -79,6 +79,7 @@ func New(p Parts) *Server {
 	s.Extend(append(s.apiRoutes(p), metrics.routes()...)...)
 	s.ExtendPeers(settingsRoute(p.Config), s.Subscribers.route(), superReadersRoute(p.Replicas), remainsRoute(p.Replicas), NewRoute("POST", previewPath, Administrator, s.Policies.servePreview))
 	s.ExtendPeers(usageRoute(p.Broker), s.Publishers.route())
+	s.ExtendPeers(partitionNameRoutes(p.Replicas)...)
 	return s
 }
 
@@ -90,6 +91,7 @@ func (s *Server) apiRoutes(p Parts) []Route {
 		replicasAPI{p.Cluster, s.Peers, s.Streams}.routes(),
 		recoveryAPI{p.Cluster, s.Peers}.routes(),
 		superStreamsAPI{p.Cluster, s.Peers, s.Streams}.routes(),
+		growthAPI{p.Cluster, s.Streams, partitionNames{s.view, s.Peers, p.Broker.Untracked}}.routes(),
 		retentionAPI{p.Cluster, p.Replicas, s.Peers}.routes(),
 		segmentsAPI{p.Replicas, s.Peers}.routes(),
 		trackingAPI{p.Replicas, s.Subscribers, s.Lags}.routes(offsetGuards{s.Peers, s.Streams}),
@@ -134,6 +136,10 @@ const (
 	previews       routeTraits = 4 << iota // see Route.Previews; only with the target here
 	previewsByBody                         // see Route.PreviewsByBody
 	checksDryRun                           // a changing route that users can call; the server sets it
+	takesSuper                             // {stream} may name a super stream; see partitioned.go
+	// takesSuperIfAsked also needs ?partitions=all. Released commands recognize a super stream by this route's 404,
+	// and would otherwise delete messages without asking.
+	takesSuperIfAsked
 )
 
 func (r *Route) target() routeTraits { return r.traits & (previews - 1) }
@@ -204,7 +210,7 @@ func (s *Server) handler(route Route, port string, explain func(error) (int, any
 	return func(w http.ResponseWriter, req *http.Request) {
 		r := &Request{}
 		serve := func() (err error) {
-			defer s.recoverPanic(w, req, &err)
+			defer recoverPanic(s.log, w, req, &err)
 			w.Header().Del(FindingHeader)
 			// A second attempt must remember a dry run, because the first one has consumed the body.
 			r = &Request{Request: req, DryRun: r.DryRun, port: port, writer: w, log: s.log, record: s.record, deleted: s.deleted, definitionsFile: s.definitionsFile}
@@ -229,13 +235,13 @@ func (s *Server) handler(route Route, port string, explain func(error) (int, any
 var errPanic = errors.New("the call has failed inside the node; its log has the details")
 
 // recoverPanic logs a handler's panic, and turns it into an error. Call it with defer.
-func (s *Server) recoverPanic(w http.ResponseWriter, req *http.Request, err *error) {
+func recoverPanic(log hclog.Logger, w http.ResponseWriter, req *http.Request, err *error) {
 	cause := recover()
 	if cause == nil {
 		return
 	}
 	if reason, _ := cause.(error); !errors.Is(reason, http.ErrAbortHandler) {
-		s.log.Error("an HTTP call has panicked", "method", req.Method, "path", req.URL.Path, "panic", cause, "stack", string(debug.Stack()))
+		log.Error("an HTTP call has panicked", "method", req.Method, "path", req.URL.Path, "panic", cause, "stack", string(debug.Stack()))
 	}
 	_, forPeer := w.(*recorder)
 	if begun := w.Header().Get("Content-Type") != ""; begun && !forPeer {
@@ -262,7 +268,11 @@ func (s *Server) serve(route *Route, r *Request) error {
 			return err
 		}
 	}
-	node, err := s.Peers.responsible(route.target(), r)
+	node := s.Peers.self
+	super, err := r.superStreamFor(route)
+	if super == nil && err == nil {
+		node, err = s.Peers.responsible(route.target(), r)
+	}
 	if err != nil {
 		return err
 	}
@@ -276,6 +286,9 @@ func (s *Server) serve(route *Route, r *Request) error {
 		return r.respond(s.Peers.forward(r, node, r.RequestURI, route.timeout()))
 	}
 	r.View = s.view() // the request may have waited
+	if super != nil {
+		return r.respond(s.Peers.servePartitions(route, r, super))
+	}
 	return r.respond(r.conclude(route.Handle(r)))
 }
 

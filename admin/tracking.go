@@ -138,10 +138,10 @@ type trackingAPI struct {
 
 func (a trackingAPI) routes(g offsetGuards) []Route {
 	return []Route{
-		{"GET", streamRoute + "/tracking", Tenant, atLeader, a.local.with(a.list)},
-		{"GET", streamRoute + "/tracking/{reference}", Tenant, atLeader, a.local.with(a.show)},
-		{"PUT", streamRoute + "/tracking/{reference}", Administrator, here | previewsByBody, guarded(g.set, a.local.with(a.set))},
-		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, here | previews, guarded(g.delete, a.local.with(a.delete))},
+		{"GET", streamRoute + "/tracking", Tenant, atLeader | takesSuper, a.local.with(a.list)},
+		{"GET", streamRoute + "/tracking/{reference}", Tenant, atLeader | takesSuper, a.local.with(a.show)},
+		{"PUT", streamRoute + "/tracking/{reference}", Administrator, here | previewsByBody | takesSuper, guarded(g.set, a.local.with(a.set))},
+		{"DELETE", streamRoute + "/tracking/{reference}", Administrator, here | previews | takesSuper, guarded(g.delete, a.local.with(a.delete))},
 		{"POST", streamRoute + "/tracking/copy", Administrator, here | previewsByBody, guarded(g.copy, a.local.with(a.copy))},
 		{"POST", streamRoute + "/tracking/expire", Administrator, here | previewsByBody, guarded(g.expire, a.local.with(a.expire))},
 	}
@@ -230,11 +230,12 @@ func (trackingAPI) set(r *Request, replica *replication.Replica) (any, error) {
 // isPartition reports whether the request's stream belongs to a super stream.
 func isPartition(r *Request) bool {
 	stream, err := r.Stream()
-	if err != nil {
-		return false
-	}
-	for super := range r.View.SuperStreamsOf(stream.VHost) {
-		if r.View.PartitionIndex(stream.VHost, super.Name, stream.Name) != catalog.Plain {
+	return err == nil && belongsToSuperStream(r.View, stream)
+}
+
+func belongsToSuperStream(view *catalog.State, stream *catalog.Stream) bool {
+	for super := range view.SuperStreamsOf(stream.VHost) {
+		if view.PartitionIndex(stream.VHost, super.Name, stream.Name) != catalog.Plain {
 			return true
 		}
 	}

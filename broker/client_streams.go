@@ -245,6 +245,7 @@ func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reas
 	})
 	c.flow.add(b)
 	c.broker.stats.published.Add(uint64(len(b.IDs)))
+	c.broker.stats.publishedBytes.Add(uint64(len(b.Data)))
 	return err
 }
 

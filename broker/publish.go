@@ -46,6 +46,7 @@ func (s *session) publish(payload []byte) error {
 		s.flow.add(b)
 		p.published.Add(uint64(frame.Accepted))
 		s.broker.stats.published.Add(uint64(frame.Records))
+		s.broker.stats.publishedBytes.Add(uint64(len(b.Data)))
 		if err := p.leader.Publish(b, payload); err != nil {
 			s.flow.release(b)
 			return err

@@ -43,6 +43,7 @@ func (b *Broker) PublishOne(ctx context.Context, id chunk.Incarnation, message [
 	batch.Sink = one
 	one.flow.add(batch)
 	b.stats.published.Add(1)
+	b.stats.publishedBytes.Add(uint64(len(batch.Data)))
 	if err := publisher.Publish(batch, nil); err != nil {
 		one.Failed(batch, err)
 	}

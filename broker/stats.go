@@ -15,6 +15,7 @@ type counters struct {
 	accepted, opened, refused        atomic.Uint64 // connections
 	failedLogins                     atomic.Uint64
 	published, confirmed, errored    atomic.Uint64 // records; errored: entries
+	publishedBytes                   atomic.Uint64
 	delivered, deliveredChunks       atomic.Uint64
 	filterSent, filterSkipped        atomic.Uint64 // chunks
 	sentBytes, receivedBytes         atomic.Uint64
@@ -63,6 +64,7 @@ type Stats struct {
 	Overtaken             uint64 // times that retention deleted what a subscription had not read
 
 	Published       uint64 // records
+	PublishedBytes  uint64
 	Confirmed       uint64 // entries
 	Errored         uint64 // entries
 	Delivered       uint64 // records
@@ -108,7 +110,7 @@ func (b *Broker) Stats() Stats {
 		Publishers: int(c.publishers.Load()), Consumers: int(c.consumers.Load()), Blocked: int(c.blocked.Load()),
 		Accepted: c.accepted.Load(), Opened: c.opened.Load(), Refused: c.refused.Load(), FailedLogins: c.failedLogins.Load(),
 		DisconnectedConsumers: c.disconnectedConsumers.Load(), Unanswered: c.unanswered.Load(), Overtaken: c.overtaken.Load(),
-		Published: c.published.Load(), Confirmed: c.confirmed.Load(), Errored: c.errored.Load(),
+		Published: c.published.Load(), PublishedBytes: c.publishedBytes.Load(), Confirmed: c.confirmed.Load(), Errored: c.errored.Load(),
 		Delivered: c.delivered.Load(), DeliveredChunks: c.deliveredChunks.Load(),
 		SentBytes: c.sentBytes.Load(), ReceivedBytes: c.receivedBytes.Load(),
 		FilterSent: c.filterSent.Load(), FilterSkipped: c.filterSkipped.Load(), ConfirmTimes: c.confirmTimes.read(),

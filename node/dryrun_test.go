@@ -49,7 +49,7 @@ func (n *apiNode) send(call, body string) (*http.Response, string) {
 	n.t.Helper()
 	method, path, _ := strings.Cut(call, " ")
 	addr := n.Addresses().HTTP
-	if !regexp.MustCompile("^/(api/v1|api/backup|console)/").MatchString(path) {
+	if !regexp.MustCompile("^/(api/v1/|api/backup/|console/|metrics)").MatchString(path) {
 		addr = n.Addresses().Management
 	}
 	req, err := http.NewRequestWithContext(n.t.Context(), method, "http://"+n.login+"@"+addr+path, strings.NewReader(body))
@@ -121,6 +121,7 @@ var samples = []sample{
 	{call: "DELETE /api/v1/streams/%2F/s/tracking/b"},
 	{call: "POST /api/v1/streams/%2F/s/tracking/expire", body: `{"older_than_ms":1}`},
 	{call: "POST /api/v1/streams/%2F/s/trim", body: `{"all":true}`},
+	{call: "POST /api/v1/super-streams/%2F/sales/grow", body: `{"partitions":2}`},
 	{call: "POST /api/v1/policies/set", body: `{"vhost":"/","name":"p","pattern":"^none$","definition":{"max-age":"1D"}}`},
 	{call: "POST /api/v1/policies/delete", body: `{"vhost":"/","name":"p"}`},
 	{call: "POST /api/v1/cluster/replicas", body: `{"stream":"s","wanted":5}`},
@@ -221,6 +222,7 @@ func prepareSamples(n, source *apiNode, from *strings.Replacer) {
 		n.must("POST /api/v1/streams", `{"name":"`+name+`"}`)
 	}
 	n.must("POST /console/streams/%2F/s/messages", `{"body":"x"}`)
+	n.must("POST /api/v1/super-streams", `{"name":"sales","partitions":1}`)
 	n.must("POST /api/v1/users", `{"name":"app"}`)
 	n.must("PUT /api/v1/permissions/%2F/app", `{"read":".*"}`)
 	n.must("DELETE /api/v1/streams/%2F/undeleted", "")

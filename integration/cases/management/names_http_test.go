@@ -114,6 +114,7 @@ var calls = map[string]struct {
 	"DELETE /api/v1/super-streams/{vhost}/{super}":                 {effect: effect{"super": {rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}}},
 	"GET /api/v1/super-streams/{vhost}/{super}":                    {},
 	"GET /api/v1/super-streams/{vhost}/{super}/route":              {},
+	"POST /api/v1/super-streams/{vhost}/{super}/grow":              {body: always(admin.GrowSuperStream{Partitions: 1})}, // each has one already
 	"DELETE /api/v1/topic-permissions/{vhost}/{user}":              {},
 	"PUT /api/v1/topic-permissions/{vhost}/{user}":                 {body: always(admin.TopicPatterns{Exchange: "amq.topic"})}, // the contents leave it out
 	"DELETE /api/v1/users/{user}":                                  {effect: effect{"user": {rig.EntryKey("user", "NAME"), rig.EntryKey("permission", "shop", "NAME")}}},
