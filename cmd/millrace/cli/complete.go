@@ -114,6 +114,8 @@ func nameLister(group, verb string) lister {
 	switch verb {
 	case "create", "add", "import":
 		return nil
+	case "grow":
+		return superNames
 	case "undelete", "purge":
 		return listed(admin.DeletedPath, "streams", map[string]string{"stream": "name", "super": "super_stream"}[group])
 	}

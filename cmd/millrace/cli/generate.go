@@ -101,7 +101,7 @@ func generateMan(t *terminal.Terminal) *cobra.Command {
 
 func generateGrafana(t *terminal.Terminal) *cobra.Command {
 	return &cobra.Command{
-		Use: "grafana FOLDER", Short: "two Grafana dashboards: an overview, and one stream", Args: command.Arguments(1, 1),
+		Use: "grafana FOLDER", Short: "Grafana dashboards: an overview, one stream, and one super stream", Args: command.Arguments(1, 1),
 		Example: command.Examples("millrace generate grafana dashboards", "then import the files in Grafana"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			paths, err := monitoring.WriteDashboards(args[0])

@@ -31,7 +31,7 @@ func streamCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace stream delete orders", "asks for the name first",
 			"millrace stream undelete orders", "bring it back within a day"),
 		backups.ExportCommand(t), backups.ImportCommand(t),
-		streamCreate(t), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamRecover(t), streamDelete(t),
+		streamCreate(t), streamGrow(t, "stream"), streamList(t), streamDescribe(t), streamRetention(t), streamTrim(t), streamDemote(t), streamRecover(t), streamDelete(t),
 		deletedList(t), deletedStreams.UndeleteCommand(t), deletedStreams.PurgeCommand(t))
 }
 
@@ -39,13 +39,19 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "create a stream", Args: command.Arguments(1, 1),
+		Long: "Creates a stream, or with --partitions or --binding-keys a super stream. The other flags\nthen apply to each partition.",
 		Example: command.Examples(
 			"millrace stream create orders", "keep messages forever",
-			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age"),
+			"millrace stream create orders --max-bytes 20GB --max-age 7d", "limit both size and age",
+			"millrace stream create orders --partitions 3", "orders-0, orders-1 and orders-2"),
 	}
 	q.addFlags(cmd, t)
 	parseArguments := command.AddStreamArguments(cmd.Flags())
+	partitions := addPartitionFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if cmd.Flags().Changed("partitions") || cmd.Flags().Changed("binding-keys") {
+			return q.createSuper(cmd, args[0], partitions, parseArguments)
+		}
 		arguments, err := parseArguments()
 		if err != nil {
 			return err

@@ -29,7 +29,7 @@ func superCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace super route orders customer-17", "the partition for a routing key",
 			"millrace publish orders --routing-key customer-17", "publish to that partition",
 			"millrace consume orders", "read all partitions"),
-		superCreate(t), superList(t), superDescribe(t), superRoute(t), superDelete(t),
+		superCreate(t), streamGrow(t, "super"), superList(t), superDescribe(t), superRoute(t), superDelete(t),
 		deletedSupers.UndeleteCommand(t), deletedSupers.PurgeCommand(t))
 }
 
@@ -51,35 +51,58 @@ func superCreate(t *terminal.Terminal) *cobra.Command {
 	var o vhostCall
 	o.addFlags(cmd, t)
 	arguments := command.AddStreamArguments(cmd.Flags())
-	count := cmd.Flags().Int("partitions", 0, "number of partitions, for publishers that hash their routing keys")
-	keys := cmd.Flags().String("binding-keys", "", "one routing key for each partition, with commas between them")
-	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if cmd.Flags().Changed("partitions") == cmd.Flags().Changed("binding-keys") {
-			return terminal.Usage("give either --partitions or --binding-keys").Suggest("--partitions 3", "--binding-keys eu,us")
-		}
-		for _, text := range []string{args[0], o.vhost, *keys} {
-			if !utf8.ValidString(text) { // JSON would turn it into another text
-				return terminal.Usage("%q is not UTF-8", text)
-			}
-		}
-		body := admin.CreateSuperStream{Partitions: *count, BindingKeys: usertext.List(*keys)}
-		body.VHost = o.vhost
-		body.Name = args[0]
-		if body.Arguments, err = arguments(); err != nil {
-			return err
-		}
-		var s admin.SuperStream
-		if err := o.Call(cmd.Context(), "POST", superListPath, body, &s); err != nil {
-			return err
-		}
-		o.noteHiddenSuper(cmd.Context(), s.Name)
-		fewer := ""
-		for _, p := range s.Partitions {
-			fewer = cmp.Or(fewer, command.FewerReplicas(cmd.Flags(), len(p.Stream.Replicas)))
-		}
-		return o.done(s, "created %s and its %s%s\n", s.Name, output.Plural(len(s.Partitions), "partition"), fewer)
+	partitions := addPartitionFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		return o.createSuper(cmd, args[0], partitions, arguments)
 	}
 	return cmd
+}
+
+// partitionFlags describe the partitions of a new super stream.
+type partitionFlags struct {
+	count int
+	keys  string
+}
+
+func addPartitionFlags(cmd *cobra.Command) *partitionFlags {
+	var p partitionFlags
+	cmd.Flags().IntVar(&p.count, "partitions", 0, "number of partitions, for publishers that hash their routing keys")
+	cmd.Flags().StringVar(&p.keys, "binding-keys", "", "one routing key for each partition, with commas between them")
+	return &p
+}
+
+func checkPartitionFlags(cmd *cobra.Command) error {
+	if cmd.Flags().Changed("partitions") == cmd.Flags().Changed("binding-keys") {
+		return terminal.Usage("give either --partitions or --binding-keys").Suggest("--partitions 3", "--binding-keys eu,us")
+	}
+	return nil
+}
+
+func (q *vhostCall) createSuper(cmd *cobra.Command, name string, partitions *partitionFlags, arguments func() (map[string]string, error)) (err error) {
+	if err := checkPartitionFlags(cmd); err != nil {
+		return err
+	}
+	for _, text := range []string{name, q.vhost, partitions.keys} {
+		if !utf8.ValidString(text) { // JSON would turn it into another text
+			return terminal.Usage("%q is not UTF-8", text)
+		}
+	}
+	body := admin.CreateSuperStream{Partitions: partitions.count, BindingKeys: usertext.List(partitions.keys)}
+	body.VHost = q.vhost
+	body.Name = name
+	if body.Arguments, err = arguments(); err != nil {
+		return err
+	}
+	var s admin.SuperStream
+	if err := q.Call(cmd.Context(), "POST", superListPath, body, &s); err != nil {
+		return err
+	}
+	q.noteHiddenSuper(cmd.Context(), s.Name)
+	fewer := ""
+	for _, p := range s.Partitions {
+		fewer = cmp.Or(fewer, command.FewerReplicas(cmd.Flags(), len(p.Stream.Replicas)))
+	}
+	return q.done(s, "created %s and its %s%s\n", s.Name, output.Plural(len(s.Partitions), "partition"), fewer)
 }
 
 func superRoute(t *terminal.Terminal) *cobra.Command {

@@ -42,9 +42,11 @@ func (q *vhostCall) orSuper(ctx context.Context, name string, result error, inst
 }
 
 // noteHiddenSuper says so if a stream and a super stream share a name. Only nodes before 0.6 let a command do that.
+// Those show every direct exchange as a super stream, so only a partition named NAME-… counts.
 func (q *vhostCall) noteHiddenSuper(ctx context.Context, name string) {
 	var super admin.SuperStream
-	if q.Call(ctx, "GET", q.superPath(name), nil, &super) != nil || len(super.Partitions) == 0 {
+	isOwn := func(p admin.Partition) bool { return strings.HasPrefix(p.Stream.Name, name+"-") }
+	if q.Call(ctx, "GET", q.superPath(name), nil, &super) != nil || !slices.ContainsFunc(super.Partitions, isOwn) {
 		return
 	}
 	if q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil) == nil {

@@ -76,6 +76,8 @@ var namedCommands = []namedCommand{
 	{"exchange bindings --vhost shop -- NAME", nil},
 	{"super describe --vhost shop -- NAME", nil},
 	{"super route --vhost shop -- NAME NAME", nil},
+	{"super grow --vhost shop --partitions 2 --dry-run -- NAME", nil},
+	{"stream grow --vhost shop --partitions 2 --dry-run -- NAME", nil},
 	{"super delete --vhost shop --yes -- NAME", []string{rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}},
 	{"super undelete --vhost shop -- NAME", []string{rig.EntryKey("super", "shop", "NAME"), rig.EntryKey("stream", "shop", "NAME-0")}},
 	{"super purge --vhost shop --yes -- NAME", nil},

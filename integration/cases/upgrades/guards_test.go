@@ -73,6 +73,8 @@ func TestGuards_acrossReleases(t *testing.T) {
 				{"tracking delete orders idle", 2, ""},
 				{"tracking set orders idle 9 --yes", 0, "beyond the end"},
 				{"tracking set orders typo 1", 0, "had no stored offset"},
+				{"stream retention sales --set max-age=9d --yes", 0, "sales-1"},
+				{"stream trim sales --all --dry-run", 0, "sales-1: would delete"},
 				{"user tags tool", 7, "tag resume"},
 				{"user delete tool", 2, ""},
 				{"user tags tool --force", 0, "none"},
@@ -110,6 +112,9 @@ func TestGuards_dryRunsInAMixedCluster(t *testing.T) {
 		status int
 	}{
 		{"POST " + orders + "/trim", map[string]any{"all": true}, http.StatusOK},
+		{"PUT streams/%2F/sales/tracking/idle", map[string]any{"at": "first"}, http.StatusOK},
+		{"DELETE streams/%2F/sales/tracking/idle", map[string]any{}, http.StatusOK},
+		{"POST super-streams/%2F/sales/grow", map[string]any{"partitions": 3}, http.StatusConflict},
 		{"PUT " + orders + "/tracking/idle", map[string]any{"offset": 0}, http.StatusOK},
 		{"DELETE " + orders + "/tracking/idle", map[string]any{}, http.StatusOK},
 		{"POST " + orders + "/tracking/copy", map[string]any{"from": "idle", "to": "new"}, http.StatusOK},

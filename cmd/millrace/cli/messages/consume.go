@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -65,6 +64,7 @@ sends only the matches.
 
 STREAM may be a super stream. The command then reads all partitions, each in its own
 order. Positions and stored offsets apply to each partition, and --count to all together.
+With -f it reads an added partition from its first message.
 
 -o json shows the AMQP 1.0 properties too. It puts a body that is not UTF-8 into
 body_base64.
@@ -183,35 +183,10 @@ func (o *consumeOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 		fmt.Fprintln(t.Err, "note: each partition has its own offsets, and --offset applies to each; name one partition to read only that")
 	}
 	out.nameStreams = true
-	var readers []*reader
-	for _, partition := range slices.Compact(slices.Sorted(slices.Values(partitions))) { // a stream may have several keys
-		readers = append(readers, newReader(o, t, out, partition, spec))
-	}
-	if err := runAll(ctx, cfg, readers); err != nil {
+	readers := partitionReaders{out: out, cfg: cfg, super: stream, spec: spec}
+	if err := readers.run(ctx, partitions); err != nil {
 		return err
 	}
-	out.noteNoMatch(readers...)
+	out.noteNoMatch(readers.all...)
 	return nil
-}
-
-// runAll runs readers side by side. The first failure stops the others.
-func runAll(ctx context.Context, cfg client.Config, readers []*reader) (first error) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var all sync.WaitGroup
-	var failed sync.Once
-	for _, r := range readers {
-		all.Go(func() {
-			if err := r.run(ctx, cfg); err != nil {
-				failed.Do(func() { first = r.o.access.Problem(err, r.name) })
-				cancel()
-			}
-		})
-		<-r.started // a node limits the logins that an address has in progress
-		if ctx.Err() != nil {
-			break
-		}
-	}
-	all.Wait()
-	return first
 }

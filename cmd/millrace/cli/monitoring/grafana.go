@@ -11,7 +11,7 @@ func WriteDashboards(folder string) (paths []string, _ error) {
 	if err := os.MkdirAll(folder, 0o755); err != nil {
 		return nil, err
 	}
-	for _, d := range []dashboard{overview(), oneStream()} {
+	for _, d := range []dashboard{overview(), oneStream(), oneSuperStream()} {
 		text, err := json.MarshalIndent(d.model(), "", "  ")
 		if err != nil {
 			return nil, err
