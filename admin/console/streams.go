@@ -12,6 +12,7 @@ type streamRow struct {
 	VHost        string   `json:"vhost"`
 	Name         string   `json:"name"`
 	SuperStreams []string `json:"super_streams,omitempty"` // that have it as a partition
+	PartitionOf  []string `json:"partition_of,omitempty"`  // those of them whose name the API takes for all partitions
 	Leader       string   `json:"leader,omitempty"`        // absent if there is none, or if it is down
 	Replicas     int      `json:"replicas"`
 	MaxBytes     int64    `json:"max_bytes,omitempty"`
@@ -63,12 +64,13 @@ func (s *survey) list(r *admin.Request) (any, error) {
 				supersOf[p.Stream] = slices.Compact(append(supersOf[p.Stream], super.Name))
 			}
 		}
+		partitionOf := admin.SuperStreamsByPartition(r.View, vhost.Name)
 		for stream := range r.View.StreamsOf(vhost.Name) {
 			limits := stream.Retention()
 			row := streamRow{
 				VHost: stream.VHost, Name: stream.Name, SuperStreams: supersOf[stream.Name], leaderStats: byID[stream.Incarnation],
 				Replicas: max(len(stream.Replicas), min(stream.WantedCopies(), nodes)), // missing ones too
-				MaxBytes: limits.MaxLengthBytes, MaxAge: limits.MaxAge,
+				MaxBytes: limits.MaxLengthBytes, MaxAge: limits.MaxAge, PartitionOf: partitionOf[stream.Name],
 			}
 			if up[stream.Leader.Node] {
 				row.Leader = string(stream.Leader.Node)

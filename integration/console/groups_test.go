@@ -32,4 +32,5 @@ func TestGroups(t *testing.T) {
 		n.Publish(t, fmt.Sprint("sales-", i), numbered(10)...)
 	}
 	b.do("wholeSuperStream")
+	b.do("growth")
 }

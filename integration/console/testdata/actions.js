@@ -60,11 +60,13 @@ export async function streamActions() {
 }
 
 export async function superStreamActions() {
-  await open("super-streams");
-  await act(button("Create super stream"), "super create lanes --binding-keys a,b", { fill: { Name: "lanes", "Binding keys": "a, b" } });
-  await row("super streams", "lanes").locator("a").press("Enter");
+  await open("super-streams"); // a bookmark
+  await act(button("Create stream"), "stream create lanes --binding-keys a,b", { fill: { Name: "lanes", "Binding keys": "a, b" } });
+  await row("streams", "lanes").locator("a").press("Enter");
   await see("lanes-b");
-  await act(button("Delete super stream"), "super delete lanes", { warns: "2 partitions", confirm: "lanes" });
+  await act(button("Add partitions"), "stream grow lanes --binding-keys c", { fill: { "Binding keys": "c" }, warns: "adds lanes-c", confirm: "lanes" });
+  await row("partitions", "lanes-c").waitFor();
+  await act(button("Delete super stream"), "super delete lanes", { warns: "3 partitions", confirm: "lanes" });
   assert.equal((await api("streams/%2F/lanes-b")).code, "stream_missing");
 }
 

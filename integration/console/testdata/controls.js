@@ -6,13 +6,15 @@ import { api, button, enter, open, page, row, see, signIn } from "./browser.js";
 
 export async function tables() {
   await open("streams");
-  await page.keyboard.type("/invoices");
-  await see("3 of 20 streams");
-  await button("Messages").press("Enter");
+  await page.keyboard.type("/invoices-eu");
+  await see("1 of 18 streams");
+  await button("3 partitions").press("Enter");
+  await button("Messages").last().press("Enter");
   await page.getByLabel("Theme").selectOption("dark");
   await page.reload();
+  await button("3 partitions").press("Enter");
   await page.locator("[data-theme=dark] th[aria-sort=descending]").waitFor();
-  assert.deepEqual(await row("streams").locator("a").allInnerTexts(), ["invoices-eu", "invoices-us", "invoices-asia"]);
+  assert.deepEqual(await row("partitions").locator("a").allInnerTexts(), ["invoices-eu", "invoices-us", "invoices-asia"]);
   assert.match((await saved(button("CSV")))[1], /^"invoices-eu","n\d",3,300,/m);
   await open("stream?stream=..");
   await see("leads, in sync");

@@ -37,7 +37,32 @@ export async function wholeSuperStream() {
   const sizeIn = (table) => row(table, "sales-0").locator("[data-label=Size]").textContent();
   const size = await sizeIn("partitions");
   await open("streams");
-  assert.equal(await sizeIn("streams"), size);
+  await row("streams", /sales.*6 partitions.*1 of 1\s*660.*1.0 GB, 7D/).waitFor();
+  assert.equal(await row("streams").count(), 1);
+  await button("6 partitions").press("Enter");
+  assert.equal(await sizeIn("partitions"), size);
+  await audit("streams-opened");
   await open("stream?stream=sales-0");
   await see(`Size${size}`);
+}
+
+export async function growth() {
+  await api("exchanges", "POST", { name: "jobs", type: "direct" });
+  await api("bindings", "POST", { exchange: "jobs", destination: "sales-0" });
+  await api("users", "POST", { name: "narrow" });
+  await api("permissions/%2F/narrow", "PUT", { read: "-[0-5]$" });
+  await open("streams");
+  await row("exchanges", "jobs").waitFor();
+  assert.equal(await row("streams", "jobs").count(), 0);
+  await act(button("Create stream"), "stream create '<img src=x>' --partitions 2", { fill: { Name: "<img src=x>", Partitions: "2" } });
+  await row("streams", /<img src=x>\s*2 partitions/).waitFor();
+  await open("super-stream?name=sales");
+  await button("Add partitions").press("Enter");
+  await see('the permissions of "narrow"');
+  await audit("grow");
+  await page.keyboard.press("Escape");
+  await act(button("Add partitions"), "stream grow sales --partitions 8 --accept rights", {
+    fill: { Partitions: "8" }, tick: "Accept rights", warns: /sales-7.*2 consumer names/, confirm: "sales",
+  });
+  await row("consumers", /billing.*6 of 8/).waitFor();
 }

@@ -9,14 +9,13 @@ const looks = [["light", 1280], ["dark", 390], ...(shots ? [["dark", 1280], ["li
 // pages lists each address with texts that prove its data has arrived.
 const pages = async () => [
   ["overview", /billing\s*orders.{4,8}1,500/, "free of"],
-  ["streams", "sensor-16", "2,000"],
+  ["streams", "sensor-16", "2,000", "3 partitions", "amq.topic"],
   ["stream?stream=orders", "leads, in sync", "billing", "shop", "in about"],
   ["messages?stream=orders", "last order", "de ad be ef"],
   ["segments?stream=sensor-5", "sealed"],
   [`chunks?stream=orders&file=${(await api("streams/%2F/orders/segments"))[0].file}`, "Entries"],
-  ["super-streams", "invoices", "1.43×", "amq.topic"],
   ["exchange?name=amq.topic", "order.#"],
-  ["super-stream?name=invoices", "invoices-asia"],
+  ["super-stream?name=invoices", "invoices-asia", "1.43×"],
   ["super-messages?name=invoices", "invoices-asia", "25 messages"],
   ["policies", "invoices-", "max-age 30D"],
   ["mirrors", "There are no feeds"],

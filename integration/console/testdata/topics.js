@@ -57,12 +57,7 @@ export async function superOffsets() {
   await audit("super-offsets");
   await page.keyboard.press("Escape");
 
-  const second = /stream\/reference.*sales-1/;
-  await page.route(second, (route) => (route.request().postDataJSON().dry_run ? route.continue() : route.abort()));
   const move = { fill: { "New position": "next" }, confirm: "billing" };
-  await act(button("Set offsets", billing), "tracking set sales billing next", { ...move, ends: /2 of 3 partitions confirmed the change.*sales-1: The node does not/ });
-  await page.unrouteAll({ behavior: "wait" });
-  assert.deepEqual(await stored(), [9, 4, 9]);
   await act(button("Set offsets", billing), "tracking set sales billing next", move);
   assert.deepEqual(await stored(), [9, 9, 9]);
   await row("consumers", /billing.*caught up/).waitFor();

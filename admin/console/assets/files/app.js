@@ -12,6 +12,7 @@ import { Connections } from "./views/connections.js";
 import { Consumer } from "./views/consumer.js";
 import { Consumers } from "./views/groups.js";
 import { Events } from "./views/events.js";
+import { Exchange } from "./views/exchanges.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
 import { Messages, SuperMessages } from "./views/messages.js";
 import { Audit, Mirrors } from "./views/mirrors.js";
@@ -22,7 +23,7 @@ import { Chunks, Segments } from "./views/segments.js";
 import { SignIn } from "./views/signin.js";
 import { Stream } from "./views/stream.js";
 import { Streams } from "./views/streams.js";
-import { Exchange, SuperStream, SuperStreams } from "./views/superstreams.js";
+import { SuperStream } from "./views/superstreams.js";
 import { Users } from "./views/users.js";
 
 // A view with a parent has no entry in the navigation. right is a field of the session.
@@ -33,10 +34,10 @@ const views = [
   { path: "messages", title: "Messages", View: Messages, parent: "streams" },
   { path: "segments", title: "Segments", View: Segments, parent: "streams" },
   { path: "chunks", title: "Chunks", View: Chunks, parent: "streams" },
-  { path: "super-streams", title: "Super streams", View: SuperStreams },
-  { path: "super-stream", title: "Super stream", View: SuperStream, parent: "super-streams" },
-  { path: "super-messages", title: "Messages", View: SuperMessages, parent: "super-streams" },
-  { path: "exchange", title: "Exchange", View: Exchange, parent: "super-streams" },
+  { path: "super-streams", title: "Streams", View: Streams, parent: "streams" }, // for bookmarks
+  { path: "super-stream", title: "Super stream", View: SuperStream, parent: "streams" },
+  { path: "super-messages", title: "Messages", View: SuperMessages, parent: "streams" },
+  { path: "exchange", title: "Exchange", View: Exchange, parent: "streams" },
   { path: "policies", title: "Policies", View: Policies },
   { path: "mirrors", title: "Mirrors", View: Mirrors, right: "monitor" },
   { path: "audit", title: "Promotion check", View: Audit, parent: "mirrors", right: "administrator" },

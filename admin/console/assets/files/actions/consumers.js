@@ -60,37 +60,7 @@ export const deleteOffset = (reader) => ({
   run: (_, guard) => guard.call("DELETE", pathOf(reader)),
 });
 
-/** @typedef {{vhost: string, stream: string, partitions: string[], reference: string, reference_base64?: string}} SuperReader stream names the super stream */
-
-/**
- * Sends a request about a consumer to every partition.
- * @param {SuperReader} reader
- * @param {(path: string) => Promise<any>} request
- * @returns {Promise<{answers: any[], failures: string[]}>}
- */
-async function askPartitions(reader, request) {
-  const outcomes = await Promise.all(reader.partitions.map((stream) => request(pathOf({ ...reader, stream }))
-    .then((answer) => ({ answer }), (error) => ({ failure: `${stream}: ${error.message}` }))));
-  return { answers: outcomes.map((o) => o.answer), failures: outcomes.map((o) => o.failure).filter(Boolean) };
-}
-
-/** Runs a dry run. Every partition must pass it. @type {(reader: SuperReader, request: (path: string) => Promise<any>) => Promise<any[]>} */
-async function tryPartitions(reader, request) {
-  const { answers, failures } = await askPartitions(reader, request);
-  if (failures.length > 0) throw new Error(`Nothing is changed, because the check fails in ${counted(failures.length, "partition")}. ${some(failures)}`);
-  return answers;
-}
-
-/** Makes a change, and names the partitions that lack it. @type {(reader: SuperReader, request: (path: string) => Promise<any>) => Promise<void>} */
-async function changePartitions(reader, request) {
-  const { answers, failures } = await askPartitions(reader, request);
-  if (failures.length === 0) return;
-  const message = `${count(answers.length - failures.length)} of ${counted(answers.length, "partition")} confirmed the change. These did not: ${failures.join("; ")}`;
-  throw Object.assign(new Error(message), { advice: "repeat the action before you start the consumer", partly: true });
-}
-
-/** @param {Error & {code?: string}} error */
-const unlessMissing = (error) => (error.code === "reference_missing" ? undefined : Promise.reject(error));
+/** @typedef {{vhost: string, stream: string, reference: string, reference_base64?: string}} SuperReader stream names the super stream */
 
 /** @param {string} text */
 function sharedPositionOf(text) {
@@ -115,18 +85,19 @@ export const setOffsets = (reader) => ({
   async preview(v, guard) {
     if (!v.to) return {};
     const position = sharedPositionOf(v.to);
-    const moves = await tryPartitions(reader, (path) => guard.call("PUT", `${path}&accept=new-name`, { ...position, dry_run: true })); // a quiet partition may lack the name
+    const { partitions } = await guard.call("PUT", pathOf(reader), { ...position, dry_run: true });
+    const moves = partitions.map((p) => p.result);
     const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1)).length;
     const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before)).length;
     const sentences = [
-      `${some(moves.map((m, i) => `${reader.partitions[i]} ${effectOf(m)}`))}.`,
+      `${some(partitions.map((p) => `${p.stream} ${effectOf(p.result)}`))}.`,
       skips > 0 && `The consumer will skip messages in ${counted(skips, "partition")}.`,
       repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
       moves.some((m) => m.removed) && "At the start it gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.",
     ];
     return { text: sentences.filter(Boolean).join(" "), confirm: reader.reference };
   },
-  run: (v, guard) => changePartitions(reader, (path) => guard.call("PUT", path, sharedPositionOf(v.to))),
+  run: (v, guard) => guard.call("PUT", pathOf(reader), sharedPositionOf(v.to)),
 });
 
 /** @param {SuperReader} reader */
@@ -136,12 +107,11 @@ export const deleteOffsets = (reader) => ({
   danger: true,
   command: () => commandFor("tracking delete", reader),
   async preview(_, guard) {
-    await tryPartitions(reader, (path) => guard.check("DELETE", path).catch(unlessMissing));
-    const stored = (await tryPartitions(reader, (path) => get(path).catch(unlessMissing))).filter(Boolean);
+    const { partitions: stored } = await guard.call("DELETE", pathOf(reader), { dry_run: true });
     const text = `This deletes the offsets in ${counted(stored.length, "partition")}. The consumer loses its position.`;
     return { text, confirm: reader.reference };
   },
-  run: (_, guard) => changePartitions(reader, (path) => guard.call("DELETE", path).catch(unlessMissing)),
+  run: (_, guard) => guard.call("DELETE", pathOf(reader)),
 });
 
 export const activateGroup = ({ vhost, stream, name }) => ({

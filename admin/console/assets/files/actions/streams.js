@@ -1,6 +1,6 @@
 // Actions on streams and super streams. "at" is { vhost, stream }.
 import { call, get, url } from "../lib/api.js";
-import { bytes, command, counted, parseAge, parseSize, period, sum } from "../lib/format.js";
+import { bytes, command, count, counted, parseAge, parseSize, period, some, sum } from "../lib/format.js";
 import { go } from "../lib/route.js";
 
 const limits = [
@@ -16,12 +16,28 @@ const nameFields = (vhosts) => [
   { key: "vhost", label: "Virtual host", options: vhosts.map((v) => v.name) },
 ];
 
+/** @typedef {{partitions?: string, keys?: string}} Partitioning the values of a dialog */
+
+/** @param {string} text */
+const keysOf = (text) => text.split(",").map((key) => key.trim());
+/** @param {Partitioning} v */
+const partitionFlags = ({ partitions, keys }) => ({ partitions, "binding-keys": keys && keysOf(keys).join(",") });
+/** @param {Partitioning} v */
+const partitionFields = ({ partitions, keys }) => ({ ...(partitions && { partitions: Number(partitions) }), ...(keys && { binding_keys: keysOf(keys) }) });
+
 export const createStream = (vhosts) => ({
   label: "Create stream",
   title: "Create a stream",
-  fields: [...nameFields(vhosts), ...settings],
-  command: ({ name, ...flags }) => command("stream create", [name || "NAME"], flags),
-  run: (v) => call("POST", "/api/v1/streams", { vhost: v.vhost, name: v.name, arguments: newArguments(v) }),
+  fields: [
+    ...nameFields(vhosts),
+    { key: "partitions", label: "Partitions", type: "number", hint: "A number makes it a super stream. The limits then apply to each partition." },
+    { key: "keys", label: "Binding keys", hint: "Instead of a number, such as eu,us. Each key gets a partition." },
+    ...settings,
+  ],
+  command: ({ name, partitions, keys, ...flags }) => command("stream create", [name || "NAME"], { ...partitionFlags({ partitions, keys }), ...flags }),
+  run: (v) => call("POST", v.partitions || v.keys ? "/api/v1/super-streams" : "/api/v1/streams", {
+    vhost: v.vhost, name: v.name, arguments: newArguments(v), ...partitionFields(v),
+  }),
 });
 
 // Says whether a deletion can be undone.
@@ -45,11 +61,10 @@ export const deleteStream = (at) => ({
 });
 
 /**
- * @param {{vhost: string, stream: string}} at
+ * @param {{vhost: string, stream: string, partitions?: "all"}} at has partitions if it names a super stream
  * @param {Record<string, string>} current
- * @param {string[]} streams the partitions, if "at" is a super stream
  */
-export function changeLimits(at, current, streams = [at.stream]) {
+export function changeLimits(at, current) {
   const fields = limits.map((f) => ({
     ...f, value: current[f.argument] ?? "", hint: `${f.hint} "default" follows the policy.`, parse: (text) => (text === "default" ? text : f.parse(text)),
   }));
@@ -61,7 +76,8 @@ export function changeLimits(at, current, streams = [at.stream]) {
     fields,
     command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
     async preview(v) {
-      const trials = await Promise.all(streams.map((stream) => get(url("/api/v1/stream/retention", { ...at, stream, ...argumentsOf(changed(v), v) }))));
+      const answer = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
+      const trials = answer.partitions?.map((p) => p.result) ?? [answer];
       const [now, later] = [sum(trials, (t) => t.goes.messages), sum(trials, (t) => t.goes_later?.messages)];
       const unsure = trials.every((t) => t.leads && t.goes_later) ? "" : " The leader can't tell exactly, so it may be more.";
       const more = later ? ` It deletes ${counted(later, "more message")} later.` : unsure;
@@ -69,12 +85,7 @@ export function changeLimits(at, current, streams = [at.stream]) {
       return { text: `This retention deletes ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
     },
     async run(v) {
-      if (changed(v).length === 0) return;
-      for (const [done, stream] of streams.entries()) {
-        await call("PUT", url("/api/v1/stream/retention", { ...at, stream }), argumentsOf(changed(v), v)).catch((error) => {
-          throw done === 0 ? error : Object.assign(error, { advice: `repeat the action; it stopped at ${stream}`, partly: true });
-        });
-      }
+      if (changed(v).length > 0) await call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v));
     },
   };
 }
@@ -101,23 +112,26 @@ export const verify = (at) => ({
   },
 });
 
-const keysOf = (text) => text.split(",").map((key) => key.trim());
-
-export const createSuperStream = (vhosts) => ({
-  label: "Create super stream",
-  title: "Create a super stream",
-  fields: [
-    ...nameFields(vhosts),
-    { key: "partitions", label: "Partitions", type: "number", value: "3" },
-    { key: "keys", label: "Binding keys", hint: "Such as eu,us. Each key gets a partition, and the number above is ignored." },
-    ...settings,
-  ],
-  command: ({ name, keys, partitions, ...flags }) =>
-    command("super create", [name || "NAME"], { ...(keys ? { "binding-keys": keysOf(keys).join(",") } : { partitions }), ...flags }),
-  run: (v) => call("POST", "/api/v1/super-streams", {
-    vhost: v.vhost, name: v.name, arguments: newArguments(v), ...(v.keys ? { binding_keys: keysOf(v.keys) } : { partitions: Number(v.partitions) }),
-  }),
-});
+/** @param {{vhost: string, name: string, partitions: {key: string}[]}} superStream */
+export function addPartitions({ vhost, name, partitions }) {
+  const path = url("/api/v1/super-stream/grow", { vhost, super: name });
+  const numbered = partitions.every((p) => /^\d+$/.test(p.key));
+  return {
+    label: "Add partitions",
+    title: `Add partitions to ${name}`,
+    fields: [numbered
+      ? { key: "partitions", label: "Partitions", type: "number", value: String(partitions.length + 1), required: true, hint: `How many it has afterwards. It has ${count(partitions.length)} now.` }
+      : { key: "keys", label: "Binding keys", required: true, hint: "Such as eu,us. Each new key gets a partition." }],
+    command: (v) => command("stream grow", [name], { ...partitionFlags(v), vhost }),
+    async preview(v, guard) {
+      if (!v.partitions && !v.keys) return {};
+      const { added, consumers } = await guard.call("POST", path, { ...partitionFields(v), dry_run: true });
+      if (added.length === 0) return { text: "It has these partitions already." };
+      return { text: `This adds ${some(added)}, with the last partition's settings and a start for ${counted(consumers, "consumer name")}.`, confirm: name };
+    },
+    run: (v, guard) => guard.call("POST", path, partitionFields(v)),
+  };
+}
 
 export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
   label: "Delete super stream",
@@ -125,7 +139,7 @@ export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
   danger: true,
   command: () => command("super delete", [name], { vhost }),
   preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}. ${await outlook()}`, confirm: name }),
-  run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("super-streams")),
+  run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("streams")),
 });
 
 /** @param {{vhost: string, name: string, id: string, super_stream?: string}} deleted */

@@ -41,7 +41,7 @@ export async function call(method, path, body, headers, guard) {
   guard?.findings.push(...answer?.findings ?? JSON.parse(`[${response.headers.get("Millrace-Finding") ?? ""}]`));
   if (response.ok) return answer;
   const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), {
-    advice: answer.try, code: answer.code, status: response.status,
+    advice: answer.try, code: answer.code, status: response.status, partly: answer.cause === "partly_done",
   });
   if (response.status === 401 && session.get()?.token === token) {
     signOutReason.set(error);

@@ -16,10 +16,11 @@ export const number = (name, value, show = count, hint = undefined) => ({ name, 
 export const picture = (name, show) => ({ name, show: (_, row) => show(row) });
 export const buttons = (show) => ({ ...picture("Actions", (row) => html`<div class="buttons">${show(row)}</div>`), unlabelled: true });
 
-function select(rows, columns, filter, sort) {
+function select(rows, columns, filter, sort, partsOf) {
   const wanted = filter.toLowerCase();
   const searched = columns.filter((c) => c.value && !c.numeric);
-  const found = rows.filter((row) => !wanted || searched.some((c) => String(c.value(row) ?? "").toLowerCase().includes(wanted)));
+  const matches = (row) => searched.some((c) => String(c.value(row) ?? "").toLowerCase().includes(wanted));
+  const found = rows.filter((row) => !wanted || matches(row) || partsOf?.(row)?.some(matches));
   const by = columns.find((c) => c.value && c.name === sort.replace(/^-/, ""));
   if (!by) return found;
   const compare = by.numeric ? (a, b) => (a ?? -1) - (b ?? -1) : (a, b) => collator.compare(a ?? "", b ?? "");
@@ -64,11 +65,12 @@ export function Grid({ name, rows, columns, empty, sort, onSort, details, rowKey
 }
 
 // Table adds the controls to a Grid. sort names a column, with "-" for descending order.
-export function Table({ name, rows, columns, empty, rowKey, details, sort: defaultSort = "" }) {
+// partsOf may return the rows that a row sums up. The filter searches those too, and a download has them instead.
+export function Table({ name, rows, columns, empty, rowKey, details, partsOf, sort: defaultSort = "" }) {
   const { params } = route.use();
   const [filter = "", sort = defaultSort, wantedPage] = ["filter", "sort", "page"].map((key) => params[`${name}.${key}`]);
   const set = (key, value) => setParams({ [`${name}.page`]: null, [`${name}.${key}`]: value });
-  const found = useMemo(() => select(rows, columns, filter, sort), [rows, filter, sort]);
+  const found = useMemo(() => select(rows, columns, filter, sort, partsOf), [rows, filter, sort]);
   const pages = Math.ceil(found.length / pageRows);
   const page = Math.max(Math.min(parseInt(wantedPage, 10) || 1, pages), 1);
   return html`
@@ -76,7 +78,7 @@ export function Table({ name, rows, columns, empty, rowKey, details, sort: defau
       <div class="toolbar">
         <input type="search" aria-label="Filter ${name}" placeholder="Filter" value=${filter} onInput=${(e) => set("filter", e.target.value)} />
         <span class="muted">${filter && `${count(found.length)} of `}${count(rows.length)} ${name}</span>
-        <button onClick=${() => download(name, found, columns.filter((c) => c.value))}>CSV</button>
+        <button onClick=${() => download(name, [...new Set(found.flatMap((row) => partsOf?.(row) ?? [row]))], columns.filter((c) => c.value))}>CSV</button>
       </div>`}
     <${Grid} ...${{ name, columns, sort, rowKey, details }} rows=${found.slice((page - 1) * pageRows, page * pageRows)}
       empty=${filter ? "Nothing matches the filter." : empty} onSort=${(by) => set("sort", by)} />

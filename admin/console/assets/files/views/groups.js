@@ -16,6 +16,7 @@ import { GroupDetails, isStopping } from "./members.js";
  * @property {string} vhost
  * @property {string} stream the super stream, if isSuper
  * @property {boolean} isSuper
+ * @property {boolean} isWhole the API takes the super stream's name for all partitions
  * @property {string} reference
  * @property {string} [reference_base64]
  * @property {string[]} partitions
@@ -65,6 +66,7 @@ export function groupsOf(streams, singleActive = [], subscriptions = []) {
     const known = new Set(rows.map((r) => r.stream));
     return {
       key, vhost, stream: parent ?? stream, isSuper: Boolean(parent), reference, reference_base64, rows, members, ...totalsOf(rows),
+      isWhole: Boolean(partitions[0].partition_of?.includes(parent)),
       partitions: partitions.map((s) => s.name),
       lacking: partitions.some((s) => s.messages !== 0 && !known.has(s.name)),
     };
@@ -111,7 +113,7 @@ export function Groups({ name, groups, empty, ofOneSuper }) {
     number("Lag in time", (g) => g.lag_ms, period, "Age of the oldest unread message"),
     ofOneSuper && worstColumn,
     expiredColumn,
-    buttons((g) => (g.isSuper ? [actionButton(setOffsets(g)), actionButton(deleteOffsets(g))] : g.rows.map(offsetButtons))),
+    buttons((g) => (g.isSuper ? g.isWhole && [actionButton(setOffsets(g)), actionButton(deleteOffsets(g))] : g.rows.map(offsetButtons))),
   ];
   return html`
     <${Table} name=${name} rows=${groups} columns=${columns.filter(Boolean)} sort="-Total lag" rowKey=${(g) => g.key} empty=${empty}

@@ -1,4 +1,4 @@
-import { changeLimits, createSuperStream, deleteSuperStream } from "../actions/streams.js";
+import { addPartitions, changeLimits, deleteSuperStream } from "../actions/streams.js";
 import { url } from "../lib/api.js";
 import { Chart } from "../lib/chart.js";
 import { actionButton } from "../lib/dialog.js";
@@ -6,64 +6,12 @@ import { bytes, count, counted, some } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
 import { badge, Bar, Card, Facts, Heading, Loaded, streamLink, Tabs, time } from "../lib/parts.js";
-import { href } from "../lib/route.js";
 import { number, picture, Table, text } from "../lib/table.js";
 import { Groups, groupsOf, isUnsure } from "./groups.js";
 
 const largestOf = (s) => Math.max(0, ...s.partitions.map((p) => p.stream.messages));
 const skewOf = (s) => (s.messages > 0 ? (largestOf(s) * s.partitions.length) / s.messages : undefined);
 const factor = (n) => (n ? `${n.toFixed(2)}×` : "–");
-
-const columns = [
-  text("Name", (s) => s.name, (name, s) => html`<a href=${href("super-stream", { vhost: s.vhost, name })}>${name}</a>`),
-  text("Virtual host", (s) => s.vhost),
-  number("Partitions", (s) => s.partitions.length),
-  number("Messages", (s) => s.messages),
-  number("Size", (s) => s.user_bytes, bytes),
-  number("Skew", skewOf, factor, "Messages in the largest partition, compared with the average"),
-];
-
-/** @param {{auto_delete: boolean, internal: boolean, alternate?: string}} x */
-const featuresOf = (x) => [x.auto_delete && "auto-delete", x.internal && "internal", x.alternate && `alternate ${x.alternate}`].filter(Boolean).join(", ");
-
-const exchangeColumns = [
-  text("Name", (x) => x.name, (name, x) => html`<a href=${href("exchange", { vhost: x.vhost, name })}>${name}</a>`),
-  text("Virtual host", (x) => x.vhost),
-  text("Type", (x) => x.type),
-  number("Bindings", (x) => x.bindings),
-  text("Features", featuresOf),
-];
-
-const bindingColumns = [
-  text("Key", (b) => b.key),
-  text("To", (b) => (b.to_exchange ? "exchange" : "stream")),
-  text("Destination", (b) => b.destination, (name, b) =>
-    b.to_exchange ? html`<a href=${href("exchange", { vhost: b.vhost, name })}>${name}</a>` : streamLink(b.vhost, name)),
-];
-
-/**
- * Super streams have their own table, and a built-in exchange matters only once it is bound.
- * @param {{name: string, super_stream: boolean, bindings: number}} x
- */
-const isShown = (x) => !x.super_stream && (x.bindings > 0 || !x.name.startsWith("amq."));
-
-export function SuperStreams({ user }) {
-  const vhosts = useLive(user.administrator && "/api/v1/vhosts", 10_000).data;
-  const exchanges = useLive("/api/v1/exchanges").data?.filter(isShown) ?? [];
-  return html`
-    <${Heading} title="Super streams">${vhosts && actionButton(createSuperStream(vhosts), "primary")}<//>
-    <${Card} from=${useLive("/api/v1/super-streams")}>${(rows) => html`<${Table} name="super streams" rows=${rows} columns=${columns} sort="Name" />`}<//>
-    ${exchanges.length > 0 && html`<${Card} title="Other exchanges"><${Table} name="exchanges" rows=${exchanges} columns=${exchangeColumns} sort="Name" /><//>`}`;
-}
-
-/** @param {{at: {vhost: string}, params: {name?: string}}} props */
-export function Exchange({ at: { vhost }, params: { name } }) {
-  return html`
-    <${Heading} title=${name ?? "Exchange"} note="Exchange in virtual host ${vhost}" />
-    <${Card} title="Bindings" from=${useLive(url("/api/v1/bindings", { vhost, exchange: name }))}>
-      ${(rows) => html`<${Table} name="bindings" rows=${rows} columns=${bindingColumns} />`}
-    <//>`;
-}
 
 const partitionColumns = (largest) => [
   text("Partition", (p) => p.stream.name, (name, p) => streamLink(p.stream.vhost, name)),
@@ -121,16 +69,18 @@ function retentionFacts(streams) {
 function changeAllLimits(s) {
   const partitions = partitionsOf(s);
   const shared = (key) => [key, new Set(partitions.map((p) => p.arguments[key])).size > 1 ? "mixed" : partitions[0]?.arguments[key]];
-  return changeLimits({ vhost: s.vhost, stream: s.name }, Object.fromEntries(["max-length-bytes", "max-age"].map(shared)), partitions.map((p) => p.name));
+  return changeLimits({ vhost: s.vhost, stream: s.name, partitions: "all" }, Object.fromEntries(["max-length-bytes", "max-age"].map(shared)));
 }
 
 export function SuperStream({ at: { vhost }, params: { name, span } }) {
   const streams = useLive(url("/console/streams", { vhost }));
   const found = useLive(url("/api/v1/super-stream", { vhost, super: name }));
   const history = useLive(url("/console/super-stream/history", { vhost, super: name, span }));
+  const isWhole = streams.data?.items.some((s) => s.partition_of?.includes(name));
   return html`
     <${SuperHeading} at=${{ vhost, name }} tab="super-stream">
-      ${found.data && [actionButton(changeAllLimits(found.data)), actionButton(deleteSuperStream(found.data))]}
+      ${found.data && isWhole && [actionButton(addPartitions(found.data)), actionButton(changeAllLimits(found.data))]}
+      ${found.data && actionButton(deleteSuperStream(found.data))}
     <//>
     <${Loaded} from=${found}>${(s) => html`
       <${Facts} kind="tiles" list=${[
