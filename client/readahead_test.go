@@ -75,3 +75,31 @@ func TestConsumeBatch_fillsUpWithinABound(t *testing.T) {
 		})
 	}
 }
+
+// A handler with a deadline of its own can't finish a full batch. It worked while batches had ten messages.
+func TestConsumeBatch_splitsAFailedBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const backlog = 1500
+		client, _ := serveBacklog(t, slices.Repeat([]int{1}, backlog))
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		var next uint64
+		err := client.ConsumeBatch(ctx, "s", "", BatchOptions{Retry: true}, func(_ context.Context, batch []Message) error {
+			time.Sleep(time.Second)
+			if len(batch) > 200 {
+				return context.DeadlineExceeded
+			}
+			if batch[0].Offset != next {
+				t.Errorf("offset %d comes in place of %d", batch[0].Offset, next)
+			}
+			if next += uint64(len(batch)); next == backlog {
+				cancel()
+			}
+			return nil
+		})
+		if err != nil || next != backlog {
+			t.Errorf("%d messages are done: %v", next, err)
+		}
+	})
+}
