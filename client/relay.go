@@ -23,6 +23,9 @@ type RelayOptions struct {
 	// the group's name and "-". A new prefix starts at the group's stored offsets, with all present partitions of the
 	// output. It can't deduplicate the old prefix's results, so stop all workers cleanly before you change it.
 	Prefix string
+	// AcceptEarlierLoss lets the relay go on if a restore of the output may have lost results of an earlier Prefix.
+	// It can neither check nor redo those, so by default it stops.
+	AcceptEarlierLoss bool
 	// Size is the most inputs whose results share one wait for confirms; default 100.
 	Size int
 	// Oversized names a stream that gets a DeadLetter for each input whose result is too large. By default such an
@@ -36,6 +39,8 @@ var ErrRelayUnsafe = errors.New("the relay can't store each result exactly once"
 const (
 	// relaySizeDefault lets a function take 200 ms, and still finish its batch within drainTimeoutDefault.
 	relaySizeDefault = 100
+	// recordBytesMax is the retention of the record's stream, whose messages nobody reads.
+	recordBytesMax = "10000000"
 	// relayTimeout ends a batch's wait in an outage, so that the outage is logged and the partition can be handed over.
 	relayTimeout = 3 * time.Second
 )
@@ -47,7 +52,7 @@ const (
 // failed, the stored offset is right before its input. Relay fails if a stream is deleted, if the input is forbidden, or
 // with ErrRelayUnsafe. It redoes the results that a restore of the output has lost.
 //
-// It keeps its record in the stream GROUP-inputs, which it creates if necessary. It keeps to the partitions that
+// It keeps its record in the stream GROUP-inputs, which it creates if it may. It keeps to the partitions that
 // the output had at its first run. The user needs to read the input, and to read and write the other two.
 func (c *Client) Relay(ctx context.Context, input, group, output string, options RelayOptions, transform RelayFunc) error {
 	options.Prefix = cmp.Or(options.Prefix, group+"-")
@@ -99,7 +104,7 @@ func (r *relay) prepare(ctx context.Context) error {
 	}
 	err := r.awaitStream(ctx, r.record.stream)
 	if Code(err) == wire.CodeStreamDoesNotExist {
-		return r.client.DeclareStream(ctx, r.record.stream, nil)
+		return r.client.DeclareStream(ctx, r.record.stream, map[string]string{"max-length-bytes": recordBytesMax})
 	}
 	return err
 }

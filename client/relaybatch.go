@@ -37,6 +37,7 @@ func (r *relay) handle(ctx context.Context, batch []Message) error {
 			return err
 		}
 	}
+	t.noteUnused(ctx, r.record, progress.next())
 	return failure
 }
 
@@ -59,6 +60,7 @@ func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (se
 		if !slices.Contains(t.routes.Partitions, stream) {
 			continue
 		}
+		delete(t.unused.names, stream)
 		sent, err := t.publisher.Send(ctx, stream, m)
 		if errors.Is(err, ErrTooLarge) && r.options.Oversized != "" {
 			return sends, r.client.DeadLetter(ctx, r.options.Oversized, input, err)

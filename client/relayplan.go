@@ -4,8 +4,9 @@ import "fmt"
 
 // relayState is what a relay finds when it gets an input partition.
 type relayState struct {
-	partition, group string
-	record           relayFields
+	partition, group  string
+	acceptEarlierLoss bool
+	record            relayFields
 
 	input  timeline
 	kept   offsetRange // of the input
@@ -15,6 +16,9 @@ type relayState struct {
 	outputs         []int64 // the timelines of the recorded partitions
 	outputForked    bool
 	lowest, highest uint64 // of those partitions' last publishing ids
+	// complete is the input offset below which the output has all results of this publisher name. It may exceed
+	// lowest; see unusedPartitions.
+	complete uint64
 }
 
 // relayPlan is how a turn begins.
@@ -33,6 +37,11 @@ func planTurn(s relayState) (relayPlan, error) {
 		return relayPlan{}, fmt.Errorf("%w: %q may reuse offsets that have results, as after it was created again or restored without an offset gap; choose a new RelayOptions.Prefix",
 			ErrRelayUnsafe, s.partition)
 	}
+	start := s.record.firstInput()
+	if s.stored < start { // a restore of the input and a deliberate rewind look the same
+		return relayPlan{}, fmt.Errorf("%w: the stored offset lies before this prefix's first input; run millrace tracking set %s %s %d, or choose a new RelayOptions.Prefix to relay those inputs again",
+			ErrRelayUnsafe, s.partition, s.group, start-1)
+	}
 	p := relayPlan{record: s.record, from: s.stored}
 	if s.input.id != 0 {
 		p.record.input = s.record.input.with(s.input.id)
@@ -46,17 +55,16 @@ func planTurn(s relayState) (relayPlan, error) {
 	}
 	p.redo = true
 	p.record.output = s.record.output.with(redoOf(s.outputs))
-	start := max(s.record.start, 1) - 1
 	if begins := p.record.output != s.record.output; begins {
 		p.record.redo = 0
-		if s.lowest < start && start < s.stored { // a redo from lowest would duplicate the results of an earlier prefix
-			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d, where this prefix began; run millrace tracking set %s %s %d, or give a lower offset if those are lost too",
-				ErrRelayUnsafe, start, s.partition, s.group, start-1)
+		if s.lowest < start && !s.acceptEarlierLoss { // only a later result proves that a partition has the earlier ones
+			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d of %q, where this prefix began; check that it has them, and set RelayOptions.AcceptEarlierLoss",
+				ErrRelayUnsafe, start, s.partition)
 		}
 	}
 	progress := p.record.redo
 	if skipped := progress.failed() && s.stored == progress.next()+1; !skipped {
-		p.from = min(s.stored, max(s.lowest, start, progress.next()))
+		p.from = min(s.stored, max(s.complete, start, progress.next()))
 	}
 	return p, nil
 }
@@ -68,11 +76,11 @@ func (s *relayState) isNew() bool {
 
 // reusesOffsets reports whether the results of new inputs could count as duplicates.
 func (s *relayState) reusesOffsets() bool {
-	switch {
-	case s.highest == 0, s.input.id == 0, s.record.input.matches(s.input.id):
+	switch used := max(s.highest, s.record.firstInput()); {
+	case used == 0, s.input.id == 0, s.record.input.matches(s.input.id), s.isNew():
 		return false
 	case s.record.input != 0:
-		return !s.input.forked || s.highest > s.gapEnd
+		return !s.input.forked || used > s.gapEnd
 	case s.highest > s.kept.to && !s.input.mirror: // a mirror may still catch up
 		return true
 	case s.record.recipe != 0: // the recipe has not recorded the forks that it has passed

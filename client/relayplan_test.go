@@ -25,7 +25,7 @@ func TestPlanTurn(t *testing.T) {
 			s.stored = stored
 		}
 	}
-	unused := func(s *relayState) { s.lowest = 0; s.highest = 0 }
+	unused := func(s *relayState) { s.lowest = 0; s.complete = 0; s.highest = 0 }
 	for name, c := range map[string]struct {
 		change func(*relayState)
 		from   uint64
@@ -34,6 +34,11 @@ func TestPlanTurn(t *testing.T) {
 		"new name":                   {func(s *relayState) { unused(s); s.record = relayFields{} }, 50},
 		"new output":                 {func(s *relayState) { s.outputs[1]++; s.record.redo = progressAt(40, false) }, 20},
 		"loss before the start":      {func(s *relayState) { s.outputs[1]++; s.record.start = 31 }, stops},
+		"the same without new input": {func(s *relayState) { unused(s); s.outputs[1]++; s.record.start = 51 }, stops},
+		"the same, accepted":         {func(s *relayState) { s.outputs[1]++; s.record.start = 31; s.acceptEarlierLoss = true }, 30},
+		"offset before the start":    {func(s *relayState) { s.record.start = 52 }, stops},
+		"new input after the start":  {func(s *relayState) { unused(s); s.record.start = 31; s.input.id++ }, stops},
+		"unused partition":           {func(s *relayState) { s.outputs[1]++; s.lowest = 0 }, 20},
 		"redo, old offset":           {redoing(progressAt(30, false), 50), 30},
 		"redo, failed, old offset":   {redoing(progressAt(30, true), 50), 30},
 		"redo, failed, skipped":      {redoing(progressAt(30, true), 31), 31},
@@ -53,7 +58,7 @@ func TestPlanTurn(t *testing.T) {
 		"corrupt input field":        {func(s *relayState) { s.record.input++ }, stops},
 		"corrupt output field":       {func(s *relayState) { s.record.output++ }, 20},
 	} {
-		s := relayState{input: timeline{id: 7}, kept: offsetRange{to: 100}, stored: 50, outputs: []int64{1, 2}, lowest: 20, highest: 60}
+		s := relayState{input: timeline{id: 7}, kept: offsetRange{to: 100}, stored: 50, outputs: []int64{1, 2}, lowest: 20, complete: 20, highest: 60}
 		s.record = relayFields{input: stampOf(1, s.input.id), output: stampOf(1, s.outputs)}
 		c.change(&s)
 		plan, err := planTurn(s)

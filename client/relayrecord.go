@@ -19,11 +19,12 @@ type relayRecord struct {
 // A field's name is the prefix, an input partition's name, and one of these.
 const (
 	fieldRecipe     = ""            // the input's first timeline; only the recipe in the guide of release 0.6 writes it
-	fieldPartitions = "#partitions" // a stamp of the output's partitions, with their number; it has the whole input's name
+	fieldPartitions = "#partitions" // a stamp of the output's partitions, with their number; it follows the input's name, not a partition's
 	fieldStart      = "#start"      // one more than the offset at which the publisher name began
 	fieldInput      = "#input"      // a stamp of the input's timeline
 	fieldOutput     = "#output"     // a stamp of the output's timelines, or of redoOf them
 	fieldRedo       = "#redo"       // a redoProgress; the count of fieldOutput follows the name
+	fieldUnused     = "#unused"     // see unusedPartitions
 )
 
 // A stamp fits a value of any size into a publishing id. Its count lets it rise when the value changes.
@@ -72,6 +73,9 @@ type relayFields struct {
 	redo          redoProgress
 }
 
+// firstInput returns the offset at which the publisher name began.
+func (f relayFields) firstInput() uint64 { return max(f.start, 1) - 1 }
+
 func (f relayFields) redoName() string { return fmt.Sprint(fieldRedo, f.output.count()) }
 
 // read returns the fields of a publisher name.
@@ -101,15 +105,18 @@ func (r relayRecord) write(ctx context.Context, publisher string, old, next rela
 	return r.swap(ctx, publisher+fieldOutput, uint64(old.output), uint64(next.output))
 }
 
-// setOnce sets a field unless it is set, and returns its value.
-func (r relayRecord) setOnce(ctx context.Context, name string, value stamp) (stamp, error) {
-	var id uint64
-	err := r.client.ask(ctx, relayTimeout, func(conn *Conn) (err error) {
+func (r relayRecord) get(ctx context.Context, name string) (id uint64, err error) {
+	err = r.client.ask(ctx, relayTimeout, func(conn *Conn) (err error) {
 		id, err = conn.QuerySequence(ctx, name, r.stream)
 		return err
 	})
-	if err != nil || id != 0 {
-		return stamp(id), r.explain(err)
+	return id, r.explain(err)
+}
+
+// setOnce sets a field unless it is set, and returns its value.
+func (r relayRecord) setOnce(ctx context.Context, name string, value stamp) (stamp, error) {
+	if id, err := r.get(ctx, name); err != nil || id != 0 {
+		return stamp(id), err
 	}
 	return value, r.swap(ctx, name, 0, uint64(value))
 }

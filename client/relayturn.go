@@ -21,6 +21,7 @@ type relayTurn struct {
 
 	// Only the partition's handler uses these.
 	fields    relayFields
+	unused    unusedPartitions
 	redoUntil uint64 // the input's end when the turn began; 0 unless it is a redo
 }
 
@@ -52,7 +53,7 @@ var errTurnOver = errors.New("the relay has given up the partition")
 
 // resume carries out planTurn.
 func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stored uint64) (from uint64, err error) {
-	s := relayState{partition: partition, group: r.group, stored: stored}
+	s := relayState{partition: partition, group: r.group, acceptEarlierLoss: r.options.AcceptEarlierLoss, stored: stored}
 	if t.routes, err = r.pinnedRoutes(ctx); err != nil {
 		return 0, err
 	}
@@ -60,6 +61,10 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 		return 0, err
 	}
 	if err := t.inspect(ctx, &s); err != nil {
+		return 0, err
+	}
+	t.unused = unusedAmong(t.publisher.reported)
+	if err := t.findComplete(ctx, r.record, &s); err != nil {
 		return 0, err
 	}
 	plan, err := planTurn(s)

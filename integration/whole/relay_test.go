@@ -127,11 +127,40 @@ func TestRelay_keepsToItsPartitions(t *testing.T) {
 
 		s.log.say("a redo does not reach into the old prefix's results")
 		s.command("super delete out --yes", "restore b --only out")
+		s.expectUnsafe(s.startWorker(), "RelayOptions.AcceptEarlierLoss")
+		s.options.AcceptEarlierLoss = true
+		s.relayAll(50)
+	})
+}
+
+// The restore moves the stored offsets back to inputs that the earlier prefix has relayed.
+func TestRelay_stopsBeforeItsPrefix(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(20)
+		s.publish(20)
+		s.command("backup b")
+		s.relayAll(20)
+		s.options.Prefix = "new-"
+		s.relayAll(0)
+		s.command("super delete in --yes", "restore b --only in")
 		for range 2 {
 			advice, _, _ := strings.Cut(s.expectUnsafe(s.startWorker(), "run millrace "), ",")
 			s.command(advice + " --yes")
 		}
-		s.relayAll(50)
+		s.relayAll(20)
+	})
+}
+
+// One partition of the output never gets a result, which must not count as the loss of all.
+func TestRelay_redoesLittleBesideAnUnusedPartition(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(300)
+		s.command("backup b")
+		s.relayAll(20)
+		s.command("super delete out --yes", "restore b --only out")
+		if calls := s.relayAll(0); calls > 60 {
+			s.fail("the redo of 20 inputs has made %d calls", calls)
+		}
 	})
 }
 
