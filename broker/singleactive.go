@@ -140,7 +140,7 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 	}
 	end, zeroPostponed := m.takeEnd()
 	reader, at, err := s.openReader(m.sub, m.group.Name, from, end)
-	if zeroPostponed {
+	if zeroPostponed && err == nil {
 		s.storeZero(m)
 	}
 	if err != nil {
