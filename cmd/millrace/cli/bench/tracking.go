@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/millrace/millrace/client"
@@ -26,6 +27,17 @@ type TrackingLoad struct {
 	// MaxLengthBytes and SegmentBytes are stream arguments. 0 leaves the argument out.
 	MaxLengthBytes int64 `json:"max_length_bytes,omitempty"`
 	SegmentBytes   int64 `json:"segment_bytes,omitempty"`
+}
+
+// Arguments returns those of the load's stream.
+func (l *TrackingLoad) Arguments() map[string]string {
+	arguments := map[string]string{}
+	for key, n := range map[string]int64{"max-length-bytes": l.MaxLengthBytes, "stream-max-segment-size-bytes": l.SegmentBytes} {
+		if n > 0 {
+			arguments[key] = strconv.FormatInt(n, 10)
+		}
+	}
+	return arguments
 }
 
 // TrackingResult is the result of a TrackingLoad. Scripts rely on its JSON.

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,6 +27,8 @@ type trackingOptions struct {
 	format     string
 	dataDir    string
 	keep       bool
+	survival   bool
+	named      bool // the user has named the stream
 	serverPID  int
 	cpuProfile string
 }
@@ -43,12 +44,16 @@ can compare the two. A store counts once a query returns its value.
 With --data-dir, the broker's folder on this machine, the answer also says what the
 stream's bytes on disk are for. The files may be in Millrace's format or in that of
 RabbitMQ streams. The stream is called NAME (bench-… by default). The command deletes it
-at the end, unless you give --keep or the stream existed before.`,
+at the end, unless you give --keep or the stream existed before.
+
+--survival shows in 40 s whether stored offsets push out messages: 20 consumers store
+10,000 offsets a second in a stream with 1 MB of messages and a limit of 5 MB. Other flags
+change these numbers. Without NAME and --data-dir, it looks for the stream's files in
+./millrace-data, /var/lib/millrace and /var/lib/rabbitmq.`,
 		Example: command.Examples(
 			"millrace bench tracking", "1,000 consumers, 50,000 stores/s, a publisher at full speed",
 			"millrace bench tracking --server-pid $(pgrep -x millrace)", "with the broker's CPU time for each message",
-			"millrace bench tracking --producers 0 --fill 10000 --max-length-bytes 5000000 --segment-bytes 500000 --references 20 --store-rate 2000 --time 60s",
-			"a quiet stream: are its messages still there at the end?",
+			"millrace bench tracking --survival", "a quiet stream: are its messages still there at the end?",
 			"millrace bench tracking --addr other:5552 --data-dir /var/lib/other -o json", "another broker, with its disk, for scripts",
 			"millrace bench tracking --references 0", "the same without stores"),
 	}
@@ -56,6 +61,7 @@ at the end, unless you give --keep or the stream existed before.`,
 	command.AddFormat(cmd, &o.format)
 	f := cmd.Flags()
 	l := &o.load
+	f.BoolVar(&o.survival, "survival", false, "run the preset that counts how many messages survive the stored offsets")
 	f.IntVar(&l.References, "references", 1000, "consumer names that store offsets; 0 = none, for comparison")
 	f.IntVar(&l.Connections, "connections", 8, "connections that they are spread over")
 	f.IntVar(&l.StoreRate, "store-rate", 50_000, "stores a second in all; 0 = as fast as possible")
@@ -79,6 +85,12 @@ at the end, unless you give --keep or the stream existed before.`,
 		o.name = fmt.Sprintf("bench-%08x", rand.Uint32())
 		if len(args) == 1 {
 			o.name = args[0]
+			o.named = true
+		}
+		if o.survival {
+			if err := o.presetSurvival(f); err != nil {
+				return err
+			}
 		}
 		if err := o.check(); err != nil {
 			return err
@@ -132,8 +144,15 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 			return terminal.Fail(terminal.Failed, "%w", err).Suggest("--data-dir FOLDER   the running broker's own, on this machine")
 		}
 		result.Disk = &a
+	} else if o.survival && !o.named {
+		result.Disk = o.usualAccount()
 	}
-	if err := printTracking(t.Out, o.format, &result); err != nil {
+	if o.survival && o.format == "table" {
+		err = printSurvival(t.Out, &result)
+	} else {
+		err = printTracking(t.Out, o.format, &result)
+	}
+	if err != nil {
 		return err
 	}
 	if result.Refused+result.Wrong+result.Forgotten > 0 {
@@ -149,13 +168,7 @@ func (o *trackingOptions) make(ctx context.Context, cfg client.Config) (isNew bo
 		return false, err
 	}
 	defer conn.Close()
-	arguments := map[string]string{}
-	for key, n := range map[string]int64{"max-length-bytes": o.load.MaxLengthBytes, "stream-max-segment-size-bytes": o.load.SegmentBytes} {
-		if n > 0 {
-			arguments[key] = strconv.FormatInt(n, 10)
-		}
-	}
-	return makeStream(ctx, conn, o.name, arguments)
+	return makeStream(ctx, conn, o.name, o.load.Arguments())
 }
 
 // measure runs the load itself, with profile and progress.
