@@ -1,10 +1,10 @@
-// Package peers measures Millrace beside RabbitMQ and NATS JetStream.
+// Package peers measures Millrace beside RabbitMQ, Kafka and NATS JetStream.
 //
 // `make bench-peers` runs TestPeers, which starts all brokers on loopback and prints the tables of
 // docs/performance.md. Read rows_test.go first: it lists the loads and the goals. Each round is a
 // subtest, so a failure ends only that round's row. A missed goal is reported. It is a
 // failure only with ROWS=release, which compares Millrace with its last release.
 //
-// The package is a module of its own, which keeps NATS out of the product's dependencies. It needs
-// Linux.
+// The package is a module of its own, which keeps their clients out of the product's dependencies.
+// It needs Linux.
 package peers

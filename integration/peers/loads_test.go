@@ -28,7 +28,7 @@ func publish(l bench.Load) load {
 }
 
 func endToEnd(l bench.Load, perSecond int) load {
-	return load{latency: true, round: func(r *round) { r.measure(r.driver.endToEnd(r, paced(l, r.rate(perSecond), r.span))) }}
+	return load{latency: true, round: func(r *round) { r.measure(r.driver.(latencyDriver).endToEnd(r, paced(l, r.rate(perSecond), r.span))) }}
 }
 
 // read fills a stream with 2 million messages, and reads it again and again.
@@ -95,7 +95,7 @@ func spread(writesMax int) load {
 		var streams []string
 		switch {
 		case r.subject == disk:
-			r.measure(r.driver.endToEnd(r, paced(traffic, 10_000, span)))
+			r.measure(r.driver.(latencyDriver).endToEnd(r, paced(traffic, 10_000, span)))
 			return
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams

@@ -109,7 +109,7 @@ func TestPage_showsWinsAndLosses(t *testing.T) {
 	text, bars := pageTable(results), barsOf(results)
 	for _, h := range headlines {
 		want := 0.5
-		if h.metric.unit == rate.unit {
+		if h.metric.unit == rate.unit || h.metric == messagesLeft {
 			want = 2
 		}
 		drawn := slices.ContainsFunc(bars, func(b bar) bool { return b.work == h.text && b.advantage == want })

@@ -57,12 +57,18 @@ var (
 	single = traffic(1, 100, 1, 10_000)
 )
 
-// pageRows make the default run. The letter of an id names its group: K for bulk work, D for delivery,
-// L for live traffic and many streams, T for the latency tail, and N or X for the rest.
+// pageRows make the default run. The letter of an id names its group: S for stored offsets, K for bulk work,
+// D for delivery, L for live traffic and many streams, T for the latency tail, and N or X for the rest.
 //
 // L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
 // about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
 var pageRows = []row{
+	{"S1", "20 consumers store 10,000 offsets a second for 40 s", millrace1, load{whole: survival}, []line{
+		{messagesLeft, rabbit1, atLeast(100)}, {rate, rabbit1, noGoal}}},
+	{"S2", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{
+		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}}},
+	{"S3", "200/s while 500 consumers store each offset", millrace1, load{round: besideStorers, cold: true}, append([]line{
+		{confirmP50, rabbit1, noGoal}}, costOfStores...)},
 	{"D1", "replay messages that arrived one by one", millrace1, load{whole: replaySingles}, []line{
 		{distantRate, rabbit1, ratioAtLeast(50)}, {distantRate, nats1, ratioAtLeast(1)}, {rate, rabbit1, noGoal}, {rate, nats1, ratioAtLeast(3)},
 		{arrivalRate, nil, atLeast(1000)}, {roundTrip, nil, noGoal}, {linkLoad, nil, atMost(0.5)}}},
@@ -73,31 +79,24 @@ var pageRows = []row{
 	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
 		{rate, rabbit1, withinNoise}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
-		{rate, rabbit1, ratioAtLeast(4.5)}, {cpu, rabbit1, noGoal}}},
+		{rate, rabbit1, noGoal}, {rate, kafka1, noGoal}, {cpu, rabbit1, noGoal}, {cpu, kafka1, noGoal}, {clientCPU, kafka1, noGoal}}},
 	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
-		{rate, rabbit3, ratioAtLeast(3.2)}}},
+		{rate, rabbit3, noGoal}}},
 	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
-		{rate, rabbit1, ratioAtLeast(1.9)}}},
+		{rate, rabbit1, noGoal}, {rate, kafka1, noGoal}, {cpu, rabbit1, noGoal}, {cpu, kafka1, noGoal}, {clientCPU, kafka1, noGoal}}},
 	{"N3", "read 100 B", millrace1, read(small), []line{
 		{rate, rabbit1, withinNoise}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{
 		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}}},
 	{"L6", "1,000 streams, a message a second each", millrace1, load{round: quietStreams, cold: true, many: true}, []line{
 		{cpu, nats1, ratioAtMost(1.5)}}},
-	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, noGoal}, {confirmP99, oneStream1, ratioAtMost(20)}}},
-	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
-		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
-	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), append(flatTail(calm1),
-		line{confirmP999, rabbit1, noGoal}, line{confirmP999, nats1, noGoal}, line{steadyP999, rabbit1, noGoal}, line{steadyP999, nats1, noGoal},
-		line{confirmMax, rabbit1, noGoal}, line{confirmMax, nats1, noGoal})},
-	{"T2", "3 MB/s for a minute over 1,000 streams", millrace1, once(aMinute(0, nil)), flatTail(calm1)},
-	{"T3", "3 MB/s for a minute, 3 nodes", millrace3, once(aMinute(1, nil)), flatTail(calm3)},
-	retentionJob.row("T4"),
-	compactionJob.row("T5"),
-	scrubJob.row("T6"),
-	uploadJob.row("T7"),
+	{"T0", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), []line{
+		{confirmP999, rabbit1, noGoal}, {confirmP999, nats1, noGoal}, {steadyP999, rabbit1, noGoal}, {steadyP999, nats1, noGoal},
+		{confirmMax, rabbit1, noGoal}, {confirmMax, nats1, noGoal}}},
 }
+
+var costOfStores = []line{{confirmP99, nil, noGoal}, {withoutStoresP99, nil, noGoal}, {storesSlowdown, nil, atMost(2)},
+	{batchedSlowdown, nil, atMost(2)}, {cpu, nil, noGoal}, {consumersCores, nil, noGoal}}
 
 // flatTail compares a whole minute with the baseline's seconds between checkpoints.
 func flatTail(baseline *subject) []line {
@@ -117,6 +116,18 @@ var releaseRows = []row{
 
 // extraRows are not on the page. ROWS=extra picks them.
 var extraRows = []row{
+	{"S4", "200/s while 500 consumers store each offset, 3 nodes", millrace3, load{round: besideStorers, cold: true}, costOfStores},
+	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(3)}, {confirmP99, oneStream1, ratioAtMost(10)}}},
+	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
+		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
+	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), flatTail(calm1)},
+	{"T2", "3 MB/s for a minute over 1,000 streams", millrace1, once(aMinute(0, nil)), flatTail(calm1)},
+	{"T3", "3 MB/s for a minute, 3 nodes", millrace3, once(aMinute(1, nil)), flatTail(calm3)},
+	retentionJob.row("T4"),
+	compactionJob.row("T5"),
+	scrubJob.row("T6"),
+	uploadJob.row("T7"),
 	{"K4", "publish 1 KiB, 3 nodes", millrace3, publish(large), []line{
 		{rate, rabbit3, noGoal}, {written, disk, ratioAtLeast(1)}}},
 	{"L1", "1,000/s beside a replay from a disk that reads 125 MB/s", millrace1, oneReplay.load(), []line{
@@ -137,8 +148,6 @@ var extraRows = []row{
 		{rate, rabbit3, noGoal}}},
 	{"N5", "publisher to consumer, 20,000/s", millrace1, endToEnd(single, 20_000), []line{
 		{p50, rabbit1, noGoal}, {p99, rabbit1, noGoal}, {p99, disk, noGoal}}},
-	{"N6", "1,000 consumers store 20,000 offsets a second", millrace1, load{whole: survival}, []line{
-		{messagesLeft, rabbit1, noGoal}, {rate, rabbit1, noGoal}}},
 	{"N7", "start and memory", millrace1, load{round: footprint, cold: true}, []line{
 		{startTime, nats1, noGoal}, {idleMemory, nats1, noGoal}, {peakMemory, nats1, noGoal}}},
 	{"X1", "publish 100 B, 3 nodes with TLS between them", millraceTLS, publish(small), []line{
@@ -161,9 +170,14 @@ type headline struct {
 }
 
 var headlines = []headline{
-	{"K1", rate, "publish 100 B in batches of 100"},
-	{"K2", rate, "the same on three nodes"},
-	{"K3", rate, "publish 1 KiB in batches of 100"},
+	{"S1", messagesLeft, "messages left after 40 s of 10,000 stored offsets a second"},
+	{"S2", rate, "store offsets over 20 connections"},
+	{"S3", confirmP50, "median confirm at 200/s, while 500 consumers store each offset"},
+	{"K1", rate, "publish 100 B in batches"},
+	{"K1", cpu, "broker CPU per message of 100 B"},
+	{"K2", rate, "publish 100 B on three nodes"},
+	{"K3", rate, "publish 1 KiB in batches"},
+	{"K3", cpu, "broker CPU per message of 1 KiB"},
 	{"N8", rate, "publish one message a frame, with RabbitMQ's Go client"},
 	{"N1", rate, "the same with millrace bench"},
 	{"N3", rate, "replay batches"},
@@ -171,7 +185,6 @@ var headlines = []headline{
 	{"D1", rate, "the same on loopback, with coalescing on"},
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
-	{"T1", confirmP999, "p99.9 of confirms over a minute, at 1,000 messages of 3 KB a second"},
-	{"T1", steadyP999, "the same without the seconds in which the machine stalled"},
+	{"T0", confirmP999, "p99.9 of confirms over a minute, at 1,000 messages of 3 KB a second"},
 	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }

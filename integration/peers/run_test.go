@@ -56,6 +56,10 @@ func TestMain(m *testing.M) {
 		if err := readTail(flag.Arg(0), flag.Arg(1)); err != nil {
 			log.Fatal(err)
 		}
+	case "store":
+		if err := consumeAndStore(flag.Arg(0), flag.Arg(1), flag.Arg(2), flag.Arg(3)); err != nil {
+			log.Fatal(err)
+		}
 	default:
 		m.Run()
 	}
@@ -63,9 +67,10 @@ func TestMain(m *testing.M) {
 
 // A run is the state that the rows share.
 type run struct {
-	begin    time.Time
-	versions map[string]string
-	results  []*result
+	begin     time.Time
+	versions  map[string]string
+	results   []*result
+	survivors []*survivalCurve
 }
 
 // A tolerance says when a kind of round counts as frozen.
@@ -104,7 +109,7 @@ func TestPeers(t *testing.T) {
 	fmt.Printf("\n%s\n", run.save(t))
 	if *record {
 		check(t, os.WriteFile(pagePath, pageWith(t, run.page()), 0o644))
-		check(t, os.WriteFile(filepath.Join(filepath.Dir(pagePath), chartName), []byte(chart(barsOf(run.results))), 0o644))
+		run.saveCharts(t, filepath.Dir(pagePath))
 	}
 }
 
@@ -210,20 +215,31 @@ func (run *run) measureRound(t *testing.T, result *result, s *subject) (ok bool)
 	return true
 }
 
-// save writes the chart, and the page's text with all other results to table.md. It returns that text.
+// save writes the charts, and the page's text with all other results to table.md. It returns that text.
 func (run *run) save(t *testing.T) string {
 	text := run.page() + "## All figures\n\n" + table(run.results) + profiles(run.results)
 	check(t, os.WriteFile(filepath.Join(*outDir, "table.md"), []byte(text), 0o644))
-	check(t, os.WriteFile(filepath.Join(*outDir, chartName), []byte(chart(barsOf(run.results))), 0o644))
+	run.saveCharts(t, *outDir)
 	return text
+}
+
+func (run *run) saveCharts(t *testing.T, dir string) {
+	check(t, os.WriteFile(filepath.Join(dir, chartName), []byte(chart(barsOf(run.results))), 0o644))
+	if run.survivors != nil {
+		check(t, os.WriteFile(filepath.Join(dir, survivalChartName), []byte(survivalChart(run.survivors)), 0o644))
+	}
 }
 
 // page returns the part of docs/performance.md that has the results.
 func (run *run) page() string {
-	text := "\n![The table's ratios, on a logarithmic scale](" + chartName + ")\n\n" + pageTable(run.results) + "\n"
+	text := "\n![The messages that each broker still has, second by second](" + survivalChartName + ")\n\n" + pageTable(run.results)
+	text += "\n![The table's ratios, on a logarithmic scale](" + chartName + ")\n\n"
 	text += fmt.Sprintf("These are medians of %d rounds on %d cores (%s), from one run of %v.", *rounds, runtime.NumCPU(), processor(), time.Since(run.begin).Round(time.Second))
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
 		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
+	}
+	if err := kafka1.unavailable(); err != nil {
+		text += fmt.Sprintf(" Kafka was skipped, because %v.", err)
 	}
 	if *span != defaultSpan {
 		text += fmt.Sprintf(" All times are scaled: a minute lasted %v.", scaled(time.Minute).Round(time.Second))

@@ -21,14 +21,23 @@ type subject struct {
 	name  string
 	nodes int
 	start func(*testing.T, *run, *subject) *broker
+	// needs, if set, says why this machine can't run the peer. Its lines are then skipped with a note.
+	needs func() error
 	// oneStream sends a load for many streams to a single one.
 	oneStream bool
 	// isTailBaseline leaves the seconds with checkpoints out of goalP999.
 	isTailBaseline bool
 }
 
+func (s *subject) unavailable() error {
+	if s == nil || s.needs == nil {
+		return nil
+	}
+	return s.needs()
+}
+
 func (s *subject) isOtherBroker() bool {
-	return strings.HasPrefix(s.name, "RabbitMQ") || strings.HasPrefix(s.name, "NATS")
+	return strings.HasPrefix(s.name, "RabbitMQ") || strings.HasPrefix(s.name, "NATS") || s.name == "Kafka"
 }
 
 var (
@@ -46,6 +55,7 @@ var (
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default
 	nats3       = &subject{name: "NATS", nodes: 3, start: natsSyncing("2m")}
 	natsSync1   = &subject{name: "NATS, sync always", nodes: 1, start: natsSyncing("always")}
+	kafka1      = &subject{name: "Kafka", nodes: 1, start: startKafka, needs: hasJava}
 	disk        = &subject{name: "append + fdatasync", start: func(*testing.T, *run, *subject) *broker { return &broker{driver: diskDriver{}} }}
 )
 
@@ -64,6 +74,10 @@ type broker struct {
 // measure.
 type driver interface {
 	publish(*round, bench.Load) work
+}
+
+// A latencyDriver also consumes.
+type latencyDriver interface {
 	endToEnd(*round, bench.Load) work
 }
 

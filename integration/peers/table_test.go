@@ -22,11 +22,11 @@ type result struct {
 	profile  string        // top entries, with -profile
 }
 
-// subjects returns Millrace and then the peers.
+// subjects returns Millrace and then the peers that this machine can run.
 func (r row) subjects() []*subject {
 	list := []*subject{r.subject}
 	for _, l := range r.lines {
-		if l.peer != nil && !slices.Contains(list, l.peer) {
+		if l.peer != nil && l.peer.unavailable() == nil && !slices.Contains(list, l.peer) {
 			list = append(list, l.peer)
 		}
 	}
@@ -47,6 +47,8 @@ func (r *result) values(s *subject, f metric) (values []float64) {
 func (r *result) cell(s *subject, f metric) string {
 	values := r.values(s, f)
 	switch {
+	case s.unavailable() != nil:
+		return "skipped"
 	case len(values) == 0:
 		return "–"
 	case r.failed && len(values) < *rounds:
@@ -66,7 +68,7 @@ func (r *result) verdict(l line) string {
 	ours, theirs := r.values(r.subject, l.metric), r.values(l.peer, l.metric)
 	complete := func(values []float64) bool { return len(values) > 0 && (!r.failed || len(values) >= *rounds) }
 	switch {
-	case r.skipped != nil:
+	case r.skipped != nil, l.peer.unavailable() != nil:
 		return "skipped"
 	case !complete(ours) || l.peer != nil && !complete(theirs):
 		return failed
@@ -173,6 +175,17 @@ func TestTable_keepsTheLinesOfThePeersThatDidNotFail(t *testing.T) {
 		if got := r.verdict(line{rate, peer, ratioAtLeast(1)}); got != want {
 			t.Errorf("the verdict beside %s is %s, want %s", peer.name, got, want)
 		}
+	}
+}
+
+func TestTable_skipsKafkaWithoutJava(t *testing.T) {
+	t.Setenv("PATH", t.TempDir())
+	r := &result{row: row{subject: millrace1, lines: []line{{rate, kafka1, noGoal}, {rate, rabbit1, noGoal}}}}
+	if !slices.Equal(r.subjects(), []*subject{millrace1, rabbit1}) || r.verdict(r.lines[0]) != "skipped" {
+		t.Errorf("the row is\n%s", r.markdown())
+	}
+	if page := new(run).page(); !strings.Contains(page, "Kafka was skipped, because it needs Java") {
+		t.Errorf("the page is\n%s", page)
 	}
 }
 
