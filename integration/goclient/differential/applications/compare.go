@@ -47,11 +47,21 @@ func MissedEarly(client string, got Results) (names []string) {
 // Differences describes where two brokers have delivered different messages.
 func Differences(client string, got, want Results) (list []string) {
 	for _, a := range All(client) {
-		if g, w := got[a.Name()].withoutEarly().String(), want[a.Name()].withoutEarly().String(); g != w {
+		wanted := want[a.Name()].withoutEarly()
+		if g, w := got[a.Name()].withoutEarly().String(), wanted.String(); g != w && g != a.withoutRace(wanted).String() {
 			list = append(list, fmt.Sprintf("%s gets %s instead of %s", a.Name(), g, w))
 		}
 	}
 	return list
+}
+
+// withoutRace leaves out what a Java group has received before its start in its first run. That happens by chance, if
+// manual tracking stores its 0 before the broker activates the member. The reference lists this difference.
+func (a Application) withoutRace(r Received) Received {
+	if a.Client == "java" && a.Kind == "group" && a.Tracking == "manual" {
+		r[0] = slices.DeleteFunc(slices.Clone(r[0]), func(n int) bool { return n < a.firstWanted() })
+	}
+	return r
 }
 
 // Regressions describes the applications that miss a message which they ask for and got from one of the releases, or
