@@ -24,6 +24,7 @@ const (
 type Service struct {
 	parts  admin.Parts
 	peers  *admin.Peers
+	dial   Dial
 	memory memory
 	tasks  sync.WaitGroup
 
@@ -62,9 +63,9 @@ type feedState struct {
 }
 
 // New adds the calls to a server that is not serving yet.
-func New(server *admin.Server, parts admin.Parts) *Service {
+func New(server *admin.Server, parts admin.Parts, dial Dial) *Service {
 	parts.Log = parts.Log.ResetNamed("mirror")
-	s := &Service{parts: parts, peers: server.Peers, workers: map[chunk.Incarnation]*worker{}, feeds: map[feedID]*feedState{}}
+	s := &Service{parts: parts, peers: server.Peers, dial: dial, workers: map[chunk.Incarnation]*worker{}, feeds: map[feedID]*feedState{}}
 	s.extend(server)
 	return s
 }
@@ -118,6 +119,7 @@ func (s *Service) feed(f *catalog.Feed) *feedState {
 func (s *Service) newSource(f *catalog.Feed) (*source, error) {
 	from, err := newSource(f, &s.memory)
 	if err == nil {
+		from.dial = s.dial
 		from.takesStarts = func() bool { return s.parts.Cluster.View().Agreed() >= catalog.Release04 }
 		from.site = func() string { return s.parts.Cluster.View().Site(s.parts.Cluster.ID()) }
 	}

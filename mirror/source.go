@@ -47,6 +47,7 @@ type source struct {
 type sourceCommon struct {
 	feed *catalog.Feed
 	tls  *tls.Config
+	dial Dial
 	// site returns catalog.State.Site of this cluster.
 	site    func() string
 	http    *http.Client
@@ -78,7 +79,7 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 			return nil, err
 		}
 	}
-	common := &sourceCommon{feed: f, tls: settings, site: func() string { return "" }, vhosts: map[string]*source{}}
+	common := &sourceCommon{feed: f, tls: settings, dial: new(net.Dialer).DialContext, site: func() string { return "" }, vhosts: map[string]*source{}}
 	common.calls = semaphore.NewWeighted(requestsAtOnce)
 	common.transfers = semaphore.NewWeighted(requestsAtOnce)
 	common.takesStarts = func() bool { return false }
@@ -87,7 +88,7 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 		// A redirect could take the password elsewhere.
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		Transport: &http.Transport{
-			DialContext: (&net.Dialer{Timeout: dialTimeout}).DialContext, TLSClientConfig: settings.Clone(), TLSHandshakeTimeout: dialTimeout,
+			DialContext: common.connect, TLSClientConfig: settings.Clone(), TLSHandshakeTimeout: dialTimeout,
 			MaxIdleConnsPerHost: 2 * (requestsAtOnce + fetchesAtOnce), IdleConnTimeout: time.Minute,
 		},
 	}
@@ -98,6 +99,15 @@ func newSource(f *catalog.Feed, memory *memory) (*source, error) {
 	s.fetcher = s.newFetcher(false)
 	s.slowFetcher = s.newFetcher(true)
 	return s, nil
+}
+
+// Dial opens a connection to a source's HTTP API.
+type Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
+func (c *sourceCommon) connect(ctx context.Context, network, addr string) (net.Conn, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	return c.dial(ctx, network, addr)
 }
 
 // add creates the source for a virtual host. The caller holds the lock if other goroutines can reach c.

@@ -47,6 +47,7 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 	if w.source, err = newSource(w.feed, &s.memory); err != nil {
 		return nil, err
 	}
+	w.source.dial = s.dial
 	defer w.source.close()
 	switch {
 	case q.Undo:

@@ -58,7 +58,7 @@ func (n *Node) serveOperators(context.Context) error {
 	admin.ServeDeleted(server, n.AdminParts(), n.storage.keeper.Load())
 	web := console.New(server, n.AdminParts())
 	backup.Extend(server, n.AdminParts())
-	mirrors := mirror.New(server, n.AdminParts())
+	mirrors := mirror.New(server, n.AdminParts(), n.network.sockets.DialContext)
 	saver := bucket.New(server, n.AdminParts(), n.objects, n.storage.history, n.limits.bucket)
 	withFeeds := n.AdminParts()
 	withFeeds.SourceStreams = mirrors.SourceStreams
