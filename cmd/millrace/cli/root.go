@@ -27,7 +27,11 @@ func Main(args []string) int {
 		<-ctx.Done()
 		stop()
 	}()
-	t := terminal.OfProcess()
+	return Run(ctx, terminal.OfProcess(), args)
+}
+
+// Run is Main on a given terminal. The end of ctx interrupts the command.
+func Run(ctx context.Context, t *terminal.Terminal, args []string) int {
 	t.Interrupted = ctx.Done()
 	root := newRoot(t)
 	root.SetArgs(args)
