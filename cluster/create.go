@@ -38,7 +38,11 @@ type CreateStream struct {
 	Stored catalog.Stored `json:",omitzero"`
 	// Partition places the leader as CreateSuperStream does.
 	Partition bool `json:"-"`
+	// Replaces is set in a failback; see catalog.NewStream. It needs catalog.Release07.
+	Replaces catalog.Replacement `json:",omitzero"`
 }
+
+func (r CreateStream) replaces() bool { return r.Replaces.Stream != 0 }
 
 func (r CreateStream) adopts() bool { return r.Stored.Since != 0 }
 

@@ -247,13 +247,13 @@ func (c *creator) place(placer *planner.Placer, request CreateStream) (catalog.N
 	place, err := placer.Place(planner.Wanted{
 		Arguments: request.Arguments, Copies: request.Copies, Local: request.Local, Salt: uint64(request.Incarnation),
 	})
-	if _, taken := c.raft.View().Stream(request.VHost, request.Name); err != nil && !taken {
+	if _, taken := c.raft.View().Stream(request.VHost, request.Name); err != nil && (!taken || request.replaces()) {
 		return catalog.NewStream{}, err
 	}
 	return catalog.NewStream{
 		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
 		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin, Copies: request.Copies,
-		Mirror: request.Mirror, Stored: request.Stored,
+		Mirror: request.Mirror, Stored: request.Stored, Replaces: request.Replaces,
 	}, nil
 }
 
@@ -270,7 +270,7 @@ func (c *creator) undoable(requests ...CreateStream) bool {
 	exists := false
 	for _, q := range requests {
 		s, ok := view.Incarnation(q.Incarnation)
-		if ok && !s.NeverLed() {
+		if led := ok && !s.NeverLed(); led || q.replaces() { // the bindings of a replaced stream would go too
 			return false
 		}
 		exists = exists || ok

@@ -23,3 +23,17 @@ func Of(ctx context.Context) catalog.Actor {
 	by, _ := ctx.Value(key{}).(catalog.Actor)
 	return by
 }
+
+type watcherKey struct{}
+
+// Watch returns a context that shows its actor's commands to see, from any goroutine.
+func Watch(ctx context.Context, see func(catalog.Body)) context.Context {
+	return context.WithValue(ctx, watcherKey{}, see)
+}
+
+// Applied tells a context's watcher of a command, unless that is the cluster's own.
+func Applied(ctx context.Context, command catalog.Body) {
+	if see, ok := ctx.Value(watcherKey{}).(func(catalog.Body)); ok && Of(ctx) != (catalog.Actor{}) {
+		see(command)
+	}
+}

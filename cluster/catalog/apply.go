@@ -95,12 +95,17 @@ func (e *edit) putStream(s *Stream) {
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: before, Stream: s})
 }
 
-func (e *edit) dropStream(s *Stream) {
+// unlistStream removes a stream, and leaves the bindings to its name.
+func (e *edit) unlistStream(s *Stream) {
 	e.shift(s, -1)
 	e.streams = e.streams.remove(s.Incarnation)
 	e.names = e.names.remove(key(s.VHost, s.Name))
 	e.host(s.VHost, -1)
 	e.dropGroups(s)
+}
+
+func (e *edit) dropStream(s *Stream) {
+	e.unlistStream(s)
 	e.unbindStream(s)
 	e.dropBindingsTo(s.VHost, Binding{To: s.Name})
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: s})

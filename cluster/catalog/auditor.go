@@ -28,7 +28,7 @@ func (a *auditor) audit(body Body) bool {
 		a.add(c.AuditEntry.Class.index() >= 0, c.AuditEntry)
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
-		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *FollowSource, *RenameStream,
+		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *RecordBaselines, *FollowSource, *RenameStream,
 		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
 		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep:
 		// These commands are the cluster's own, even if a user's request leads to one.
@@ -284,6 +284,8 @@ func (a *auditor) auditCluster(body Body) bool {
 	case *CreateFeed: // the URLs of its source stay out, because one may hold a login
 		a.feed(c.Feed.Name, "created feed", listed(
 			either(c.Feed.All, "for the whole cluster", "for virtual host "+Quoted(c.Feed.VHost)), when(c.Feed.Replace, "which may rename streams")))
+	case *SetFeedPassword:
+		a.feed(c.Name, "changed the password of feed", "")
 	case *DeleteFeed:
 		a.feed(c.Name, "deleted feed", "")
 	case *StepSwitch:

@@ -194,6 +194,8 @@ func init() { // the registration table
 	enterSince[FinishTakeOver](Release05)
 	enterSince[DrainNodes](Release07)
 	enterSince[BindPartitions](Release07)
+	enterSince[RecordBaselines](Release07)
+	enterSince[SetFeedPassword](Release07)
 }
 
 // Encode writes the command as JSON.

@@ -168,6 +168,9 @@ func story() []Body {
 		&HaltBucket{BucketRef{"c1", 4}, "why", true, 0},
 		&LiftBucketHalt{BucketRef{"c1", 5}},
 		&PauseSweep{"c1", 100},
+		&RecordBaselines{"whole", []Baseline{{Item{Kind: UserItem, Name: "ada"}, "a", "b", true}}, "a@1"},
+		&SetFeedPassword{"whole", 1_700_000_000_000, "q"},
+		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbad, Replicas: full.Replicas, Mirror: true, Replaces: Replacement{0xbac, "kept"}}}},
 		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
 		&BindPartitions{"/", "super", []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
 	}

@@ -310,6 +310,10 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		if r == nil && c.LiftMaxAge {
 			d.Stream = d.Stream.With(RetentionChange{MaxAge: new("")})
 		}
+		if r == nil && c.As != "" && d.Stream.Replaced { // it returns to use
+			d.Stream = new(*d.Stream)
+			d.Stream.Replaced = false
+		}
 		if r == nil {
 			r = e.revive(&d, cmp.Or(c.As, d.Stream.Name))
 		}
@@ -346,7 +350,11 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	}
 	e.deleted = e.deleted.remove(s.Incarnation)
 	// The rules for names and the limits are those of a new stream.
-	if _, r := e.newStream(NewStream{VHost: s.VHost, Name: name, Incarnation: s.Incarnation, Replicas: s.Voters()}); r != nil {
+	n := NewStream{VHost: s.VHost, Name: name, Incarnation: s.Incarnation, Replicas: s.Voters()}
+	if s.Replaced {
+		n.Replaces = Replacement{s.Incarnation, name}
+	}
+	if _, r := e.newStream(n); r != nil {
 		return r
 	}
 	if name != s.Name {

@@ -132,7 +132,9 @@ func (s *State) CopiedItems() iter.Seq[Item] { return values(s.copied.all()) }
 
 // adoptItems marks all definitions as copied, except those of one user.
 func (e *edit) adoptItems(except string) {
+	baselines := e.baselines // that user still needs them
 	e.forgetItems()
+	e.baselines = baselines
 	for _, i := range e.Items() {
 		if except == "" || i.User() != except {
 			e.copied = e.copied.put(i.key(), i)
@@ -142,6 +144,8 @@ func (e *edit) adoptItems(except string) {
 
 func (e *edit) forgetItems() {
 	e.copied = tree[string, Item]{}
+	e.copiedFrom = ""
+	e.baselines = tree[string, Baseline]{}
 	e.promoted = nil
 }
 

@@ -129,7 +129,7 @@ func (e *edit) host(vhost string, more int) {
 // checkStreamQuota refuses another stream in a virtual host that has as many as it may have.
 func (e *edit) checkStreamQuota(v *VHost) *Refusal {
 	most, limited := v.Limits.Most(MaxQueues)
-	if !limited || int64(e.StreamCountIn(v.Name)) < most {
+	if !limited || int64(e.StreamCountIn(v.Name)) < most || int64(e.StreamCountIn(v.Name)-e.replacedIn(v.Name)) < most {
 		return nil
 	}
 	return refuse(ErrLimit, "virtual host %q may have %d streams (%s)", v.Name, most, MaxQueues)

@@ -33,6 +33,8 @@ type Feed struct {
 	// the slice, and never changes it in place.
 	Promoted []string `json:"promoted,omitempty"`
 	Switch   Switch   `json:"switch,omitzero" since:"5"`
+	// Revision counts the changes of Source.
+	Revision int `json:"revision,omitempty" since:"8"`
 }
 
 // FeedSource says where a source is and how to log in. No answer, log or backup may show its
@@ -99,6 +101,9 @@ func (s *State) Feed(name string) (*Feed, bool) { return s.feeds.get(name) }
 
 // Feeds yields all feeds.
 func (s *State) Feeds() iter.Seq[*Feed] { return values(s.feeds.all()) }
+
+// HasFeeds reports whether the cluster mirrors another one.
+func (s *State) HasFeeds() bool { return s.feeds.len() > 0 }
 
 // FeedOf returns the feed that a stream follows, or nil.
 func (s *State) FeedOf(stream *Stream) *Feed {
@@ -193,6 +198,29 @@ func (e *edit) inheritPromoted(adopts bool) []string {
 		return nil
 	}
 	return promoted
+}
+
+// SetFeedPassword changes the password with which a feed logs in.
+type SetFeedPassword struct {
+	Name     string          `json:"name"`
+	Created  chunk.Timestamp `json:"created"` // tells the feed from a later one of its name
+	Password string          `json:"password"`
+}
+
+func (*SetFeedPassword) kind() string { return "feed.password" }
+
+func (c *SetFeedPassword) apply(e *edit) []Outcome {
+	old, ok := e.feeds.get(c.Name)
+	if !ok || old.Created != c.Created {
+		return singleResult(refuse(ErrFeedMissing, "%q", c.Name))
+	}
+	if f := *old; f.Source.Password != c.Password {
+		f.Source.Password = c.Password
+		f.Revision++
+		e.feeds = e.feeds.put(f.Name, &f)
+		e.accessChanged()
+	}
+	return singleResult(nil)
 }
 
 // DeleteFeed ends a feed. Its mirrors stay read-only, and another feed can adopt them.
@@ -371,7 +399,7 @@ func (e *edit) release(f Feed, promoted *Stream, orphaned bool) {
 }
 
 // RenameStream frees a stream's name for a mirror. It is a deletion and an undelete in one step, so
-// no crash can leave the stream deleted.
+// no crash can leave the stream deleted. From Release07 on, NewStream.Replaces takes its place.
 type RenameStream struct {
 	Stream chunk.Incarnation `json:"stream"`
 	From   string            `json:"from"`
@@ -388,10 +416,8 @@ func (c *RenameStream) apply(e *edit) []Outcome {
 	before := *e
 	e.dropStream(s)
 	r := e.revive(&Deleted{Stream: s}, c.To)
-	if renamed, _ := e.streams.get(c.Stream); r == nil {
-		if lowered := renamed.Retention().LoweredLimits(s.Retention()); lowered != "" {
-			r = refuse(ErrShortens, "%q would get %s", c.To, lowered)
-		}
+	if r == nil {
+		r = e.checkRenamed(s)
 	}
 	if r != nil {
 		*e = before

@@ -119,3 +119,15 @@ func TestRenameStream_isAllOrNothing(t *testing.T) {
 	w.shape("kept", "e2 v1 n1")
 	checkState(t, w.state)
 }
+
+func TestSetFeedPassword_sparesALaterFeedOfTheName(t *testing.T) {
+	w := mirrorWorld(t)
+	f, _ := w.state.Feed("f")
+	w.refused(&SetFeedPassword{Name: "f", Created: f.Created - 1, Password: "new"}, ErrFeedMissing)
+	for range 2 {
+		w.ok(&SetFeedPassword{Name: "f", Created: f.Created, Password: "new"})
+	}
+	if now, _ := w.state.Feed("f"); now.Source.Password != "new" || now.Revision != 1 || f.Source.Password != "p" {
+		t.Errorf("the feed went from %+v to %+v", f, now)
+	}
+}

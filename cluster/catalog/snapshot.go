@@ -33,6 +33,9 @@ type snapshot struct {
 
 	Promoted []string `json:"promoted,omitempty" since:"7"`
 
+	CopiedFrom string     `json:"copied-from,omitempty" since:"8"`
+	Baselines  []Baseline `json:"baselines,omitempty" since:"8"`
+
 	Balancing Balancing `json:"balancing,omitzero" since:"5"`
 	Founded   int       `json:"founded,omitempty" since:"6"`
 
@@ -72,6 +75,8 @@ func (s *State) snapshot() *snapshot {
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
+		CopiedFrom:  s.copiedFrom,
+		Baselines:   slices.Collect(s.Baselines()),
 		Promoted:    s.promoted,
 		Topics:      slices.Collect(s.TopicPermissions()),
 		Bucket:      s.bucket,
@@ -174,6 +179,10 @@ func (shot *snapshot) state() (*State, error) {
 		e.feeds = e.feeds.put(f.Name, f)
 	}
 	e.promoted = shot.Promoted
+	e.copiedFrom = shot.CopiedFrom
+	for _, b := range shot.Baselines {
+		e.baselines = e.baselines.put(b.Item.key(), b)
+	}
 	for _, i := range shot.Copied {
 		e.copied = e.copied.put(i.key(), i)
 	}

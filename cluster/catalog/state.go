@@ -36,7 +36,9 @@ type State struct {
 	deleted     tree[chunk.Incarnation, *Deleted]
 	feeds       tree[string, *Feed]
 	copied      tree[string, Item] // by Item.key
-	promoted    []string           // Feed.Promoted of a deleted feed of a whole cluster, for the next one
+	copiedFrom  string
+	baselines   tree[string, Baseline] // by Item.key
+	promoted    []string               // Feed.Promoted of a deleted feed of a whole cluster, for the next one
 	requests    recentResults
 	gossipKey   []byte
 	bucket      *Bucket
@@ -172,6 +174,8 @@ type Stream struct {
 	Mirror Mirror `json:"mirror,omitzero" since:"4"`
 	// Promotion is set if the stream was a mirror.
 	Promotion Promotion `json:"promotion,omitzero" since:"7"`
+	// Replaced means that a mirror has taken its former name. It then counts towards no quota.
+	Replaced bool `json:"replaced,omitempty" since:"8"`
 	// Gaps are the stream's offset gaps. It skips these offsets because a lost copy may have assigned them.
 	Gaps chunk.Holes `json:"holes,omitempty" since:"5"`
 	// LaterTimeline is set once the stream has left the timeline that it began with. Read it with Timeline.

@@ -34,6 +34,8 @@ type NewStream struct {
 	Mirror bool `json:"mirror,omitempty" since:"4"`
 	// Stored, if set, is the history that the stream adopts in a take-over. Stored.Since is its first epoch.
 	Stored Stored `json:"stored,omitzero" since:"6"`
+	// Replaces, if set, lets a mirror take the name and the bindings of a stream.
+	Replaces Replacement `json:"replaces,omitzero" since:"8"`
 }
 
 // Origin says where a stream begins, and from which backup it is restored.
@@ -104,7 +106,11 @@ func (*CreateStreams) kind() string { return "streams.create" }
 func (c *CreateStreams) apply(e *edit) []Outcome {
 	out := make([]Outcome, len(c.Streams))
 	for i, n := range c.Streams {
-		stream, r := e.newStream(n)
+		create := e.newStream
+		if n.Replaces != (Replacement{}) {
+			create = e.replaceStream
+		}
+		stream, r := create(n)
 		out[i].Refusal = r
 		if stream == nil {
 			continue
@@ -148,7 +154,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if e.streams.len() >= StreamsMax {
 		return nil, refuse(ErrLimit, "the cluster has %d streams, which is the most; delete some", e.streams.len())
 	}
-	if r := e.checkStreamQuota(vhost); r != nil {
+	if r := e.checkStreamQuota(vhost); r != nil && e.needsQuota(&n) {
 		return nil, r
 	}
 	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {

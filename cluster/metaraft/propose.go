@@ -7,6 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 )
@@ -52,6 +53,11 @@ func (r *Raft) ProposeAll(ctx context.Context, bodies []catalog.Body) (results [
 		}
 		return err
 	}, bodies...)
+	for i, result := range results {
+		if result.Err() == nil {
+			actor.Applied(ctx, bodies[i])
+		}
+	}
 	return results, err
 }
 
