@@ -25,7 +25,7 @@ var recordedBy = map[string][]string{
 		"PUT permissions", "DELETE permissions", "PUT topic-permissions", "DELETE topic-permissions",
 		"POST cluster/balance", "POST cluster/replicas", "POST cluster/recover-streams", "DELETE cluster/members",
 		"PUT cluster/members/drain", "DELETE cluster/members/drain", "POST bucket/off", "POST bucket/resume",
-		"POST mirrors/create", "POST mirrors/delete", "POST mirrors/resume", "POST mirrors/promote", "POST mirrors/switch", "POST mirrors/demote",
+		"POST mirrors/create", "POST mirrors/delete", "POST mirrors/resume", "POST mirrors/promote", "POST mirrors/switch", "POST mirrors/demote", "POST mirrors/password",
 	},
 	"Request.Record": {
 		"PUT streams/tracking", "DELETE streams/tracking", "POST streams/tracking/copy", "POST streams/tracking/expire",

@@ -74,6 +74,7 @@ const (
 	FindingRewind    FindingKind = "rewind"           // consumers may be ahead of a recovered stream
 	FindingUndelete  FindingKind = "undelete"         // deleted streams would be lost for good
 	FindingFile      FindingKind = "definitions-file" // a start may undo the change
+	FindingFeed      FindingKind = "feed"             // a feed will undo the change
 )
 
 // Severity says what a Finding does to a change. Its JSON key is "verdict".

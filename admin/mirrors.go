@@ -24,6 +24,10 @@ type FeedHealth struct {
 	Switch string `json:"switch,omitempty"`
 	// DeletionsWait says why definitions that the source has deleted remain here.
 	DeletionsWait string `json:"deletions_wait,omitempty"`
+	// NotCopied names some users and rights that the source has changed, and that the feed leaves alone.
+	NotCopied string `json:"not_copied,omitempty"`
+	// Detached names some of the mirrors without a feed.
+	Detached []string `json:"detached,omitempty"`
 }
 
 // feedsText joins what describe says about each feed.
@@ -35,6 +39,15 @@ func (h *Health) feedsText(describe func(*FeedHealth) string) string {
 		}
 	}
 	return strings.Join(texts, "; ")
+}
+
+func (h *Health) detachedText() string {
+	for _, f := range h.Feeds {
+		if len(f.Detached) > 0 {
+			return some(f.Detached, f.States["detached"])
+		}
+	}
+	return ""
 }
 
 var mirrorMetrics = []metric[Health]{

@@ -450,6 +450,7 @@ paths:
                               name: {type: string}
                               reason: {type: string}
                         deletions: {type: array, items: *feedDefinition, description: 'They wait for /api/v1/mirrors/resume. A dry run lists all that would be deleted.'}
+                        not_copied: {type: array, items: *feedDefinition, description: Users and rights that the source has changed and the feed leaves alone.}
                   mirrors:
                     type: array
                     items:
@@ -472,7 +473,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/create:
     post:
-      summary: Creates a feed, and answers when its mirrors exist. 503 if the source can't be read.
+      summary: Creates a feed, and answers when its mirrors exist. 412 if it would replace a stream that has a publisher or was promoted from the source. 503 if the source can't be read.
       x-tag: administrator
       requestBody:
         required: true
@@ -499,6 +500,23 @@ paths:
       responses:
         '200': *mirrorReport
         '201': *mirrorReport
+        default: {$ref: '#/components/responses/Failure'}
+  /api/v1/mirrors/password:
+    post:
+      summary: Changes the password with which a feed logs in. 503 if the source refuses it.
+      x-tag: administrator
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [feed, from_password]
+              properties:
+                feed: {type: string}
+                from_password: {type: string, writeOnly: true}
+      responses:
+        '204': {description: It is changed.}
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/mirrors/promote:
     post:
@@ -1686,6 +1704,8 @@ components:
               stuck: {type: array, items: {type: string}}
               failure: {type: string}
               deletions_wait: {type: string, description: why definitions that the source has deleted remain here}
+              not_copied: {type: string, description: some users and rights that the source has changed and the feed leaves alone}
+              detached: {type: array, items: {type: string}, description: some mirrors without a feed}
         bucket:
           type: object
           description: Sums up the node's uploads. Absent without a bucket.

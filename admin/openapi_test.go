@@ -26,7 +26,7 @@ func TestOpenAPI_describesEveryRoute(t *testing.T) {
 	// ServeDeleted adds these.
 	served = append(served, "GET /api/v1/deleted-streams", "POST /api/v1/deleted-streams/undelete", "POST /api/v1/deleted-streams/purge")
 	served = append(served, "GET /api/v1/mirrors") // package mirror adds these
-	for _, call := range []string{"create", "delete", "resume", "promote", "switch", "demote"} {
+	for _, call := range []string{"create", "delete", "resume", "promote", "switch", "demote", "password"} {
 		served = append(served, "POST /api/v1/mirrors/"+call)
 	}
 	served = append(served, "GET /api/v1/bucket") // package bucket adds these

@@ -321,6 +321,16 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "millrace mirror status lists them; unless the source has lost its metadata, accept them with millrace mirror resume FEED",
 }, {
+	kind: "rights_not_copied", level: LevelAdvice,
+	text: func(h *Health) string {
+		return because("a source has changed users or rights that its feed leaves alone", h.feedsText(func(f *FeedHealth) string { return f.NotCopied }))
+	},
+	remedy: "millrace mirror status lists them; make the same changes here",
+}, {
+	kind: "mirror_detached", level: LevelAdvice, // every switch passes through this state
+	text:   func(h *Health) string { return because("mirrors have no feed, so they copy nothing", h.detachedText()) },
+	remedy: "continue them with millrace mirror create, or delete those that nobody needs",
+}, {
 	kind: "switch_unfinished", level: LevelWarning,
 	text: func(h *Health) string {
 		return because("a switch is unfinished, so neither side may take messages", h.feedsText(func(f *FeedHealth) string { return f.Switch }))

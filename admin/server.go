@@ -57,6 +57,7 @@ type Server struct {
 	hosts      hosts
 	throttle   throttle
 	deleted    *deletedAPI // set by ServeDeleted
+	review     Reviewer    // set by ReviewOnStandby
 	log        hclog.Logger
 
 	definitionsFile string
@@ -287,9 +288,9 @@ func (s *Server) serve(route *Route, r *Request) error {
 	}
 	r.View = s.view() // the request may have waited
 	if super != nil {
-		return r.respond(s.Peers.servePartitions(route, r, super))
+		return r.respond(s.handleReviewed(route, r, func(r *Request) (any, error) { return s.Peers.servePartitions(route, r, super) }))
 	}
-	return r.respond(r.conclude(route.Handle(r)))
+	return r.respond(r.conclude(s.handleReviewed(route, r, route.Handle)))
 }
 
 // securityHeaders keeps the page from loading other sites' content, and other sites from

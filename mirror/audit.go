@@ -195,7 +195,7 @@ func (a *audit) unfollowed(name string, section *definitions.File) {
 
 func (a *audit) limits(s *catalog.Stream, source *listedStream) {
 	if source == nil {
-		a.add(Noted, KindMessages, qualifiedNameOf(s), "the source no longer has it")
+		a.add(Noted, KindMessages, qualifiedNameOf(s), "the source no longer has it, so this may be the last copy; delete it if nobody needs it")
 		return
 	}
 	if source.tie != "" {

@@ -36,7 +36,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 		}
 	}
 	whole := a.feed.All && a.ends()
-	known := map[string]bool{a.caller: true}
+	known := map[string]bool{a.caller: !a.feed.Replace} // --replace spares its caller, whom the source may have deleted
 	for _, u := range file.Users {
 		known[u.Name] = true
 		if (users[u.Name] || whole) && u.Name != a.feed.Source.User {
@@ -49,7 +49,9 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 		}
 	}
 	if a.feed.All {
-		a.heldRevocations()
+		c := planChanges(a.here, a.feed, a.there.all)
+		a.heldRevocations(c)
+		a.ignoredChanges(c)
 	}
 	if whole && len(a.feed.Source.Rabbit) > 0 {
 		a.administrators(uncopied)
@@ -68,8 +70,7 @@ func (a *audit) rights(vhosts map[string]string, resources map[string][]string) 
 
 // heldRevocations refuses while the feed holds back the deletion of a user or a right. After the
 // promotion, nothing would carry it out.
-func (a *audit) heldRevocations() {
-	c := planChanges(a.here, a.feed, a.there.all)
+func (a *audit) heldRevocations(c *changes) {
 	why := whyWait(c.deletions, c.suspicion)
 	if why == "" {
 		return
@@ -89,6 +90,16 @@ func (a *audit) heldRevocations() {
 	}
 	a.add(Refuses, KindRights, qualifiedName{}, "the users %s have rights here that the source lacks, and the feed keeps them because %s; "+
 		"keep them if the source has lost its data, and otherwise %s", quoted(slices.Sorted(maps.Keys(users))), why, remedy)
+}
+
+// ignoredChanges names what the source has changed in the users that the feed leaves alone. A switch would undo those
+// changes. In a promoted virtual host they are expected, because operators lock moved applications out of the source.
+func (a *audit) ignoredChanges(c *changes) {
+	switches := a.switching || a.rehearsing
+	for _, b := range ignoredAmong(planBaselines(c.ownership, a.there.all.Definitions)) {
+		a.add(refusesIf(switches && !c.live.needs(b.Item)), KindRights, qualifiedName{vhost: b.Item.VHost},
+			"the source has %[1]sd the %[2]s, which the feed leaves alone; %[1]s it here too", verbOf(b), describeItem(b.Item, "").title())
+	}
 }
 
 // administrators names RabbitMQ's administrators that few operators mean to keep: guest, and the

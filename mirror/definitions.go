@@ -39,8 +39,19 @@ func describeItem(i catalog.Item, reason string) Definition {
 	return d
 }
 
+func (d Definition) title() string { return fmt.Sprintf("%s %q", d.Kind, d.Name) }
+
+func titlesOf(list []Definition) string {
+	var titles []string
+	for _, d := range list {
+		titles = append(titles, d.title())
+	}
+	return strings.Join(firstOf(titles), ", ")
+}
+
 // changes are what makes this cluster's definitions follow those of a whole source.
 type changes struct {
+	ownership
 	// file is for the import. It lacks the streams, the users that were here before the feed, and the
 	// bindings to anything but mirrors and exchanges.
 	file         definitions.File
@@ -55,15 +66,9 @@ type changes struct {
 
 // planChanges compares the definitions of a source with those here.
 func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *changes {
-	here := setOf(view.Items())
-	c := &changes{file: *all.Definitions}
-	live := liveOf(view, f)
-	foreign := func(i catalog.Item) bool { return here[i] && (!view.Copied(i) || live.needs(i)) }
-	foreignUser := func(name string) bool { return foreign(catalog.Item{Kind: catalog.UserItem, Name: name}) }
-	// A user that the feed does not manage gets permissions only where it has none.
-	settled := func(vhost, user string) bool {
-		return foreignUser(user) && foreign(catalog.Item{Kind: catalog.PermissionItem, VHost: vhost, Name: user})
-	}
+	c := &changes{ownership: ownershipOf(view, f), file: *all.Definitions}
+	here := c.here
+	live := c.live
 	file := &c.file
 	file.Queues = nil
 	file.VHosts = slices.Clone(file.VHosts)
@@ -83,12 +88,10 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	file.Parameters = without(file.Parameters, func(p definitions.Parameter) bool {
 		return live.vhosts[p.VHost] && (p.IsPolicy() || p.Component == vhostLimits)
 	})
-	file.Users = without(file.Users, func(u definitions.User) bool { return foreignUser(u.Name) })
-	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return settled(p.VHost, p.User) })
-	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return settled(p.VHost, p.User) })
-	file.Bindings = without(file.Bindings, func(b definitions.Binding) bool {
-		return b.DestinationType != definitions.ToExchange && !follows(view, f, b.VHost, b.Destination)
-	})
+	file.Users = without(file.Users, func(u definitions.User) bool { return c.leavesAlone(userItem(u.Name)) })
+	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return c.leavesAlone(permissionItem(p.VHost, p.User)) })
+	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return c.leavesAlone(permissionItem(p.VHost, p.User)) })
+	file.Bindings = without(file.Bindings, func(b definitions.Binding) bool { return c.leavesAlone(bindingItem(b)) })
 	for _, i := range itemsOf(file) {
 		if !view.Copied(i) && (!here[i] || i.User() != "") {
 			c.mark = append(c.mark, i)
@@ -142,39 +145,6 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 		}
 	}
 	return list
-}
-
-// promotedScope names the virtual hosts with promoted streams, and their users. Applications already
-// depend on these here. An operator may now revoke their rights on the source, and the feed must not copy
-// that change.
-type promotedScope struct{ vhosts, users map[string]bool }
-
-func liveOf(view *catalog.State, f *catalog.Feed) promotedScope {
-	l := promotedScope{map[string]bool{}, map[string]bool{}}
-	if now, ok := view.Feed(f.Name); ok { // a promotion may have come since the reading began
-		for _, vhost := range view.PromotedVHosts(now) {
-			l.vhosts[vhost] = true
-			for p := range view.PermissionsIn(vhost) {
-				l.users[p.User] = true
-			}
-		}
-	}
-	return l
-}
-
-// needs reports whether an item belongs to a live virtual host or user, so that the feed must not change it.
-// Exchanges and bindings are excepted, because what happens to them depends on the streams that they lead to.
-func (l promotedScope) needs(i catalog.Item) bool {
-	if i.VHost == "" {
-		return l.users[i.User()]
-	}
-	return l.vhosts[i.VHost] && i.Kind != catalog.BindingItem && i.Kind != catalog.ExchangeItem
-}
-
-// follows reports whether a stream is a mirror of the feed.
-func follows(view *catalog.State, f *catalog.Feed, vhost, name string) bool {
-	s, ok := view.Stream(vhost, name)
-	return ok && s.Mirror.Feed == f.Name
 }
 
 // deletable picks the items that the feed deletes, from those that the source no longer has. It adds the
@@ -238,6 +208,7 @@ func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, g
 
 // suspicionOf returns a sign that the source was set up anew, or "".
 func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) string {
+	from := cmp.Or(view.CopiedFrom(), f.Site)
 	mirrored := func(q definitions.Queue) bool { return follows(view, f, q.VHost, q.Name) }
 	switch {
 	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return s.Restoring }):
@@ -246,8 +217,20 @@ func suspicionOf(view *catalog.State, f *catalog.Feed, all *backup.Catalog) stri
 		return "the source has none of the mirrored streams"
 	case slices.ContainsFunc(all.Streams, func(s backup.Stream) bool { return isReplacement(view, f, &s, all.Site) }):
 		return "the source has replaced a mirrored stream"
+	case from != "" && from != cmp.Or(identityOf(all), from):
+		return "the source is not the cluster from which they were copied"
 	}
 	return ""
+}
+
+// identityOf returns a name that changes when a source is set up anew, or "".
+func identityOf(all *backup.Catalog) string {
+	for _, p := range all.Definitions.GlobalParameters {
+		if p.Name == "internal_cluster_id" { // of RabbitMQ
+			return fmt.Sprintf("%.200s", p.Value)
+		}
+	}
+	return all.Site
 }
 
 // isReplacement reports whether a stream of the source has only its name in common with the mirror.
@@ -267,58 +250,6 @@ func whyWait(deletions []catalog.Item, suspicion string) string {
 		return fmt.Sprintf("%d definitions would be deleted at once", len(deletions))
 	}
 	return suspicion
-}
-
-// itemsOf lists the entries of a definitions file in the form in which the catalog would list them after a complete
-// import, so that the two lists can be compared.
-func itemsOf(file *definitions.File) (list []catalog.Item) {
-	add := func(kind catalog.ItemKind, vhost, name, part string) {
-		list = append(list, catalog.Item{Kind: kind, VHost: vhost, Name: name, Part: part})
-	}
-	for _, u := range file.Users {
-		add(catalog.UserItem, "", u.Name, "")
-		if u.Hash != "" {
-			add(catalog.PasswordItem, "", u.Name, "")
-		}
-		for _, limit := range limitNames(u.Limits) {
-			add(catalog.UserLimitItem, "", u.Name, limit)
-		}
-	}
-	for _, p := range file.Permissions {
-		add(catalog.PermissionItem, p.VHost, p.User, "")
-	}
-	for _, p := range file.TopicPermissions {
-		add(catalog.TopicItem, p.VHost, p.User, *cmp.Or(p.Exchange, new("")))
-	}
-	for _, p := range file.AllPolicies() {
-		add(catalog.ItemKind(catalog.PolicyName{Operator: p.Operator}.Kind()), p.VHost, p.Name, "")
-	}
-	for _, v := range file.VHosts {
-		for _, limit := range limitNames(v.Limits) {
-			add(catalog.LimitItem, v.Name, limit, "")
-		}
-	}
-	for _, p := range without(file.Parameters, func(p definitions.Parameter) bool { return p.Component != vhostLimits }) {
-		for _, limit := range limitNames(p.Value) {
-			add(catalog.LimitItem, p.VHost, limit, "")
-		}
-	}
-	for _, x := range file.Exchanges {
-		if !strings.HasPrefix(x.Name, "amq.") {
-			add(catalog.ExchangeItem, x.VHost, x.Name, "")
-		}
-	}
-	for _, b := range file.Bindings {
-		binding := catalog.Binding{Key: b.RoutingKey, To: b.Destination, ToExchange: b.DestinationType == definitions.ToExchange}
-		list = append(list, catalog.Item{Kind: catalog.BindingItem, VHost: b.VHost, Name: b.Source, Binding: binding})
-	}
-	return list
-}
-
-func limitNames(object []byte) []string {
-	var values definitions.Values
-	_ = values.UnmarshalJSON(object) // the import names one that is no object
-	return values.Keys()
 }
 
 // without returns a copy of a list that lacks the entries which match.

@@ -19,6 +19,9 @@
 // states, audit.go and audit_stream.go turn them into findings, and promote.go acts if none
 // refuses. switch.go first demotes the source, which makes it read-only.
 //
+// A feed of a whole cluster also copies definitions (whole.go). ownership.go says which it leaves alone. undone.go
+// and baselines.go report the changes that it undoes or ignores.
+//
 // Invariants:
 //
 //  1. Every message of a mirror has the source's offset and bytes. An offset gap stands only for

@@ -41,6 +41,7 @@ type promotion struct {
 
 	streams      []*catalog.Stream
 	mirrorStates []mirrorState
+	orphaned     map[chunk.Incarnation]bool // see Service.orphans
 	findingList
 	comparedAt time.Time
 	trims      map[chunk.Incarnation]chunk.Offset // see audit.trims
@@ -68,8 +69,13 @@ func (s *Service) examine(r *admin.Request, q Request, why purpose) (_ *promotio
 	if len(p.streams) == 0 && (p.feed == nil || q.Force && !p.feed.All) {
 		return nil, errNothing
 	}
+	if why != toPromote && p.feed != nil {
+		if p.orphaned, err = s.orphans(r.Context(), p.feed, p.streams); err != nil {
+			return nil, err
+		}
+	}
 	for _, stream := range p.streams {
-		p.mirrorStates = append(p.mirrorStates, mirrorState{Stream: stream.Incarnation, Force: q.Force, NoGap: q.NoGap, Undo: q.Undo})
+		p.mirrorStates = append(p.mirrorStates, mirrorState{Stream: stream.Incarnation, Force: p.forces(stream), NoGap: q.NoGap, Undo: q.Undo})
 	}
 	if err := p.awaitStillness(); err != nil {
 		return nil, err
@@ -152,7 +158,9 @@ func (p *promotion) inspect(sourceAnswers bool) {
 	}
 	for i, stream := range p.streams {
 		p.mirrorStates[i].Error = ""
-		p.mirrorStates[i].Inspection = &inspection{Ask: sourceAnswers && !unsettled[qualifiedNameOf(stream)], LiftMaxAge: p.q.LiftMaxAge, MayDefer: p.mayDefer(), Trimmed: p.trims[stream.Incarnation]}
+		p.mirrorStates[i].Force = p.q.Force // or else the leader of an orphan would refuse it as missing
+		asks := sourceAnswers && !unsettled[qualifiedNameOf(stream)] && !p.orphaned[stream.Incarnation]
+		p.mirrorStates[i].Inspection = &inspection{Ask: asks, LiftMaxAge: p.q.LiftMaxAge, MayDefer: p.mayDefer(stream), Trimmed: p.trims[stream.Incarnation]}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
@@ -165,23 +173,28 @@ func (p *promotion) inspect(sourceAnswers bool) {
 			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not check retention")
 		case !m.failed():
 			p.findingList = append(p.findingList, m.Inspection.Findings...)
-			p.compared(m.Inspection.CaughtUpAt)
+			if !p.orphaned[stream.Incarnation] {
+				p.compared(m.Inspection.CaughtUpAt)
+			}
 		}
 		if m.failed() { // nobody knows what max-age would delete
 			m.Lift = p.q.LiftMaxAge && stream.Retention().MaxAge != ""
-			m.Defer = p.mayDefer()
+			m.Defer = p.mayDefer(stream)
 		}
 		m.Error = ""
 		m.Inspection = nil
+		m.Force = p.forces(stream)
 	}
 }
 
 // mayDefer reports whether max-age counts from the promotion where it would delete messages at once. A forced
 // promotion can't refuse, so it keeps them unless the operator has decided.
-func (p *promotion) mayDefer() bool {
+func (p *promotion) mayDefer(s *catalog.Stream) bool {
 	decided := p.q.LiftMaxAge || p.q.ShortenRetention
-	return p.q.Force && !p.q.Undo && !decided && p.r.View.Agreed() >= catalog.Release06
+	return p.forces(s) && !p.q.Undo && !decided && p.r.View.Agreed() >= catalog.Release06
 }
+
+func (p *promotion) forces(s *catalog.Stream) bool { return p.q.Force || p.orphaned[s.Incarnation] }
 
 // compared keeps the oldest time of a comparison.
 func (p *promotion) compared(at time.Time) {

@@ -6,8 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
-	"strings"
 
 	"golang.org/x/sync/errgroup"
 
@@ -16,9 +14,6 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
-
-// keptSuffix is appended to the name of a stream that is renamed so that a mirror can take its name.
-const keptSuffix = ".before-failback"
 
 // stepsAtOnce bounds the streams that one call works on together.
 const stepsAtOnce = 64
@@ -180,7 +175,7 @@ func nameConflict(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o
 	case o.canReuse(there):
 		return nil
 	case !f.Replace:
-		return fmt.Errorf("%w; delete it, or create the feed with --replace", errNameTaken)
+		return fmt.Errorf("%w; delete it with its messages, or create the feed with --replace, which renames it", errNameTaken)
 	case there.Created > f.Created:
 		return fmt.Errorf("%w, and is newer than the feed; export what you need, and delete it", errNameTaken)
 	case o.mirrored:
@@ -189,10 +184,22 @@ func nameConflict(view *catalog.State, f *catalog.Feed, there *catalog.Stream, o
 	return nil
 }
 
+// placeIn returns the existing stream that can be the mirror, or nil if the feed has to create one.
+func (o *listedStream) placeIn(view *catalog.State, f *catalog.Feed) (*catalog.Stream, error) {
+	there, exists := view.Stream(o.VHost, o.Name)
+	if o.err != nil || !exists {
+		return nil, o.err
+	}
+	if err := nameConflict(view, f, there, o); err != nil || !o.canReuse(there) {
+		return nil, err
+	}
+	return there, nil
+}
+
 // released reports whether the feed has ended or the stream was promoted, maybe since the reading began.
 func (a adoption) released(view *catalog.State) bool {
 	now, ok := view.Feed(a.feed.Name)
-	return !ok || idOf(now) != idOf(a.feed) || view.Released(now, a.stream.VHost, a.stream.Name)
+	return !ok || now.Created != a.feed.Created || view.Released(now, a.stream.VHost, a.stream.Name)
 }
 
 // checkReleased returns an error if the source of a promoted stream has messages that were not copied.
@@ -223,14 +230,8 @@ func (a adoption) mirror(ctx context.Context, view *catalog.State) (_ *catalog.S
 	if a.released(view) {
 		return nil, false, errReleased
 	}
-	if a.stream.err != nil {
-		return nil, false, a.stream.err
-	}
-	there, exists := view.Stream(a.stream.VHost, a.stream.Name)
-	if exists {
-		if err := nameConflict(view, a.feed, there, a.stream); err != nil || a.stream.canReuse(there) {
-			return there, false, err
-		}
+	if reused, err := a.stream.placeIn(view, a.feed); err != nil || reused != nil {
+		return reused, false, err
 	}
 	mirror, err := a.create(ctx, view)
 	return mirror, true, err
@@ -247,17 +248,19 @@ func (a adoption) create(ctx context.Context, view *catalog.State) (*catalog.Str
 	}
 	ctx, cancel := context.WithTimeout(ctx, adoptionTimeout)
 	defer cancel()
-	if there, exists := view.Stream(a.stream.VHost, a.stream.Name); exists {
-		if err := a.setAside(ctx, view, there); err != nil {
-			return nil, fmt.Errorf("%w, and can't be renamed: %w", errNameTaken, err)
-		}
+	replaces, err := makeWay(view, a.offer, a.stream, func(rename catalog.Body) error { return propose(ctx, a.parts, rename) })
+	if err != nil {
+		return nil, err
 	}
 	err = a.parts.Cluster.CreateStream(ctx, cluster.CreateStream{
 		VHost: a.stream.VHost, Name: a.stream.Name, Arguments: a.stream.AsDeclared(), Local: definitions.NoNode,
-		Origin: catalog.Origin{FirstOffset: first}, Mirror: true,
+		Origin: catalog.Origin{FirstOffset: first}, Mirror: true, Replaces: replaces,
 	})
 	if err != nil {
 		return nil, err
+	}
+	if old, existed := view.Stream(a.stream.VHost, a.stream.Name); existed {
+		a.parts.Log.Info("stream renamed for a mirror", "stream", old.Name, "vhost", old.VHost, "to", keptName(view, a.offer, old), "feed", a.feed.Name)
 	}
 	return a.current()
 }
@@ -267,64 +270,6 @@ func (a adoption) current() (*catalog.Stream, error) {
 		return s, nil
 	}
 	return nil, fmt.Errorf("%w: it has changed meanwhile", catalog.ErrNoMirror)
-}
-
-// keptName returns a free name for a stream that gives up its name to a mirror. The source may have kept
-// streams too, whose mirrors need their names.
-func keptName(view *catalog.State, o *sourceListing, s *catalog.Stream) string {
-	base := s.Name + keptSuffix
-	if endsDrill := slices.ContainsFunc(o.streams, func(source listedStream) bool { return source.precedes(s) }); endsDrill {
-		base += "-drill" // a real failback must find the plain name free
-	}
-	name := base
-	for n := 2; ; n++ {
-		_, taken := view.Stream(s.VHost, name)
-		if !taken && !o.has(qualifiedName{s.VHost, name}) {
-			return name
-		}
-		name = base + "-" + strconv.Itoa(n)
-	}
-}
-
-func (o *sourceListing) has(at qualifiedName) bool {
-	for i := range o.streams {
-		if qualifiedNameOf(&o.streams[i].Stream) == at {
-			return true
-		}
-	}
-	return false
-}
-
-// noteKept adds to each mirror's row the new name of the stream that the mirror has replaced.
-func noteKept(rows []Mirror, o *sourceListing, before, now *catalog.State) {
-	for i, m := range rows {
-		old, existed := before.Stream(m.VHost, m.Stream)
-		if !existed {
-			continue
-		}
-		if kept, ok := now.Incarnation(old.Incarnation); ok && kept.Name != old.Name {
-			rows[i].Reason = strings.TrimSuffix(fmt.Sprintf("the former stream is kept as %q%s; %s", kept.Name, o.forkText(old), m.Reason), "; ")
-		}
-	}
-}
-
-// forkText says which messages of a stream the source has missed in a take-over, or returns "".
-func (o *sourceListing) forkText(s *catalog.Stream) string {
-	for i := range o.streams {
-		if source := &o.streams[i]; source.succeeds(s) {
-			return fmt.Sprintf(", and the source lacks any messages that it has from offset %d on", source.forkFrom(s))
-		}
-	}
-	return ""
-}
-
-func (a adoption) setAside(ctx context.Context, view *catalog.State, s *catalog.Stream) error {
-	name := keptName(view, a.offer, s)
-	err := propose(ctx, a.parts, &catalog.RenameStream{Stream: s.Incarnation, From: s.Name, To: name})
-	if err == nil {
-		a.parts.Log.Info("stream renamed for a mirror", "stream", s.Name, "vhost", s.VHost, "to", name, "feed", a.feed.Name)
-	}
-	return err
 }
 
 // follow gives the mirror its source's limits, and attaches it to the feed. An existing mirror may
@@ -390,31 +335,6 @@ func (a adoption) awaitCaughtUp(ctx context.Context, mirror *catalog.Stream) err
 		return fmt.Errorf("%w: %s", errLimitsKept, why)
 	}
 	return nil
-}
-
-// preview returns the rows that a new feed would get.
-func preview(view *catalog.State, f *catalog.Feed, o *sourceListing) (rows []Mirror) {
-	for i := range o.streams {
-		s := &o.streams[i]
-		if view.Released(f, s.VHost, s.Name) {
-			continue
-		}
-		mirror := &catalog.Stream{Name: s.Name, Arguments: s.AsDeclared()}
-		view.PoliciesOf(s.VHost).Govern(mirror)
-		row := Mirror{Feed: f.Name, VHost: s.VHost, Stream: s.Name, State: Copying, Reason: s.noteFor(mirror.With(limitsFor(mirror, &s.Stream)))}
-		err := s.err
-		if there, exists := view.Stream(s.VHost, s.Name); exists && err == nil {
-			if err = nameConflict(view, f, there, s); !s.canReuse(there) {
-				row.Reason = fmt.Sprintf("the present stream would be kept as %q%s", keptName(view, o, there), o.forkText(there))
-			}
-		}
-		if err != nil {
-			row.State = stateWithout(err)
-			row.Reason = err.Error()
-		}
-		rows = append(rows, row)
-	}
-	return rows
 }
 
 func propose(ctx context.Context, parts *admin.Parts, body catalog.Body) error {

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -49,7 +50,7 @@ type fetch struct {
 func (s *source) newFetcher(slow bool) *fetcher {
 	return &fetcher{slots: semaphore.NewWeighted(fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
 		q := request{method: http.MethodPost, contentType: "application/octet-stream", body: backup.EncodeFetchRequests(requests), hedgeAfter: hedgeAfter}
-		q.path = fmt.Sprintf("%sfetch?slow=%t&starts=%t&chunks=%t", backup.Path, slow, s.takesStarts(), s.memory.uncommitted.Load() < aheadBytes)
+		q.path = fmt.Sprintf("%sfetch?slow=%t&%s&chunks=%t", backup.Path, slow, s.startsQuery(), s.memory.uncommitted.Load() < aheadBytes)
 		if slow {
 			q.hedgeAfter += backup.SlowFetchWait
 			q.detour = true
@@ -207,7 +208,7 @@ func (s *source) refreshAlone(ctx context.Context, r *remoteStream) (err error) 
 		}
 		r.incarnation = stream.Incarnation
 	}
-	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&starts=%t", backup.Path, r.incarnation, s.takesStarts()))
+	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&%s", backup.Path, r.incarnation, s.startsQuery()))
 	r.point, err = decodeRestorePoint(body)
 	return cmp.Or(errGet, err)
 }
@@ -227,4 +228,9 @@ func (s *source) restorePointByName(ctx context.Context, name string) (*archive.
 	r := remoteStream{name: name}
 	_, err := s.refresh(ctx, &r, backup.FetchRequest{Anchor: math.MaxUint64}) // asks for no chunks
 	return r.point, err
+}
+
+// startsQuery tells the source whether all nodes here know tracking.AtStart, and remembered starts.
+func (s *source) startsQuery() string {
+	return fmt.Sprintf("starts=%t&remembered=%t", s.agreed() >= catalog.Release04, s.agreed() >= catalog.Release07)
 }

@@ -118,7 +118,7 @@ func (p *promotion) endFeed() (late []Outcome, _ error) {
 		return nil, fmt.Errorf("the streams may be promoted, but: %w", err)
 	}
 	f, ok := view.Feed(p.feed.Name)
-	if !ok || idOf(f) != idOf(p.feed) {
+	if !ok || f.Created != p.feed.Created {
 		return nil, nil
 	}
 	left := view.MirrorsOf(f)

@@ -3,18 +3,14 @@ package mirror
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Path is that of the report. The other calls are below it.
@@ -32,26 +28,6 @@ const (
 	auditPath      = ownPath + "/audit"
 	promotePath    = ownPath + "/promote"
 )
-
-// NewFeed is the request to create a feed: a link to one source, which creates a mirror for each
-// of its selected streams.
-type NewFeed struct {
-	Name      string   `json:"name"`
-	VHost     string   `json:"vhost,omitempty"`
-	All       bool     `json:"all,omitempty"`
-	Match     string   `json:"match,omitempty"`
-	From      []string `json:"from,omitempty"`
-	FromHTTP  []string `json:"from_http"`
-	FromVHost string   `json:"from_vhost,omitempty"`
-	FromUser  string   `json:"from_user"`
-	Password  string   `json:"from_password"`
-	CA        string   `json:"from_ca,omitempty"`
-	Cert      string   `json:"from_cert,omitempty"`
-	Key       string   `json:"from_key,omitempty"`
-	Replace   bool     `json:"replace,omitempty"`
-	Force     bool     `json:"force,omitempty"` // follow a source that streams here were promoted from
-	DryRun    bool     `json:"dry_run,omitempty"`
-}
 
 // Request selects mirrors: those of a feed, or without Feed those of a virtual host that have no feed.
 type Request struct {
@@ -95,11 +71,13 @@ func (s *Service) extend(server *admin.Server) {
 		admin.NewRoute("GET", Path, admin.Monitor, s.list),
 		change(Path+"/create", withBody(s, s.create)).PreviewsByBody(),
 		change(Path+"/delete", withBody(s, s.delete)),
+		change(Path+"/password", withBody(s, s.setPassword)),
 		change(Path+"/resume", withBody(s, s.resume)),
 		change(Path+"/promote", withBody(s, s.promote)).PreviewsByBody(),
 		change(Path+"/switch", withBody(s, s.switchOver)).PreviewsByBody(),
 		change(Path+"/demote", withBody(s, s.demote)),
 	)
+	server.ReviewOnStandby(warnOfUndoing)
 	server.ExtendPeers(
 		admin.NewRoute("GET", ownPath, admin.Monitor, func(*admin.Request) (any, error) { return admin.Across[part]{Items: []part{s.own()}}, nil }),
 		admin.NewRoute("GET", lagsPath, admin.Monitor, func(*admin.Request) (any, error) { return s.ownLags(), nil }),
@@ -164,142 +142,6 @@ func (s *Service) report(r *admin.Request, feed string) (*Report, error) {
 	}
 	all, err := admin.AskAll(s.peers, r, ownPath, []part{s.own()})
 	return reportOf(r.View, all.Items, feed), err
-}
-
-// create tries the source first, so that a wrong address or password creates nothing. It answers
-// when the mirrors exist.
-func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
-	ctx := r.Context()
-	vhost := body.VHost
-	if !body.All {
-		vhost = cmp.Or(vhost, "/")
-	}
-	f := &catalog.Feed{Name: body.Name, VHost: vhost, All: body.All, Match: body.Match, Replace: body.Replace, Source: catalog.FeedSource{
-		Rabbit: body.From, VHost: cmp.Or(body.FromVHost, vhost), User: body.FromUser, Password: body.Password, CA: body.CA, Cert: body.Cert, Key: body.Key,
-	}}
-	for _, address := range body.FromHTTP {
-		f.Source.HTTP = append(f.Source.HTTP, strings.TrimRight(address, "/"))
-	}
-	command := &catalog.CreateFeed{Feed: *f}
-	if f.All && (f.Replace || handedOver(r.View)) {
-		command.Adopt = true
-		command.Caller = r.User
-	}
-	after, result, _ := r.View.Do(catalog.Command{Body: command})
-	if err := cmp.Or(r.View.Permits(catalog.Command{Body: command}), result.Err()); err != nil {
-		return nil, err
-	}
-	created, _ := after.Feed(f.Name)
-	f.Promoted = created.Promoted
-	o, err := s.try(ctx, f)
-	if err != nil {
-		return nil, err
-	}
-	if f.All {
-		if err := refuseReplacedSource(r.View, o); err != nil {
-			return nil, err
-		}
-	}
-	if err := refuseFormerSource(r.View, f, o); err != nil && !body.Force {
-		return nil, err
-	}
-	if body.DryRun {
-		f.Created = chunk.Timestamp(time.Now().UnixMilli())
-		feed := describeFeed(f)
-		if f.All {
-			feed.LeftOut, feed.Deletions = previewWhole(after, f, o)
-		}
-		return &Report{[]Feed{feed}, append([]Mirror{}, preview(r.View, f, o)...)}, nil
-	}
-	if f.All {
-		command.Feed.Site = o.all.Site
-	}
-	if err := propose(ctx, &s.parts, command); err != nil {
-		return nil, err
-	}
-	r.Log("feed created", "feed", f.Name, "from", strings.Join(f.Source.HTTP, ","))
-	if err := s.readAtLeader(r, f.Name); err != nil {
-		return nil, fmt.Errorf("the feed exists and keeps trying, but: %w", err)
-	}
-	before := r.View
-	if r.View, err = s.currentView(ctx); err != nil {
-		return nil, err
-	}
-	report, err := s.report(r, f.Name)
-	for i := range report.Mirrors {
-		report.Mirrors[i].assumeStarted()
-	}
-	noteKept(report.Mirrors, o, before, r.View)
-	return admin.Reply{Status: http.StatusCreated, Body: report}, err
-}
-
-// refuseReplacedSource keeps a cluster from following the one whose bucket it has taken over. The feed would bring
-// back the old users and permissions.
-func refuseReplacedSource(view *catalog.State, o *sourceListing) error {
-	for i := range o.streams {
-		source := &o.streams[i]
-		own, exists := view.Stream(source.VHost, source.Name)
-		if exists && own.Incarnation == source.Incarnation && !source.succeeds(own) {
-			return fmt.Errorf("%w: this cluster is the source or has replaced it; create the feed on the other cluster", catalog.ErrUnsafe)
-		}
-	}
-	return nil
-}
-
-// refuseFormerSource keeps the live site from following the one that it has failed over from. The feed would bring
-// back deleted users, or put stale mirrors in the place of live streams.
-func refuseFormerSource(view *catalog.State, f *catalog.Feed, o *sourceListing) error {
-	if !f.All && !f.Replace {
-		return nil
-	}
-	for i := range o.streams {
-		source := &o.streams[i]
-		own, exists := view.Stream(source.VHost, source.Name)
-		if exists && source.precedes(own) && !view.Released(f, own.VHost, own.Name) {
-			return fmt.Errorf("%w: %q was promoted from this source, so this cluster is probably the newer one; create the feed on the other cluster, or add --force to go back to the source's state", catalog.ErrUnsafe, own.Name)
-		}
-	}
-	return nil
-}
-
-// try checks that a source can be read.
-func (s *Service) try(ctx context.Context, f *catalog.Feed) (*sourceListing, error) {
-	if f.Source.User == "" {
-		return nil, fmt.Errorf("%w: a feed needs the name of a user of its source", catalog.ErrBadArgument)
-	}
-	from, err := s.newSource(f)
-	if err != nil {
-		return nil, err
-	}
-	defer from.close()
-	if !f.All {
-		if err := from.tryStreamPort(ctx); err != nil {
-			return nil, err
-		}
-		return from.narrowOffer(ctx, f)
-	}
-	o, err := from.offer(ctx, f)
-	if err != nil {
-		return nil, err
-	}
-	for _, v := range o.all.Definitions.VHosts { // the report names those that the user may not read
-		if err = from.in(v.Name).tryStreamPort(ctx); !errors.Is(err, errNoRead) {
-			break
-		}
-	}
-	return o, err
-}
-
-func (s *source) tryStreamPort(ctx context.Context) error {
-	if s.rabbit == nil {
-		return nil
-	}
-	conn, err := s.rabbit.connect(ctx, connRequest{})
-	if err != nil {
-		return rabbitFailed(err)
-	}
-	s.rabbit.release(conn)
-	return nil
 }
 
 // readAtLeader makes the metadata's leader take over a source's definitions now.

@@ -22,11 +22,13 @@ const (
 
 // Service runs one node's workers, and serves the calls about mirrors.
 type Service struct {
-	parts  admin.Parts
-	peers  *admin.Peers
-	dial   Dial
-	memory memory
-	tasks  sync.WaitGroup
+	parts     admin.Parts
+	peers     *admin.Peers
+	clients   *admin.Clients
+	described *admin.Streams
+	dial      Dial
+	memory    memory
+	tasks     sync.WaitGroup
 
 	departures departureWatch
 
@@ -35,13 +37,14 @@ type Service struct {
 	feeds   map[feedID]*feedState
 }
 
-// feedID tells a feed from a later one of its name.
+// feedID tells a feed from a later one of its name, and from itself with another password.
 type feedID struct {
-	name    string
-	created chunk.Timestamp
+	name     string
+	created  chunk.Timestamp
+	revision int
 }
 
-func idOf(f *catalog.Feed) feedID { return feedID{f.Name, f.Created} }
+func idOf(f *catalog.Feed) feedID { return feedID{f.Name, f.Created, f.Revision} }
 
 // feedState is what one node has for a feed.
 type feedState struct {
@@ -65,7 +68,7 @@ type feedState struct {
 // New adds the calls to a server that is not serving yet.
 func New(server *admin.Server, parts admin.Parts, dial Dial) *Service {
 	parts.Log = parts.Log.ResetNamed("mirror")
-	s := &Service{parts: parts, peers: server.Peers, dial: dial, workers: map[chunk.Incarnation]*worker{}, feeds: map[feedID]*feedState{}}
+	s := &Service{parts: parts, peers: server.Peers, clients: server.Clients, described: server.Streams, dial: dial, workers: map[chunk.Incarnation]*worker{}, feeds: map[feedID]*feedState{}}
 	s.extend(server)
 	return s
 }
@@ -101,6 +104,9 @@ func (s *Service) Run(ctx context.Context) {
 }
 
 func concernsMirror(c catalog.Change) bool {
+	if c.Kind == catalog.AccessChanged { // it may be a feed's password
+		return true
+	}
 	return c.Stream != nil && c.Stream.Mirrored() || c.Before != nil && c.Before.Mirrored()
 }
 
@@ -120,7 +126,7 @@ func (s *Service) newSource(f *catalog.Feed) (*source, error) {
 	from, err := newSource(f, &s.memory)
 	if err == nil {
 		from.dial = s.dial
-		from.takesStarts = func() bool { return s.parts.Cluster.View().Agreed() >= catalog.Release04 }
+		from.agreed = func() int { return s.parts.Cluster.View().Agreed() }
 		from.site = func() string { return s.parts.Cluster.View().Site(s.parts.Cluster.ID()) }
 	}
 	return from, err
@@ -156,7 +162,7 @@ func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 		if w != nil && w.source == from && w.stream.Epoch == stream.Epoch && taskOf(w.stream.Mirror) == taskOf(stream.Mirror) {
 			delete(old, stream.Incarnation)
 		} else {
-			w = s.start(ctx, stream, from)
+			w = s.start(ctx, stream, from, w)
 		}
 		s.workers[stream.Incarnation] = w
 	}
@@ -175,11 +181,17 @@ func (s *Service) reconcile(ctx context.Context, view *catalog.State) {
 	}
 }
 
-func (s *Service) start(ctx context.Context, stream *catalog.Stream, from *source) *worker {
+// start starts a worker. previous is the one that it replaces, or nil.
+func (s *Service) start(ctx context.Context, stream *catalog.Stream, from *source, previous *worker) *worker {
 	w := newWorker(&s.parts, stream, from)
 	ctx, w.cancel = context.WithCancel(ctx)
 	if w.copies() {
 		s.tasks.Go(func() { w.run(ctx) })
+	} else if from == nil {
+		if previous != nil {
+			w.progress.newest = latest(previous.seen().caughtUpAt, previous.seen().newest)
+		}
+		s.tasks.Go(func() { w.findNewest(ctx) })
 	}
 	return w
 }
@@ -356,6 +368,8 @@ func (s *Service) Health() (list []admin.FeedHealth) {
 		case m.State.stopped():
 			h.Stopped = append(h.Stopped, name)[:min(h.StoppedMirrors+1, namedMax)]
 			h.StoppedMirrors++
+		case m.State == Detached && len(h.Detached) < namedMax:
+			h.Detached = append(h.Detached, m.Stream)
 		case m.Stuck:
 			h.Stuck = append(h.Stuck, name)[:min(h.StuckMirrors+1, namedMax)]
 			h.StuckMirrors++
@@ -372,6 +386,11 @@ func (s *Service) Health() (list []admin.FeedHealth) {
 		}
 		if why := s.whyDeletionsWait(f); why != "" && s.parts.Cluster.RaftStatus().Leads {
 			of(f.Name).DeletionsWait = why
+		}
+		if f.All && s.parts.Cluster.RaftStatus().Leads {
+			if text := titlesOf(notCopied(s.parts.Cluster.View())); text != "" {
+				of(f.Name).NotCopied = text
+			}
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(feeds)) {

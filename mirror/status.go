@@ -120,6 +120,8 @@ type Feed struct {
 	// LeftOut is what a feed of a whole cluster can't copy. Deletions wait until an operator accepts them.
 	LeftOut   []Definition `json:"left_out,omitempty"`
 	Deletions []Definition `json:"deletions,omitempty"`
+	// NotCopied are the users and rights that the source has changed, and that the feed leaves alone.
+	NotCopied []Definition `json:"not_copied,omitempty"`
 }
 
 func describeFeed(f *catalog.Feed) Feed {
@@ -214,6 +216,9 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 			feed.Failure = failures[f.Name]
 			feed.LeftOut = found[f.Name].LeftOut
 			feed.Deletions = found[f.Name].Deletions
+			if f.All {
+				feed.NotCopied = listed(notCopied(view))
+			}
 			report.Feeds = append(report.Feeds, feed)
 		}
 	}

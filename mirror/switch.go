@@ -44,10 +44,9 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 	if err := checkSwitch(r.View, w.feed, &q); err != nil {
 		return nil, err
 	}
-	if w.source, err = newSource(w.feed, &s.memory); err != nil {
+	if w.source, err = s.newSource(w.feed); err != nil {
 		return nil, err
 	}
-	w.source.dial = s.dial
 	defer w.source.close()
 	switch {
 	case q.Undo:
@@ -78,7 +77,7 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 // refuseDuringSwitch keeps other commands from ending a feed whose source a switch may have demoted.
 func refuseDuringSwitch(view *catalog.State, feed string) error {
 	if f, ok := view.Feed(feed); ok && f.Switch.Step != catalog.SwitchNone {
-		return fmt.Errorf("%w: a switch of feed %q is unfinished; run millrace mirror switch again, or mirror promote --force if the source is gone", catalog.ErrUnsafe, feed)
+		return fmt.Errorf("%w: a switch of feed %q is unfinished; run millrace mirror switch again, or, if the source is gone, mirror promote --force, which gives up what is not copied", catalog.ErrUnsafe, feed)
 	}
 	return nil
 }
@@ -222,12 +221,43 @@ func (w *switcher) demote(sent map[chunk.Incarnation]bool) error {
 	if err != nil {
 		return err
 	}
-	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return sent[s.Incarnation] })
+	orphans, err := w.orphans(w.r.Context(), w.feed, streams)
+	if err != nil {
+		return err
+	}
+	streams = slices.DeleteFunc(streams, func(s *catalog.Stream) bool { return sent[s.Incarnation] || orphans[s.Incarnation] })
 	for _, s := range streams {
 		sent[s.Incarnation] = true
 	}
 	_, err = w.atSource("demote", Request{}, streams)
 	return err
+}
+
+// orphans returns the mirrors whose streams the source has deleted. A switch promotes them, because they may be the
+// last copies. Nobody knows where their sources ended, so it does that by force, which leaves an offset gap.
+func (s *Service) orphans(ctx context.Context, f *catalog.Feed, mirrors []*catalog.Stream) (map[chunk.Incarnation]bool, error) {
+	from, err := s.newSource(f)
+	if err != nil {
+		return nil, err
+	}
+	defer from.close()
+	read := from.narrowOffer
+	if f.All {
+		read = from.offer
+	}
+	o, err := read(ctx, f)
+	if err != nil {
+		return nil, err
+	}
+	there := map[qualifiedName]bool{}
+	for _, stream := range o.all.Streams {
+		there[qualifiedName{stream.VHost, stream.Name}] = true
+	}
+	orphans := map[chunk.Incarnation]bool{}
+	for _, m := range mirrors {
+		orphans[m.Incarnation] = !there[qualifiedName{f.SourceVHost(m.VHost), m.Name}]
+	}
+	return orphans, nil
 }
 
 // demoted returns the mirrors whose sources are read-only.

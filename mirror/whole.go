@@ -62,8 +62,7 @@ func (w *definitionsSync) run(ctx context.Context) error {
 		return err
 	}
 	due := w.due(c.deletions, cmp.Or(suspicion, c.suspicion))
-	routes := func(i catalog.Item) bool { return i.Kind == catalog.BindingItem || i.Kind == catalog.ExchangeItem }
-	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return !routes(i) })); err != nil {
+	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return !isRoute(i) })); err != nil {
 		return err
 	}
 	report, err := w.imports(ctx, &c.file)
@@ -71,11 +70,36 @@ func (w *definitionsSync) run(ctx context.Context) error {
 		return err
 	}
 	w.leftOut = slices.Concat(w.leftOut, leftOutBy(report), unreadable(w.notes), c.leftOut)
-	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return routes(i) || widens(i, report) })); err != nil {
+	if err := w.delete(ctx, without(due, func(i catalog.Item) bool { return isRoute(i) || widens(i, report) })); err != nil {
 		return err
 	}
 	if w.policiesChanged { // the mirrors no longer need limits of their own
 		w.notes = w.adopt(ctx)
+	}
+	return w.record(ctx)
+}
+
+// record stores the baselines that have changed. It accepts a new source once no deletion waits.
+func (w *definitionsSync) record(ctx context.Context) error {
+	view := w.parts.Cluster.View()
+	if view.Agreed() < catalog.Release07 {
+		return nil
+	}
+	changed := slices.DeleteFunc(planBaselines(ownershipOf(view, w.feed), w.offer.all.Definitions), func(b catalog.Baseline) bool {
+		old, _ := view.Baseline(b.Item)
+		old.Item = b.Item
+		return old == b
+	})
+	// A user's own baseline says that those of its rights are complete, so it comes last.
+	isUser := func(b catalog.Baseline) bool { return b.Item.Kind == catalog.UserItem }
+	changed = append(without(changed, isUser), without(changed, func(b catalog.Baseline) bool { return !isUser(b) })...)
+	for some := range slices.Chunk(changed, marksAtOnce) {
+		if err := propose(ctx, w.parts, &catalog.RecordBaselines{Feed: w.feed.Name, Baselines: some}); err != nil {
+			return err
+		}
+	}
+	if from := identityOf(w.offer.all); from != "" && from != view.CopiedFrom() && len(w.waiting) == 0 {
+		return propose(ctx, w.parts, &catalog.RecordBaselines{Feed: w.feed.Name, From: from})
 	}
 	return nil
 }
@@ -142,14 +166,21 @@ func (w *definitionsSync) delete(ctx context.Context, items []catalog.Item) erro
 		switch _, refused := errors.AsType[*catalog.Refusal](err); {
 		case err == nil:
 			w.changed("definition deleted", describeItem(i, ""))
-		case errors.Is(err, catalog.ErrExchangeMissing): // it has gone with its last binding
 		case refused:
-			w.leftOut = append(w.leftOut, describeItem(i, "the source has deleted it, but it stays: "+err.Error()))
+			w.leftOut = append(w.leftOut, staysAfter(i, err)...)
 		default:
 			return err
 		}
 	}
 	return nil
+}
+
+// staysAfter describes an item if its deletion was refused. An exchange may have gone with its last binding.
+func staysAfter(i catalog.Item, refusal error) []Definition {
+	if refusal == nil || errors.Is(refusal, catalog.ErrExchangeMissing) {
+		return nil
+	}
+	return []Definition{describeItem(i, "the source has deleted it, but it stays: "+refusal.Error())}
 }
 
 // widens reports whether the item is a topic permission whose permission the import could not update.
@@ -175,19 +206,6 @@ func unreadable(notes []Mirror) (list []Definition) {
 		}
 	}
 	return list
-}
-
-// previewWhole returns what the first reading would leave out and delete. The view must hold the feed.
-func previewWhole(view *catalog.State, f *catalog.Feed, o *sourceListing) (leftOut, deletions []Definition) {
-	c := planChanges(view, f, o.all)
-	reason := "the source does not have it"
-	if why := whyWait(c.deletions, c.suspicion); why != "" {
-		reason = "it would wait, because " + why
-	}
-	for _, i := range c.deletions {
-		deletions = append(deletions, describeItem(i, reason))
-	}
-	return listed(append(leftOutBy(&importPlan(&c.file, view).Report), c.leftOut...)), listed(deletions)
 }
 
 // deletions describes the deletions that wait.

@@ -201,6 +201,25 @@ func (w *worker) newest(t *tail) time.Time {
 	return time.UnixMilli(int64(cmp.Or(t.newest, w.stream.Mirror.Since)))
 }
 
+// findNewest reads from when the lag of a mirror without a feed counts, so that no election resets it. A demoted
+// stream was complete until its demotion.
+func (w *worker) findNewest(ctx context.Context) {
+	if w.stream.Mirror.Demoted {
+		w.note(func(p *progress) { p.newest = time.UnixMilli(int64(w.stream.Mirror.Since)) })
+		return
+	}
+	for pause := retryMin; w.wait(ctx, pause); pause = min(2*pause, retryMax) {
+		replica, err := w.replica()
+		if err != nil {
+			continue
+		}
+		if t, _, err := readTail(ctx, replica, w.stream); err == nil {
+			w.note(func(p *progress) { p.newest = latest(p.newest, w.newest(t)) })
+			return
+		}
+	}
+}
+
 // freeze keeps the worker from starting a change until release is called. It fails once ctx has ended,
 // because the mirror may then be promoted.
 func (w *worker) freeze(ctx context.Context) (release func(), _ error) {
@@ -376,9 +395,7 @@ func (w *worker) status() Mirror {
 		m.Next = uint64(max(next, p.next))
 	}
 	m.Skipped = p.gaps.Between(chunk.Offset(m.First), chunk.Offset(m.Next))
-	if w.source != nil {
-		m.LagSeconds = max(time.Since(cmp.Or(p.caughtUpAt, p.newest, p.started)), 0).Seconds()
-	}
+	m.LagSeconds = max(time.Since(cmp.Or(p.caughtUpAt, p.newest, p.started)), 0).Seconds()
 	switch {
 	case !w.copies():
 		return m

@@ -13,6 +13,15 @@ import (
 
 // Export returns the definitions of the whole cluster, with the hashes of passwords.
 func Export(view *catalog.State) *File {
+	f := ExportWithoutStreams(view)
+	for v := range view.VHosts() {
+		f.addStreams(view, v)
+	}
+	return f
+}
+
+// ExportWithoutStreams is Export without its most expensive part.
+func ExportWithoutStreams(view *catalog.State) *File {
 	f := emptyFile()
 	f.VHosts = []VHost{}
 	f.Permissions = []admin.Permission{}
@@ -40,6 +49,7 @@ func ExportVHost(view *catalog.State, v *catalog.VHost) *File {
 	f.Original = v.Name
 	f.Details = detailsOf(v)
 	f.addContents(view, v)
+	f.addStreams(view, v)
 	return f
 }
 
@@ -50,15 +60,18 @@ func emptyFile() *File {
 	}
 }
 
+func (f *File) addStreams(view *catalog.State, v *catalog.VHost) {
+	for stream := range view.StreamsOf(v.Name) {
+		f.Queues = append(f.Queues, QueueOf(stream))
+	}
+}
+
 func (f *File) addContents(view *catalog.State, v *catalog.VHost) {
 	if len(v.Limits) > 0 {
 		f.Parameters = append(f.Parameters, Parameter{v.Name, "vhost-limits", "limits", encode(admin.LimitsOf(v.Limits))})
 	}
 	for _, policy := range v.Policies {
 		f.AddPolicy(admin.PolicyOf(v.Name, policy))
-	}
-	for stream := range view.StreamsOf(v.Name) {
-		f.Queues = append(f.Queues, QueueOf(stream))
 	}
 	for x := range view.ExchangesOf(v.Name) {
 		if !x.BuiltIn() {

@@ -97,6 +97,9 @@ type Plan struct {
 	losingResume []string // users
 }
 
+// After returns the catalog as the plan would leave it.
+func (p *Plan) After() *catalog.State { return p.state }
+
 // Findings returns what the importer may not expect of the plan.
 func (p *Plan) Findings() []admin.Finding {
 	if p.losingResume == nil {

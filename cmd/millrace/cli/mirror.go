@@ -29,7 +29,7 @@ func mirrorCommand(t *terminal.Terminal) *cobra.Command {
 			"millrace mirror create dr --all --from-http https://mover@site-a:7443", "from Millrace",
 			"millrace mirror status old", "how far each stream is",
 			"millrace mirror promote old", "open the streams to publishers"),
-		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorSwitch(t), mirrorResume(t), mirrorDelete(t))
+		mirrorCreate(t), mirrorList(t), mirrorStatus(t), mirrorPromote(t), mirrorSwitch(t), mirrorResume(t), mirrorPasswd(t), mirrorDelete(t))
 }
 
 // sourceFlags describe the source of a new feed: the link that creates and fills the mirrors of one source.
@@ -52,7 +52,8 @@ On RabbitMQ that user also needs the read permission.
 --all follows every virtual host, with users, permissions, policies, quotas, exchanges and bindings. If the
 source deletes one of these, the feed deletes the copy that it made. Users that exist here stay as they are.
 With --replace the feed adopts all definitions here, except those of the user who runs the command. The exit
-code is 8 if something is left out, such as a stream here that the source of --all --replace lacks.`,
+code is 8 if something is left out, such as a stream here that the source of --all --replace lacks.
+It is 7, and nothing changes, if a stream to replace has a publisher, or was promoted from this source.`,
 		Example: command.Examples(
 			"millrace mirror create old --all --from rabbitmq-stream://mover@rabbit --from-http http://rabbit:15672 --from-password-file pw", "",
 			"millrace mirror create dr --from-http https://mover@site-a:7443 --from-password-file pw --match '^orders'", "",
@@ -73,6 +74,7 @@ code is 8 if something is left out, such as a stream here that the source of --a
 	flags.StringArrayVar(&s.streams, "stream", nil, "a stream or super stream to follow, instead of --match; may be repeated")
 	flags.BoolVar(&s.feed.Replace, "replace", false, "keep an existing stream as NAME.before-failback, and mirror the source's; with --all, also adopt the definitions")
 	flags.BoolVar(&s.feed.Force, "force", false, "follow the source even if streams here were promoted from it, as after a drill")
+	command.AddAccept(cmd, command.Override{Kind: mirror.KindPublisher, Given: q.Acceptance(mirror.KindPublisher), Meaning: "--replace cut off the publishers here"})
 	flags.BoolVar(&s.feed.DryRun, "dry-run", false, "try the source and show its streams, and create nothing")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		s.feed.Name = args[0]
@@ -260,6 +262,7 @@ func printDefinitions(q *apiCall, report *mirror.Report, deleted []mirror.Defini
 	for _, f := range report.Feeds {
 		add("to delete", f.Deletions)
 		add("left out", f.LeftOut)
+		add("not copied", f.NotCopied)
 	}
 	if rows == 0 {
 		return nil
@@ -345,7 +348,7 @@ func mirrorStatus(t *terminal.Terminal) *cobra.Command {
 		Use: "status [FEED]", Short: "show the state and lag of each mirror", Args: command.Arguments(0, 1),
 		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
 source. A mirror in the state "level" is caught up. LAG is the time since the mirror was known to have
-everything. For a feed with --all, a second table lists the definitions that it can't copy, and the
+everything. For a feed with --all, a second table lists the definitions that it does not copy, and the
 deletions that wait for millrace mirror resume. The exit code is 8 if a mirror has stopped or can't
 reach its source, or if deletions wait.`,
 		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are caught up"),
@@ -413,7 +416,7 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 	for _, m := range report.Mirrors {
 		lag := output.TextCell(output.None)
 		state := string(m.State)
-		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.CaughtUpAt.IsZero() {
+		if d := time.Duration(m.LagSeconds * float64(time.Second)); !m.CaughtUpAt.IsZero() || m.State == mirror.Detached && d > 0 {
 			lag = output.DurationCell(d.Milliseconds(), output.Period(d))
 		}
 		if m.Stuck {

@@ -83,12 +83,35 @@ Without --stream, --vhost and --accept-gap it also accepts the deletions that mi
 	return cmd
 }
 
+func mirrorPasswd(t *terminal.Terminal) *cobra.Command {
+	var q apiCall
+	var s sourceFlags
+	cmd := &cobra.Command{
+		Use: "passwd FEED", Short: "change the password with which a feed logs in", Args: command.Arguments(1, 1),
+		Long:    `Change the password on the source first. The feed tries the new one, and keeps the old one if that fails.`,
+		Example: command.Examples("millrace mirror passwd dr --from-password-file pw", ""),
+	}
+	q.addFlags(cmd, t)
+	q.DefaultTimeout(cmd, remote.LogTimeout)
+	cmd.Flags().StringVar(&s.passwordFile, "from-password-file", "", "file that holds the source's password (or MILLRACE_FROM_PASSWORD itself)")
+	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if err := s.readSecrets(t); err != nil {
+			return err
+		}
+		if err := q.Call(cmd.Context(), "POST", mirror.Path+"/password", mirror.NewPassword{Feed: args[0], Password: s.feed.Password}, nil); err != nil {
+			return err
+		}
+		return q.done(map[string]string{"feed": args[0]}, "changed the password of feed %s", terminal.Quote(args[0]))
+	}
+	return cmd
+}
+
 func mirrorDelete(t *terminal.Terminal) *cobra.Command {
 	var q mirrorFlags
 	cmd := &cobra.Command{
 		Use: "delete FEED", Short: "end a feed, and keep its mirrors", Args: command.Arguments(1, 1),
 		Long: `Ends a feed and forgets its login. Its mirrors stay read-only. A new feed continues them, which is
-how to change an address or a password. millrace mirror promote --force opens them to publishers.`,
+how to change an address or a user. millrace mirror promote --force opens them to publishers.`,
 		Example: command.Examples("millrace mirror delete old", ""),
 	}
 	q.addFlags(cmd, t)

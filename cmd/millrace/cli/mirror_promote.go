@@ -165,7 +165,7 @@ func acceptances(findings []mirror.Finding) []string {
 		if f.Accept != "" && f.Accept != "--force" {
 			lines = append(lines, fmt.Sprintf("%s    accepts the findings of the kind %s", f.Accept, f.Kind))
 		} else if f.Accept != "" {
-			lines = append(lines, "millrace mirror promote --force    gives up what is not copied yet")
+			lines = append(lines, "millrace mirror promote --force    gives up what is not copied yet, and does not stop the source from taking messages")
 		}
 	}
 	slices.Sort(lines[1:])
@@ -234,6 +234,7 @@ func mirrorSwitch(t *terminal.Terminal) *cobra.Command {
 		Long: `Demotes the feed's streams on the source, waits until messages and stored offsets are caught up, and
 promotes the mirrors. The two clusters never both take messages for a stream. The promotion check runs
 before and after the demotion. If it refuses, the source takes messages again, and the exit code is 7.
+A mirror whose stream the source has deleted is promoted too, and named.
 
 If the command is interrupted, run it again. Until the first mirror is promoted, --undo opens the source
 instead. At the end it prints the command that makes the old site follow this one.`,

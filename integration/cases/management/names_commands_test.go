@@ -149,6 +149,7 @@ var namedCommands = []namedCommand{
 	{"bucket cat -- file:///nowhere/unused NAME", nil},
 	{"mirror create --dry-run --from-http SELF -- NAME", nil},
 	{"mirror delete -- NAME", nil},
+	{"mirror passwd -- NAME", nil},
 	{"mirror promote -- NAME", nil},
 	{"mirror promote --vhost shop --force --stream=NAME", nil},
 	{"mirror switch -- NAME", nil},

@@ -81,3 +81,65 @@ func TestStatus_reportsDeletionsThatWait(t *testing.T) {
 	remedy.Run("mirror resume dr", "")
 	remedy.Ends()
 }
+
+func TestStatus_reportsWhatAStandbyDoesNotCopy(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	addUser(a, "ann", "ann", "administrator")
+	addUser(b, "ann", "ann", "administrator")
+	b.Run("mirror create dr --all", from(a))
+	b.Run("mirror delete dr")
+	remove(a, "users/ann")
+	detached := rig.AwaitProblem(t, b.Node, "mirror_detached")
+	detached.Names("mirror create")
+	b.Run("mirror create dr --all", from(a))
+	detached.Ends()
+
+	ignored := rig.AwaitProblem(t, b.Node, "rights_not_copied")
+	ignored.Run("mirror status", "ann")
+	remove(b, "users/ann")
+	readNow(b, "dr")
+	ignored.Ends()
+}
+
+// No list of publishers has those of the management port.
+func TestReplace_refusesWhileMessagesArriveOverHTTP(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	b.Run("stream create orders")
+	harness.Must(t, send(b, "guest", "%2F", "orders", "live"))
+	cutOff := make(chan error, 1)
+	go func() {
+		var err error
+		for err == nil {
+			err = send(b, "guest", "%2F", "orders", "live")
+		}
+		cutOff <- err
+	}()
+	b.Expect(7, "--accept publisher", "mirror create dr --replace --force", from(a))
+	b.Run("mirror create dr --replace --accept publisher", from(a))
+	if err := <-cutOff; strings.Contains(err.Error(), "no route") {
+		t.Errorf("the name was free for a moment: %v", err)
+	}
+	b.Await("orders", mirror.CaughtUp, 5)
+}
+
+// The steps are those of docs/disaster.md.
+func TestReplace_canBeUndone(t *testing.T) {
+	t.Parallel()
+	a, b := withFiveOrders(t)
+	b.Run("stream create orders")
+	b.Run("exchange bind amq.topic orders --binding-key eu")
+	harness.Must(t, send(b, "guest", "%2F", "orders", "live"))
+	b.Run("mirror create back --replace", from(a))
+	saved := t.TempDir() + "/saved.json"
+	b.Run("mirror delete back")
+	b.Run("stream delete orders.before-failback --yes")
+	b.Run("export definitions", saved)
+	b.Run("stream delete orders --yes")
+	b.Run("stream undelete orders.before-failback --as orders")
+	b.Run("import definitions", saved)
+	b.Expect(0, "orders", "exchange bindings amq.topic")
+	harness.Must(t, send(b, "guest", "%2F", "orders", "again"))
+	same(t, "the messages", int(describe(b, "orders").Messages), 2)
+}

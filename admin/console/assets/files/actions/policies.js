@@ -26,7 +26,7 @@ export const kindOf = ({ operator }) => (operator ? "operator policy" : "policy"
  */
 function change(verb, requestOf) {
   const shortens = new WeakSet();
-  const send = (request) => call("POST", `/api/v1/policies/${verb}`, request);
+  const send = (request, via = call) => via("POST", `/api/v1/policies/${verb}`, request);
   return {
     async preview(v) {
       const request = requestOf(v);
@@ -42,10 +42,10 @@ function change(verb, requestOf) {
       const unknown = lowered.some((s) => s.unknown) ? " Some leaders can't tell, so it may be more." : "";
       return { text: `Shorter retention for ${counted(lowered.length, "stream")} (${names}) deletes ${lost} now.${more}${unknown}`, confirm: request.name };
     },
-    async run(v) {
+    async run(v, guard) {
       const request = requestOf(v);
       if (!request) throw new Error("A policy needs a name, a pattern and a limit.");
-      await send({ ...request, shorten_retention: shortens.has(v) });
+      await send({ ...request, shorten_retention: shortens.has(v) }, guard.call);
     },
   };
 }

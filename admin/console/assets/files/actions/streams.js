@@ -84,8 +84,8 @@ export function changeLimits(at, current) {
       if (now === 0 && !more) return { text: "This retention deletes nothing now." };
       return { text: `This retention deletes ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
     },
-    async run(v) {
-      if (changed(v).length > 0) await call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v));
+    async run(v, guard) {
+      if (changed(v).length > 0) await guard.call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v));
     },
   };
 }

@@ -21,7 +21,7 @@ export const addUser = () => ({
   title: "Add a user",
   fields: [nameField, ...passwordFields, tagsField([])],
   command: (v) => command("user add", [v.name || "NAME"], { tags: v.tags.join(",") }),
-  run: (v) => call("POST", "/api/v1/users", { name: v.name, tags: v.tags, password: passwordOf(v) }),
+  run: (v, guard) => guard.call("POST", "/api/v1/users", { name: v.name, tags: v.tags, password: passwordOf(v) }),
 });
 
 export const changePassword = ({ name }) => ({
@@ -30,7 +30,7 @@ export const changePassword = ({ name }) => ({
   fields: passwordFields,
   command: () => command("user passwd", [name]),
   preview: endsSessions,
-  run: (v) => call("PUT", url("/api/v1/user/password", { user: name }), { password: passwordOf(v) }),
+  run: (v, guard) => guard.call("PUT", url("/api/v1/user/password", { user: name }), { password: passwordOf(v) }),
 });
 
 export const changeTags = ({ name, tags }) => ({
@@ -51,7 +51,7 @@ export const deleteUser = ({ name }) => ({
     await guard.check("DELETE", url("/api/v1/user", { user: name }));
     return { text: "This deletes the user and its permissions, and closes its connections.", confirm: name };
   },
-  run: () => call("DELETE", url("/api/v1/user", { user: name })),
+  run: (_, guard) => guard.call("DELETE", url("/api/v1/user", { user: name })),
 });
 
 // setPermission takes the names to choose from, and the permission to change, if any.
@@ -66,7 +66,7 @@ export const setPermission = (users, vhosts, current) => ({
     { key: "read", label: "Read", value: current?.read, hint: "Each is a regular expression for stream names. Use .* for all. An empty one allows nothing." },
   ],
   command: ({ user, vhost, ...patterns }) => command("permission set", [user, vhost], patterns) + (patterns.read ? "" : " --read ''"),
-  run: ({ user, vhost, ...patterns }) => call("PUT", url("/api/v1/permission", { vhost, user }), patterns),
+  run: ({ user, vhost, ...patterns }, guard) => guard.call("PUT", url("/api/v1/permission", { vhost, user }), patterns),
 });
 
 export const clearPermission = ({ user, vhost }) => ({
@@ -75,7 +75,7 @@ export const clearPermission = ({ user, vhost }) => ({
   danger: true,
   command: () => command("permission clear", [user, vhost]),
   preview: (_, guard) => guard.check("DELETE", url("/api/v1/permission", { vhost, user })).then(() => ({})),
-  run: () => call("DELETE", url("/api/v1/permission", { vhost, user })),
+  run: (_, guard) => guard.call("DELETE", url("/api/v1/permission", { vhost, user })),
 });
 
 /** @typedef {{user: string, vhost: string, exchange: string, write: string, read: string}} TopicPermission */
@@ -96,7 +96,7 @@ export const setTopicPermission = (users, vhosts, current) => ({
     { key: "read", label: "Read", value: current?.read, hint: "Each is a regular expression for keys, and may have {username} and {vhost}. Use .* for all." },
   ],
   command: ({ user, vhost, ...patterns }) => command("permission topic set", [user, vhost], patterns) + (patterns.read ? "" : " --read ''"),
-  run: ({ user, vhost, ...patterns }) => call("PUT", url("/api/v1/topic-permission", { vhost, user }), patterns),
+  run: ({ user, vhost, ...patterns }, guard) => guard.call("PUT", url("/api/v1/topic-permission", { vhost, user }), patterns),
 });
 
 /** @param {TopicPermission} permission */
@@ -105,7 +105,7 @@ export const clearTopicPermission = ({ user, vhost, exchange }) => ({
   title: `Let ${user} use every key of ${exchange} in ${vhost}`,
   danger: true,
   command: () => command("permission topic clear", [user, vhost], { exchange }),
-  run: () => call("DELETE", url("/api/v1/topic-permission", { vhost, user, exchange })),
+  run: (_, guard) => guard.call("DELETE", url("/api/v1/topic-permission", { vhost, user, exchange })),
 });
 
 export const addVHost = () => ({

@@ -98,7 +98,8 @@ function Form({ action, close }) {
     setOutcome({ running: true });
     const guard = newGuard(accepted);
     try {
-      const { report, note } = await action.run(values, guard) ?? {};
+      const { note, ...result } = await action.run(values, guard) ?? {};
+      const report = result.report ?? guard.findings.find((f) => f.kind === "feed")?.text; // no preview has that kind
       setOutcome({ report });
       refresh();
       if (report) return;

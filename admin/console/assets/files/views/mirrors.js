@@ -8,7 +8,7 @@ import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
 /** @type {Record<string, string>} */
-const levels = { level: "good", copying: "plain", detached: "plain", unreachable: "warning", unknown: "warning" };
+const levels = { level: "good", copying: "plain", detached: "warning", unreachable: "warning", unknown: "warning" };
 
 /** @param {import("../actions/mirrors.js").Mirror} mirror */
 const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, stuck`) : badge(levels[state] ?? "critical", state === "level" ? "caught up" : state));
@@ -35,7 +35,7 @@ const mirrorColumns = [
   text("State", (m) => m.state, (_, m) => html`${stateBadge(m)}${m.reason && html` <small>${m.reason}</small>`}`),
   number("Next offset", (m) => m.next_offset),
   number("Behind", (m) => m.behind_offsets, undefined, "Offsets that the source had at the last comparison, and the mirror lacks."),
-  number("Lag", (m) => (m.level_at ? m.lag_seconds * 1000 : undefined), period, "Time since the mirror was known to have everything."),
+  number("Lag", (m) => (m.level_at || m.state === "detached" ? m.lag_seconds * 1000 : undefined), period, "Time since the mirror was known to have everything."),
   buttons((m) => ["overtaken", "diverged"].includes(m.state) && actionButton(resumeMirror(m))),
 ];
 
@@ -51,6 +51,7 @@ export function Mirrors() {
   const definitions = (report.data?.feeds ?? []).flatMap((f) => [
     ...(f.deletions ?? []).map((d) => ({ ...d, state: "to delete" })),
     ...(f.left_out ?? []).map((d) => ({ ...d, state: "left out" })),
+    ...(f.not_copied ?? []).map((d) => ({ ...d, state: "not copied" })),
   ]);
   return html`
     <${Heading} title="Mirrors" note="A mirror is a read-only copy of a stream on RabbitMQ or on another cluster. A feed names the source." />

@@ -189,3 +189,13 @@ tests:
     promql_expr_test:
       - expr: *firing
         eval_time: 11m
+
+  - name: a standby stays without a feed, while another one only passes through a switch
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x20}
+      - {series: 'millrace_mirrors{cluster="x", instance="a", state="detached"}', values: 2x20}
+      - {series: 'millrace_mirror_lag_seconds{cluster="x", instance="a"}', values: 0+60x20}
+      - {series: 'millrace_mirrors{cluster="y", instance="b", state="detached"}', values: 0x10 2x5 0x5}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 15m, exp_samples: [{labels: '{alertname="MillraceMirrorDetached", cluster="x"}', value: 1}]}

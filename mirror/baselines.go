@@ -1,0 +1,110 @@
+package mirror
+
+import (
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// A feed leaves some users alone; see ownership. This file notices when the source changes one of them, so that no
+// revocation is ignored in silence (R1 in integration/INVARIANTS.md).
+
+// digests has a digest of each definition's value.
+type digests map[catalog.Item]string
+
+func digestsOf(file *definitions.File) digests {
+	all := digests{}
+	visitItems(file, func(i catalog.Item, value string) {
+		sum := sha256.Sum256([]byte(value))
+		all[i] = base64.RawStdEncoding.EncodeToString(sum[:12])
+	})
+	return all
+}
+
+func digestsHere(view *catalog.State) digests {
+	return digestsOf(definitions.ExportWithoutStreams(view))
+}
+
+// planBaselines returns the baselines after a reading of the source. Those without a digest have ended.
+func planBaselines(own ownership, source *definitions.File) (list []catalog.Baseline) {
+	view := own.view
+	there := digestsOf(source)
+	here := digestsHere(view)
+	items := slices.AppendSeq(itemsOf(source), view.CopiedItems())
+	for b := range view.Baselines() {
+		items = append(items, b.Item)
+	}
+	done := map[catalog.Item]bool{}
+	for _, i := range items {
+		old, known := view.Baseline(i)
+		markSuffices := isRoute(i) && (view.Copied(i) || here[i] == "") // and routes may be many
+		if done[i] || markSuffices && !known {
+			continue
+		}
+		done[i] = true
+		now := catalog.Baseline{Item: i, Source: there[i], Here: here[i]}
+		if !known {
+			old = firstBaseline(view, now)
+		}
+		now.Ignored = i.User() != "" && own.leavesAlone(i) && isIgnored(old, now)
+		list = append(list, now)
+	}
+	return list
+}
+
+// firstBaseline returns what an item without a baseline is compared with. Differences that were there before the
+// source's user was first seen are no change.
+func firstBaseline(view *catalog.State, now catalog.Baseline) catalog.Baseline {
+	if now.Source == "" { // the feed has copied it, so the source had it
+		now.Source = now.Here
+	} else if user, _ := view.Baseline(userItem(now.Item.User())); user.Source != "" {
+		now.Source = ""
+	}
+	return now
+}
+
+// isIgnored reports whether this cluster lacks a change of the source.
+func isIgnored(old, now catalog.Baseline) bool {
+	changedThere := now.Source != old.Source
+	changedHere := now.Here != old.Here
+	switch {
+	case now.Source == now.Here:
+		return false
+	case now.Source == "": // only a deletion follows a deletion
+		return changedThere || old.Ignored
+	case changedHere && now.Item.Kind == catalog.PasswordItem: // nobody can tell whether the two are equal
+		return false
+	}
+	return changedThere || old.Ignored && !changedHere
+}
+
+// ignoredAmong picks the changes to report. A deleted user stands for its password and rights.
+func ignoredAmong(baselines []catalog.Baseline) []catalog.Baseline {
+	ignored := without(baselines, func(b catalog.Baseline) bool { return !b.Ignored })
+	deleted := map[catalog.Item]bool{}
+	for _, b := range ignored {
+		deleted[b.Item] = b.Source == ""
+	}
+	return slices.DeleteFunc(ignored, func(b catalog.Baseline) bool {
+		return b.Item.Kind != catalog.UserItem && deleted[userItem(b.Item.User())]
+	})
+}
+
+func verbOf(b catalog.Baseline) string {
+	if b.Source == "" {
+		return "delete"
+	}
+	return "change"
+}
+
+// notCopied describes the ignored changes. They are in the catalog, so they outlast a leader and the source.
+func notCopied(view *catalog.State) (list []Definition) {
+	for _, b := range ignoredAmong(slices.Collect(view.Baselines())) {
+		list = append(list, describeItem(b.Item, fmt.Sprintf("the source has %[1]sd it, but the feed leaves it alone; %[1]s it here too", verbOf(b))))
+	}
+	return list
+}

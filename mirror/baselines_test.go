@@ -1,0 +1,32 @@
+package mirror
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// The feed leaves "ops" alone, whose hash differs from the start.
+func TestPlanBaselines_comparesTheSourceWithItsEarlierSelf(t *testing.T) {
+	const (
+		user  = `"users": [{"name": "ops", "password_hash": "other"}]`
+		right = `, "permissions": [{"vhost": "/", "user": "ops"}]`
+	)
+	for later, want := range map[string]string{
+		user + right: "",
+		user:         `permission "ops"`,
+		"":           `user "ops"`,
+		`"users": [{"name": "ops", "password_hash": "new"}]` + right:                                     `password "ops"`,
+		`"users": [{"name": "ops", "password_hash": "other", "limits": {"max-connections": 0}}]` + right: `user limit "ops: max-connections"`,
+		user + right + `, "topic_permissions": [{"vhost": "/", "user": "ops", "exchange": "x"}]`:         `topic permission "ops: x"`,
+	} {
+		view, f := standby(t)
+		for _, source := range []string{user + right, later, later} {
+			baselines := planBaselines(ownershipOf(view, f), catalogOf(t, source).Definitions)
+			view, _, _ = view.Do(catalog.Command{Body: &catalog.RecordBaselines{Feed: f.Name, Baselines: baselines}})
+		}
+		if got := titlesOf(notCopied(view)); got != want {
+			t.Errorf("%s: got %q, want %q", later, got, want)
+		}
+	}
+}

@@ -1,0 +1,94 @@
+package mirror
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// keptSuffix is appended to the name of a stream that is renamed so that a mirror can take its name.
+const keptSuffix = ".before-failback"
+
+// makeWay returns the Replaces of a new mirror. While a member does not know that field, it renames the stream in a
+// step of its own.
+func makeWay(view *catalog.State, o *sourceListing, s *listedStream, do func(catalog.Body) error) (none catalog.Replacement, _ error) {
+	old, exists := view.Stream(s.VHost, s.Name)
+	if !exists {
+		return none, nil
+	}
+	name := keptName(view, o, old)
+	if view.Agreed() >= catalog.Release07 {
+		return catalog.Replacement{Stream: old.Incarnation, KeptAs: name}, nil
+	}
+	if err := do(&catalog.RenameStream{Stream: old.Incarnation, From: old.Name, To: name}); err != nil {
+		return none, fmt.Errorf("%w, and can't be renamed: %w", errNameTaken, err)
+	}
+	return none, nil
+}
+
+// keptName returns a free name for a stream that gives up its name to a mirror. The source may have kept
+// streams too, whose mirrors need their names.
+func keptName(view *catalog.State, o *sourceListing, s *catalog.Stream) string {
+	base := s.Name + keptSuffix
+	if endsDrill := slices.ContainsFunc(o.streams, func(source listedStream) bool { return source.precedes(s) }); endsDrill {
+		base += "-drill" // a real failback must find the plain name free
+	}
+	name := base
+	for n := 2; ; n++ {
+		_, taken := view.Stream(s.VHost, name)
+		if !taken && !o.has(qualifiedName{s.VHost, name}) {
+			return name
+		}
+		name = base + "-" + strconv.Itoa(n)
+	}
+}
+
+func (o *sourceListing) has(at qualifiedName) bool {
+	for i := range o.streams {
+		if qualifiedNameOf(&o.streams[i].Stream) == at {
+			return true
+		}
+	}
+	return false
+}
+
+// noteKept adds to each mirror's row the new name of the stream that the mirror has replaced.
+func noteKept(rows []Mirror, opening string, o *sourceListing, before, now *catalog.State) {
+	for i, m := range rows {
+		old, existed := before.Stream(m.VHost, m.Stream)
+		if !existed {
+			continue
+		}
+		if kept, ok := now.Incarnation(old.Incarnation); ok && kept.Name != old.Name {
+			rows[i].Reason = strings.TrimSuffix(fmt.Sprintf("%s as %q%s%s; %s", opening, kept.Name, o.forkText(old), accessText(now, old, kept), m.Reason), "; ")
+		}
+	}
+}
+
+// forkText says which messages of a stream the source has missed in a take-over, or returns "".
+func (o *sourceListing) forkText(s *catalog.Stream) string {
+	for i := range o.streams {
+		if source := &o.streams[i]; source.succeeds(s) {
+			return fmt.Sprintf(", and the source lacks any messages that it has from offset %d on", source.forkFrom(s))
+		}
+	}
+	return ""
+}
+
+// accessText names the users whose permissions match a stream's new name, but not its old one.
+func accessText(view *catalog.State, old, kept *catalog.Stream) string {
+	var users []string
+	for p := range view.PermissionsIn(old.VHost) {
+		gains := func(a catalog.Action) bool { return p.Allows(a, kept.Name) && !p.Allows(a, old.Name) }
+		if gains(catalog.Configure) || gains(catalog.Write) || gains(catalog.Read) {
+			users = append(users, p.User)
+		}
+	}
+	if len(users) == 0 {
+		return ""
+	}
+	return "; these users gain access by that name: " + quoted(users)
+}
