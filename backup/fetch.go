@@ -205,6 +205,7 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 		return FetchResult{Status: FetchAlone}
 	}
 	batch := t.batchOf(t.point, a.includesStarts)
+	batch.Offsets = offsetsForMirror(a.request, batch.Offsets)
 	batch.Description.Time = time.Time{} // it would make every restore point differ
 	result := FetchResult{Status: FetchUnchanged, Incarnation: q.Incarnation, Epoch: t.point.Epoch}
 	point := batch.Encode()

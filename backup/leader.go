@@ -79,6 +79,9 @@ func (l localReplica) batchOf(point *replication.RestorePoint, withStarts bool) 
 func (l localReplica) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
 	s := l.stream
 	batch := l.batchOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
+	if r.Query("for") == "mirror" {
+		batch.Offsets = offsetsForMirror(r, batch.Offsets)
+	}
 	if r.Query("checkpoint") == "true" {
 		batch.Description.Checkpoint = point.Checkpoint
 	}
