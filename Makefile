@@ -1,7 +1,7 @@
 # Every target is one line; `make` alone lists them.
 .DEFAULT_GOAL := help
 
-.PHONY: help build release test race lint docs long soak bench bench-peers clients cases examples pipeline torture sim whole defects fuzz clean
+.PHONY: help build release test race lint docs long soak bench bench-peers clients cases examples pipeline torture sim whole sites defects fuzz clean
 help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
@@ -38,6 +38,8 @@ sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRAC
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
 whole: ## run whole nodes in virtual time under a random operator: SEED=7, or SEEDS=1..200 [FOR=2m] [LOGS=folder]; NODES=30 runs a large cluster instead
 	go test ./integration/whole -count 1 -timeout 0 -v $(if $(NODES),-run 'TestIdle|TestRackLoss' -args -nodes $(NODES),-run TestSeeds -args -seeds $(or $(SEED),$(SEEDS),1..200) -seeds-for $(or $(FOR),0)) $(if $(LOGS),-logs $(abspath $(LOGS)))
+sites: ## run a primary, a standby and their buckets in virtual time under a random operator: SEED=7, or SEEDS=1..100 [FOR=1m] [LOGS=folder]
+	go test ./integration/whole -count 1 -timeout 0 -v -run TestSites -args -seeds $(or $(SEED),$(SEEDS),1..100) -seeds-for $(or $(FOR),0) $(if $(LOGS),-logs $(abspath $(LOGS)))
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, QUICK=1, SEEDS=1..10000, RESULTS=file to go on)
 	go test ./integration/defects -count 1 -timeout 0 -v -args -defects '$(or $(DEFECT),.)' $(if $(QUICK),-defect-quick) $(if $(SEEDS),-defect-seeds $(SEEDS)) $(if $(RESULTS),-defect-results $(abspath $(RESULTS)))
 fuzz: ## fuzz every target for FUZZTIME (5s) each, or those that FUZZ matches ("segstore FuzzRecover")

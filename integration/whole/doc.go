@@ -7,6 +7,9 @@
 // A Script is a list of steps (script.go), and Generate draws one from a seed. Run carries it out, and
 // checks the rules M1 to M5 of integration/INVARIANTS.md (founding.go, quorum.go, workload.go, settle.go).
 //
+// A script that begins with the step sites runs a primary, a standby and their buckets instead, and checks the
+// rules R1 to R5. Read sites.go first. GenerateSites draws such a script.
+//
 // The scheduler is not seeded, so two runs of one script can differ. A failure prints its script,
 // which belongs in testdata once the fault is fixed.
 package whole

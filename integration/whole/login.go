@@ -2,6 +2,7 @@ package whole
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/base64"
 	"fmt"
 
@@ -17,11 +18,15 @@ func (w *world) useCheapHash() {
 		return
 	}
 	for _, m := range w.where(func(m *machine) bool { return m.node() != nil }) {
-		salt := []byte("any salt")
-		text := base64.RawStdEncoding.EncodeToString
-		hash := fmt.Sprintf("$argon2id$v=%d$m=8,t=1,p=1$%s$%s", argon2.Version, text(salt), text(argon2.IDKey([]byte("guest"), salt, 1, 8, 1, 32)))
-		go m.node().AdminParts().Cluster.Propose(context.Background(), &catalog.ChangeUser{Name: "guest", Hash: &hash})
+		go m.node().AdminParts().Cluster.Propose(context.Background(), &catalog.ChangeUser{Name: "guest", Hash: new(cheapHash("guest"))})
 		w.cheapHash = true
 		return
 	}
+}
+
+// cheapHash hashes a password with a new salt.
+func cheapHash(password string) string {
+	salt := []byte(rand.Text()[:8])
+	text := base64.RawStdEncoding.EncodeToString
+	return fmt.Sprintf("$argon2id$v=%d$m=8,t=1,p=1$%s$%s", argon2.Version, text(salt), text(argon2.IDKey([]byte(password), salt, 1, 8, 1, 32)))
 }

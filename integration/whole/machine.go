@@ -43,6 +43,7 @@ type settings struct {
 	expect       int
 	rack         string
 	replaceAfter time.Duration // 0 is the default
+	bucket       string        // a URL, or ""
 }
 
 func (m *machine) name() string { return nodeName(m.number) }
@@ -91,6 +92,10 @@ func (m *machine) config(secretFile string) config.Config {
 	c.BootstrapExpect = m.settings.expect
 	if m.settings.replaceAfter > 0 {
 		c.ReplicasReplaceAfter = m.settings.replaceAfter
+	}
+	if m.settings.bucket != "" {
+		c.Bucket.URL = m.settings.bucket
+		c.Bucket.Interval = uploadEvery
 	}
 	for _, other := range m.settings.join {
 		c.Join = append(c.Join, address(other, nodePort))

@@ -21,7 +21,7 @@ import (
 )
 
 var (
-	seeds      = flag.String("seeds", "", "the seeds that TestSeeds runs: 7, or 1..1500")
+	seeds      = flag.String("seeds", "", "the seeds that TestSeeds and TestSites run: 7, or 1..1500")
 	budget     = flag.Duration("seeds-for", 0, "start no seed after this time")
 	allScripts = flag.Bool("all-scripts", false, "run the scripts in testdata/more too")
 	logs       = flag.String("logs", "", "a folder that gets the nodes' log of each failed run")
@@ -110,6 +110,21 @@ func TestScripts(t *testing.T) {
 }
 
 func TestSeeds(t *testing.T) {
+	sum := runSeeds(t, Generate)
+	fmt.Printf("FIGURE whole nodes: %d seeds from %d on, %d failed, %d checked by M1 alone; %d confirmed messages, %d changes of definitions, %d quorums; %v of virtual time\n",
+		sum.runs, sum.first, sum.failed, sum.exempt, sum.Confirmed, sum.Definitions, sum.Quorums, sum.Took.Round(time.Second))
+	if sum.runs >= 20 && 2*sum.exempt > sum.runs {
+		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
+	}
+}
+
+func TestSites(t *testing.T) {
+	sum := runSeeds(t, GenerateSites)
+	fmt.Printf("FIGURE two sites: %d seeds from %d on, %d failed; %d confirmed messages; steps: %s; %v of virtual time\n",
+		sum.runs, sum.first, sum.failed, sum.Confirmed, strings.TrimPrefix(fmt.Sprint(sum.Moves), "map"), sum.Took.Round(time.Second))
+}
+
+func runSeeds(t *testing.T, generate func(seed uint64) Script) *totals {
 	if *seeds == "" {
 		t.Skip("make whole runs seeds")
 	}
@@ -118,13 +133,13 @@ func TestSeeds(t *testing.T) {
 	if _, err := fmt.Sscan(from+" "+cmp.Or(to, from), &first, &last); err != nil {
 		t.Fatalf("-seeds %s: %v", *seeds, err)
 	}
-	var sum totals
+	sum := &totals{first: first, Result: Result{Moves: map[string]int{}}}
 	var workers sync.WaitGroup
 	next := make(chan uint64)
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for seed := range next {
-				sum.add(run(t, fmt.Sprint("seed ", seed), Generate(seed)))
+				sum.add(run(t, fmt.Sprint("seed ", seed), generate(seed)))
 			}
 		})
 	}
@@ -133,15 +148,12 @@ func TestSeeds(t *testing.T) {
 	}
 	close(next)
 	workers.Wait()
-	fmt.Printf("FIGURE whole nodes: %d seeds from %d on, %d failed, %d checked by M1 alone; %d confirmed messages, %d changes of definitions, %d quorums; %v of virtual time\n",
-		sum.runs, first, sum.failed, sum.exempt, sum.Confirmed, sum.Definitions, sum.Quorums, sum.Took.Round(time.Second))
-	if sum.runs >= 20 && 2*sum.exempt > sum.runs {
-		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
-	}
+	return sum
 }
 
 type totals struct {
-	mu sync.Mutex // guards all below
+	first uint64
+	mu    sync.Mutex // guards all below
 	Result
 	runs, failed, exempt int
 }
@@ -158,5 +170,8 @@ func (s *totals) add(r Result) {
 	s.Confirmed += r.Confirmed
 	s.Definitions += r.Definitions
 	s.Quorums += r.Quorums
+	for verb, count := range r.Moves {
+		s.Moves[verb] += count
+	}
 	s.Took += r.Took
 }

@@ -19,8 +19,10 @@ type Result struct {
 	Exempt string
 	// Confirmed, Definitions and Quorums count what M2 to M4 have judged.
 	Confirmed, Definitions, Quorums int
-	Figures                         []string
-	Took                            time.Duration // in virtual time
+	// Moves counts the steps that two sites have carried out, by verb.
+	Moves   map[string]int
+	Figures []string
+	Took    time.Duration // in virtual time
 }
 
 // world is the state of one run. Only the operator's goroutine uses it.
@@ -61,6 +63,10 @@ func Run(script Script, dir string, log io.Writer) (result Result) {
 	w.must(os.WriteFile(w.secretFile(), []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
 	for i := range w.network.delay {
 		w.network.delay[i].Store(int64(250 * time.Microsecond))
+	}
+	if steps := script.steps(); len(steps) > 0 && steps[0].verb == "sites" {
+		w.runSites(steps)
+		return result
 	}
 	for _, s := range append(script.steps(), parseStep("settle")) {
 		w.log.say(s.line)

@@ -1,0 +1,128 @@
+package whole
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"time"
+)
+
+// A script for two sites has these steps. SITE is primary or standby, and a STREAM is written VHOST:NAME.
+//
+//	sites NODES [bucket]           starts two clusters of so many nodes; see setUp for what they hold
+//	follow [FLAG…]                 creates the feed on the standby
+//	change SITE COMMAND…           runs a command that changes definitions, and may fail
+//	run SITE CODE COMMAND… ["TEXT"] runs a command, and checks its exit code and output; FROM names the other site
+//	create|delete|publish STREAM   on the primary; publish also stores an offset
+//	sync                           lets the feed read its source, and compares the sites
+//	restart SITE                   kills and starts the leader of its metadata
+//	detach                         deletes the feed, and creates it again later
+//	rotate                         changes the password of the feed's user
+//	part                           promotes the virtual host shop
+//	drill                          promotes the standby, and makes it the standby again
+//	switch                         swaps the roles as planned
+//	failover                       kills the primary, promotes the standby, and fails back
+//	rebuild [again]                replaces the primary with an empty cluster, and fails over; again recreates the feed
+//	takeover                       replaces the primary with a cluster that takes its bucket over
+//
+// Every run ends with sync. The operator uses the real command line, as docs/disaster.md does.
+
+// sites is the state of such a run.
+type sites struct {
+	*world
+	primary, standby *site
+	following        bool
+	password         string // of the feed's user
+	model
+}
+
+func (w *world) runSites(steps []step) {
+	// The command line copies this transport, and the process runs nothing else.
+	http.DefaultTransport = &http.Transport{DialContext: sockets{&w.network, 0, context.Background()}.DialContext, DisableKeepAlives: true}
+	w.cheapHash = true // found does that for each site
+	w.result.Moves = map[string]int{}
+	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
+	for _, s := range append(steps, parseStep("sync")) {
+		w.log.say(s.line)
+		p.do(s)
+		w.result.Moves[s.verb]++
+	}
+}
+
+func (p *sites) do(s step) {
+	switch s.verb {
+	case "sites":
+		p.setUp(p.number(s.words[0]), len(s.words) > 1)
+	case "follow":
+		p.follow(strings.Join(s.words, " "))
+	case "change":
+		p.change(p.site(s.words[0]), strings.Join(s.words[1:], " "))
+	case "run":
+		p.runStep(s)
+	case "create":
+		p.create(streamName(s.words[0]))
+	case "delete":
+		p.delete(streamName(s.words[0]))
+	case "publish":
+		p.publish(streamName(s.words[0]))
+	case "sync":
+		p.sync()
+	case "restart":
+		leader := p.leaderOf(p.site(s.words[0]))
+		p.kill(leader)
+		time.Sleep(5 * time.Second)
+		p.boot(p.site(s.words[0]))
+	case "detach":
+		p.detach()
+	case "rotate":
+		p.rotate()
+	case "part":
+		p.promotePart()
+	case "drill":
+		p.drill()
+	case "switch":
+		p.switchOver()
+	case "failover":
+		p.failOver()
+	case "rebuild":
+		p.rebuild(len(s.words) > 0)
+	case "takeover":
+		p.takeOver()
+	default:
+		p.fail("the script has an unknown step: %s", s.line)
+	}
+}
+
+func (p *sites) site(role string) *site {
+	if role == "primary" {
+		return p.primary
+	}
+	return p.standby
+}
+
+// setUp gives both sites the administrators guest and ops. The primary also gets the feed's user and three streams.
+func (p *sites) setUp(nodes int, bucket bool) {
+	p.primary = p.newSite(1, nodes, bucket)
+	p.standby = p.newSite(1+nodes, nodes, bucket)
+	p.putAdministrator(p.primary, "mover", p.password)
+	p.succeed(p.primary, "vhost add shop")
+	p.succeed(p.primary, "permission set guest shop --configure .* --write .* --read .*")
+	for _, name := range []streamName{orders, carts, idle} {
+		p.create(name)
+	}
+	p.publish(orders)
+	p.publish(carts)
+}
+
+func (p *sites) runStep(s step) {
+	words := s.words[2:]
+	text := ""
+	if strings.HasSuffix(s.line, `"`) {
+		text = words[len(words)-1]
+		words = words[:len(words)-1]
+	}
+	if got := p.command(p.site(s.words[0]), strings.Join(words, " ")); got.code != p.number(s.words[1]) || !got.says(text) {
+		p.fail("the step %s fails: %v", s.line, got)
+	}
+	p.synced = false
+}
