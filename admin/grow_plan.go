@@ -119,7 +119,8 @@ func (q GrowSuperStream) missingIn(super *catalog.SuperStream) (list []catalog.P
 // findings takes the publisher names of the old partitions.
 func (g *growth) findings(view *catalog.State, publishers []string) (list []Finding) {
 	if len(publishers) > 0 {
-		list = append(list, blocking(FindingPublisher, "let each publisher that sets its own ids finish, and make sure that its next run repeats no message",
+		list = append(list, blocking(FindingPublisher, "let each publisher that sets its own ids finish, and make sure that its next run repeats no message; "+
+			"a Client.Relay may run on, because it keeps to the old partitions",
 			"each partition deduplicates by itself, so a message that %s sends again after a restart may be stored twice, or dropped", firstNames(publishers)))
 	}
 	if users := g.usersLeftOut(view); users != nil {

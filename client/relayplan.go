@@ -58,7 +58,7 @@ func planTurn(s relayState) (relayPlan, error) {
 	if begins := p.record.output != s.record.output; begins {
 		p.record.redo = 0
 		if s.lowest < start && !s.acceptEarlierLoss { // only a later result proves that a partition has the earlier ones
-			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d of %q, where this prefix began; check that it has them, and set RelayOptions.AcceptEarlierLoss",
+			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d of %q, where this prefix began; if an earlier prefix has written any, check that they are there; then run once with RelayOptions.AcceptEarlierLoss",
 				ErrRelayUnsafe, start, s.partition)
 		}
 	}
