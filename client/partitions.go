@@ -23,7 +23,8 @@ type partitions struct {
 	routes  *routes
 	shared  *worker // nil if each reader has its own
 	readers []*reader
-	// ranBefore means that the group has used up its start, so a partition without a position was added since.
+	// ranBefore means that the group has an offset in some partition. One without an offset may be new, so the
+	// group reads it from its first message, whatever start the options name.
 	ranBefore bool
 }
 

@@ -127,6 +127,10 @@ func (s *stores) put(from Origin, consumerName string, offset chunk.Offset, now 
 
 // putLate checks the offset stores that a node has buffered, and records those that no newer change has
 // overtaken.
+//
+// Example: n1 buffers commit 90 during an election, and an operator then rewinds to 10. The 90 arrives last but is
+// older, so putLate drops it. It can tell because n1 sends Since, the last position that it knew when its client stored,
+// and the rewind has a later one. Changes through n1 itself don't count, because n1 keeps those in order.
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -50,6 +50,10 @@ func (r Resumed) distance(stored chunk.Offset) chunk.Offset {
 
 // Likeliest returns the names that the cap should spare besides the known ones: those nearest to a start. They
 // take at most half of the free places, or else departed names would push out every new one. It reorders all.
+//
+// Example: the cap is 6 names, and 2 are known to be in use. A subscription without a name has begun at 100, and the
+// other names hold 20, 95, 99 and 300. The 300 can't be its own, because it would have resumed after that. Half of the
+// 4 free places go to the nearest of the rest, 99 and 95. So a new name evicts the 20 or the 300.
 func (r Resumed) Likeliest(all []StoredOffset, known Uses, offsetsMax int) Uses {
 	all = slices.DeleteFunc(all, func(o StoredOffset) bool { return known[o.Name] != Unused || !r.MayUse(o.Offset) })
 	slices.SortStableFunc(all, func(a, b StoredOffset) int { return cmp.Compare(r.distance(a.Offset), r.distance(b.Offset)) })

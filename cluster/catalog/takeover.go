@@ -9,6 +9,15 @@ import (
 
 // In a take-over, an empty cluster continues the bucket folder of a lost one. It adopts the saved streams
 // under their incarnations, so their parts become its history without a copy. bucket/FORMAT.md has the steps.
+//
+// Example: a cluster is lost at 12:00, its folder is complete up to 11:59, and a new cluster takes over at 12:30.
+//
+//  1. BeginTakeOver records the folder, and the Outage from 11:59 to 12:30. The new cluster's claim gets a higher serial
+//     than the old one's, so the old cluster halts its uploads if it returns.
+//  2. Each stream is created through adopt. If orders has parts up to offset 900 and a restore point up to 950, the
+//     parts stay in the bucket, and only the newest messages are copied to the disks.
+//  3. FinishTakeOver allows uploads and sweeps. An earlier sweep would take the streams that are not adopted yet for
+//     deleted, and remove their parts.
 
 // UnfinishedTakeOver says why a cluster saves nothing while Bucket.TakingOver is set.
 const UnfinishedTakeOver = "a take-over has not finished; if millrace restore --take-over has stopped, run it again, or give up with millrace bucket off"

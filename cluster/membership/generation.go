@@ -20,6 +20,10 @@ import (
 // announces it, and the other nodes keep it. A node that is remembered with a higher number than
 // its directory has is outdated (outdated.go).
 //
+// Example: n2's disk is copied in generation 5. n2 then acknowledges messages that only n1 has too, and announces 6.
+// When the copy comes back, n2 and n3 could elect a leader that lacks those messages. But n3 remembers 6, so n2
+// learns that it is outdated, and its replicas don't vote until they have caught up.
+//
 // The numbers follow the clock. Otherwise a copy that has run unnoticed would use them a second
 // time. A wrong clock does no harm, because they never fall.
 
