@@ -92,12 +92,12 @@ type StreamEffect struct {
 	Before    StreamLimits `json:"before"`
 	After     StreamLimits `json:"after"`
 	Shortened bool         `json:"shortened"`
-	// Goes is what the new limits of a stream delete at once, if they are lower. Only a dry run asks for it.
-	Goes Going `json:"goes"`
-	// GoesLater is what also exceeds the new limits, but stays until newer segments exist or the grace period after a
+	// Deletes is what the new limits of a stream delete at once, if they are lower. Only a dry run asks for it.
+	Deletes DeletionTotals `json:"goes"`
+	// DeletesLater is what also exceeds the new limits, but stays until newer segments exist or the grace period after a
 	// restore ends.
-	GoesLater Going  `json:"goes_later,omitzero"`
-	Unknown   string `json:"unknown,omitempty"` // why Goes is missing, or may be too low
+	DeletesLater DeletionTotals `json:"goes_later,omitzero"`
+	Unknown      string         `json:"unknown,omitempty"` // why Deletes is missing, or may be too low
 }
 
 // StreamLimits are the retention limits of a stream. 0 is no limit.
@@ -225,15 +225,15 @@ type previewQuery struct {
 
 // A previewAnswer says what the limits would delete now and later. Releases up to 0.3 send no Later.
 type previewAnswer struct {
-	Going
-	Later *Going `json:"later"`
+	DeletionTotals
+	Later *DeletionTotals `json:"later"`
 }
 
 func (p *previewAnswer) fill(e *StreamEffect) {
-	e.Goes = p.Going
+	e.Deletes = p.DeletionTotals
 	e.Unknown = ""
 	if p.Later != nil {
-		e.GoesLater = *p.Later
+		e.DeletesLater = *p.Later
 	} else if e.After.MaxAgeMS > 0 {
 		e.Unknown = "its leader runs an older release, which does not count the newest messages"
 	}
@@ -294,7 +294,7 @@ func (a *Policies) servePreview(r *Request) (any, error) {
 		query := replication.RetentionQuery{Bytes: &q.MaxBytes, Age: new(time.Duration(q.MaxAgeMS) * time.Millisecond)}
 		if report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) }); err == nil && report.Leads {
 			stats := retentionOf(report)
-			answers[i] = &previewAnswer{stats.Goes, stats.GoesLater}
+			answers[i] = &previewAnswer{stats.Deletes, stats.DeletesLater}
 		}
 	}
 	return answers, r.Context().Err()

@@ -33,27 +33,27 @@ type Retention struct {
 	FirstOffset uint64 `json:"first_offset"`
 	// Now is the time according to most nodes. ClockDoubted is set if this node's clock
 	// disagrees, or if too few clocks are known to delete by age.
-	Now          time.Time `json:"now"`
-	ClockDoubted bool      `json:"clock_doubted"`
-	NextCheck    time.Time `json:"next_check"` // of the periodic check
-	Goes         Going     `json:"goes"`
-	// GoesLater sums up the units that also exceed the limits, but are kept until a newer unit exists or the
-	// grace period after a restore ends. Only a leader of release 0.3 or earlier leaves it out, and its Goes
+	Now          time.Time      `json:"now"`
+	ClockDoubted bool           `json:"clock_doubted"`
+	NextCheck    time.Time      `json:"next_check"` // of the periodic check
+	Deletes      DeletionTotals `json:"goes"`
+	// DeletesLater sums up the units that also exceed the limits, but are kept until a newer unit exists or the
+	// grace period after a restore ends. Only a leader of release 0.3 or earlier leaves it out, and its Deletes
 	// may be too low.
-	GoesLater *Going `json:"goes_later,omitempty"`
-	Unknown   string `json:"unknown,omitempty"` // why the leader's stats are missing
-	Units     []Unit `json:"units"`             // oldest first, before the deletions of a run
+	DeletesLater *DeletionTotals `json:"goes_later,omitempty"`
+	Unknown      string          `json:"unknown,omitempty"` // why the leader's stats are missing
+	Units        []Unit          `json:"units"`             // oldest first, before the deletions of a run
 }
 
-// Going sums up the units that retention deletes.
-type Going struct {
+// DeletionTotals sums up the units that retention deletes.
+type DeletionTotals struct {
 	Units     int    `json:"units"`
 	Messages  uint64 `json:"messages"`
 	UserBytes uint64 `json:"user_bytes"`
 	DiskBytes uint64 `json:"disk_bytes"`
 }
 
-func (g *Going) add(u *retention.Unit) {
+func (g *DeletionTotals) add(u *retention.Unit) {
 	g.Units++
 	g.Messages += u.Records
 	g.UserBytes += uint64(u.UserBytes)
@@ -209,7 +209,7 @@ func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replicati
 func retentionOf(r *replication.RetentionReport) Retention {
 	out := Retention{
 		MaxBytes: r.Bytes, MaxAgeMS: r.Age.Milliseconds(), Leads: r.Leads, FirstOffset: uint64(r.First),
-		Now: r.Now.UTC(), ClockDoubted: r.Doubted, NextCheck: r.Next.UTC(), GoesLater: &Going{}, Units: []Unit{},
+		Now: r.Now.UTC(), ClockDoubted: r.Doubted, NextCheck: r.Next.UTC(), DeletesLater: &DeletionTotals{}, Units: []Unit{},
 	}
 	for _, u := range r.Units {
 		unit := Unit{
@@ -224,9 +224,9 @@ func retentionOf(r *replication.RetentionReport) Retention {
 			unit.FirstTime = new(timeOf(u.FirstTimestamp))
 		}
 		if unit.Goes {
-			out.Goes.add(&u)
+			out.Deletes.add(&u)
 		} else if u.GoesLater() {
-			out.GoesLater.add(&u)
+			out.DeletesLater.add(&u)
 		}
 		out.Units = append(out.Units, unit)
 	}
@@ -243,9 +243,9 @@ type TrimRequest struct {
 
 // Trimmed tells what a trim deletes.
 type Trimmed struct {
-	DryRun      bool   `json:"dry_run"`
-	FirstOffset uint64 `json:"first_offset"` // after the trim
-	Goes        Going  `json:"goes"`
+	DryRun      bool           `json:"dry_run"`
+	FirstOffset uint64         `json:"first_offset"` // after the trim
+	Deletes     DeletionTotals `json:"goes"`
 	// Pending means that the trim is recorded, but the leader has not carried it out yet.
 	Pending bool `json:"pending"`
 	// OneUnit means that nothing goes, and that a single unit holds all messages.
@@ -303,7 +303,7 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 	trim, units := retention.TrimUnits(report.Units, offset, timestamp)
 	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}
 	for i := range units {
-		out.Goes.add(&report.Units[i])
+		out.Deletes.add(&report.Units[i])
 	}
 	used := slices.DeleteFunc(slices.Clone(report.Units), func(u retention.Unit) bool { return u.Records == 0 })
 	out.OneUnit = units == 0 && len(used) == 1 && !used[0].InBucket

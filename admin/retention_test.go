@@ -42,7 +42,7 @@ func TestAPI_retention(t *testing.T) {
 		if err := json.Unmarshal([]byte(body), &r); err != nil {
 			t.Fatalf("%s: %v: %s", row.name, err, body)
 		}
-		if res.StatusCode != row.status || r.MaxBytes != row.bytes || r.MaxAgeMS != row.age || r.Goes.Units != row.gone {
+		if res.StatusCode != row.status || r.MaxBytes != row.bytes || r.MaxAgeMS != row.age || r.Deletes.Units != row.gone {
 			t.Errorf("%s: %d: %s", row.name, res.StatusCode, body)
 		}
 		if row.method == "PUT" && row.status == 200 {
@@ -55,7 +55,7 @@ func TestAPI_retention(t *testing.T) {
 	h.fill("full")
 	h.until("a dry run deletes the first unit", func() bool {
 		r := ask[Retention](h, "GET", full+"/retention?max-length-bytes=100", nil)
-		return r.Goes.Units == 1 && r.Goes.Messages == 5 && r.FirstOffset == 0
+		return r.Deletes.Units == 1 && r.Deletes.Messages == 5 && r.FirstOffset == 0
 	})
 	h.trim(full)
 }

@@ -381,7 +381,7 @@ func (a trackingAPI) expire(r *Request, replica *replication.Replica) (any, erro
 	}
 	usage := used[replica.Incarnation()]
 	old = slices.DeleteFunc(old, func(o TrackingEntry) bool {
-		return usage.Names[o.Name] != tracking.Unused || usage.Resumed.MayUse(chunk.Offset(o.Value))
+		return usage.Names[o.Name] != tracking.Unused || usage.UnnamedStartOffsets.MayUse(chunk.Offset(o.Value))
 	})
 	if body.DryRun || len(old) == 0 {
 		return old, nil

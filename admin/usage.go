@@ -31,7 +31,7 @@ type usedName struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Name   []byte            `json:"name"` // may not be UTF-8
 	Use    tracking.Use      `json:"use"`
-	// ResumedAt takes the place of an unknown name; see tracking.Resumed.
+	// ResumedAt takes the place of an unknown name; see tracking.UnnamedStartOffsets.
 	ResumedAt chunk.Offset `json:"resumed_at,omitempty"`
 }
 
@@ -78,14 +78,14 @@ func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...
 			switch usage := all[used.Stream]; {
 			case usage == nil:
 			case used.ResumedAt > 0:
-				usage.Resumed = append(usage.Resumed, used.ResumedAt)
+				usage.UnnamedStartOffsets = append(usage.UnnamedStartOffsets, used.ResumedAt)
 			default:
 				usage.Names.Add(string(used.Name), used.Use)
 			}
 		}
 	}
 	for _, usage := range all {
-		slices.Sort(usage.Resumed)
+		slices.Sort(usage.UnnamedStartOffsets)
 		usage.Complete = silent == nil
 	}
 	return all, silent

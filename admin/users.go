@@ -170,7 +170,7 @@ func (a usersAPI) deleteVHost(r *Request) (any, error) {
 func Protection(c *cluster.Cluster, protected bool) Handler {
 	return func(r *Request) (any, error) {
 		name := r.PathValue("vhost")
-		result, err := c.Propose(r.Context(), &catalog.DescribeVHost{Name: name, Change: catalog.MetadataChange{Protected: &protected}})
+		result, err := c.Propose(r.Context(), &catalog.UpdateVHostMetadata{Name: name, Change: catalog.MetadataChange{Protected: &protected}})
 		return nil, cmp.Or(err, result.Err())
 	}
 }

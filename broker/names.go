@@ -122,7 +122,7 @@ func (b *Broker) NamesInUse(streams []chunk.Incarnation) map[chunk.Incarnation]t
 	return all
 }
 
-// ResumedWithoutName returns the starts of this node's subscriptions for tracking.Resumed, in any order.
+// ResumedWithoutName returns the starts of this node's subscriptions for tracking.UnnamedStartOffsets, in any order.
 func (b *Broker) ResumedWithoutName() map[chunk.Incarnation][]chunk.Offset {
 	starts := map[chunk.Incarnation][]chunk.Offset{}
 	for _, open := range b.openSessions() {

@@ -13,7 +13,7 @@ import (
 // changesDefinitions is false for elections, placement and consumer groups, which must not wait for a dead node.
 func changesDefinitions(body catalog.Body) bool {
 	switch body.(type) {
-	case *catalog.CreateVHost, *catalog.DescribeVHost, *catalog.LimitVHost, *catalog.DeleteVHost,
+	case *catalog.CreateVHost, *catalog.UpdateVHostMetadata, *catalog.LimitVHost, *catalog.DeleteVHost,
 		*catalog.PutUser, *catalog.ChangeUser, *catalog.LimitUser, *catalog.DeleteUser,
 		*catalog.SetPermission, *catalog.ClearPermission, *catalog.SetTopicPermission, *catalog.ClearTopicPermissions,
 		*catalog.DeclareExchange, *catalog.DeleteExchange, *catalog.Bind, *catalog.Unbind,

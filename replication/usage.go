@@ -11,9 +11,9 @@ import (
 
 // Usage answers a poll of all nodes for the consumer names of a stream that are in use.
 type Usage struct {
-	Names    tracking.Uses // the replica takes the map over
-	Resumed  tracking.Resumed
-	Complete bool // every node has answered
+	Names               tracking.Uses // the replica takes the map over
+	UnnamedStartOffsets tracking.UnnamedStartOffsets
+	Complete            bool // every node has answered
 }
 
 // usage knows which consumer names are in use, so that a leader evicts none of them (rule F10 in
@@ -34,7 +34,7 @@ type usage struct {
 	exceedsCap atomic.Bool // more names are in use than the cap allows
 
 	names   tracking.Uses
-	resumed tracking.Resumed
+	resumed tracking.UnnamedStartOffsets
 	likely  tracking.Uses // the names that the cap spares for resumed
 	// recent has the names that clients have asked this leader for, with the first poll that can see them.
 	recent map[string]uint64
@@ -149,10 +149,10 @@ func (u *usage) adoptResumed(found Usage) {
 	c := u.core
 	most := c.stream.Settings.offsetsMax()
 	if !found.Complete { // a silent node may still have its subscriptions
-		found.Resumed = append(found.Resumed, u.resumed[:min(len(u.resumed), most)]...)
-		slices.Sort(found.Resumed)
+		found.UnnamedStartOffsets = append(found.UnnamedStartOffsets, u.resumed[:min(len(u.resumed), most)]...)
+		slices.Sort(found.UnnamedStartOffsets)
 	}
-	u.resumed = slices.Compact(found.Resumed)
+	u.resumed = slices.Compact(found.UnnamedStartOffsets)
 	u.likely = nil
 	if len(u.resumed) > 0 && c.run != nil {
 		u.likely = u.resumed.Likeliest(u.pending.StoredOffsets(c.run.log.Tracking()), u.names, most)

@@ -28,17 +28,19 @@ type Uses map[string]Use
 // Add records a use, unless a stronger one is known.
 func (u Uses) Add(name string, use Use) { u[name] = max(u[name], min(use, Subscribed)) }
 
-// Resumed has the offsets at which a stream's subscriptions of unknown name have begun, in rising order.
+// UnnamedStartOffsets has the offsets at which a stream's subscriptions of unknown name have begun, in rising order.
 //
 // Some clients reconnect at their last offset, and mention their name only with their next store. They
 // need not store every offset, so any stored offset up to such a start may be theirs.
-type Resumed []chunk.Offset
+type UnnamedStartOffsets []chunk.Offset
 
 // MayUse reports whether a stored offset may belong to one of the subscriptions.
-func (r Resumed) MayUse(stored chunk.Offset) bool { return r.distance(stored) != math.MaxUint64 }
+func (r UnnamedStartOffsets) MayUse(stored chunk.Offset) bool {
+	return r.distance(stored) != math.MaxUint64
+}
 
 // distance returns how far a stored offset lies before the next start.
-func (r Resumed) distance(stored chunk.Offset) chunk.Offset {
+func (r UnnamedStartOffsets) distance(stored chunk.Offset) chunk.Offset {
 	if stored == AtStart {
 		stored = 0
 	}
@@ -54,7 +56,7 @@ func (r Resumed) distance(stored chunk.Offset) chunk.Offset {
 // Example: the cap is 6 names, and 2 are known to be in use. A subscription without a name has begun at 100, and the
 // other names hold 20, 95, 99 and 300. The 300 can't be its own, because it would have resumed after that. Half of the
 // 4 free places go to the nearest of the rest, 99 and 95. So a new name evicts the 20 or the 300.
-func (r Resumed) Likeliest(all []StoredOffset, known Uses, offsetsMax int) Uses {
+func (r UnnamedStartOffsets) Likeliest(all []StoredOffset, known Uses, offsetsMax int) Uses {
 	all = slices.DeleteFunc(all, func(o StoredOffset) bool { return known[o.Name] != Unused || !r.MayUse(o.Offset) })
 	slices.SortStableFunc(all, func(a, b StoredOffset) int { return cmp.Compare(r.distance(a.Offset), r.distance(b.Offset)) })
 	likely := Uses{}

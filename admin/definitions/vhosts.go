@@ -110,7 +110,7 @@ func (p *Plan) vhost(e Entry, v *VHost) {
 	}
 	now, _ := p.state.VHost(v.Name)
 	if change := v.Change(); change.Changes(now.Metadata) && !(exists && p.options.AccessOnly) {
-		p.change(Entry{Kind: "virtual host setting", Name: v.Name}, outcomeOf(exists, false), &catalog.DescribeVHost{Name: v.Name, Change: change})
+		p.change(Entry{Kind: "virtual host setting", Name: v.Name}, outcomeOf(exists, false), &catalog.UpdateVHostMetadata{Name: v.Name, Change: change})
 	}
 	p.vhostLimits(v.Name, v.Limits)
 }

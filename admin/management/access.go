@@ -51,7 +51,7 @@ func (a access) putVHost(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	name := r.PathValue("vhost")
-	describe := &catalog.DescribeVHost{Name: name, Change: body.Change()}
+	describe := &catalog.UpdateVHostMetadata{Name: name, Change: body.Change()}
 	if err := describe.Change.Check(); err != nil {
 		return nil, err
 	}

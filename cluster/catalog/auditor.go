@@ -263,7 +263,7 @@ func (a *auditor) auditCluster(body Body) bool {
 	switch c := body.(type) {
 	case *LimitVHost:
 		a.vhost(c.Name, SettingEvent, "changed the limits of virtual host", limitsText(c.Limits))
-	case *DescribeVHost:
+	case *UpdateVHostMetadata:
 		old, _ := a.before.VHost(c.Name)
 		if now, ok := a.after.VHost(c.Name); ok && now.Metadata.Protected != old.Metadata.Protected {
 			a.vhost(c.Name, SettingEvent, either(now.Metadata.Protected, "protected", "unprotected")+" virtual host", "")

@@ -155,7 +155,7 @@ func init() { // the registration table
 	enterSince[LoseCopies](Release02)
 	enterSince[WantCopies](Release03)
 	enterSince[ChangePolicies](Release03)
-	enterSince[DescribeVHost](Release03)
+	enterSince[UpdateVHostMetadata](Release03)
 	enterSince[CreateFeed](Release03)
 	enterSince[DeleteFeed](Release03)
 	enterSince[ChangeMirror](Release03)

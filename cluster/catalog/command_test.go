@@ -122,7 +122,7 @@ func story() []Body {
 		&DeleteFeed{Name: "old"},
 		&RenameStream{0xbac, "restored", "kept"},
 		&RenameStream{0xbac, "kept", "restored"},
-		&DescribeVHost{"/", MetadataChange{Description: new("all"), Tags: &[]string{"b", "a"}, Protected: new(true)}},
+		&UpdateVHostMetadata{"/", MetadataChange{Description: new("all"), Tags: &[]string{"b", "a"}, Protected: new(true)}},
 		&DeclareExchange{"/", "events", Traits{Topic, true, true, true, "spare", `{"x-owner":"ada"}`}},
 		&DeclareExchange{"/", "spare", Traits{Type: Fanout}},
 		&Bind{"/", "events", Binding{"a.#", "full", false}},

@@ -84,15 +84,15 @@ func checkTags(tags []string) *Refusal {
 	return nil
 }
 
-// DescribeVHost changes the Metadata of a virtual host.
-type DescribeVHost struct {
+// UpdateVHostMetadata changes the Metadata of a virtual host.
+type UpdateVHostMetadata struct {
 	Name   string         `json:"name"`
 	Change MetadataChange `json:"change"`
 }
 
-func (*DescribeVHost) kind() string { return "vhost.describe" }
+func (*UpdateVHostMetadata) kind() string { return "vhost.describe" }
 
-func (c *DescribeVHost) apply(e *edit) []Outcome {
+func (c *UpdateVHostMetadata) apply(e *edit) []Outcome {
 	before, ok := e.vhosts.get(c.Name)
 	if !ok {
 		return singleResult(refuse(ErrVHostMissing, "%q", c.Name))

@@ -184,7 +184,7 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 // lossText says what lower limits delete. It is "" if no stream gets one.
 func lossText(streams []admin.StreamEffect) string {
 	var shortened, unknown int
-	var goes admin.Going
+	var goes admin.DeletionTotals
 	var later uint64
 	for _, s := range streams {
 		if s.Shortened {
@@ -193,9 +193,9 @@ func lossText(streams []admin.StreamEffect) string {
 		if s.Unknown != "" {
 			unknown++
 		}
-		goes.Messages += s.Goes.Messages
-		goes.UserBytes += s.Goes.UserBytes
-		later += s.GoesLater.Messages
+		goes.Messages += s.Deletes.Messages
+		goes.UserBytes += s.Deletes.UserBytes
+		later += s.DeletesLater.Messages
 	}
 	if shortened == 0 {
 		return ""
@@ -213,14 +213,14 @@ func lossText(streams []admin.StreamEffect) string {
 // effectListing lists up to rowsMax streams, those that lose the most first.
 func effectListing(streams []admin.StreamEffect, rowsMax int) *output.Listing {
 	streams = slices.Clone(streams)
-	slices.SortStableFunc(streams, func(a, b admin.StreamEffect) int { return cmp.Compare(b.Goes.Messages, a.Goes.Messages) })
+	slices.SortStableFunc(streams, func(a, b admin.StreamEffect) int { return cmp.Compare(b.Deletes.Messages, a.Deletes.Messages) })
 	text := func(l admin.StreamLimits) string {
 		before, _, _ := strings.Cut(limitsText(l.MaxBytes, l.MaxAgeMS), ":")
 		return before
 	}
 	list := output.NewListing(output.Left("STREAM"), output.Left("BEFORE"), output.Left("AFTER"), output.Right("DELETES").Named("deleted_messages"))
 	for _, s := range streams[:min(rowsMax, len(streams))] {
-		var goes any = output.CountCell(s.Goes.Messages)
+		var goes any = output.CountCell(s.Deletes.Messages)
 		if s.Unknown != "" {
 			goes = output.Unknown
 		}

@@ -128,7 +128,7 @@ func (c *retentionCall) confirm(ctx context.Context, name string, streams ...adm
 			effect = "its leader can't tell what would be deleted"
 		case err != nil:
 			return err
-		case r.Goes.Messages == 0 && furtherDeletionsNote(&r) == "":
+		case r.Deletes.Messages == 0 && furtherDeletionsNote(&r) == "":
 			continue
 		}
 		warnings = append(warnings, terminal.Sprintf("New retention for %s: ", s.Name)+effect+".")
@@ -307,22 +307,22 @@ func unitOutcomeText(u *admin.Unit, mode retentionMode) string {
 	return "stays"
 }
 
-func goingText(g admin.Going) string {
+func deletionText(g admin.DeletionTotals) string {
 	return fmt.Sprintf("%s in %s, %s of user data, %s of disk", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes), output.Size(g.DiskBytes))
 }
 
 // outcome sums up what the limits delete.
 func outcome(r *admin.Retention, mode retentionMode) string {
-	text := "to be deleted: " + goingText(r.Goes)
+	text := "to be deleted: " + deletionText(r.Deletes)
 	switch {
 	case mode.run && heldInOneUnit(r):
 		return runOutcome(r) + "; " + oneUnitNote
 	case mode.run:
 		return runOutcome(r)
-	case r.Goes.Units == 0:
+	case r.Deletes.Units == 0:
 		text = "nothing to delete now"
 	case mode.dry:
-		text = "would delete: " + goingText(r.Goes)
+		text = "would delete: " + deletionText(r.Deletes)
 	}
 	if more := furtherDeletionsNote(r); more != "" {
 		text += "; " + more
@@ -336,7 +336,7 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 // heldInOneUnit reports whether messages exceed a limit, and stay because one unit holds all of the stream.
 func heldInOneUnit(r *admin.Retention) bool {
 	used := slices.DeleteFunc(slices.Clone(r.Units), func(u admin.Unit) bool { return u.Messages == 0 })
-	if r.Goes.Units > 0 || len(used) != 1 || used[0].InBucket {
+	if r.Deletes.Units > 0 || len(used) != 1 || used[0].InBucket {
 		return false
 	}
 	u := &used[0]
@@ -354,10 +354,10 @@ func furtherDeletionsNote(r *admin.Retention) string {
 	switch {
 	case !r.Leads:
 		return "more may be deleted, because this replica does not lead"
-	case r.GoesLater == nil && slices.ContainsFunc(r.Units, beyond):
+	case r.DeletesLater == nil && slices.ContainsFunc(r.Units, beyond):
 		return "more may be deleted, because the leader's older release does not count the newest messages"
-	case r.GoesLater != nil && r.GoesLater.Messages > 0:
-		return "will be deleted later: " + goingText(*r.GoesLater)
+	case r.DeletesLater != nil && r.DeletesLater.Messages > 0:
+		return "will be deleted later: " + deletionText(*r.DeletesLater)
 	}
 	return ""
 }
@@ -365,10 +365,10 @@ func furtherDeletionsNote(r *admin.Retention) string {
 func runOutcome(r *admin.Retention) string {
 	first := output.Count(r.FirstOffset)
 	switch {
-	case r.Goes.Units == 0:
+	case r.Deletes.Units == 0:
 		return "nothing was deleted; the first offset is " + first
 	case slices.ContainsFunc(r.Units, func(u admin.Unit) bool { return u.Goes && u.HeldBy != "" }):
-		return fmt.Sprintf("deleted now or soon: %s; the first offset is %s", goingText(r.Goes), first)
+		return fmt.Sprintf("deleted now or soon: %s; the first offset is %s", deletionText(r.Deletes), first)
 	}
-	return fmt.Sprintf("deleted: %s; the first offset is %s", goingText(r.Goes), first)
+	return fmt.Sprintf("deleted: %s; the first offset is %s", deletionText(r.Deletes), first)
 }

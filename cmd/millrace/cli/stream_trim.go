@@ -48,8 +48,8 @@ after tracking.grace. A replica that is down follows when it returns.`,
 		if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
 			return q.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return q.trimSuper(cmd.Context(), super, body) })
 		}
-		if body.DryRun && !q.dry && trimmed.Goes.Units > 0 {
-			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], goingText(trimmed.Goes))
+		if body.DryRun && !q.dry && trimmed.Deletes.Units > 0 {
+			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], deletionText(trimmed.Deletes))
 			// A trim deletes whole runs of segments, and more of them may be completed during the prompt.
 			// Delete only what the user has seen.
 			body = admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}
@@ -93,14 +93,14 @@ func parseBefore(text string, all bool) (admin.TrimRequest, error) {
 }
 
 func trimmedText(t admin.Trimmed, all bool) string {
-	what := goingText(t.Goes)
+	what := deletionText(t.Deletes)
 	first := output.Count(t.FirstOffset)
 	switch {
-	case t.Goes.Units == 0 && all:
+	case t.Deletes.Units == 0 && all:
 		return "nothing to delete: the stream is empty"
 	case t.OneUnit:
 		return "nothing to delete: " + oneUnitNote
-	case t.Goes.Units == 0:
+	case t.Deletes.Units == 0:
 		return "nothing to delete: a trim deletes only whole units (groups of segments), and none ends before that position; the first offset is " + first
 	case t.DryRun:
 		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)

@@ -87,10 +87,10 @@ func (c *confirmedCall) applyTrims(ctx context.Context, name string, trims []par
 	var messages, bytes uint64
 	for i := range trims {
 		trims[i].DryRun = false
-		messages += trims[i].Goes.Messages
-		bytes += trims[i].Goes.UserBytes
+		messages += trims[i].Deletes.Messages
+		bytes += trims[i].Deletes.UserBytes
 	}
-	if !slices.ContainsFunc(trims, func(trim partitionTrim) bool { return trim.Goes.Units > 0 }) {
+	if !slices.ContainsFunc(trims, func(trim partitionTrim) bool { return trim.Deletes.Units > 0 }) {
 		return nil
 	}
 	warning := terminal.Sprintf("This deletes from %s: %s (%s).", name, output.Plural(messages, "message"), output.Size(bytes))
@@ -104,7 +104,7 @@ func (c *confirmedCall) applyTrims(ctx context.Context, name string, trims []par
 		request := admin.TrimRequest{BeforeOffset: &trim.FirstOffset} // only what the user has seen
 		if all {
 			request = admin.TrimRequest{All: true}
-		} else if trim.Goes.Units == 0 {
+		} else if trim.Deletes.Units == 0 {
 			continue
 		}
 		if err := c.Call(ctx, "POST", remote.StreamPath(c.vhost, trim.Stream)+"/trim", request, &trims[i].Trimmed); err != nil {

@@ -186,7 +186,7 @@ func outlastsTheBucket(t *testing.T, store testStore) {
 	}
 	var blind admin.Retention
 	harness.Must(t, s.Node.Call("GET", ordersPath+"/retention?max-age=1h", nil, &blind))
-	if blind.Goes.Messages == 0 || !strings.Contains(blind.Units[0].HeldBy, "can't be listed") {
+	if blind.Deletes.Messages == 0 || !strings.Contains(blind.Units[0].HeldBy, "can't be listed") {
 		t.Errorf("a dry run without the bucket says %+v", blind)
 	}
 	startStore()
@@ -323,16 +323,16 @@ func limitsHistory(t *testing.T, store testStore) {
 	s.run(3, "tracking get orders billing")
 
 	s.awaitSaved("orders")
-	if goes := s.dryRun("max-age=1h").Goes; goes.Messages > 0 {
+	if goes := s.dryRun("max-age=1h").Deletes; goes.Messages > 0 {
 		t.Errorf("a long age takes %+v", goes)
 	}
 	limit := s.Describe("orders")
 	plan := s.dryRun(fmt.Sprint("max-bytes=", limit.UserBytes()-1))
-	first += plan.Goes.Messages
+	first += plan.Deletes.Messages
 	if first != uint64(parts[1].Next) || !plan.Units[0].InBucket {
 		t.Errorf("one byte less takes %+v", plan)
 	}
-	s.run(0, fmt.Sprint("policy set small ^orders$ --dry-run --max-bytes ", limit.UserBytes()-1), fmt.Sprint(plan.Goes.Messages))
+	s.run(0, fmt.Sprint("policy set small ^orders$ --dry-run --max-bytes ", limit.UserBytes()-1), fmt.Sprint(plan.Deletes.Messages))
 	s.run(0, fmt.Sprint("stream retention orders --yes --set max-bytes=", limit.UserBytes()-1))
 	s.awaitFirst(first)
 

@@ -30,8 +30,8 @@ func TestSmallMaxBytes(t *testing.T) {
 			harness.Must(t, r.Node.TryUpgrade())
 			r.Connect()
 			r.Publish("orders", 1)
-			if plan := rig.GetJSON[admin.Retention](t, r.Node, ordersPath+"/retention"); plan.Goes.Messages > 0 || plan.GoesLater.Messages != 3000 {
-				t.Errorf("after one more message, %+v go, and %+v later", plan.Goes, plan.GoesLater)
+			if plan := rig.GetJSON[admin.Retention](t, r.Node, ordersPath+"/retention"); plan.Deletes.Messages > 0 || plan.DeletesLater.Messages != 3000 {
+				t.Errorf("after one more message, %+v go, and %+v later", plan.Deletes, plan.DeletesLater)
 			}
 			for range 2 * limit / batch / rig.MessageBytes {
 				r.Publish("orders", batch)

@@ -203,7 +203,7 @@ func TestClocks_twoDisagree(t *testing.T) {
 	c.stream("short", "1s")
 	c.Publish("long", 2*rig.UnitMessages)
 	c.Publish("short", 1)
-	rig.Eventually(t, "the short stream's message is too old", func() bool { return c.retained("short").Goes.Messages == 1 })
+	rig.Eventually(t, "the short stream's message is too old", func() bool { return c.retained("short").Deletes.Messages == 1 })
 	if r := c.retained("short"); r.FirstOffset != 0 || !r.ClockDoubted {
 		t.Errorf("while the clocks disagree: %+v", r)
 	}
@@ -214,7 +214,7 @@ func TestClocks_twoDisagree(t *testing.T) {
 	cluster.Restart(cluster.Nodes...)
 	rig.Eventually(t, "messages go once the clocks agree", func() bool { return c.retained("short").FirstOffset == 1 })
 	rig.Eventually(t, "the leader knows the time", func() bool { return !c.retained("long").ClockDoubted })
-	if r := c.retained("long"); r.FirstOffset != 0 || r.Goes.Messages != 0 {
+	if r := c.retained("long"); r.FirstOffset != 0 || r.Deletes.Messages != 0 {
 		t.Errorf("messages of some seconds go by a max-age of an hour: %+v", r)
 	}
 }

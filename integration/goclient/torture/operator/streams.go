@@ -115,9 +115,9 @@ func (s *stream) setLimits(settings ...string) bool {
 	if !c.dryRun(&plan) || plan.Unknown != "" || !plan.Leads {
 		return false
 	}
-	named := plan.Goes.Messages
-	if plan.GoesLater != nil {
-		named += plan.GoesLater.Messages
+	named := plan.Deletes.Messages
+	if plan.DeletesLater != nil {
+		named += plan.DeletesLater.Messages
 	}
 	c.Preview = &history.Preview{Keeps: plan.FirstOffset + named, Limits: limitsOf(plan.MaxBytes, plan.MaxAgeMS)}
 	if s.retentionAsks {
@@ -163,7 +163,7 @@ func (s *stream) policy(words ...string) {
 		if effect.Unknown != "" || s.look() != nil || !s.seen.Leads {
 			return
 		}
-		named := effect.Goes.Messages + effect.GoesLater.Messages
+		named := effect.Deletes.Messages + effect.DeletesLater.Messages
 		c.Preview = &history.Preview{Keeps: s.seen.FirstOffset + named, Limits: limitsOf(effect.After.MaxBytes, effect.After.MaxAgeMS)}
 	}
 	s.change(c, limits, "--yes")
