@@ -14,7 +14,7 @@ type Baseline struct {
 	// Source and Here are digests of the two values. One is empty if that side lacks the item.
 	Source string `json:"source,omitempty"`
 	Here   string `json:"here,omitempty"`
-	// Ignored means that the source has changed the item, and that nobody has changed it here since.
+	// Ignored means that the source has changed the item, and that this cluster still lacks the change.
 	Ignored bool `json:"ignored,omitempty"`
 }
 

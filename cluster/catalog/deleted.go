@@ -310,8 +310,9 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		if r == nil && c.LiftMaxAge {
 			d.Stream = d.Stream.With(RetentionChange{MaxAge: new("")})
 		}
+		deleted := d.Stream
 		if r == nil && c.As != "" && d.Stream.Replaced { // it returns to use
-			d.Stream = new(*d.Stream)
+			d.Stream = d.Stream.With(RetentionChange{Unset: d.Stream.KeptLimits})
 			d.Stream.Replaced = false
 		}
 		if r == nil {
@@ -322,7 +323,7 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		}
 		list = append(list, d)
 		back, _ := e.streams.get(x.Stream)
-		if lowered := back.Retention().LoweredLimits(d.Stream.Retention()); lowered != "" && !c.Shorten {
+		if lowered := back.Retention().LoweredLimits(deleted.Retention()); lowered != "" && !c.Shorten {
 			loweredLimits = append(loweredLimits, fmt.Sprintf("%q would get %s", back.Name, lowered))
 		}
 	}

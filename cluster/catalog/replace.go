@@ -31,10 +31,25 @@ func (e *edit) replaceStream(n NewStream) (mirror *Stream, r *Refusal) {
 	return mirror, r
 }
 
-// keepAs renames a stream. It sets the limits in force on the stream, because other policies may match the new name.
+// keepAs renames a stream. If the policies of the new name would lower a limit, it sets the old one on the stream. The
+// other limits stay free, because a policy may be meant to keep such streams longer.
 func (e *edit) keepAs(old *Stream, name string) *Refusal {
-	limits := old.Retention()
-	kept := old.With(RetentionChange{MaxLengthBytes: &limits.MaxLengthBytes, MaxAge: &limits.MaxAge})
+	renamed := *old
+	renamed.Name = name
+	if v, ok := e.VHost(old.VHost); ok {
+		v.Policies.Govern(&renamed)
+	}
+	before := old.Retention()
+	after := renamed.Retention()
+	var change RetentionChange
+	if lower(after.MaxLengthBytes, before.MaxLengthBytes) {
+		change.MaxLengthBytes = &before.MaxLengthBytes
+	}
+	if lowerAge(after.MaxAge, before.MaxAge) {
+		change.MaxAge = &before.MaxAge
+	}
+	kept := old.With(change)
+	kept.KeptLimits = LimitSet{MaxLengthBytes: change.MaxLengthBytes != nil, MaxAge: change.MaxAge != nil}
 	kept.Replaced = true
 	e.unlistStream(old)
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: old})

@@ -57,3 +57,31 @@ func TestReplace_changesNothingIfItIsRefused(t *testing.T) {
 		}
 	}
 }
+
+// A policy for the new name may keep more, and the stream follows its old policy again once it has its name back.
+func TestReplace_leavesLongerPoliciesInForce(t *testing.T) {
+	for _, c := range []struct{ forNewName, set, kept, back string }{
+		{forNewName: "30D", kept: "30D", back: "90D"},
+		{forNewName: "1D", kept: "7D", back: "90D"},
+		{forNewName: "1D", set: "100D", kept: "100D", back: "100D"},
+	} {
+		w := mirrorWorld(t)
+		govern := func(name, age string) {
+			w.ok(&ChangePolicies{VHost: "/", Set: []Policy{policy(name, "^"+name+"$", 0, `{"max-age":"`+age+`"}`)}})
+		}
+		govern("s", "7D")
+		govern("kept", c.forNewName)
+		old := w.stream("s", "n1")
+		w.ok(replacing(old, "kept"))
+		if c.set != "" {
+			w.ok(&SetRetention{VHost: "/", Name: "kept", Incarnation: old.Incarnation, Change: RetentionChange{MaxAge: &c.set}})
+		}
+		kept := w.get("kept")
+		govern("s", "90D")
+		w.deleteKeeping(w.get("s"))
+		w.ok(&UndeleteStreams{Streams: w.deleteKeeping(kept), As: "s"})
+		if back := w.get("s").Retention(); kept.Retention().MaxAge != c.kept || back.MaxAge != c.back || back.BytesFrom.Kind != ByArgument {
+			t.Errorf("%+v: the stream has %+v, and then %+v", c, kept.Retention(), back)
+		}
+	}
+}

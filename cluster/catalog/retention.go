@@ -141,6 +141,8 @@ func (s Stream) With(c RetentionChange) *Stream {
 		s.Declared = &declared
 	}
 	s.Set = set
+	s.KeptLimits.MaxLengthBytes = s.KeptLimits.MaxLengthBytes && set.MaxLengthBytes && c.MaxLengthBytes == nil
+	s.KeptLimits.MaxAge = s.KeptLimits.MaxAge && set.MaxAge && c.MaxAge == nil
 	return &s
 }
 
