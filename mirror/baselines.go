@@ -48,7 +48,7 @@ func planBaselines(own ownership, source *definitions.File) (list []catalog.Base
 		done[i] = true
 		now := catalog.Baseline{Item: i, Source: there[i], Here: here[i]}
 		if !known {
-			old = firstBaseline(view, now)
+			old = firstBaseline(own, now)
 		}
 		now.Ignored = i.User() != "" && own.leavesAlone(i) && isIgnored(old, now)
 		list = append(list, now)
@@ -57,11 +57,13 @@ func planBaselines(own ownership, source *definitions.File) (list []catalog.Base
 }
 
 // firstBaseline returns what an item without a baseline is compared with. Differences that were there before the
-// source's user was first seen are no change.
-func firstBaseline(view *catalog.State, now catalog.Baseline) catalog.Baseline {
-	if now.Source == "" { // the feed has copied it, so the source had it
+// source's user was first seen are no change. The exception is the tags of the user who has run --replace, because
+// the source may have taken them away while it was the primary.
+func firstBaseline(own ownership, now catalog.Baseline) catalog.Baseline {
+	deleted := now.Source == "" // the feed has copied it, so the source had it
+	if replacedTags := own.feed.Replace && now.Item.Kind == catalog.UserItem; deleted || replacedTags {
 		now.Source = now.Here
-	} else if user, _ := view.Baseline(userItem(now.Item.User())); user.Source != "" {
+	} else if user, _ := own.view.Baseline(userItem(now.Item.User())); user.Source != "" {
 		now.Source = ""
 	}
 	return now
@@ -69,17 +71,12 @@ func firstBaseline(view *catalog.State, now catalog.Baseline) catalog.Baseline {
 
 // isIgnored reports whether this cluster lacks a change of the source.
 func isIgnored(old, now catalog.Baseline) bool {
-	changedThere := now.Source != old.Source
-	changedHere := now.Here != old.Here
-	switch {
-	case now.Source == now.Here:
-		return false
-	case now.Source == "": // only a deletion follows a deletion
-		return changedThere || old.Ignored
-	case changedHere && now.Item.Kind == catalog.PasswordItem: // nobody can tell whether the two are equal
+	// Nobody can tell whether two passwords are equal, so any new one here counts as the source's.
+	newPassword := now.Item.Kind == catalog.PasswordItem && now.Here != old.Here && now.Source != ""
+	if now.Source == now.Here || newPassword {
 		return false
 	}
-	return changedThere || old.Ignored && !changedHere
+	return now.Source != old.Source || old.Ignored
 }
 
 // ignoredAmong picks the changes to report. A deleted user stands for its password and rights.

@@ -30,3 +30,24 @@ func TestPlanBaselines_comparesTheSourceWithItsEarlierSelf(t *testing.T) {
 		}
 	}
 }
+
+func TestIsIgnored_untilTheSameChangeIsMade(t *testing.T) {
+	old := catalog.Baseline{Item: permissionItem("/", "app"), Source: "none", Here: "all", Ignored: true}
+	for here, want := range map[string]bool{"all": true, "some": true, "none": false} {
+		if got := isIgnored(old, catalog.Baseline{Item: old.Item, Source: old.Source, Here: here}); got != want {
+			t.Errorf("with %s here: got %v", here, got)
+		}
+	}
+}
+
+// The source has changed the tags of "ops" before that user runs the failback.
+func TestPlanBaselines_namesTheTagsOfWhoeverReplaces(t *testing.T) {
+	for replace, want := range map[bool]int{false: 0, true: 1} {
+		view, f := standby(t)
+		f.Replace = replace
+		source := catalogOf(t, `"users": [{"name": "ops", "password_hash": "other", "tags": ["monitoring"]}]`).Definitions
+		if got := ignoredAmong(planBaselines(ownershipOf(view, f), source)); len(got) != want {
+			t.Errorf("with replace %v, these are named: %v", replace, got)
+		}
+	}
+}

@@ -80,7 +80,7 @@ func (p *sites) change(on *site, line string) {
 		return
 	}
 	for _, f := range changed {
-		if p.seen[f] != "" {
+		if f.kind == "password" && p.seen[f] != "" { // other changes must be the primary's
 			delete(p.ignored, f)
 		}
 		if f.kind == "user" && before[f] == "" {
