@@ -63,6 +63,7 @@ func TestReplace_leavesLongerPoliciesInForce(t *testing.T) {
 	for _, c := range []struct{ forNewName, set, kept, back string }{
 		{forNewName: "30D", kept: "30D", back: "90D"},
 		{forNewName: "1D", kept: "7D", back: "90D"},
+		{forNewName: "1D", set: "7D", kept: "7D", back: "7D"},
 		{forNewName: "1D", set: "100D", kept: "100D", back: "100D"},
 	} {
 		w := mirrorWorld(t)

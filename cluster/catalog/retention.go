@@ -179,7 +179,7 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 	if e.Agreed() < Release03 {
 		after.Set = LimitSet{}
 	}
-	if after.Arguments != stream.Arguments || after.setLimits() != stream.setLimits() {
+	if after.Arguments != stream.Arguments || after.setLimits() != stream.setLimits() || after.KeptLimits != stream.KeptLimits {
 		e.putStream(after)
 	}
 	return singleResult(nil)
