@@ -48,7 +48,7 @@ func planBaselines(own ownership, source *definitions.File) (list []catalog.Base
 		done[i] = true
 		now := catalog.Baseline{Item: i, Source: there[i], Here: here[i]}
 		if !known {
-			old = firstBaseline(own, now)
+			old = firstBaseline(own, source, now)
 		}
 		now.Ignored = i.User() != "" && own.leavesAlone(i) && isIgnored(old, now)
 		list = append(list, now)
@@ -57,11 +57,15 @@ func planBaselines(own ownership, source *definitions.File) (list []catalog.Base
 }
 
 // firstBaseline returns what an item without a baseline is compared with. Differences that were there before the
-// source's user was first seen are no change. The exception is the tags of the user who has run --replace, because
-// the source may have taken them away while it was the primary.
-func firstBaseline(own ownership, now catalog.Baseline) catalog.Baseline {
+// source's user was first seen are no change. The exception is the administrator who has run --replace, if it is none on
+// the source. The source may have demoted it while no feed was running.
+func firstBaseline(own ownership, source *definitions.File, now catalog.Baseline) catalog.Baseline {
 	deleted := now.Source == "" // the feed has copied it, so the source had it
-	if replacedTags := own.feed.Replace && now.Item.Kind == catalog.UserItem; deleted || replacedTags {
+	otherTags := now.Item.Kind == catalog.UserItem && now.Source != now.Here
+	demoted := own.feed.Replace && otherTags && !slices.ContainsFunc(source.Users, func(u definitions.User) bool {
+		return u.Name == now.Item.Name && slices.Contains(u.TagList(), catalog.AdministratorTag)
+	})
+	if deleted || demoted {
 		now.Source = now.Here
 	} else if user, _ := own.view.Baseline(userItem(now.Item.User())); user.Source != "" {
 		now.Source = ""

@@ -42,12 +42,16 @@ func TestIsIgnored_untilTheSameChangeIsMade(t *testing.T) {
 
 // The source has changed the tags of "ops" before that user runs the failback.
 func TestPlanBaselines_namesTheTagsOfWhoeverReplaces(t *testing.T) {
-	for replace, want := range map[bool]int{false: 0, true: 1} {
+	for _, c := range []struct {
+		replace bool
+		tags    string
+		named   int
+	}{{false, "monitoring", 0}, {true, "monitoring", 1}, {true, "administrator,monitoring", 0}} {
 		view, f := standby(t)
-		f.Replace = replace
-		source := catalogOf(t, `"users": [{"name": "ops", "password_hash": "other", "tags": ["monitoring"]}]`).Definitions
-		if got := ignoredAmong(planBaselines(ownershipOf(view, f), source)); len(got) != want {
-			t.Errorf("with replace %v, these are named: %v", replace, got)
+		f.Replace = c.replace
+		source := catalogOf(t, `"users": [{"name": "ops", "password_hash": "other", "tags": "`+c.tags+`"}]`).Definitions
+		if got := ignoredAmong(planBaselines(ownershipOf(view, f), source)); len(got) != c.named {
+			t.Errorf("%+v: these are named: %v", c, got)
 		}
 	}
 }
