@@ -124,21 +124,25 @@ func TestReplace_refusesWhileMessagesArriveOverHTTP(t *testing.T) {
 	b.Await("orders", mirror.CaughtUp, 5)
 }
 
-// The steps are those of docs/disaster.md.
+// The steps are those of docs/reference/mirrors.md. The source has neither the binding, nor the policy, nor the user.
 func TestReplace_canBeUndone(t *testing.T) {
 	t.Parallel()
 	a, b := withFiveOrders(t)
 	b.Run("stream create orders")
 	b.Run("exchange bind amq.topic orders --binding-key eu")
 	harness.Must(t, send(b, "guest", "%2F", "orders", "live"))
-	b.Run("mirror create back --replace", from(a))
-	saved := t.TempDir() + "/saved.json"
+	b.Run("policy set keep ^orders$ --max-age 30d --yes")
+	addUser(b, "ann", "ann", "management")
+	saved := t.TempDir() + "/before.json"
+	b.Run("export definitions", saved)
+	b.Run("mirror create back --all --replace", from(a))
 	b.Run("mirror delete back")
 	b.Run("stream delete orders.before-failback --yes")
-	b.Run("export definitions", saved)
 	b.Run("stream delete orders --yes")
 	b.Run("stream undelete orders.before-failback --as orders")
-	b.Run("import definitions", saved)
+	b.Run("import definitions --shorten-retention", saved)
+	b.Expect(0, "keep", "policy list")
+	b.Expect(0, "ann", "user list")
 	b.Expect(0, "orders", "exchange bindings amq.topic")
 	harness.Must(t, send(b, "guest", "%2F", "orders", "again"))
 	same(t, "the messages", int(describe(b, "orders").Messages), 2)
