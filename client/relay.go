@@ -19,10 +19,13 @@ type RelayFunc func(context.Context, Message) (*Message, error)
 
 // RelayOptions adjust Relay. The zero value is valid.
 type RelayOptions struct {
-	// Prefix, followed by an input partition's name, is the publisher name of that partition's results. The default is
-	// the group's name and "-". A new prefix starts at the group's stored offsets, with all present partitions of the
+	// Prefix gives the group's results new publisher names: GROUP#PREFIX, followed by the input partition's name. Without
+	// it, they are GROUP-PARTITION. A new prefix starts at the group's stored offsets, with all present partitions of the
 	// output. It can't deduplicate the old prefix's results, so stop all workers cleanly before you change it.
 	Prefix string
+	// RecipePrefix continues a relay of release 0.6's guide whose publisher names were not GROUP-PARTITION. It is what
+	// stood before the partition's name, and so belongs to one group. Prefix overrides it.
+	RecipePrefix string
 	// AcceptEarlierLoss lets the relay go on if a restore of the output may have lost results of an earlier Prefix.
 	// It can neither check nor redo those, so by default it stops.
 	AcceptEarlierLoss bool
@@ -55,7 +58,6 @@ const (
 // It keeps its record in the stream GROUP-inputs, which it creates if it may. It keeps to the partitions that
 // the output had at its first run. The user needs to read the input, and to read and write the other two.
 func (c *Client) Relay(ctx context.Context, input, group, output string, options RelayOptions, transform RelayFunc) error {
-	options.Prefix = cmp.Or(options.Prefix, group+"-")
 	r := &relay{client: c, input: input, group: group, output: output, options: options, transform: transform,
 		record: relayRecord{client: c, stream: group + "-inputs"}}
 	if err := r.prepare(ctx); ctx.Err() != nil {
@@ -92,6 +94,15 @@ type relay struct {
 	pinning              longLock // keeps the first turns from competing to record the output's partitions
 }
 
+// publisherName returns the name under which an input's results are published. It includes the group, because two groups
+// that relay one input to one output use the same publishing ids.
+func (r *relay) publisherName(input string) string {
+	if r.options.Prefix != "" {
+		return r.group + "#" + r.options.Prefix + input
+	}
+	return cmp.Or(r.options.RecipePrefix, r.group+"-") + input
+}
+
 // prepare checks the arguments, and creates the record's stream. That comes last, so a typing error leaves nothing behind.
 func (r *relay) prepare(ctx context.Context) error {
 	if r.group == "" || r.options.Size < 0 {
@@ -125,7 +136,7 @@ func (r *relay) pinnedRoutes(ctx context.Context) (*routes, error) {
 		return nil, err
 	}
 	r.pinning.Lock()
-	recorded, err := r.record.setOnce(ctx, r.options.Prefix+r.input+fieldPartitions, stampOf(uint64(len(found.Partitions)), found.Partitions))
+	recorded, err := r.record.setOnce(ctx, r.publisherName(r.input)+fieldPartitions, stampOf(uint64(len(found.Partitions)), found.Partitions))
 	r.pinning.Unlock()
 	if err != nil {
 		return nil, err

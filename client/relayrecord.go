@@ -16,7 +16,7 @@ type relayRecord struct {
 	stream string
 }
 
-// A field's name is the prefix, an input partition's name, and one of these.
+// A field's name is an input partition's publisher name, and one of these.
 const (
 	fieldRecipe     = ""            // the input's first timeline; only the recipe in the guide of release 0.6 writes it
 	fieldPartitions = "#partitions" // a stamp of the output's partitions, with their number; it follows the input's name, not a partition's

@@ -27,7 +27,7 @@ type relayTurn struct {
 
 // beginTurn implements BatchOptions.beginTurn.
 func (r *relay) beginTurn(ctx context.Context, via *Consumer, partition string, stored uint64) (from uint64, err error) {
-	t := &relayTurn{via: via, name: r.options.Prefix + partition}
+	t := &relayTurn{via: via, name: r.publisherName(partition)}
 	own := r.client.options
 	t.publisher, err = Open(ctx, r.client.Config(), Options{Reference: t.name, StableIDs: true, Patience: relayTimeout, Compression: own.Compression, Log: own.Log})
 	if err == nil {

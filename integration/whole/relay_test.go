@@ -3,9 +3,12 @@ package whole
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/client"
 )
 
 func TestRelay_isExactThroughFaults(t *testing.T) {
@@ -133,6 +136,25 @@ func TestRelay_keepsToItsPartitions(t *testing.T) {
 	})
 }
 
+// With one publisher name for both, the output would drop the slower group's results as duplicates.
+func TestRelay_groupsMayChooseTheSamePrefix(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.options.Prefix = "v2-"
+		s.relayAll(20)
+		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+		defer cancel()
+		const shift = 1000
+		for input := 1; input <= s.inputs; input++ {
+			s.want[input+shift] = resultOf(input+shift) != nil
+		}
+		s.must(s.open(context.Background(), 0, "").Relay(ctx, "in", "other", "out", s.options, func(_ context.Context, m client.Message) (*client.Message, error) {
+			input, err := strconv.Atoi(m.ID)
+			return resultOf(input + shift), err
+		}))
+		s.expectExact()
+	})
+}
+
 // The restore moves the stored offsets back to inputs that the earlier prefix has relayed.
 func TestRelay_stopsBeforeItsPrefix(t *testing.T) {
 	runRelayTest(t, "n1", func(s *relaySite) {
@@ -166,12 +188,21 @@ func TestRelay_redoesLittleBesideAnUnusedPartition(t *testing.T) {
 
 // The recipe is killed in a batch, so its results are ahead of its stored offsets.
 func TestRelay_continuesTheRecipe(t *testing.T) {
+	continueRecipe(t, "app-", client.RelayOptions{})
+}
+
+func TestRelay_continuesTheRecipeWithOtherNames(t *testing.T) {
+	continueRecipe(t, "own-", client.RelayOptions{RecipePrefix: "own-"})
+}
+
+func continueRecipe(t *testing.T, prefix string, options client.RelayOptions) {
 	runRelayTest(t, "n1", func(s *relaySite) {
+		s.options = options
 		s.command("stream create app-inputs")
 		s.publish(600)
 		life, kill := context.WithCancel(context.Background())
 		time.AfterFunc(900*time.Millisecond, kill)
-		_ = runRecipe(life, s.open(life, 0, "")) // it can't store its last offsets
+		_ = runRecipe(life, s.open(life, 0, ""), prefix) // it can't store its last offsets
 		s.command("backup b")
 		if calls := s.relayAll(0); calls == 0 || calls >= 600 {
 			s.fail("the recipe has left %d of 600 inputs", calls)

@@ -12,8 +12,8 @@ import (
 )
 
 // runRecipe is the relay in the Go guide of release 0.6, with the names and results of relaySite.
-func runRecipe(ctx context.Context, c *client.Client) error {
-	out := recipePublishers{cfg: c.Config()}
+func runRecipe(ctx context.Context, c *client.Client, prefix string) error {
+	out := recipePublishers{cfg: c.Config(), prefix: prefix}
 	defer out.close()
 	options := client.BatchOptions{Size: 100, Retry: true, Resume: out.resume}
 	return c.ConsumeBatch(ctx, "in", "app", options, func(ctx context.Context, batch []client.Message) error {
@@ -37,6 +37,7 @@ func runRecipe(ctx context.Context, c *client.Client) error {
 // recipePublishers has a Client for each partition, because each partition has its own offsets.
 type recipePublishers struct {
 	cfg     client.Config
+	prefix  string
 	clients sync.Map
 }
 
@@ -47,7 +48,7 @@ func (p *recipePublishers) of(partition string) *client.Client {
 
 // resume opens the partition's publisher. Its last id is the offset of the next order.
 func (p *recipePublishers) resume(ctx context.Context, partition string) (client.Checkpoint, error) {
-	name := "app-" + partition // the same in every worker
+	name := p.prefix + partition // the same in every worker
 	c, err := client.Open(ctx, p.cfg, client.Options{
 		Reference: name,
 		StableIDs: true,
