@@ -60,7 +60,7 @@ func (c *Client) routesOf(ctx context.Context, name string) (*routes, error) {
 			r.checked = time.Now()
 		}
 	}
-	wasIdle := age >= 2*discoverEvery
+	wasIdle := age >= discoverEvery*3/2
 	if age >= discoverEvery && !wasIdle { // a busy publisher must not wait
 		c.running.Go(func() { c.refresh(c.life, r, discoverEvery) })
 	}
