@@ -39,7 +39,6 @@ type sites struct {
 func (w *world) runSites(steps []step) {
 	// The command line copies this transport, and the process runs nothing else.
 	http.DefaultTransport = &http.Transport{DialContext: sockets{&w.network, 0, context.Background()}.DialContext, DisableKeepAlives: true}
-	w.cheapHash = true // found does that for each site
 	w.result.Moves = map[string]int{}
 	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
 	for _, s := range append(steps, parseStep("sync")) {

@@ -35,9 +35,8 @@ type world struct {
 	defined  definitions
 	workload *workload // nil before the step traffic
 	// settled is the number of members while no step has disturbed the cluster since settle, or else 0.
-	settled   int
-	cheapHash bool // see useCheapHash
-	result    Result
+	settled int
+	result  Result
 }
 
 // violation ends a run, as the value of a panic.
@@ -139,7 +138,6 @@ func (w *world) sleep(d time.Duration) { w.pass(func() { time.Sleep(d) }) }
 func (w *world) observe() {
 	w.watchFounders()
 	w.watchWitnesses()
-	w.useCheapHash()
 }
 
 // pollEvery is the pause between two looks at a condition.
