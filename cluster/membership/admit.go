@@ -41,6 +41,10 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 		return fmt.Errorf("%w: node %q is of cluster %s, this is %s", metaraft.ErrOtherCluster, put.ID, a.Cluster, id.Cluster)
 	case !ok && a.Cluster != "" && !founder:
 		return removedError(put.ID)
+	case !ok && put.ID != id.Node:
+		if err := m.checkReachable(ctx, a); err != nil {
+			return err
+		}
 	case ok && old.Disk != put.Disk:
 		if err := m.dropOldDisk(ctx, put.ID, a.Boot); err != nil {
 			return err
@@ -61,6 +65,22 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	}
 	m.Wake()
 	return nil
+}
+
+// checkReachable calls a new node back. If the leader can't, the node never gets the metadata. As a member it would
+// still count towards the quorums of new streams and of a start.
+func (m *Members) checkReachable(ctx context.Context, a applicant) error {
+	addr := a.Node.Endpoints.Node
+	r, err := m.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
+	if r.Me.Boot == a.Boot {
+		return nil
+	}
+	why := "another process answers"
+	if err != nil {
+		why = err.Error() // not wrapped, because a stranger's refusal must not end the applicant's start
+	}
+	return fmt.Errorf("%w: %q can't reach %q at %s: %s; check node.advertised, advertised.host and the firewall",
+		metaraft.ErrUnavailable, m.c.Node, a.Node.ID, addr, why)
 }
 
 func removedError(node protocol.NodeID) error {

@@ -19,6 +19,7 @@ const expectTimeout = time.Minute
 //	expect voters NODES              these are all of raft's voters, as the first one sees it
 //	expect staying NODES             at least one of them is a member that is not leaving
 //	expect gone NODES                they are no members, as the first staying node sees it
+//	expect unknown NODES             no other ready node counts them as members
 //	expect clusters NUMBER           the ready nodes form so many clusters
 func (w *world) expect(s step) {
 	why := w.eventually(expectTimeout, func() string {
@@ -72,6 +73,11 @@ func (w *world) unmet(m *machine, words []string) string {
 		return unless(m.node() == nil && strings.Contains(string(c.body), text), "/readyz says "+string(c.body))
 	case "gone":
 		return unless(!slices.Contains(w.anyMember().membership.members, m.number), "it is still a member")
+	case "unknown":
+		counting := w.where(func(other *machine) bool {
+			return other != m && other.node() != nil && slices.Contains(other.membership.members, m.number)
+		})
+		return unless(len(counting) == 0, "it is a member")
 	case "exit":
 		return unless(m.exit() != nil && strings.Contains(m.exit().Error(), text), fmt.Sprint("its exit is ", m.exit()))
 	case "problem":

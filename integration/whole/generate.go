@@ -37,7 +37,7 @@ func Generate(seed uint64) Script {
 	g.say("latency %d", seed)
 	g.found()
 	moves := []func(){
-		g.add, g.add, g.interrupt, g.interrupt, g.remove, g.remove, g.replace, g.drain, g.define, g.overlap,
+		g.add, g.add, g.addUnreachable, g.interrupt, g.interrupt, g.remove, g.remove, g.replace, g.drain, g.define, g.overlap,
 		g.kill, g.kill, g.stop, g.startAll, g.outage, g.outage, g.cut, g.empty, g.restore, g.restore,
 	}
 	for range movesPerSeed {
@@ -139,6 +139,18 @@ func (g *generator) grow(count int) {
 }
 
 func (g *generator) add() { g.grow([]int{1, 1, 2, 3}[g.IntN(4)]) }
+
+// addUnreachable starts a node behind a firewall, and opens that later.
+func (g *generator) addUnreachable() {
+	if g.used == nodesMax {
+		return
+	}
+	g.say("close n%d", g.used+1)
+	g.grow(1)
+	g.say("wait 1s")
+	g.say("expect unknown n%d", g.used)
+	g.say("open n%d", g.used)
+}
 
 func (g *generator) remove() {
 	if len(g.staying) > 1 {

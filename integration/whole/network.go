@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/millrace/millrace/cluster/gossip"
@@ -43,6 +44,8 @@ type network struct {
 	delay [machinesMax + 1]atomic.Int64 // in nanoseconds, for each direction
 	sent  [machinesMax + 1]atomic.Int64 // bytes
 	cut   atomic.Pointer[split]         // nil while there is none
+	// closed marks the machines that can call other nodes, but can't be called by them.
+	closed [machinesMax + 1]atomic.Bool
 }
 
 type split struct {
@@ -79,6 +82,9 @@ func (n *network) awaitPath(ctx context.Context, a, b int) error {
 
 // relay connects two machines, and returns the dialer's end.
 func (n *network) relay(from int, addr string) (net.Conn, error) {
+	if from != 0 && n.closed[machineAt(addr)].Load() {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.EHOSTUNREACH}
+	}
 	far, err := n.ports.Dial(addr)
 	if err != nil {
 		return nil, err

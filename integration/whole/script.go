@@ -16,6 +16,7 @@ import (
 //	lose NODES              kills nodes for good
 //	cut NODES               lets these nodes reach only each other, and clients
 //	heal                    ends the cut
+//	close NODE, open NODE   blocks or allows the calls of other nodes to it
 //	empty NODE              kills the node and empties its disk
 //	copy NODE               takes a snapshot of its disk
 //	restore NODE            kills the node and brings that snapshot back

@@ -70,6 +70,8 @@ func (w *world) disturb(s step, machines []*machine) {
 		}
 	case "cut", "heal":
 		w.network.setCut(s.nodes)
+	case "close", "open":
+		w.network.closed[s.nodes[0]].Store(s.verb == "close")
 	case "empty":
 		w.replaceDisk(machines[0], "")
 	case "restore":
