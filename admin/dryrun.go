@@ -8,6 +8,8 @@ import (
 	"io"
 	"maps"
 	"net/http"
+	"net/url"
+	"regexp"
 	"strings"
 
 	"github.com/millrace/millrace/internal/usertext"
@@ -24,6 +26,22 @@ import (
 const dryRunKey = "dry_run"
 
 var errNoDryRun = errors.New("this call has no dry run, and has changed nothing")
+
+// Unknown parameters are ignored, so a misspelt dry run would carry out its change. It is refused, unless it says false.
+var (
+	errDryRunSpelling = errors.New("a dry run needs exactly the name " + dryRunKey + ", and & between parameters")
+	dryRunLikeKey     = regexp.MustCompile(`(?i)^-*dry[-_]?run$`)
+)
+
+// misspellsDryRun reports whether a query or a form asks for a dry run under another name, or inside accept.
+func misspellsDryRun(query url.Values) bool {
+	for key, values := range query {
+		if key != dryRunKey && dryRunLikeKey.MatchString(key) && !strings.EqualFold(strings.Join(values, ""), "false") {
+			return true
+		}
+	}
+	return strings.Contains(strings.Join(query["accept"], ","), dryRunKey)
+}
 
 // Previews returns a route whose handler changes nothing if Request.DryRun is set.
 func (r Route) Previews() Route {
@@ -59,6 +77,9 @@ func (f *dryRunFlag) UnmarshalJSON(value []byte) error {
 
 // readDryRun sets r.DryRun, and leaves dry_run in the body only if the route reads it there.
 func (r *Request) readDryRun(route *Route) error {
+	if misspellsDryRun(r.URL.Query()) {
+		return fmt.Errorf("%w: %w", ErrBadQuery, errDryRunSpelling)
+	}
 	flag := dryRunFlag{on: r.DryRun}
 	for _, value := range r.URL.Query()[dryRunKey] {
 		if err := flag.add(value); err != nil {
@@ -96,6 +117,12 @@ func moveDryRun(body []byte, inQuery, intoBody bool) (_ []byte, dryRun bool, _ e
 		}
 		return body, inQuery, nil
 	}
+	for key, value := range fields {
+		off := string(value) == "false" || string(value) == "null"
+		if !off && !strings.EqualFold(key, dryRunKey) && dryRunLikeKey.MatchString(key) {
+			return nil, false, errDryRunSpelling
+		}
+	}
 	var found struct {
 		Flag dryRunFlag `json:"dry_run"`
 	}
@@ -125,7 +152,8 @@ func mentionsDryRun(body []byte) bool {
 	case bytes.HasPrefix(body, []byte("--")): // a form, whose file may hold any name
 		return bytes.Contains(body, []byte(`name="`+dryRunKey+`"`))
 	}
-	return bytes.Contains(body, []byte(dryRunKey))
+	form, _ := url.ParseQuery(string(body)) // it skips what is no parameter
+	return bytes.Contains(body, []byte(dryRunKey)) || misspellsDryRun(form)
 }
 
 // Changes reports whether a route may change something.

@@ -181,6 +181,10 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 		for _, wrong := range []sample{{call: call + "?dry_run"}, {call: call + "?dry_run=1"}, {call: call, body: `{"dry_run":"true"}`}, {call: call, body: "dry_run=true"}} {
 			n.wantStatus(wrong.call, wrong.body, http.StatusBadRequest)
 		}
+		for _, wrong := range []sample{{call: "?dry-run=true"}, {call: "?accept=&dryRun"}, {call: "?DRY_RUN=true"}, {call: "?accept=?dry_run=true"},
+			{body: `{"dryRun":true}`}, {body: "dry-run=true"}} {
+			n.wantStatus(call+wrong.call, wrong.body, http.StatusBadRequest)
+		}
 		if !hasSample(route) {
 			for _, dry := range dryRunsOf(sample{call: call}) {
 				if res, text := n.send(dry.call, dry.body); res.StatusCode != http.StatusBadRequest || !strings.Contains(text, `"no_dry_run"`) {
@@ -214,6 +218,8 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 	}
 	n.must("POST /api/v1/streams", `{"name":"acts","dry_run":false}`)
 	n.must("GET /api/v1/streams/%2F/acts", "")
+	n.must("POST /api/v1/streams?dryRun=false&note=dry-run", `{"name":"dry-run"}`)
+	n.must("DELETE /api/v1/streams/%2F/dry-run", `{"dryRun":false}`)
 	t.Logf("FIGURE dry runs: %d changing routes, of which %d have a preview", walked, len(samples))
 }
 
