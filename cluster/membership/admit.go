@@ -26,6 +26,12 @@ func (tooOldError) Unwrap() error { return metaraft.ErrRemoved }
 
 // admitHere runs on the leader. It records a node in the catalog; Run then adds it to raft.
 func (m *Members) admitHere(ctx context.Context, a applicant) error {
+	// This comes before the barrier, because a refused node asks often, and each barrier writes to the log.
+	if m.isNewcomer(a) {
+		if err := m.checkReachable(ctx, a); err != nil {
+			return err
+		}
+	}
 	// The decision needs all earlier entries, applied without a failure.
 	if err := cmp.Or(m.c.Raft.Barrier(ctx), m.c.Raft.Err()); err != nil {
 		return err
@@ -41,10 +47,6 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 		return fmt.Errorf("%w: node %q is of cluster %s, this is %s", metaraft.ErrOtherCluster, put.ID, a.Cluster, id.Cluster)
 	case !ok && a.Cluster != "" && !founder:
 		return removedError(put.ID)
-	case !ok && put.ID != id.Node:
-		if err := m.checkReachable(ctx, a); err != nil {
-			return err
-		}
 	case ok && old.Disk != put.Disk:
 		if err := m.dropOldDisk(ctx, put.ID, a.Boot); err != nil {
 			return err
@@ -67,11 +69,18 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	return nil
 }
 
+// isNewcomer reports whether an applicant would become a further member.
+func (m *Members) isNewcomer(a applicant) bool {
+	view := m.c.Raft.View()
+	_, known := view.Node(a.Node.ID)
+	return !known && a.Cluster == "" && a.Node.ID != m.c.Node && view.Admits(a.Node.ID, a.Node.Version) == nil
+}
+
 // checkReachable calls a new node back. If the leader can't, the node never gets the metadata. As a member it would
 // still count towards the quorums of new streams and of a start.
 func (m *Members) checkReachable(ctx context.Context, a applicant) error {
 	addr := a.Node.Endpoints.Node
-	r, err := m.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
+	r, err := m.peers.oneShotWithin(ctx, callBackTimeout, addr, question{Ask: askHello})
 	if r.Me.Boot == a.Boot {
 		return nil
 	}
@@ -79,8 +88,7 @@ func (m *Members) checkReachable(ctx context.Context, a applicant) error {
 	if err != nil {
 		why = err.Error() // not wrapped, because a stranger's refusal must not end the applicant's start
 	}
-	return fmt.Errorf("%w: %q can't reach %q at %s: %s; check node.advertised, advertised.host and the firewall",
-		metaraft.ErrUnavailable, m.c.Node, a.Node.ID, addr, why)
+	return fmt.Errorf("%q can't reach %q at %s: %s; check node.advertised, advertised.host and the firewall", m.c.Node, a.Node.ID, addr, why)
 }
 
 func removedError(node protocol.NodeID) error {

@@ -27,9 +27,11 @@ const (
 )
 
 const (
-	// oneShotTimeout bounds every one-shot RPC except a join, which needs a commit.
+	// oneShotTimeout bounds most one-shot RPCs. A join gets longer, because it needs a commit.
 	oneShotTimeout = 2 * time.Second
-	statusTimeout  = time.Second
+	// callBackTimeout exceeds raft's dial timeout, so it also reaches a name's second address if the first drops packets.
+	callBackTimeout = 5 * time.Second
+	statusTimeout   = time.Second
 )
 
 // introduction is what each side of a one-shot RPC says about itself.
@@ -136,10 +138,13 @@ func (p *peers) known() []string {
 
 // oneShotRPC asks the node at an address, and records the addresses in its response.
 func (p *peers) oneShotRPC(ctx context.Context, addr string, q question) (response, error) {
-	timeout := oneShotTimeout
 	if q.Ask == askJoin {
-		timeout = metaraft.CallTimeout
+		return p.oneShotWithin(ctx, metaraft.CallTimeout, addr, q)
 	}
+	return p.oneShotWithin(ctx, oneShotTimeout, addr, q)
+}
+
+func (p *peers) oneShotWithin(ctx context.Context, timeout time.Duration, addr string, q question) (response, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	q.Me = p.introduce()
