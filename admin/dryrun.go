@@ -30,7 +30,7 @@ var errNoDryRun = errors.New("this call has no dry run, and has changed nothing"
 // Unknown parameters are ignored, so a misspelt dry run would carry out its change. It is refused, unless it says false.
 var (
 	errDryRunSpelling = errors.New("a dry run needs exactly the name " + dryRunKey + ", and & between parameters")
-	dryRunLikeKey     = regexp.MustCompile(`(?i)^-*dry[-_]?run$`)
+	dryRunLikeKey     = regexp.MustCompile(`(?i)^[-?]*dry[-_]?run$`)
 )
 
 // misspellsDryRun reports whether a query or a form asks for a dry run under another name, or inside accept.
@@ -40,7 +40,7 @@ func misspellsDryRun(query url.Values) bool {
 			return true
 		}
 	}
-	return strings.Contains(strings.Join(query["accept"], ","), dryRunKey)
+	return strings.Contains(strings.Join(query["accept"], ","), "dry")
 }
 
 // Previews returns a route whose handler changes nothing if Request.DryRun is set.

@@ -182,7 +182,7 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 			n.wantStatus(wrong.call, wrong.body, http.StatusBadRequest)
 		}
 		for _, wrong := range []sample{{call: "?dry-run=true"}, {call: "?accept=&dryRun"}, {call: "?DRY_RUN=true"}, {call: "?accept=?dry_run=true"},
-			{body: `{"dryRun":true}`}, {body: "dry-run=true"}} {
+			{call: "?accept=&?dry_run=true"}, {call: "?accept=?dry-run=true"}, {body: `{"dryRun":true}`}, {body: "dry-run=true"}} {
 			n.wantStatus(call+wrong.call, wrong.body, http.StatusBadRequest)
 		}
 		if !hasSample(route) {
