@@ -57,8 +57,8 @@ func planBaselines(own ownership, source *definitions.File) (list []catalog.Base
 }
 
 // firstBaseline returns what an item without a baseline is compared with. Differences that were there before the
-// source's user was first seen are no change. The exception is the administrator who has run --replace, if it is none on
-// the source. The source may have demoted it while no feed was running.
+// source's user was first seen are no change. The exception is the administrator who has run --replace, if that user is no
+// administrator on the source. The source may have demoted it while no feed was running.
 func firstBaseline(own ownership, source *definitions.File, now catalog.Baseline) catalog.Baseline {
 	deleted := now.Source == "" // the feed has copied it, so the source had it
 	otherTags := now.Item.Kind == catalog.UserItem && now.Source != now.Here

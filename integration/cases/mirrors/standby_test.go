@@ -140,7 +140,7 @@ func TestReplace_canBeUndone(t *testing.T) {
 	b.Run("stream delete orders.before-failback --yes")
 	b.Run("stream delete orders --yes")
 	b.Run("stream undelete orders.before-failback --as orders")
-	b.Run("import definitions --shorten-retention", saved)
+	b.Run("import definitions --accept retention", saved)
 	b.Expect(0, "keep", "policy list")
 	b.Expect(0, "ann", "user list")
 	b.Expect(0, "orders", "exchange bindings amq.topic")
