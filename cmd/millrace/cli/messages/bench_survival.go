@@ -11,10 +11,11 @@ import (
 	"github.com/millrace/millrace/node/hosting"
 )
 
-// usualDataDirs are those of millrace dev, and of the packages of both brokers. The slash follows a symbolic link.
+// usualDataDirs are those of millrace dev, and of the packages of both brokers. With the trailing slash, the search follows a symbolic link.
 var usualDataDirs = []string{"millrace-data/", "/var/lib/millrace/", "/var/lib/rabbitmq/"}
 
 // presetSurvival replaces the load with bench.Survival, except for the flags that the user has given.
+// The flags point into o.load, so it sets their values again.
 func (o *trackingOptions) presetSurvival(flags *pflag.FlagSet) error {
 	given := map[*pflag.Flag]string{}
 	flags.Visit(func(f *pflag.Flag) { given[f] = f.Value.String() })

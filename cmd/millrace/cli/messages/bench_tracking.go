@@ -49,7 +49,8 @@ at the end, unless you give --keep or the stream existed before.
 --survival shows in 40 s whether stored offsets push out messages: 20 consumers store
 10,000 offsets a second in a stream with 1 MB of messages and a limit of 5 MB. Other flags
 change these numbers. Without NAME and --data-dir, it looks for the stream's files in
-./millrace-data, /var/lib/millrace and /var/lib/rabbitmq.`,
+./millrace-data, /var/lib/millrace and /var/lib/rabbitmq. On a busy machine, RabbitMQ merges
+more stores of one consumer, so add --references 1000 there.`,
 		Example: command.Examples(
 			"millrace bench tracking", "1,000 consumers, 50,000 stores/s, a publisher at full speed",
 			"millrace bench tracking --server-pid $(pgrep -x millrace)", "with the broker's CPU time for each message",
@@ -126,6 +127,9 @@ func (o *trackingOptions) run(ctx context.Context, t *terminal.Terminal) error {
 	isNew, err := o.make(ctx, cfg)
 	if err != nil {
 		return o.access.Problem(err, o.name)
+	}
+	if o.survival && !isNew {
+		return terminal.Usage("--survival counts the messages of a new stream, and %q exists", o.name)
 	}
 	if isNew && !o.keep {
 		defer deleteStreams(t, cfg, []string{o.name})
