@@ -118,6 +118,7 @@ func spread(writesMax int) load {
 		check(r.t, drain())
 		if writesMax > 0 {
 			capDisk(r.t, writesMax, r.pids)
+			defer r.countWrites()()
 		}
 		r.measure(func() (bench.Result, error) {
 			begin := time.Now()
