@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
@@ -222,7 +223,7 @@ func TestAMQP_acksPushOutNoMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const messages = 50
 		consumers := 100
-		if testing.Short() {
+		if testing.Short() || !scaletest.Full() {
 			consumers = 20
 		}
 		h := serveReal(t, vfstest.NewMem(), "data", nil)

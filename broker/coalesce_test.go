@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/internal/nettest"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -21,7 +22,7 @@ import (
 // expression. n2 reads its disk, and n4 the relay.
 func TestDeliver_randomLogs(t *testing.T) {
 	seeds := uint64(5)
-	if testing.Short() {
+	if testing.Short() || !scaletest.Full() {
 		seeds = 1
 	}
 	for seed := range seeds {
@@ -171,7 +172,7 @@ func TestCoalesce_aSlowConsumerHoldsLittle(t *testing.T) {
 // Each consumer has a connection. It reads fast enough for large frames, and then stops with credit left.
 func TestMemory_aThousandConsumersReplayOrFilter(t *testing.T) {
 	consumers := 1000
-	if testing.Short() {
+	if testing.Short() || !scaletest.Full() {
 		consumers = 100
 	}
 	batch := plainChunk(slices.Repeat([][]byte{order("eu", 4000), order("us", 4000)}, 25)...)

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/gossip"
+	"github.com/millrace/millrace/internal/scaletest"
 )
 
 // The bytes of memberlist's messages that a hostile member of the gossip sends;
@@ -207,6 +208,7 @@ func pushPull(claimed uint32, brought int) []byte {
 // real and merely announced. The node keeps running with the same members and bounded
 // memory.
 func TestGossip_bombs(t *testing.T) {
+	scaletest.FullOnly(t)
 	if testing.Short() {
 		t.Skip("it compresses 100 MiB on one goroutine")
 	}

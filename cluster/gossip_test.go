@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cluster/gossip"
 	"github.com/millrace/millrace/cluster/gossip/gossiptest"
 	"github.com/millrace/millrace/internal/nettest"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -218,7 +219,7 @@ func TestGossip_noise(t *testing.T) {
 		}
 		r := rand.New(rand.NewPCG(1, 2))
 		packets := 20_000
-		if testing.Short() {
+		if testing.Short() || !scaletest.Full() {
 			packets = 1_000
 		}
 		var before, after runtime.MemStats

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/internal/scaletest"
 )
 
 // Ten thousand streams after a restart: every one has a new leader, by a few
@@ -16,7 +17,7 @@ func TestOpen_tenThousandStreams(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T) {
 		const batch = 1_000
 		streams := 10_000
-		if testing.Short() {
+		if testing.Short() || !scaletest.Full() {
 			streams = batch
 		}
 		dir, d := t.TempDir(), newDisk()

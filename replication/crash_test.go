@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
@@ -47,7 +48,7 @@ var losses = []struct {
 func TestCrash_confirmedSurvives(t *testing.T) {
 	const framesPerSeed, crashesPerSeed = 60, 12
 	seeds := 12
-	if testing.Short() {
+	if testing.Short() || !scaletest.Full() {
 		seeds = 3
 	}
 	total := 0

@@ -12,6 +12,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 trap 'exit 130' INT
 
+export FULL=1 # see internal/scaletest
 notes=build/long
 mkdir -p "$notes"
 rabbitmq=${RABBITMQ:-$PWD/build/rabbitmq}
@@ -139,7 +140,7 @@ step kubernetes scripts/deployments.sh kubernetes
 step docker scripts/deployments.sh docker
 step alerts scripts/alerts.sh
 step fuzz env FUZZTIME="${FUZZTIME:-5s}" scripts/fuzz.sh
-step defects make defects QUICK=1 RESULTS="$notes/defects.results"
+step defects env FULL= make defects QUICK=1 RESULTS="$notes/defects.results"
 
 commit() { git describe --always --dirty --exclude '*'; }
 

@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/segstore/segfile"
@@ -21,7 +22,7 @@ import (
 )
 
 var (
-	crowdReaders = flag.Int("crowd.readers", 200, "readers of one log")
+	crowdReaders = flag.Int("crowd.readers", scaletest.Pick(50, 200), "readers of one log")
 	crowdRounds  = flag.Int("crowd.rounds", 12, "rounds of everything that happens to a log under its readers")
 )
 
@@ -482,7 +483,7 @@ func (o *openFS) OpenFile(name string, flag int, perm os.FileMode) (vfs.File, er
 // In a log of 10,000 segments an attach by offset or time opens the one segment
 // that holds the place, and its index.
 func TestAttach_opensOneOfTenThousand(t *testing.T) {
-	segments := 10_000 / stride()
+	segments := scaletest.Pick(1_000, 10_000) / stride()
 	counting := &openFS{FS: vfstest.NewMem()}
 	s, err := NewStore(Options{FS: counting, Dir: "data", Syncer: vfs.NewInlineSyncer(), HandlesMax: 4})
 	must(t, err)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/tracking"
@@ -80,7 +81,7 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 			if refs > 0 {
 				r.delta()
 			}
-			for range 60 / stride() {
+			for range scaletest.Pick(15, 60) / stride() {
 				r.publishOne()
 				for range deltas {
 					r.delta()

@@ -16,12 +16,13 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 var (
-	seeds         = flag.Int("seeds", 16, "how many seeds the simulation runs")
+	seeds         = flag.Int("seeds", scaletest.Pick(4, 16), "how many seeds the simulation runs")
 	budgetStreams = flag.Int("streams", 1000, "how many streams TestBudget has")
 	verbose       = flag.Bool("logs", false, "print the simulated nodes' logs")
 )

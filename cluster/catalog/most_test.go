@@ -4,11 +4,13 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // A cluster takes its last stream, and refuses one more.
 func TestCreateStreams_most(t *testing.T) {
+	scaletest.FullOnly(t)
 	t.Parallel()
 	w := newWorld(t, "n1")
 	make := func(first, n int) *CreateStreams {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -193,7 +194,7 @@ func apply(t *testing.T, s *State, command []byte) (*State, Result, []Change) {
 // of the sequence sent once; a restored snapshot goes on like the original.
 func TestApply_repetitionAndRestoreChangeNothing(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(30) {
+	for seed := range scaletest.Pick[uint64](6, 30) {
 		g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 		once, twice := New(), New()
 		if seed%2 == 1 { // all members know all

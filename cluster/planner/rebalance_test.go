@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -263,6 +264,7 @@ func unevenSizes(random *rand.Rand, streams int, powers, total float64) []float6
 // A hundred nodes in three racks hold 10,000 streams of very uneven sizes, none above 2 % of a
 // node's mean. One cluster is doubled, and one is halved.
 func TestRebalance_aHundredNodes(t *testing.T) {
+	scaletest.FullOnly(t)
 	if testing.Short() {
 		t.Skip("it computes much on one goroutine")
 	}
@@ -359,7 +361,7 @@ func TestRebalance_restsWhileSizesSwing(t *testing.T) {
 // Any cluster comes to rest, whatever its racks, disks and streams, and no disk overflows for it.
 func TestRebalance_comesToAnEnd(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(100) {
+	for seed := range scaletest.Pick[uint64](20, 100) {
 		random := rand.New(rand.NewPCG(seed, 7))
 		f := newFleet(t, racks(3+random.IntN(3), [][]string{{""}, {"a", "b"}, {"a", "b", "c"}}[seed%3]...)...)
 		f.create("", unevenSizes(random, 1+random.IntN(40), 6*random.Float64(), 1.2*terabyte*random.Float64())...)

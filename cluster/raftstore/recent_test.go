@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
@@ -112,7 +113,7 @@ func entry(index, term uint64, size int) *raft.Log {
 // A power loss at any moment leaves the log as it was before the running write, or after it.
 func TestRecent_crashes(t *testing.T) {
 	policy := vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, Grown: true}
-	seeds := uint64(8)
+	seeds := scaletest.Pick[uint64](2, 8)
 	if testing.Short() { // the race detector can find nothing on one goroutine
 		seeds = 1
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/scaletest"
 )
 
 var (
@@ -22,7 +24,7 @@ var (
 )
 
 // TestDefects builds each defect that -defects asks for and runs the tests that must
-// notice it. Each defect must fit the code in any case, and those of the bucket are always tried.
+// notice it. Each defect must fit the code in any case, and FULL=1 tries those of the bucket.
 func TestDefects(t *testing.T) {
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -47,7 +49,10 @@ func TestDefects(t *testing.T) {
 		d.Tests = slices.DeleteFunc(d.Tests, func(test string) bool { return strings.HasPrefix(test, "torture ") })
 		for _, test := range d.Tests {
 			key := d.Name + ": " + test
-			if *try == "" && test != "bucket" || !wanted.MatchString(key) || done[key] || *quick && test == "simulator" && len(d.Tests) > 1 {
+			asked := *try != "" && wanted.MatchString(key)
+			routine := *try == "" && test == "bucket" && scaletest.Full()
+			hasQuickerTest := *quick && test == "simulator" && len(d.Tests) > 1
+			if due := asked || routine; !due || done[key] || hasQuickerTest {
 				continue
 			}
 			begin := time.Now()
@@ -93,6 +98,7 @@ func notice(root, overlay, test string) (string, error) {
 		if seen, err := failure(failed, "segstore", "."); err == nil {
 			return seen, nil
 		}
+		env = append(env, "FULL=1")
 		if seen, err := failure(failed, "segstore", ".", "-args", "-exhaustive"); err == nil {
 			return seen, nil
 		}

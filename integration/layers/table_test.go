@@ -24,6 +24,7 @@ var layers = []layer{
 	{path: "internal/pace", reason: "nodes and commands share it, so it knows neither"},
 	{path: "internal/notices", reason: "replicas and the broker report to it, so it knows neither"},
 	{path: "internal/nettest", reason: "the tests of several layers share it, so it knows none of them"},
+	{path: "internal/scaletest", reason: "the tests of several layers share it, so it knows none of them"},
 	{path: "wire", may: []string{"segstore/chunk"}, libraries: []string{"wire/compress"},
 		reason: "the clients' protocol must not depend on how we store or replicate"},
 	{path: "client", may: []string{"wire/...", "segstore/chunk", "internal/usertext"}, testsMay: []string{"node/config"}, libraries: []string{"client"},

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/tracking"
@@ -133,6 +134,9 @@ func TestOvertake_adversaries(t *testing.T) {
 	t.Parallel()
 	for _, a := range adversaries {
 		t.Run(strings.ReplaceAll(a.name, " ", "_"), func(t *testing.T) {
+			if a.names >= 500 {
+				scaletest.FullOnly(t)
+			}
 			w := newWorld(t, 0)
 			s := w.add("orders", a.settings, a.names)
 			for i := range s.names {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -219,6 +220,7 @@ func TestOvertake_leaderChanges(t *testing.T) {
 // TestOvertake_manyReferences: 100,000 references, whose snapshot is more than
 // twice as big as a segment.
 func TestOvertake_manyReferences(t *testing.T) {
+	scaletest.FullOnly(t)
 	t.Parallel()
 	begin := time.Now()
 	w := newWorld(t, 0)

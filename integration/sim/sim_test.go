@@ -14,10 +14,12 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/millrace/millrace/internal/scaletest"
 )
 
 var (
-	seedsFlag   = flag.String("seeds", "1..6", "seeds to run: one, or a range a..b")
+	seedsFlag   = flag.String("seeds", scaletest.Pick("2..4", "1..6"), "seeds to run: one, or a range a..b")
 	traceFlag   = flag.Bool("trace", false, "print the trace of each seed that is run")
 	onceFlag    = flag.Bool("once", false, "run each seed once; else twice, or one of four of many, for equal traces (I31)")
 	resultsFlag = flag.String("results", "", "file to append results to; seeds that are in it are not run again")

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -155,7 +156,7 @@ func (w *clockWorld) retain(age, late int64) bool {
 // its time, and none stays for long after it.
 func TestTimekeeper_anyClocks(t *testing.T) {
 	const age, late = 30 * minute, 2 * minute
-	for seed := range uint64(40) {
+	for seed := range scaletest.Pick[uint64](6, 40) {
 		w := &clockWorld{t: t, rng: rand.New(rand.NewPCG(seed, 1))}
 		for range 1 + w.rng.IntN(5) {
 			w.nodes = append(w.nodes, &clockNode{})

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/wire/amqp"
 )
 
@@ -271,7 +272,7 @@ func TestParse_refusesNothingThatMatches(t *testing.T) {
 		const operands = "1|2|2.0|'a'|TRUE|y|x + 1|UTC()|(x = 1)|(x IS NULL)|(x LIKE 'a')"
 		return pick("|||NOT ") + pick("x|x|"+pick(operands)) + pick(" = | <> | < | <= | > | >= | IN | NOT IN ") + "(" + pick(operands) + ")"
 	}
-	for range 10_000 {
+	for range scaletest.Pick(2_000, 10_000) {
 		text := pick("|NOT ") + "(" + condition() + " AND " + condition() + ")" + pick("| AND "+condition()+"| OR "+condition())
 		if _, err := Parse(text); err == nil {
 			continue
