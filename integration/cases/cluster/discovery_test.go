@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -23,8 +24,8 @@ import (
 // cluster again.
 const togetherWithin = 60 * time.Second
 
-// whole reports whether a node sees a healthy cluster of the given size.
-func whole(n *harness.Node, members int) bool {
+// whole reports whether a node sees a healthy cluster of the given size, apart from the expected kinds of problems.
+func whole(n *harness.Node, members int, expected ...string) bool {
 	var now admin.Cluster
 	if err := n.Call(http.MethodGet, "/api/v1/cluster", nil, &now); err != nil {
 		return false
@@ -35,15 +36,16 @@ func whole(n *harness.Node, members int) bool {
 			up++
 		}
 	}
-	return now.Seen && up == members && now.WithoutLeader == 0 && len(now.Problems) == 0
+	others := slices.DeleteFunc(now.ProblemDetails, func(p admin.Problem) bool { return slices.Contains(expected, p.Kind) })
+	return now.Seen && up == members && now.WithoutLeader == 0 && len(others) == 0
 }
 
 // gathered waits until all nodes see each other.
-func gathered(c *rig.LoadedCluster) time.Duration {
+func gathered(c *rig.LoadedCluster, expectedProblems ...string) time.Duration {
 	c.T.Helper()
 	begin := time.Now()
 	for _, n := range c.Cluster.Nodes {
-		for !whole(n, len(c.Cluster.Nodes)) {
+		for !whole(n, len(c.Cluster.Nodes), expectedProblems...) {
 			if time.Since(begin) > togetherWithin {
 				c.T.Fatalf("node %s does not see all others after %v", n.Name, togetherWithin)
 			}
@@ -107,9 +109,11 @@ func TestDiscovery_swappedAddresses(t *testing.T) {
 	}
 	work.Wait()
 	for _, c := range both {
-		took := gathered(c)
+		const split = "cluster_split" // the join lists now lead to the other cluster too
+		took := gathered(c, split)
+		rig.AwaitProblem(t, c.Cluster.Nodes[2], split)
 		meetOtherCluster(c)
-		gathered(c)
+		gathered(c, split)
 		now := rig.ClusterIDs(t, c.Cluster.Nodes)
 		if len(now) != 1 {
 			t.Errorf("clusters %v", now)
