@@ -32,7 +32,8 @@ func recordedPoint(o *layout.Objects, stored *catalog.Stored) (_ layout.RestoreP
 // log is damaged at the end of the parts, its agreement with the recorded restore point answers for that end too.
 func (r *round) digests(later *layout.Objects) (*layout.Log, error) {
 	stored := &r.stream.Stored
-	probes := slices.DeleteFunc(later.Probes(stored), func(o chunk.Offset) bool { return o == stored.First && o < stored.Next })
+	// The log may be damaged at Stored.First, which matters only if an object ends there.
+	probes := later.Probes(&catalog.Stored{First: stored.Next, Next: stored.Next})
 	log, err := compareWith(r.log, r.restorePoint, probes)
 	point, found := recordedPoint(later, stored)
 	if !errors.Is(err, segstore.ErrDamaged) || !found || point.Next <= stored.Next {
