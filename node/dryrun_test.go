@@ -182,6 +182,7 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 			n.wantStatus(wrong.call, wrong.body, http.StatusBadRequest)
 		}
 		for _, wrong := range []sample{{call: "?dry-run=true"}, {call: "?accept=&dryRun"}, {call: "?DRY_RUN=true"}, {call: "?accept=?dry_run=true"},
+			{call: "?x=1?dry_run=true"}, {call: "?accept?dry_run=true"}, {call: "?accept=?DRY_RUN=true"},
 			{call: "?accept=&?dry_run=true"}, {call: "?accept=?dry-run=true"}, {body: `{"dryRun":true}`}, {body: "dry-run=true"}} {
 			n.wantStatus(call+wrong.call, wrong.body, http.StatusBadRequest)
 		}
