@@ -97,6 +97,18 @@ func (n *apiNode) await(call, body, want string) {
 	}
 }
 
+// awaitClaim waits until the node saves to its bucket. A stream that is created earlier has an election at that moment.
+func (n *apiNode) awaitClaim() {
+	n.t.Helper()
+	for late, tick := time.After(30*time.Second), time.Tick(20*time.Millisecond); !n.cluster.View().Bucket().Started(); {
+		select {
+		case <-tick:
+		case <-late:
+			n.t.Fatal("the node has not claimed its bucket")
+		}
+	}
+}
+
 // changes describes all that users have changed: the audit log has every change, with or without the catalog.
 func (n *apiNode) changes() (list []string) {
 	for e := range n.cluster.View().Events() {
@@ -166,6 +178,7 @@ func dryRunsOf(s sample) []sample {
 func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 	source := startAPINode(t, func(*config.Config) {})
 	n := startAPINode(t, func(c *config.Config) { c.Bucket.URL = "file://" + t.TempDir() })
+	n.awaitClaim()
 	from := strings.NewReplacer("FROM", "http://"+source.Addresses().HTTP)
 	prepareSamples(n, source, from)
 
