@@ -26,8 +26,7 @@ type BatchOptions struct {
 	// Linger is how long a batch waits to fill up. By default it takes only what has arrived.
 	Linger time.Duration
 	// Retry logs an error of the handler or of Resume, and repeats the call after a pause that grows to 5 s.
-	// Only that partition waits. Without Retry, the error ends ConsumeBatch. Unless Size is set, each repeat
-	// halves the batch, down to ten messages, because it may have been too large for the handler.
+	// Only that partition waits. Without Retry, the error ends ConsumeBatch.
 	Retry bool
 	// DrainTimeout is how long running handlers may take once ConsumeBatch is ending; default 20 s.
 	// After that their context ends, and other members get their partitions.
@@ -54,8 +53,6 @@ type BatchOptions struct {
 
 	// beginTurn takes the place of Resume for Relay. It gets the stored position, and returns where the turn begins.
 	beginTurn func(ctx context.Context, via *Consumer, partition string, stored uint64) (uint64, error)
-	// splits means that the application has not chosen Size.
-	splits bool
 }
 
 // partialError is how Relay's handler says that the first messages of a batch are done, and the next one has failed.
@@ -69,8 +66,6 @@ func (e *partialError) Unwrap() error { return e.err }
 
 const (
 	batchSizeDefault = 1000
-	// splitSizeMin is the batch that release 0.6 made of messages that were published one by one.
-	splitSizeMin = 10
 	// batchBytesMax bounds the memory of a batch of large messages.
 	batchBytesMax = 8 << 20
 	// drainTimeoutDefault leaves time to store the offsets within the 30 s that Kubernetes allows.
@@ -91,7 +86,6 @@ func (c *Client) ConsumeBatch(ctx context.Context, stream, name string, options 
 		return consumeError(stream, err)
 	}
 	options.Start = cmp.Or(options.Start, First())
-	options.splits = options.Size == 0
 	options.Size = cmp.Or(options.Size, batchSizeDefault)
 	options.DrainTimeout = cmp.Or(options.DrainTimeout, drainTimeoutDefault)
 	return c.consume(ctx, stream, name, options, queuePerPartition, func(running context.Context, p *partitions) error {
@@ -254,25 +248,18 @@ func (b *batcher) flushOrLinger(ctx context.Context) error {
 	return nil
 }
 
-// flush passes the batch to the handler, in parts once it has failed.
-func (b *batcher) flush(ctx context.Context) (err error) {
-	rest := b.batch
+// flush passes the batch to the handler. The group can take the partition away between two attempts.
+func (b *batcher) flush(ctx context.Context) error {
+	r := b.reader
+	batch := b.batch
 	b.batch = nil
 	b.bytes = 0
 	b.due = nil
-	for size := len(rest); len(rest) > 0 && err == nil; rest = rest[size:] {
-		size, err = b.deliver(ctx, slices.Clip(rest[:min(size, len(rest))]))
+	if len(batch) == 0 {
+		return nil
 	}
-	return err
-}
-
-// deliver calls the handler until it succeeds, and returns how many of the first messages it has dealt with. The group
-// can take the partition away between two attempts.
-func (b *batcher) deliver(ctx context.Context, batch []Message) (size int, _ error) {
-	r := b.reader
-	size = len(batch)
-	err := r.retry(ctx, func() error {
-		last := batch[len(batch)-1].Offset
+	last := batch[len(batch)-1].Offset
+	return r.retry(ctx, func() error {
 		r.beginWork()
 		defer r.endWork()
 		if ctx.Err() != nil || r.isVoid(b.from) {
@@ -304,10 +291,6 @@ func (b *batcher) deliver(ctx context.Context, batch []Message) (size int, _ err
 			return r.errorAt(batch[0].Offset, partial.err)
 		}
 		if err != nil {
-			if r.options.splits && size > splitSizeMin {
-				size = max(size/2, splitSizeMin)
-				batch = batch[:size]
-			}
 			return fmt.Errorf("offsets %d to %d of %q: %w", batch[0].Offset, last, r.stream, err)
 		}
 		if time.Since(began) < r.options.HandlerTimeout/4 { // twice as many would still leave a margin
@@ -318,7 +301,6 @@ func (b *batcher) deliver(ctx context.Context, batch []Message) (size int, _ err
 		r.store()
 		return nil
 	})
-	return size, err
 }
 
 // call runs the handler. If there is an offset to store, it waits for what the handler has sent.

@@ -76,8 +76,8 @@ func TestConsumeBatch_fillsUpWithinABound(t *testing.T) {
 	}
 }
 
-// A handler with a deadline of its own can't finish a full batch. It worked while batches had ten messages.
-func TestConsumeBatch_splitsAFailedBatch(t *testing.T) {
+// A sink may recognise a repeated batch by its first offset. It would store the second half of a split batch twice.
+func TestConsumeBatch_retriesTheSameBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const backlog = 1500
 		client, _ := serveBacklog(t, slices.Repeat([]int{1}, backlog))
@@ -85,13 +85,15 @@ func TestConsumeBatch_splitsAFailedBatch(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		var next uint64
+		sizes := map[uint64]int{} // by first offset
 		err := client.ConsumeBatch(ctx, "s", "", BatchOptions{Retry: true}, func(_ context.Context, batch []Message) error {
-			time.Sleep(time.Second)
-			if len(batch) > 200 {
+			size, repeated := sizes[batch[0].Offset]
+			if !repeated {
+				sizes[batch[0].Offset] = len(batch)
 				return context.DeadlineExceeded
 			}
-			if batch[0].Offset != next {
-				t.Errorf("offset %d comes in place of %d", batch[0].Offset, next)
+			if len(batch) != size {
+				t.Errorf("a batch of %d messages comes again with %d", size, len(batch))
 			}
 			if next += uint64(len(batch)); next == backlog {
 				cancel()
