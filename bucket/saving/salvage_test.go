@@ -45,3 +45,27 @@ func (s *simulation) damageLog() {
 		s.owner.elect(stream.Incarnation, nodeIDs[s.random.IntN(3)])
 	}
 }
+
+// Retention can reach the end of the newest restore point while only the uploads of parts succeed.
+func TestNewLeader_acceptsARestorePointAtTheStreamsStart(t *testing.T) {
+	scene(t, 0, func(t *testing.T, c *site, m *model) {
+		c.locked(func() {
+			c.noRestorePoints = true
+			m.keep = 20
+		})
+		for range 20 {
+			c.publish(m, 4200)
+		}
+		c.pass(15 * time.Second)
+		if s := c.stored(1); s.Next != 80 || s.RestorePoint.Next != s.First {
+			t.Fatalf("the restore point does not end at the stream's start: %+v", s)
+		}
+
+		c.elect(1, "n3")
+		c.locked(func() { c.noRestorePoints = false })
+		c.pass(30 * time.Second)
+		if s := c.stored(1); s.Halt != "" || s.RestorePoint.Next != 80 {
+			t.Errorf("the new leader does not save the stream: %+v", s)
+		}
+	})
+}
