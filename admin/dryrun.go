@@ -31,18 +31,22 @@ var errNoDryRun = errors.New("this call has no dry run, and has changed nothing"
 var (
 	errDryRunSpelling = errors.New("a dry run needs exactly the name " + dryRunKey + ", and & between parameters")
 	dryRunLikeKey     = regexp.MustCompile(`(?i)^[-?]*dry[-_]?run$`)
-	// swallowedDryRun matches an encoded query in which a second "?" has made a dry run part of another parameter.
-	swallowedDryRun = regexp.MustCompile(`(?i)%3F-*dry[-_]?run(=|%3D)true`)
 )
 
 // misspellsDryRun reports whether a query or a form asks for a dry run under another name, or inside another parameter.
 func misspellsDryRun(query url.Values) bool {
 	for key, values := range query {
-		if key != dryRunKey && dryRunLikeKey.MatchString(key) && !strings.EqualFold(strings.Join(values, ""), "false") {
-			return true
+		for _, value := range values {
+			for i, part := range strings.Split(key+"="+value, "?") { // a second "?" was meant as "&"
+				name, says, _ := strings.Cut(part, "=")
+				exact := i == 0 && key == dryRunKey
+				if !exact && dryRunLikeKey.MatchString(name) && !strings.EqualFold(says, "false") {
+					return true
+				}
+			}
 		}
 	}
-	return swallowedDryRun.MatchString(query.Encode()) || strings.Contains(strings.Join(query["accept"], ","), "dry")
+	return strings.Contains(strings.Join(query["accept"], ","), "dry")
 }
 
 // Previews returns a route whose handler changes nothing if Request.DryRun is set.

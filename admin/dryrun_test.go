@@ -2,6 +2,7 @@ package admin
 
 import (
 	"encoding/json"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"strings"
@@ -29,6 +30,31 @@ func TestDryRun_isForwardedInTheBody(t *testing.T) {
 	ask[Preview](n1, "DELETE", "/api/v1/streams/%2F/s/tracking/app?dry_run=true", nil)
 	if slices.ContainsFunc(n1.asked, func(call string) bool { return strings.Contains(call, " DELETE ") }) {
 		t.Errorf("it forwards a deletion, in which an older leader ignores dry_run everywhere: %q", n1.asked)
+	}
+}
+
+// However a script spells dry_run and joins it to a URL, the request previews or is refused.
+func TestDryRun_randomSpellingsNeverAct(t *testing.T) {
+	n1, _, _ := newCluster(t)
+	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
+	handler := n1.server().Handler()
+	acts := func(query string) bool {
+		n1.lastChange = nil
+		call(t, handler, "root", "POST", "/api/v1/streams/%2F/s/trim"+query, json.RawMessage(`{"all":true}`))
+		return n1.lastChange != nil && !strings.Contains(string(n1.lastChange), `"dry_run":true`)
+	}
+	random := rand.New(rand.NewPCG(1, 0))
+	pick := func(from ...string) string { return from[random.IntN(len(from))] }
+	for range 1000 {
+		before := pick("?", "?"+pick("x", "x=", "x=1")+pick("&", "?", "&?", "&amp;", ";"))
+		name := pick("", "", "--") + pick("dry", "Dry", "DRY") + pick("_", "-", "") + pick("run", "Run", "RUN")
+		after := pick("", "&y=2", "?y=2")
+		if query := before + name + pick("=true", "=True", "=1", "=yes", "") + after; acts(query) {
+			t.Fatalf("%s acts", query)
+		}
+		if query := "?note=" + name + "&" + name + "=false"; !acts(query) {
+			t.Fatalf("%s does not act", query)
+		}
 	}
 }
 
