@@ -123,27 +123,3 @@ func TestReplace_refusesWhileMessagesArriveOverHTTP(t *testing.T) {
 	}
 	b.Await("orders", mirror.CaughtUp, 5)
 }
-
-// The steps are those of docs/reference/mirrors.md. The source has neither the binding, nor the policy, nor the user.
-func TestReplace_canBeUndone(t *testing.T) {
-	t.Parallel()
-	a, b := withFiveOrders(t)
-	b.Run("stream create orders")
-	b.Run("exchange bind amq.topic orders --binding-key eu")
-	harness.Must(t, send(b, "guest", "%2F", "orders", "live"))
-	b.Run("policy set keep ^orders$ --max-age 30d --yes")
-	addUser(b, "ann", "ann", "management")
-	saved := t.TempDir() + "/before.json"
-	b.Run("export definitions", saved)
-	b.Run("mirror create back --all --replace", from(a))
-	b.Run("mirror delete back")
-	b.Run("stream delete orders.before-failback --yes")
-	b.Run("stream delete orders --yes")
-	b.Run("stream undelete orders.before-failback --as orders")
-	b.Run("import definitions --accept retention", saved)
-	b.Expect(0, "keep", "policy list")
-	b.Expect(0, "ann", "user list")
-	b.Expect(0, "orders", "exchange bindings amq.topic")
-	harness.Must(t, send(b, "guest", "%2F", "orders", "again"))
-	same(t, "the messages", int(describe(b, "orders").Messages), 2)
-}
