@@ -30,10 +30,10 @@ var errNoDryRun = errors.New("this call has no dry run, and has changed nothing"
 // Unknown parameters are ignored, so a misspelt dry run would carry out its change. It is refused, unless it says false.
 var (
 	errDryRunSpelling = errors.New("a dry run needs exactly the name " + dryRunKey + ", and & between parameters")
-	dryRunLikeKey     = regexp.MustCompile(`(?i)^[-?]*dry[-_]?run$`)
+	dryRunLikeKey     = regexp.MustCompile(`(?i)^[-? ]*dry[-_]?run *$`)
 )
 
-// misspellsDryRun reports whether a query or a form asks for a dry run under another name, or inside another parameter.
+// misspellsDryRun reports whether a query or a form asks for a dry run under another name, after a second "?", or inside accept.
 func misspellsDryRun(query url.Values) bool {
 	for key, values := range query {
 		for _, value := range values {

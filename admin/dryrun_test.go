@@ -33,7 +33,7 @@ func TestDryRun_isForwardedInTheBody(t *testing.T) {
 	}
 }
 
-// However a script spells dry_run and joins it to a URL, the request previews or is refused.
+// With the usual mistakes in the name, the value and the separators, a dry run previews or is refused.
 func TestDryRun_randomSpellingsNeverAct(t *testing.T) {
 	n1, _, _ := newCluster(t)
 	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
@@ -47,7 +47,7 @@ func TestDryRun_randomSpellingsNeverAct(t *testing.T) {
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	for range 1000 {
 		before := pick("?", "?"+pick("x", "x=", "x=1")+pick("&", "?", "&?", "&amp;", ";"))
-		name := pick("", "", "--") + pick("dry", "Dry", "DRY") + pick("_", "-", "") + pick("run", "Run", "RUN")
+		name := pick("", "", "--", "%20") + pick("dry", "Dry", "DRY") + pick("_", "-", "") + pick("run", "Run", "RUN", "run%20")
 		after := pick("", "&y=2", "?y=2")
 		if query := before + name + pick("=true", "=True", "=1", "=yes", "") + after; acts(query) {
 			t.Fatalf("%s acts", query)
