@@ -85,6 +85,7 @@ func TestConsumeBatch_retriesTheSameBatch(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
 		var next uint64
+		largest := 0
 		sizes := map[uint64]int{} // by first offset
 		err := client.ConsumeBatch(ctx, "s", "", BatchOptions{Retry: true}, func(_ context.Context, batch []Message) error {
 			size, repeated := sizes[batch[0].Offset]
@@ -92,16 +93,17 @@ func TestConsumeBatch_retriesTheSameBatch(t *testing.T) {
 				sizes[batch[0].Offset] = len(batch)
 				return context.DeadlineExceeded
 			}
-			if len(batch) != size {
-				t.Errorf("a batch of %d messages comes again with %d", size, len(batch))
+			if len(batch) != size || batch[0].Offset != next {
+				t.Errorf("%d messages at offset %d come again as %d at %d", size, next, len(batch), batch[0].Offset)
 			}
+			largest = max(largest, size)
 			if next += uint64(len(batch)); next == backlog {
 				cancel()
 			}
 			return nil
 		})
-		if err != nil || next != backlog {
-			t.Errorf("%d messages are done: %v", next, err)
+		if err != nil || next != backlog || largest < backlog/3 {
+			t.Errorf("%d messages are done, in batches of up to %d: %v", next, largest, err)
 		}
 	})
 }

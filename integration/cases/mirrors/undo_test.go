@@ -20,7 +20,6 @@ func TestReplace_canBeUndone(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(3) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			t.Parallel()
 			random := rand.New(rand.NewPCG(seed, 0))
 			a, b := withFiveOrders(t)
 			b.Run("stream create orders")
@@ -54,7 +53,8 @@ func TestReplace_canBeUndone(t *testing.T) {
 func defineRandomly(s rig.Site, random *rand.Rand) {
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	for range 3 {
-		user, exchange := pick("ann", "bob", "app"), pick("eu", "us", "asia")
+		user := pick("ann", "bob", "app")
+		exchange := pick("eu", "us", "asia")
 		addUser(s, user, pick("one", "two"), pick("management", "monitoring"))
 		put(s, "permissions/%2F/"+user, object{"configure": "", "write": pick("", ".*"), "read": pick("^orders$", ".*")})
 		put(s, "exchanges/%2F/"+exchange, object{"type": "topic", "durable": true})
