@@ -19,12 +19,12 @@ type RelayFunc func(context.Context, Message) (*Message, error)
 
 // RelayOptions adjust Relay. The zero value is valid.
 type RelayOptions struct {
-	// Prefix gives the group's results new publisher names: GROUP#PREFIX, followed by the input partition's name. Without
-	// it, they are GROUP-PARTITION. A new prefix starts at the group's stored offsets, with all present partitions of the
+	// Prefix gives the group's results new publisher names: GROUP:PREFIX:PARTITION, for each partition of the input. Without
+	// it, they are GROUP:PARTITION. A new prefix starts at the group's stored offsets, with all present partitions of the
 	// output. It can't deduplicate the old prefix's results, so stop all workers cleanly before you change it.
 	Prefix string
-	// RecipePrefix continues a relay of release 0.6's guide whose publisher names were not GROUP-PARTITION. It is what
-	// stood before the partition's name, and so belongs to one group. Prefix overrides it.
+	// RecipePrefix continues a relay of release 0.6's guide. It is what stood before the partition in its publisher
+	// names, such as "invoicing-", and so belongs to one group. Keep it set. Prefix overrides it.
 	RecipePrefix string
 	// AcceptEarlierLoss lets the relay go on if a restore of the output may have lost results of an earlier Prefix.
 	// It can neither check nor redo those, so by default it stops.
@@ -92,15 +92,6 @@ type relay struct {
 	record               relayRecord
 	turns                sync.Map // a *relayTurn for each input partition that this member has
 	pinning              longLock // keeps the first turns from competing to record the output's partitions
-}
-
-// publisherName returns the name under which an input's results are published. It includes the group, because two groups
-// that relay one input to one output use the same publishing ids.
-func (r *relay) publisherName(input string) string {
-	if r.options.Prefix != "" {
-		return r.group + "#" + r.options.Prefix + input
-	}
-	return cmp.Or(r.options.RecipePrefix, r.group+"-") + input
 }
 
 // prepare checks the arguments, and creates the record's stream. That comes last, so a typing error leaves nothing behind.

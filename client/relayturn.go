@@ -63,6 +63,11 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	if err := t.inspect(ctx, &s); err != nil {
 		return 0, err
 	}
+	if s.isNew() {
+		if err := r.checkRecipe(ctx, partition, t.routes.Partitions); err != nil {
+			return 0, err
+		}
+	}
 	t.unused = unusedAmong(t.publisher.reported)
 	if err := t.findComplete(ctx, r.record, &s); err != nil {
 		return 0, err

@@ -188,16 +188,16 @@ func TestRelay_redoesLittleBesideAnUnusedPartition(t *testing.T) {
 
 // The recipe is killed in a batch, so its results are ahead of its stored offsets.
 func TestRelay_continuesTheRecipe(t *testing.T) {
-	continueRecipe(t, "app-", client.RelayOptions{})
+	continueRecipe(t, "app-")
 }
 
 func TestRelay_continuesTheRecipeWithOtherNames(t *testing.T) {
-	continueRecipe(t, "own-", client.RelayOptions{RecipePrefix: "own-"})
+	continueRecipe(t, "own-")
 }
 
-func continueRecipe(t *testing.T, prefix string, options client.RelayOptions) {
+func continueRecipe(t *testing.T, prefix string) {
 	runRelayTest(t, "n1", func(s *relaySite) {
-		s.options = options
+		s.options.RecipePrefix = prefix
 		s.command("stream create app-inputs")
 		s.publish(600)
 		life, kill := context.WithCancel(context.Background())
@@ -216,6 +216,30 @@ func continueRecipe(t *testing.T, prefix string, options client.RelayOptions) {
 		s.publish(1000)
 		s.expectUnsafe(s.startWorker(), "RelayOptions.Prefix")
 	})
+}
+
+// Either the record or the output shows that the recipe has run.
+func TestRelay_asksForTheRecipesPrefix(t *testing.T) {
+	for name, loss := range map[string][]string{
+		"record": {"stream delete app-inputs --yes"},
+		"output": {"super delete out --yes", "super create out --partitions 3"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runRelayTest(t, "n1", func(s *relaySite) {
+				s.command("stream create app-inputs")
+				s.publish(100)
+				ctx, stop := context.WithCancel(context.Background())
+				time.AfterFunc(5*time.Second, stop)
+				s.must(runRecipe(ctx, s.open(context.Background(), 0, ""), "app-"))
+				s.command(loss...)
+				for range 2 {
+					s.expectUnsafe(s.startWorker(), `RelayOptions.RecipePrefix to "app-"`)
+				}
+				s.options.RecipePrefix = "app-"
+				s.relayAll(20)
+			})
+		})
+	}
 }
 
 func TestRelay_routesByBindingKey(t *testing.T) {
