@@ -20,7 +20,7 @@ type RelayFunc func(context.Context, Message) (*Message, error)
 // RelayOptions adjust Relay. The zero value is valid.
 type RelayOptions struct {
 	// Prefix gives the group's results new publisher names: GROUP:PREFIX:PARTITION, for each partition of the input. Without
-	// it, they are GROUP:PARTITION. A new prefix starts at the group's stored offsets, with all present partitions of the
+	// it, they are GROUP::PARTITION. A new prefix starts at the group's stored offsets, with all present partitions of the
 	// output. It can't deduplicate the old prefix's results, so stop all workers cleanly before you change it.
 	Prefix string
 	// RecipePrefix continues a relay of release 0.6's guide. It is what stood before the partition in its publisher

@@ -6,29 +6,26 @@ import (
 	"strings"
 )
 
-// namePart escapes the separators of a relay's publisher name and of its record's fields.
-var namePart = strings.NewReplacer("%", "%25", ":", "%3A", "#", "%23")
+// namePart escapes the separator of a relay's publisher name.
+var namePart = strings.NewReplacer("%", "%25", ":", "%3A")
 
 // publisherName returns the name under which an input's results are published. Relays to one output use the same
-// publishing ids, so their names must differ. The recipe's names may not: "bill-eu-orders" is that of
-// the group "bill" on "eu-orders", and of "bill-eu" on "orders".
+// publishing ids, so their names must differ. The recipe's names can collide: "bill-eu-orders" is that of
+// the group "bill" on "eu-orders", and of "bill-eu" on "orders". The input is not escaped, because checkStable looks for it.
 func (r *relay) publisherName(input string) string {
-	switch {
-	case r.options.Prefix != "":
-		return namePart.Replace(r.group) + ":" + namePart.Replace(r.options.Prefix) + ":" + namePart.Replace(input)
-	case r.options.RecipePrefix != "":
+	if r.options.Prefix == "" && r.options.RecipePrefix != "" {
 		return r.options.RecipePrefix + input
 	}
-	return namePart.Replace(r.group) + ":" + namePart.Replace(input)
+	return namePart.Replace(r.group) + ":" + namePart.Replace(r.options.Prefix) + ":" + input
 }
 
-// checkRecipe refuses to begin a default name where the recipe of release 0.6 has run, because the output
+// checkRecipe refuses to begin another name where the recipe of release 0.6 has run, because the output
 // would not deduplicate the results that are ahead of the stored offset.
 func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []string) error {
-	if r.options.Prefix != "" || r.options.RecipePrefix != "" {
+	prefix := r.group + "-"
+	if r.options.Prefix != "" || r.options.RecipePrefix == prefix {
 		return nil
 	}
-	prefix := r.group + "-"
 	for _, stream := range append([]string{r.record.stream}, outputs...) {
 		var id uint64
 		err := r.client.ask(ctx, relayTimeout, func(conn *Conn) (err error) {

@@ -32,10 +32,10 @@ func TestRelay_randomRelaysNeverShareAPublisherName(t *testing.T) {
 // A running relay finds its results and its record under these names.
 func TestRelay_goldenPublisherNames(t *testing.T) {
 	for want, options := range map[string]RelayOptions{
-		"app:in-0":           {},
-		"app:v2:in-0":        {Prefix: "v2", RecipePrefix: "app-"},
-		"app:%25%3A%23:in-0": {Prefix: "%:#"},
-		"app-in-0":           {RecipePrefix: "app-"},
+		"app::in-0":        {},
+		"app:v2:in-0":      {Prefix: "v2", RecipePrefix: "app-"},
+		"app:%25%3A#:in-0": {Prefix: "%:#"},
+		"app-in-0":         {RecipePrefix: "app-"},
 	} {
 		r := relay{group: "app", options: options}
 		if got := r.publisherName("in-0"); got != want {

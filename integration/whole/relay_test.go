@@ -155,6 +155,27 @@ func TestRelay_groupsMayChooseTheSamePrefix(t *testing.T) {
 	})
 }
 
+// Each pair of relays has the same text for its group and input together. All number their results from 1.
+func TestRelay_namesMayHoldSeparators(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		c := s.open(context.Background(), 0, "")
+		for i, separator := range []string{"-", ":", "::", "#", "%"} {
+			input := fmt.Sprint("orders", i)
+			for _, r := range []struct{ group, input string }{{"bill", "eu" + separator + input}, {"bill" + separator + "eu", input}} {
+				s.inputs++
+				result := &client.Message{ID: strconv.Itoa(s.inputs), RoutingKey: "hello1"}
+				s.want[s.inputs] = true
+				ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+				s.must(c.DeclareStream(ctx, r.input, nil))
+				s.must(c.Publish(ctx, r.input, client.Message{ID: "order"}))
+				s.must(c.Relay(ctx, r.input, r.group, "out", s.options, func(context.Context, client.Message) (*client.Message, error) { return result, nil }))
+				cancel()
+			}
+		}
+		s.expectExact()
+	})
+}
+
 // The restore moves the stored offsets back to inputs that the earlier prefix has relayed.
 func TestRelay_stopsBeforeItsPrefix(t *testing.T) {
 	runRelayTest(t, "n1", func(s *relaySite) {
@@ -232,7 +253,8 @@ func TestRelay_asksForTheRecipesPrefix(t *testing.T) {
 				time.AfterFunc(5*time.Second, stop)
 				s.must(runRecipe(ctx, s.open(context.Background(), 0, ""), "app-"))
 				s.command(loss...)
-				for range 2 {
+				for _, wrong := range []string{"", "app", ""} {
+					s.options.RecipePrefix = wrong
 					s.expectUnsafe(s.startWorker(), `RelayOptions.RecipePrefix to "app-"`)
 				}
 				s.options.RecipePrefix = "app-"
