@@ -36,7 +36,7 @@ func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []str
 			return fmt.Errorf("read %q: %w", stream, err)
 		}
 		if id != 0 {
-			return fmt.Errorf("%w: the publisher %q has written to %q; if that was this group's earlier relay, set RelayOptions.RecipePrefix to %q, and otherwise choose a RelayOptions.Prefix",
+			return fmt.Errorf("%w: the publisher %q has written to %q; if that was this group's earlier relay, set RelayOptions.RecipePrefix to %q or to its latest prefix, and otherwise choose a RelayOptions.Prefix",
 				ErrRelayUnsafe, prefix+partition, stream, prefix)
 		}
 	}

@@ -71,7 +71,7 @@ func planTurn(s relayState) (relayPlan, error) {
 
 // isNew reports whether the publisher name has never been used.
 func (s *relayState) isNew() bool {
-	return s.record.output == 0 && s.record.recipe == 0 && s.highest == 0
+	return !s.record.knowsName() && s.highest == 0
 }
 
 // reusesOffsets reports whether the results of new inputs could count as duplicates.

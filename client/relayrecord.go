@@ -76,6 +76,9 @@ type relayFields struct {
 // firstInput returns the offset at which the publisher name began.
 func (f relayFields) firstInput() uint64 { return max(f.start, 1) - 1 }
 
+// knowsName reports whether the record shows that this group has used the publisher name.
+func (f relayFields) knowsName() bool { return f.output != 0 || f.recipe != 0 }
+
 func (f relayFields) redoName() string { return fmt.Sprint(fieldRedo, f.output.count()) }
 
 // read returns the fields of a publisher name.

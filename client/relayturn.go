@@ -63,7 +63,7 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	if err := t.inspect(ctx, &s); err != nil {
 		return 0, err
 	}
-	if s.isNew() {
+	if !s.record.knowsName() {
 		if err := r.checkRecipe(ctx, partition, t.routes.Partitions); err != nil {
 			return 0, err
 		}

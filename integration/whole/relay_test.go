@@ -253,7 +253,11 @@ func TestRelay_asksForTheRecipesPrefix(t *testing.T) {
 				time.AfterFunc(5*time.Second, stop)
 				s.must(runRecipe(ctx, s.open(context.Background(), 0, ""), "app-"))
 				s.command(loss...)
-				for _, wrong := range []string{"", "app", ""} {
+				for i := range 2 { // another group's results
+					s.want[1002+i] = true
+					s.must(s.open(context.Background(), 0, fmt.Sprint("other-in-", i)).Publish(context.Background(), "out", *resultOf(1002 + i)))
+				}
+				for _, wrong := range []string{"", "app", "other-", ""} {
 					s.options.RecipePrefix = wrong
 					s.expectUnsafe(s.startWorker(), `RelayOptions.RecipePrefix to "app-"`)
 				}
