@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/wire"
@@ -183,6 +184,70 @@ func TestDelete_tellsEachConnectionOnceForEachStream(t *testing.T) {
 				t.Fatalf("saw %v", seen)
 			}
 		})
+	}
+}
+
+// The catalog shows a deletion before the broker is notified. What fails meanwhile must not cause an update of its own.
+func TestDelete_tellsOnceIfAPublisherFailsFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "r", "s")
+		p.subscribe(0, "s", first, 10)
+		h.replica(t, "s").fail(replication.ErrBacklog)
+		synctest.Wait()
+
+		notify := h.deleteUnannounced("s")
+		p.publish(0, 1, "m")
+		p.wantErrors(0, wire.CodeStreamNotAvailable, 1)
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		notify()
+		p.wantSilence()
+		p.wantCode(p.ask(&wire.Unsubscribe{Correlation: p.next()}), wire.CodeSubscriptionIDDoesNotExist)
+	})
+}
+
+// The broker handles an earlier change late, and finds that the subscription has no stream to read.
+func TestDelete_tellsOnceIfASubscriptionFailsFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := serve(t, nil)
+		p := h.open(t)
+		p.create("s")
+		p.declare(0, "", "s")
+		p.subscribe(0, "s", first, 10)
+		synctest.Wait()
+
+		s, _ := h.View().Stream("/", "s")
+		notify := h.deleteUnannounced("s")
+		h.announce([]catalog.Change{{Kind: catalog.StreamChanged, Before: s, Stream: s}})
+		if update, ok := p.read().(*wire.MetadataUpdate); !ok || update.Stream != "s" {
+			t.Fatalf("got %+v", update)
+		}
+		notify()
+		p.wantSilence()
+		p.wantCode(p.ask(&wire.DeletePublisher{Correlation: p.next()}), wire.CodePublisherDoesNotExist)
+	})
+}
+
+// deleteUnannounced removes a stream from the catalog, and leaves it to the caller to notify the broker.
+func (n *fakeNode) deleteUnannounced(name string) (notify func()) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	s, _ := n.state.Stream("/", name)
+	deletion := &catalog.DeleteStreams{Streams: []catalog.OldStream{{VHost: "/", Name: name, Incarnation: s.Incarnation}}}
+	next, _, changes := n.state.Do(catalog.Command{At: 1, Body: deletion})
+	n.state = next
+	return func() { n.announce(changes) }
+}
+
+func (n *fakeNode) announce(changes []catalog.Change) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, told := range n.listeners {
+		told(changes)
 	}
 }
 

@@ -26,6 +26,9 @@ var (
 
 // drop closes the selected publishers and subscriptions of a stream, and frees their ids. If it
 // removed anything, it sends one MetadataUpdate and returns true.
+//
+// A deletion can break a publisher or a subscription before streamChanged hears of it. If the catalog
+// shows the deletion, drop closes the stream's others too, so that the client is told once.
 func (us *streamUses) drop(stream chunk.Incarnation, which selection) bool {
 	us.mu.Lock()
 	use := us.byStream[stream]
@@ -34,6 +37,11 @@ func (us *streamUses) drop(stream chunk.Incarnation, which selection) bool {
 		return false
 	}
 	pubs, subs, notify := us.takeLocked(use, which)
+	if notify && us.byStream[stream] == use && !us.streams.exists(stream) {
+		morePubs, moreSubs, _ := us.takeLocked(use, everything)
+		pubs = append(pubs, morePubs...)
+		subs = append(subs, moreSubs...)
+	}
 	for _, sub := range subs {
 		if us.dropped == nil {
 			us.dropped = map[uint8]chunk.Incarnation{}
