@@ -54,12 +54,12 @@ func (w *way) setForStreams(gate func(*http.Request) bool) {
 }
 
 // stopAt runs a function before the nth request with the path passes, and returns when it has.
-func (w *way) stopAt(path string, nth int32, do func()) (reached chan struct{}) {
+func (w *way) stopAt(path string, nth int32, do func(*http.Request)) (reached chan struct{}) {
 	var seen atomic.Int32
 	reached = make(chan struct{})
 	w.set(func(r *http.Request) bool {
 		if r.URL.Path == path && seen.Add(1) == nth {
-			do()
+			do(r)
 			close(reached)
 		}
 		return true
@@ -165,7 +165,15 @@ func (w *switchWorld) start(args ...string) *harness.Command {
 // interrupt starts the command, and kills its victim when the source is about to get a request.
 func (w *switchWorld) interrupt(victim, path string, nth int32, args ...string) {
 	started := make(chan *harness.Command, 1)
-	reached := w.way.stopAt(path, nth, func() { w.kill(victim, <-started) })
+	reached := w.way.stopAt(path, nth, func(r *http.Request) {
+		w.kill(victim, <-started)
+		if victim == "command" { // hold the request, or the standby may finish the switch before it notices the kill
+			select {
+			case <-r.Context().Done():
+			case <-w.t.Context().Done():
+			}
+		}
+	})
 	c := w.start(args...)
 	started <- c
 	select {
