@@ -76,17 +76,17 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	if err != nil {
 		return 0, err
 	}
+	log := r.client.options.Log.With("stream", partition, "consumer", r.group, "offset", plan.from)
+	if !s.record.knowsName() && s.highest > 0 {
+		log.Warn("the output has results of the relay's publisher name that the group has no record of; if another group uses that name, results are dropped as duplicates", "publisher", t.name)
+	}
 	if err := r.record.write(ctx, t.name, s.record, plan.record); err != nil {
 		return 0, err
 	}
 	t.fields = plan.record
 	t.timelines = s.outputs
-	log := r.client.options.Log.With("stream", partition, "consumer", r.group, "offset", plan.from)
 	if plan.record.start != s.record.start {
 		log.Warn("the relay's publisher name is new, so it stores no results for the inputs up to the group's stored offset")
-	}
-	if !s.record.knowsName() && s.highest > 0 {
-		log.Warn("the output has results of the relay's publisher name that the group has no record of; if another group uses that name, results are dropped as duplicates", "publisher", t.name)
 	}
 	if plan.from < stored {
 		log.Warn("the relay goes back, because its output may have lost results")
