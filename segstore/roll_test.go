@@ -81,7 +81,7 @@ func TestRoll_noEndlessRoll(t *testing.T) {
 			if refs > 0 {
 				r.delta()
 			}
-			for range scaletest.Pick(15, 60) / stride() {
+			for range min(scaletest.Pick(15, 60), 60/stride()) {
 				r.publishOne()
 				for range deltas {
 					r.delta()
