@@ -187,7 +187,7 @@ func TestDelete_tellsEachConnectionOnceForEachStream(t *testing.T) {
 	}
 }
 
-// The catalog shows a deletion before the broker is notified. What fails meanwhile must not cause an update of its own.
+// The catalog shows a deletion before the broker is notified. The broker must send one update, even if a publisher fails meanwhile.
 func TestDelete_tellsOnceIfAPublisherFailsFirst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
