@@ -20,8 +20,9 @@ func (r *relay) publisherName(input string) string {
 }
 
 // checkRecipe refuses to begin another name where the recipe of release 0.6 has run, because the output
-// would not deduplicate the results that are ahead of the stored offset.
-func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []string) error {
+// would not deduplicate the results that are ahead of the stored offset. It also refuses a RecipePrefix whose
+// results may be another group's. The caller has found no record of the name.
+func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []string, hasResults bool) error {
 	prefix := r.group + "-"
 	if r.options.Prefix != "" || r.options.RecipePrefix == prefix {
 		return nil
@@ -39,6 +40,10 @@ func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []str
 			return fmt.Errorf("%w: the publisher %q has written to %q; if that was this group's earlier relay, set RelayOptions.RecipePrefix to %q or to its latest prefix, and otherwise choose a RelayOptions.Prefix",
 				ErrRelayUnsafe, prefix+partition, stream, prefix)
 		}
+	}
+	if r.options.RecipePrefix != "" && hasResults {
+		return fmt.Errorf("%w: the output has results of the publisher %q, which %q does not record as this group's; correct RelayOptions.RecipePrefix, or, if the record was lost, choose a RelayOptions.Prefix after a clean stop",
+			ErrRelayUnsafe, r.publisherName(partition), r.record.stream)
 	}
 	return nil
 }

@@ -64,7 +64,7 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 		return 0, err
 	}
 	if !s.record.knowsName() {
-		if err := r.checkRecipe(ctx, partition, t.routes.Partitions); err != nil {
+		if err := r.checkRecipe(ctx, partition, t.routes.Partitions, s.highest > 0); err != nil {
 			return 0, err
 		}
 	}

@@ -268,6 +268,22 @@ func TestRelay_asksForTheRecipesPrefix(t *testing.T) {
 	}
 }
 
+// The output would drop this group's results as duplicates of the other group's.
+func TestRelay_refusesAnotherGroupsRecipePrefix(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.options.RecipePrefix = "own-"
+		s.relayAll(20)
+		for i := range 2 {
+			s.want[1002+i] = true
+			s.must(s.open(context.Background(), 0, fmt.Sprint("other-in-", i)).Publish(context.Background(), "out", *resultOf(1002 + i)))
+		}
+		s.options.RecipePrefix = "other-"
+		s.expectUnsafe(s.startWorker(), "correct RelayOptions.RecipePrefix")
+		s.options.RecipePrefix = "own-"
+		s.relayAll(20)
+	})
+}
+
 func TestRelay_routesByBindingKey(t *testing.T) {
 	runRelayTest(t, "n1", func(s *relaySite) {
 		s.command("super delete out --yes", "super create out --binding-keys hello1,other")
