@@ -42,7 +42,7 @@ func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []str
 		}
 	}
 	if r.options.RecipePrefix != "" && hasResults {
-		return fmt.Errorf("%w: the output has results of the publisher %q, which %q does not record as this group's; correct RelayOptions.RecipePrefix, or, if the record was lost, choose a RelayOptions.Prefix after a clean stop",
+		return fmt.Errorf("%w: the output has results of the publisher %q, which %q does not record as this group's; correct RelayOptions.RecipePrefix, or, if the record was lost, restore it or run the recipe once more; a new RelayOptions.Prefix is exact only after a clean stop and with a complete output",
 			ErrRelayUnsafe, r.publisherName(partition), r.record.stream)
 	}
 	return nil
