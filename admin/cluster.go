@@ -159,7 +159,7 @@ func httpAddress(e catalog.Endpoints) string {
 func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]disks.State, behind replication.Behind, view *catalog.State) *Cluster {
 	c := &Cluster{
 		ID: o.Cluster, Node: self, Leader: string(o.Leader), Term: o.Term, Seen: o.Seen, Removed: o.Removed,
-		Members: []Member{}, CommonVersion: catalog.ReleaseOf(view.Agreed()), lagging: behind,
+		Members: []Member{}, CommonVersion: view.CommonRelease(), lagging: behind,
 	}
 	for _, m := range o.Members {
 		addresses := map[string]string{

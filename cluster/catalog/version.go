@@ -101,6 +101,24 @@ func parseRelease(release string) (number []int, ok bool) {
 // its version.
 func (s *State) Agreed() int { return max(s.agreed, Release01) }
 
+// CommonRelease returns the newest release, as MAJOR.MINOR.0, whose features the cluster uses. Several
+// releases may share a version, so it falls when a member rolls back among those.
+func (s *State) CommonRelease() string {
+	var oldest []int
+	for n := range s.Nodes() {
+		if number, ok := parseRelease(n.Version); ok && (oldest == nil || slices.Compare(number, oldest) < 0) {
+			oldest = number
+		}
+	}
+	if oldest == nil || s.Agreed() < Release07 { // until then, each release had its own version
+		return ReleaseOf(s.Agreed())
+	}
+	if release := fmt.Sprintf("%d.%d.0", oldest[0], oldest[1]); KnownBy(release) == s.Agreed() {
+		return release
+	}
+	return ReleaseOf(s.Agreed())
+}
+
 // Founded returns the version that the cluster began with, or 0 if that is older than Release05. A new
 // default that could surprise running applications depends on it.
 func (s *State) Founded() int { return s.founded }

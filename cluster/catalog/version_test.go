@@ -35,6 +35,25 @@ func TestAnnounce(t *testing.T) {
 	}
 }
 
+func TestCommonRelease(t *testing.T) {
+	w := newWorld(t, "n1", "n2")
+	for _, step := range []struct{ node, release, want string }{
+		{"n1", "0.8.0-dev", "0.1.0"},
+		{"n2", "0.6.0", "0.6.0"},
+		{"n2", "0.7.0+nightly", "0.7.0"},
+		{"n2", "0.8.1", "0.8.0"},
+		{"n1", "0.7.0", "0.7.0"},
+	} {
+		w.ok(&PutNode{ID: protocol.NodeID(step.node), Disk: "disk-" + step.node, Version: step.release})
+		if raise := w.state.Raise(); raise != nil {
+			w.ok(raise)
+		}
+		if got := w.state.CommonRelease(); got != step.want {
+			t.Errorf("once %s runs %s: %s, want %s", step.node, step.release, got, step.want)
+		}
+	}
+}
+
 // Something new is used only once every member knows it, and never stops being
 // used.
 func TestGate(t *testing.T) {

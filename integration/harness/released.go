@@ -15,6 +15,7 @@ import (
 // with newer ones.
 type Release struct {
 	Name   string // such as 0.2
+	commit string
 	binary func() (string, error)
 }
 
@@ -26,14 +27,15 @@ var (
 	Release04 = newRelease("0.4", "5b032507")
 	Release05 = newRelease("0.5", "964005c8")
 	Release06 = newRelease("0.6", "e13fa8ea")
-	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06}
+	Release07 = newRelease("0.7", "32a0f6ec")
+	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07}
 )
 
 // LastRelease is the newest of the releases.
 var LastRelease = Releases[len(Releases)-1]
 
 func newRelease(name, commit string) *Release {
-	return &Release{name, sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}
+	return &Release{Name: name, commit: commit, binary: sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}
 }
 
 // ReleaseBinary builds the release of a name such as 0.2. It returns no path if there is none.

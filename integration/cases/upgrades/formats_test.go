@@ -15,6 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/journal"
@@ -197,6 +198,12 @@ func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why str
 // refusedByRelease is what a release says about a raised data directory.
 const refusedByRelease = "written by a newer version of the format"
 
+// knowsTodaysFormat tells whether a cluster can roll back to a release after its last node was upgraded.
+func knowsTodaysFormat(release *harness.Release) bool {
+	return catalog.KnownBy(release.Name+".0") == catalog.Version
+}
+
+// A release opens upgraded data if it knows the format, and otherwise refuses it unchanged.
 func TestFormats_refuseADowngrade(t *testing.T) {
 	t.Parallel()
 	harness.EachRelease(t, refuseADowngrade)
@@ -214,8 +221,12 @@ func refuseADowngrade(t *testing.T, release *harness.Release) {
 	upgrade()
 	rig.FillAndDelete(t, n, "s", 50)
 	n.Stop()
-	refusesUnchanged(t, n, func() error { return n.TryDowngrade(release) }, refusedByRelease)
-	upgrade()
+	if knowsTodaysFormat(release) {
+		harness.Must(t, n.TryDowngrade(release))
+	} else {
+		refusesUnchanged(t, n, func() error { return n.TryDowngrade(release) }, refusedByRelease)
+		upgrade()
+	}
 	n.Run(t, "stream", "undelete", "s").Want(0)
 	rig.WantFilled(t, n, "s", 50)
 	n.Stop()
@@ -226,5 +237,5 @@ func refuseADowngrade(t *testing.T, release *harness.Release) {
 			t.Fatal(err)
 		}
 	}
-	refusesUnchanged(t, n, n.TryRestart, "upgrade this node to 7.1.0 or later")
+	refusesUnchanged(t, n, n.TryUpgrade, "upgrade this node to 7.1.0 or later")
 }

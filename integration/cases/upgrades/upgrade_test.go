@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
@@ -23,7 +24,8 @@ import (
 const upgradeWaitMax = 3 * time.Second
 
 // Three nodes of each release are upgraded one by one under load, and the first one is downgraded
-// once in between. At the end the nodes use the new features, and refuse a node of the old release.
+// once in between. At the end the nodes use the new features. Then they all roll back if the old release knows
+// today's format, and otherwise refuse a node of it.
 func TestUpgrade_rolling(t *testing.T) {
 	t.Parallel()
 	harness.EachRelease(t, upgradeUnderLoad)
@@ -80,7 +82,7 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		}
 	}
 	for _, n := range c.Cluster.Nodes {
-		wantCommonVersion(c.LoadedCluster, n, catalog.ReleaseOf(catalog.Version))
+		wantCommonVersion(c.LoadedCluster, n, regexp.MustCompile(`^\d+\.\d+`).FindString(cli.Version)+".0")
 	}
 	t.Logf("FIGURE rolling upgrade from %s: longest gap between confirms %d ms; goal %d ms", release.Name, worst.Milliseconds(), upgradeWaitMax.Milliseconds())
 	if worst > 5*upgradeWaitMax {
@@ -93,7 +95,14 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	if before03 {
 		followAdviceOnReplicas(c.LoadedCluster, "before")
 	}
-	refusesTheOldRelease(c.LoadedCluster, first, release)
+	if knowsTodaysFormat(release) {
+		for _, n := range c.Cluster.Nodes {
+			restart(n, "rolled back", func() error { return n.TryDowngrade(release) })
+		}
+		rig.WantCommand(t, first, "events week", 0, "set policy “week”")
+	} else {
+		refusesTheOldRelease(c.LoadedCluster, first, release)
+	}
 	c.Judge()
 }
 
