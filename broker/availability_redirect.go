@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file tells clients that the node can't serve their stream. service.go has the rule.
+// This file tells clients that the node can't serve their stream. availability.go has the rule.
 
 const (
 	// returnedStay is how long a node that is cut off from the majority keeps a new consumer. The consumer may have

@@ -16,11 +16,14 @@ func (b *Broker) Suspend(reason Suspension, on bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !on {
-		b.suspended &^= reason
+		b.suspended.And(^uint32(reason))
 		return
 	}
-	b.suspended |= reason
+	b.suspended.Or(uint32(reason))
 	for s := range b.sessions {
 		go s.Kill() // closing a socket waits for a send from a file, which may hang
 	}
 }
+
+// Suspended returns the reasons that are on. It never blocks.
+func (b *Broker) Suspended() Suspension { return Suspension(b.suspended.Load()) }

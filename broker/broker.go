@@ -66,7 +66,7 @@ type Broker struct {
 	port      int // of the first plain listener
 	portTLS   int // of the first TLS listener
 	closed    bool
-	suspended Suspension
+	suspended atomic.Uint32 // a Suspension; readers need no lock
 }
 
 // ErrClosed is what Serve returns after Close.
@@ -203,7 +203,7 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) 
 	close(ready)
 	b.stats.accepted.Add(1)
 	b.mu.Lock()
-	if b.closed || b.suspended != 0 {
+	if b.closed || b.Suspended() != 0 {
 		b.mu.Unlock()
 		b.admission.Ended(ticket)
 		conn.Close()

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
@@ -110,6 +113,32 @@ func TestJoin_emptiedMember(t *testing.T) {
 			t.Errorf("the replica was %+v, is %+v", was, is)
 		}
 		create(t, emptied.Cluster, "after")
+	})
+}
+
+// An empty node that is not invited waits for as long as it runs. A member of its name restarts beside it.
+func TestJoin_besideAnEmptyNamesake(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		namesake := &site{testbed: w, name: "n2", dir: t.TempDir(), disk: newDisk(), log: hclog.NewNullLogger()}
+		port := namesake.bind() // before the members, so that they ask it first
+		sites := w.gather("n1", "n2", "n3")
+		voting(t, sites, 3, 0)
+		ctx, cancel := context.WithCancel(t.Context())
+		ended := make(chan error)
+		go func() { ended <- namesake.open(ctx, port, Joins{Addresses: []string{"127.0.0.1:1"}}) }()
+		defer func() {
+			cancel()
+			if err := <-ended; !errors.Is(err, context.Canceled) {
+				t.Errorf("the namesake did not wait: %v", err)
+			}
+		}()
+
+		member := sites[1]
+		member.stop()
+		member.start(Joins{Addresses: []string{namesake.addr, sites[0].addr}})
+		create(t, member.Cluster, "after")
 	})
 }
 

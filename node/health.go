@@ -4,6 +4,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/internal/disks"
@@ -65,6 +66,9 @@ func (n *Node) Health() admin.Health {
 		h.Stale = c.Stale()
 		h.GuestPassword = !n.config.Dev && n.guest.hasFirstPassword(c.View())
 	}
+	if b := n.network.broker.Load(); b != nil {
+		addSuspension(&h, b.Suspended())
+	}
 	if m := n.startup.mirrors.Load(); m != nil {
 		h.Feeds = m.Health()
 	}
@@ -82,6 +86,13 @@ func (n *Node) Health() admin.Health {
 		}
 	}
 	return h
+}
+
+// addSuspension keeps a node unready for as long as its broker refuses clients, even if the cause has passed (M6).
+func addSuspension(h *admin.Health, reasons broker.Suspension) {
+	h.Withdrawn = h.Withdrawn || reasons&broker.StalledDisk != 0
+	h.Stale = h.Stale || reasons&broker.StaleMetadata != 0
+	h.Removed = h.Removed || reasons&broker.RemovedNode != 0
 }
 
 // Status describes the process. Package admin adds health and counts.

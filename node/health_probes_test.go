@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/node/config"
 )
 
@@ -77,4 +78,15 @@ func TestProbes_followDraining(t *testing.T) {
 		wantProbe(t, n.Addresses().HTTP, "", "/readyz", 200)
 	}
 	wantProbe(t, n.Addresses().HTTP, "", "/readyz?for=ballancer", 400)
+}
+
+func TestProbes_followTheBrokersSuspension(t *testing.T) {
+	n := startBehind(t)
+	for _, reason := range []broker.Suspension{broker.StalledDisk, broker.StaleMetadata, broker.RemovedNode} {
+		n.broker.Suspend(reason, true)
+		wantProbe(t, n.Addresses().HTTP, "", "/readyz", http.StatusServiceUnavailable)
+		wantProbe(t, n.Addresses().HTTP, "", "/healthz", http.StatusOK)
+		n.broker.Suspend(reason, false)
+		wantProbe(t, n.Addresses().HTTP, "", "/readyz", http.StatusOK)
+	}
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // network is the port between nodes. Replicas, the metadata, the broker and the HTTP API
-// share it. It implements cluster.Network here, and link.Handler in handler.go.
+// share it. It implements cluster.Network here, and link.Handler in network_handler.go.
 type network struct {
 	sockets Sockets
 	config  *config.Config
@@ -41,10 +41,11 @@ type network struct {
 	host atomic.Pointer[cluster.Host]
 
 	// These stay empty on a node without a cluster.
-	keys    *peerSecurity
-	address string // at which other nodes reach this one
-	mux     *link.Mux
-	links   *link.Links
+	keys     *peerSecurity
+	address  string // at which other nodes reach this one
+	resolver *peerResolver
+	mux      *link.Mux
+	links    *link.Links
 }
 
 func newNetwork(sockets Sockets, c *config.Config, tasks *tasks, log hclog.Logger) *network {
@@ -63,13 +64,14 @@ func (n *network) listen(context.Context) error {
 	}
 	host := cmp.Or(specificHost(n.config.NodeAddr), n.config.AdvertisedHost)
 	n.address = cmp.Or(n.config.NodeAdvertised, net.JoinHostPort(host, strconv.Itoa(portNumber(l))))
+	n.resolver = newPeerResolver(resolverOf(n.sockets), n.log)
 	if n.config.NodeAdvertised == "" && specificHost(n.config.NodeAddr) == "" {
-		n.tasks.run(func(ctx context.Context) { checkOwnHost(ctx, host, n.log) })
+		n.tasks.run(func(ctx context.Context) { checkOwnHost(ctx, resolverOf(n.sockets), host, n.log) })
 	}
 	refusals := refusalLog{log: n.log}
 	n.mux, err = link.NewMux(link.MuxConfig{
 		Listener: l, Dial: n.sockets.DialContext, Node: protocol.NodeID(n.config.NodeName), Security: n.keys,
-		Address: n.addressOf, Member: n.member, ServeOneShot: n.serveOneShot,
+		Address: n.addressOf, Resolve: n.resolver.LookupHost, Member: n.member, ServeOneShot: n.serveOneShot,
 		Refused: func(from net.Addr, err error) {
 			if links := n.transport.opened(); links == nil || !links.Suspended() { // a withdrawn node refuses on purpose
 				refusals.refused(from, err)
@@ -95,6 +97,7 @@ func (n *network) configure(c *cluster.Config) (err error) {
 	}
 	c.Network = n
 	c.Gossip.Network = n.sockets.Gossip()
+	c.Gossip.Resolve = n.resolver.LookupHost
 	c.Endpoints.Node = n.address
 	c.Gossip.Renew = n.keys.Secrets
 	if c.Gossip.Secrets, err = n.keys.Secrets(); err != nil {
@@ -113,6 +116,7 @@ func (n *network) close() error {
 	if n.mux == nil {
 		return nil
 	}
+	n.resolver.close()
 	n.links.Close()
 	if err := n.mux.Close(); !errors.Is(err, net.ErrClosed) {
 		return err

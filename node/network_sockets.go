@@ -17,6 +17,19 @@ type Sockets interface {
 	Gossip() gossip.Network
 }
 
+// A Resolver returns the IP addresses of a host. If a node's Sockets implement it, the node looks up
+// other nodes there, and otherwise it asks the operating system.
+type Resolver interface {
+	LookupHost(ctx context.Context, host string) ([]string, error)
+}
+
+func resolverOf(s Sockets) Resolver {
+	if r, ok := s.(Resolver); ok {
+		return r
+	}
+	return net.DefaultResolver
+}
+
 // A ReservedPort belongs to this process, and refuses clients until Listen.
 type ReservedPort interface {
 	Addr() net.Addr

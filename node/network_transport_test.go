@@ -98,6 +98,7 @@ func (c *linkedNodes) start(id protocol.NodeID, l net.Listener, address func(pro
 	c.must(err)
 	n.storage.hosting.LookupEvery = time.Hour // the cluster's stream is in no catalog
 	n.storage.hosting.Follow(n.cluster)
+	n.network.resolver = newPeerResolver(net.DefaultResolver, n.log)
 	n.network.mux, err = link.NewMux(link.MuxConfig{Listener: l, Cluster: "c", Node: id, Security: secret{}, Address: address})
 	c.must(err)
 	n.network.links = link.New(n.network.mux, link.Config{BackoffMin: 5 * time.Millisecond}, n.network)

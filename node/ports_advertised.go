@@ -28,16 +28,16 @@ func checkAdvertised(ctx context.Context, addr string, log hclog.Logger) {
 
 // checkOwnHost warns if other nodes are sent to an advertised.host that is not this machine. That is
 // right behind a NAT, but a load balancer would not lead them to this node.
-func checkOwnHost(ctx context.Context, host string, log hclog.Logger) {
+func checkOwnHost(ctx context.Context, resolver Resolver, host string, log hclog.Logger) {
 	ctx, cancel := context.WithTimeout(ctx, advertisedTimeout)
 	defer cancel()
-	ips, err := net.DefaultResolver.LookupIP(ctx, "ip", host)
+	ips, err := resolver.LookupHost(ctx, host)
 	own, unknown := net.InterfaceAddrs()
-	if err != nil || unknown != nil {
+	if err != nil || unknown != nil || net.ParseIP(ips[0]).IsLoopback() {
 		return
 	}
 	for _, address := range own {
-		if network, ok := address.(*net.IPNet); ok && slices.ContainsFunc(ips, network.IP.Equal) || ips[0].IsLoopback() {
+		if network, ok := address.(*net.IPNet); ok && slices.ContainsFunc(ips, func(ip string) bool { return network.IP.Equal(net.ParseIP(ip)) }) {
 			return
 		}
 	}

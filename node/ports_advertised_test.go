@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -81,7 +82,7 @@ func TestAdvertised_saidAtStart(t *testing.T) {
 func TestAdvertised_aBalancerIsNoAddressForOtherNodes(t *testing.T) {
 	for host, warns := range map[string]bool{"192.0.2.1": true, "127.0.1.1": false} {
 		log := &logged{}
-		checkOwnHost(t.Context(), host, hclog.New(&hclog.LoggerOptions{Output: log}))
+		checkOwnHost(t.Context(), net.DefaultResolver, host, hclog.New(&hclog.LoggerOptions{Output: log}))
 		if log.holds("[WARN]", "set node.advertised") != warns {
 			t.Errorf("%s should give a warning: %v", host, warns)
 		}

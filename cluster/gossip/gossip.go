@@ -26,6 +26,8 @@ type Config struct {
 	Host string
 	// Network carries the gossip. The default is the operating system's.
 	Network Network
+	// Resolve returns the IP addresses of a host. The default asks the operating system.
+	Resolve func(ctx context.Context, host string) ([]string, error)
 	// Secrets are the cluster's secrets; the first one encrypts. Without any, the nodes use
 	// a key from the catalog.
 	Secrets [][]byte
@@ -93,6 +95,9 @@ type Gossip struct {
 func New(config Config, local Local) *Gossip {
 	if config.Wall == nil {
 		config.Wall = time.Now
+	}
+	if config.Resolve == nil {
+		config.Resolve = net.DefaultResolver.LookupHost
 	}
 	return &Gossip{
 		config: config, local: local, events: make(chan *memberlist.Node, eventsMax),
@@ -164,7 +169,7 @@ func (g *Gossip) bind(ctx context.Context, m *memberlist.Config) error {
 	if at.IP != nil && !at.IP.IsUnspecified() {
 		m.BindAddr = at.IP.String()
 	} else {
-		addresses, err := net.DefaultResolver.LookupHost(ctx, g.config.Host)
+		addresses, err := g.config.Resolve(ctx, g.config.Host)
 		if err != nil {
 			return fmt.Errorf("advertise gossip at %s: %w", g.config.Host, err)
 		}
@@ -252,7 +257,7 @@ func (g *Gossip) joinMissing(ctx context.Context, wanted func(protocol.NodeID) b
 		if err != nil || alive[string(n.ID)] || !wanted(n.ID) {
 			continue
 		}
-		addresses, _ := net.DefaultResolver.LookupHost(ctx, host)
+		addresses, _ := g.config.Resolve(ctx, host)
 		for i := range addresses {
 			addresses[i] = net.JoinHostPort(addresses[i], port)
 		}

@@ -23,7 +23,7 @@ import (
 const addressFile = "nodes.json"
 
 // AddressBook knows where the other members listen. It copies the catalog. An address that
-// a node has announced itself takes precedence until the catalog changes that node's entry.
+// a node has announced itself takes precedence until it announces another, or the catalog changes its entry.
 type AddressBook struct {
 	path string
 
@@ -109,7 +109,11 @@ func (b *AddressBook) Announce(node protocol.NodeID, disk, addr string) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := b.peers[node]
-	if p.Disk == disk && addr != "" && p.Address != addr {
+	switch {
+	case p.Disk != disk || addr == "":
+	case p.Address == addr: // it takes back an earlier announcement
+		delete(b.announced, node)
+	default:
 		b.announced[node] = addr
 	}
 	return p.Disk == disk

@@ -39,3 +39,22 @@ func TestBook_flippedBits(t *testing.T) {
 		}
 	}
 }
+
+func TestBook_followsTheLastAnnouncement(t *testing.T) {
+	b, err := OpenAddressBook(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	b.Put("n2", Peer{Address: "right:7081", Disk: "own", Version: 3})
+	for _, step := range []struct{ disk, announced, want string }{
+		{"own", "mistyped:7081", "mistyped:7081"},
+		{"other", "right:7081", "mistyped:7081"},
+		{"own", "", "mistyped:7081"},
+		{"own", "right:7081", "right:7081"},
+	} {
+		b.Announce("n2", step.disk, step.announced)
+		if got := b.Address("n2"); got != step.want {
+			t.Errorf("after %+v, the address is %s", step, got)
+		}
+	}
+}

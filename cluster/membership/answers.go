@@ -17,6 +17,7 @@ import (
 type answers struct {
 	records   map[protocol.NodeID]record
 	members   []introduction   // those that can admit a node, by name; each has the address that answered
+	own       []string         // the addresses at which this process has answered
 	twin      error            // another process has this node's name
 	strangers map[string]error // the members of other clusters, by address
 	failures  map[string]error // all other errors, by address
@@ -29,7 +30,9 @@ type answer struct {
 	from introduction // only Node is set if a link has carried the answer
 	record
 	book []protocol.NodeID
-	err  error
+	// outsider means that an empty node has answered which is no known member. It counts towards no majority.
+	outsider bool
+	err      error
 }
 
 // askAround asks every linked node and every known address once. When enough returns true, the
@@ -75,7 +78,8 @@ func (p *peers) hello(ctx context.Context, addr string) answer {
 		p.neighbours.met(r.Me)
 	}
 	r.Me.Address = addr
-	return answer{from: r.Me, book: slices.Collect(maps.Keys(r.Members)), err: err, record: record{
+	outsider := r.Me.Cluster == "" && p.Addresses.Address(r.Me.Node) == ""
+	return answer{from: r.Me, outsider: outsider, book: slices.Collect(maps.Keys(r.Members)), err: err, record: record{
 		Peer: r.You, entered: r.Me.Member, outdated: r.Me.Outdated, generation: r.YourGeneration, address: addr, roster: r.Roster,
 	}}
 }
@@ -88,7 +92,9 @@ func (all *answers) add(a answer, self protocol.NodeID) {
 		all.strangers[a.address] = a.err
 	case a.err != nil:
 		all.failures[a.address] = a.err
-	case a.from.Node != self:
+	case a.from.Node == self:
+		all.own = append(all.own, a.address)
+	case !a.outsider:
 		all.records[a.from.Node] = a.record
 		if a.from.Member {
 			all.members = append(all.members, a.from)

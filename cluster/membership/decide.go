@@ -110,19 +110,31 @@ func (f facts) search() decision {
 		return decision{step: stepJoin, nodes: members}
 	}
 	own := slices.ContainsFunc(f.inClusters, func(x introduction) bool { return x.Cluster == f.id.Cluster })
+	joinable := slices.IndexFunc(f.inClusters, func(x introduction) bool { return !x.noInvitation })
 	switch {
 	case len(f.answers.strangers) > 0 && !own:
 		return stopWith(errors.Join(slices.Collect(maps.Values(f.answers.strangers))...))
-	case len(f.inClusters) > 0:
-		x := f.inClusters[0]
+	case joinable >= 0:
+		x := f.inClusters[joinable]
 		return waitFor("it waits for %s at %s, which knows cluster %s but can't admit nodes now; start that cluster's missing members, or if it is gone for good, %s",
 			x.Node, x.Address, x.Cluster, f.howToForget())
+	case len(f.inClusters) > 0:
+		x := f.inClusters[0]
+		return waitFor("%s of cluster %s has called this address, but no member answers at the addresses in join; "+
+			"to join that cluster, add %s to join; to found another, give it a secret or certificates of its own, and restart this node", x.Node, x.Cluster, x.Address)
+	case f.joins.Expect <= 1 && f.id.Cluster == "" && f.listsOnlyItself():
+		return waitFor("join names only this node, and a node with a join list founds no cluster alone; add a member to join, or remove that setting to found a new cluster")
 	case f.joins.Expect <= 1 || f.id.Cluster != "":
 		return waitFor("no member of a cluster answers")
 	case f.streams > 0:
 		return waitFor("%v", identity.StrayStreams(f.dir, f.streams))
 	}
 	return f.found()
+}
+
+func (f facts) listsOnlyItself() bool {
+	leadsElsewhere := func(addr string) bool { return addr != f.me.Address && !slices.Contains(f.answers.own, addr) }
+	return len(f.joins.Addresses) > 0 && !slices.ContainsFunc(f.joins.Addresses, leadsElsewhere)
 }
 
 func (f facts) howToForget() string {

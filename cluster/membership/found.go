@@ -61,7 +61,7 @@ func (l *Local) found(ctx context.Context, d *decision) (bool, error) {
 	var pledged []introduction
 	for _, x := range d.nodes {
 		r, err := l.peers.oneShotRPC(ctx, x.Address, question{Ask: askPledge})
-		if err == nil && r.Pledged {
+		if err == nil && r.Pledged && r.Me.Node == x.Node { // a stale name may lead to a node that is counted already
 			pledged = append(pledged, x)
 		} else if err == nil && r.Me.Cluster != "" {
 			l.peers.neighbours.met(r.Me)

@@ -22,11 +22,16 @@ func (j Joins) Alone() bool { return len(j.Addresses) == 0 && j.Expect <= 1 }
 // join asks one member after the other, and returns true once this node is admitted.
 func (l *Local) join(ctx context.Context, d *decision) (bool, error) {
 	for _, m := range d.nodes {
+		hint := ""
+		if m.Leader == "" { // the call may take its whole timeout, and then tells nothing
+			hint = fmt.Sprintf("; %s names no leader of the metadata, so check whether its cluster has lost quorum", m.Node)
+			l.Waiting(fmt.Sprintf("it waits for %s to take it in%s", m.Address, hint))
+		}
 		err := l.joinAt(ctx, m.Address)
 		if err == nil || isPermanent(err) {
 			return err == nil, err
 		}
-		d.why = fmt.Sprintf("%s does not take this node in yet: %v", m.Address, err)
+		d.why = fmt.Sprintf("%s does not take this node in yet: %v%s", m.Address, err, hint)
 	}
 	return false, nil
 }

@@ -150,24 +150,6 @@ func nodeMissing(node protocol.NodeID) error {
 	return fmt.Errorf("%w: %q", catalog.ErrNodeMissing, node)
 }
 
-// Meet exchanges addresses with the node at addr. It reconnects two members that have lost each
-// other's addresses.
-func (m *Members) Meet(ctx context.Context, addr string) (protocol.NodeID, error) {
-	if m.c.Network == nil {
-		return "", fmt.Errorf("%w: this node has no way to talk to others; give it cluster.secret_file or node.tls.cert", catalog.ErrBadArgument)
-	}
-	r, err := m.peers.oneShotRPC(ctx, addr, question{Ask: askHello})
-	switch cluster := m.c.Identity.Get().Cluster; {
-	case isPermanent(err):
-		return "", err
-	case err != nil:
-		return "", fmt.Errorf("%w: %s: %w", metaraft.ErrUnavailable, addr, err)
-	case r.Me.Cluster != cluster:
-		return "", fmt.Errorf("%w: node %q at %s is of cluster %q, this one of %q", metaraft.ErrOtherCluster, r.Me.Node, addr, r.Me.Cluster, cluster)
-	}
-	return r.Me.Node, nil
-}
-
 // Drain moves the leaders off a node and places nothing new there. A removal in progress
 // continues. If drain is false, both the draining and the removal end.
 func (m *Members) Drain(ctx context.Context, node protocol.NodeID, drain bool) error {

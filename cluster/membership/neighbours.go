@@ -39,13 +39,17 @@ type neighbour struct {
 	seen time.Time
 }
 
-func (n *neighbours) met(who introduction) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+func (n *neighbours) init() {
 	if n.all == nil {
 		n.all = make(map[protocol.NodeID]neighbour)
 		n.clustered = make(map[protocol.NodeID]neighbour)
 	}
+}
+
+func (n *neighbours) met(who introduction) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.init()
 	n.all[who.Node] = neighbour{who, time.Now()}
 	delete(n.clustered, who.Node)
 	if who.Cluster != "" {
@@ -54,6 +58,17 @@ func (n *neighbours) met(who introduction) {
 	seen := func(x neighbour) time.Time { return x.seen }
 	trim(n.all, neighbourAgeMax, neighboursMax, seen)
 	trim(n.clustered, math.MaxInt64, neighboursMax, seen)
+}
+
+// noteCluster records that a caller has a cluster, without making it a neighbour to call; see invitation.go.
+func (n *neighbours) noteCluster(who introduction) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.init()
+	if _, known := n.clustered[who.Node]; !known && len(n.clustered) < neighboursMax {
+		who.noInvitation = true
+		n.clustered[who.Node] = neighbour{who, time.Now()}
+	}
 }
 
 // inClusters returns the neighbours whose latest introduction names a cluster, sorted by name.

@@ -123,7 +123,7 @@ func (l *Local) ServeOneShot(ctx context.Context, from protocol.NodeID, text []b
 // respond answers a peer that has proven to be q.Me.Node.
 func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	if q.Me.Boot == l.peers.boot {
-		return response{}, nil // this process has dialed its own address
+		return response{}, l.answerItself(q)
 	}
 	if q.Missed == l.Node {
 		l.missedBy.Store(&q.Me)
@@ -140,7 +140,11 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 	if err := l.checkFork(q.Me); err != nil {
 		return response{}, err
 	}
-	l.peers.neighbours.met(q.Me)
+	if l.mayCallBack(q) {
+		l.peers.neighbours.met(q.Me)
+	} else {
+		l.peers.neighbours.noteCluster(q.Me)
+	}
 	if q.Me.Cluster == l.Identity.Get().Cluster {
 		l.Addresses.Announce(q.Me.Node, q.Me.Disk, q.Me.Address)
 	}
@@ -160,6 +164,15 @@ func (l *Local) respond(ctx context.Context, q question) (response, error) {
 		return response{}, l.forwardMark(ctx, q.Me.Node)
 	}
 	return response{}, fmt.Errorf("unknown question %q; this node may be of an older version", q.Ask)
+}
+
+// answerItself answers this process, which has dialed itself by another spelling or a stale name (M7). It says
+// who it is and grants nothing, because the asker would take a success for an admission or a mark.
+func (l *Local) answerItself(q question) error {
+	if q.Ask == askHello {
+		return nil
+	}
+	return fmt.Errorf("%w: the address leads to node %s itself", metaraft.ErrUnavailable, l.Node)
 }
 
 // forwardJoin asks the leader to admit the node that has sent the one-shot RPC.

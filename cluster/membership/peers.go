@@ -51,6 +51,9 @@ type introduction struct {
 	Administrator bool `json:"administrator,omitempty"`
 	// Outdated means that the node can't vote, because its data directory is an old copy or new.
 	Outdated bool `json:"outdated,omitempty"`
+
+	// noInvitation is not sent. It marks a member that this empty node knows only from calls that did not invite it.
+	noInvitation bool
 }
 
 func byNode(a, b introduction) int { return cmp.Compare(a.Node, b.Node) }
@@ -61,6 +64,8 @@ type question struct {
 	Join *catalog.PutNode `json:"join,omitempty"`
 	// Missed is the member that the asker expects at this address, and has no link to.
 	Missed protocol.NodeID `json:"missed,omitempty"`
+	// Invites means that an operator has run cluster join with this address. Releases before 0.8 don't send it.
+	Invites bool `json:"invites,omitempty"`
 	// Remembers has all members, because the asker may not know who is at an address of its join list.
 	Remembers map[protocol.NodeID]memory `json:"remembers,omitempty"`
 }
@@ -197,6 +202,10 @@ func (p *peers) checkCaller(ctx context.Context, other introduction) error {
 			p.split.note(other, mine.Cluster)
 		}
 		return fmt.Errorf("%w: node %q is of cluster %s, node %q of %s", metaraft.ErrOtherCluster, other.Node, other.Cluster, mine.Node, mine.Cluster)
+	}
+	// A node without a cluster may wait for ever (M8), and has taken nobody's place. So its refusal must not stop a member.
+	if other.Node == mine.Node && mine.Cluster == "" && other.Cluster != "" {
+		return fmt.Errorf("%w: an empty node at %s also has the name %q; stop that one", metaraft.ErrUnavailable, p.Endpoints.Node, mine.Node)
 	}
 	if other.Node == mine.Node {
 		return fmt.Errorf("%w: %q at %s; give one of the two another name (node.name)", metaraft.ErrTwin, mine.Node, p.Endpoints.Node)

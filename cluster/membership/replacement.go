@@ -16,11 +16,11 @@ const replacementCheckEvery = 3 * time.Second
 
 // WatchReplacement makes the metadata fail if another process has taken this node's place, which
 // can happen while this one hangs. It also notices a removal. It asks only while the node has no
-// links or no majority, or is removed: nodes that were removed together stay linked.
+// links, no majority or no leader, or is removed. Nodes that were removed together stay linked, and
+// can be a majority of the last voters that one of them knows.
 func (l *Local) WatchReplacement(ctx context.Context) {
 	for tick := time.Tick(replacementCheckEvery); l.Network != nil && next(ctx, tick); {
-		inTouch := len(l.Presence.Nodes(true)) > 0 && l.members.NoMajority() == "" && !l.peers.removed()
-		if !l.peers.entered.Load() || inTouch {
+		if !l.peers.entered.Load() || l.inTouch() {
 			continue
 		}
 		a := l.peers.askAround(ctx, func(map[protocol.NodeID]record) bool { return false })
@@ -41,16 +41,23 @@ func (l *Local) WatchReplacement(ctx context.Context) {
 	}
 }
 
+func (l *Local) inTouch() bool {
+	_, led := l.Raft.Leader()
+	return led && len(l.Presence.Nodes(true)) > 0 && l.members.NoMajority() == "" && !l.peers.removed()
+}
+
 // forgottenBy finds a current member that has no record of this node, because the node was removed. That member
-// may just be behind, so it counts only if this node is leaving, or if it has a later catalog without this node.
+// may just have missed this node's join, so it counts only if it has a later catalog without this node. Releases before
+// 0.7 don't tell that, so they count if this node is leaving.
 func forgottenBy(self protocol.NodeID, view *catalog.State, records map[protocol.NodeID]record) (witness protocol.NodeID, ok bool) {
 	if view.Agreed() < catalog.Release02 { // release 0.1 sends no records
 		return "", false
 	}
 	_, member := view.Node(self)
+	presumed := view.Leaving(self) && view.Agreed() < catalog.Release07
 	for node, r := range records {
 		later := r.roster.Version > view.Version() && !slices.Contains(r.roster.Nodes, self)
-		if expected := view.Leaving(self) || !member; r.entered && r.Disk == "" && (later || expected) {
+		if credible := later || presumed || !member; credible && r.entered && r.Disk == "" {
 			return node, true
 		}
 	}

@@ -108,8 +108,10 @@ var startCases = []startCase{
 		calls: []question{{Ask: askHello, Me: emptyNeighbour("a").Me}}, neighbours: []fakeNode{emptyNeighbour("a")}},
 
 	{name: "a new node beside a member", id: emptyDisk, joins: joinList(3, "a", "b"), neighbours: []fakeNode{member("b")}, want: "joins"},
+	{name: "a new node that lists only itself", id: emptyDisk, joins: joinList(1, "m", "alias"), want: "waits", text: "join names only this node",
+		neighbours: []fakeNode{emptyNeighbour("m").with(func(n *fakeNode) { n.Me.Address = "alias" })}},
 	{name: "a new node that nobody answers", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "a: refused"},
-	{name: "a new node beside a member without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "does not take this node in yet",
+	{name: "a new node beside a member without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "lost quorum",
 		neighbours: []fakeNode{member("a").with(func(n *fakeNode) { n.refusal = metaraft.ErrUnavailable })}},
 	{name: "a new node with the name of a running one", id: emptyDisk, joins: joinList(1, "a"), want: "stops", text: "another node of this name",
 		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrTwin))}},
@@ -119,6 +121,17 @@ var startCases = []startCase{
 		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrOtherCluster))}},
 	{name: "a joining node beside new nodes", id: identity.Identity{Joining: true, Cluster: "c"}, joins: joinList(3, "x", "y"), want: "waits",
 		neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}},
+
+	{name: "a new node that a member's join list names", id: emptyDisk, joins: joinList(2, "x"), want: "waits", text: "add a to join",
+		calls: []question{{Ask: askHello, Me: member("a").Me}}, neighbours: []fakeNode{member("a")}},
+	{name: "a new node at the address of a missing member", id: emptyDisk, joins: joinList(2, "x"), want: "joins",
+		calls: []question{{Ask: askHello, Me: member("a").Me, Missed: "former"}}, neighbours: []fakeNode{member("a")}},
+	{name: "a new node that an operator invites", id: emptyDisk, joins: joinList(2, "x"), want: "joins",
+		calls: []question{{Ask: askHello, Me: member("a").Me}, {Ask: askHello, Me: member("a").Me, Invites: true}}, neighbours: []fakeNode{member("a")}},
+	{name: "a supporter that its founder calls", id: pledgedTo("a", "a"), joins: joinList(2, "x"), want: "joins",
+		calls: []question{{Ask: askHello, Me: member("a").Me}}, neighbours: []fakeNode{member("a")}},
+	{name: "a new node without a join list that a member calls", id: emptyDisk, joins: joinList(3), want: "joins",
+		calls: []question{{Ask: askHello, Me: member("a").Me}}, neighbours: []fakeNode{member("a")}},
 
 	{name: "the first of three new nodes", id: emptyDisk, joins: joinList(3, "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
 	{name: "three of five listed hosts", id: emptyDisk, joins: joinList(3, "a", "b", "x", "y"), neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}, want: "founds"},
@@ -132,6 +145,8 @@ var startCases = []startCase{
 		neighbours: []fakeNode{emptyNeighbour("x").with(func(n *fakeNode) { n.Me.Administrator = true })}},
 	{name: "a founder without enough pledges", id: emptyDisk, joins: joinList(3, "x", "y"), want: "waits", text: "2 of 3 expected nodes agree",
 		neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y").with(func(n *fakeNode) { n.pledges = false })}},
+	{name: "a founder that reaches one supporter at two nodes' addresses", id: emptyDisk, joins: joinList(3, "x"), want: "waits", neighbours: []fakeNode{emptyNeighbour("x")},
+		calls: []question{{Ask: askHello, Me: emptyNeighbour("y").with(func(n *fakeNode) { n.Me.Address = "x" }).Me}}},
 	{name: "a founder that meets an earlier one", id: pledgedTo("m", "mine"), joins: joinList(2, "a"), want: "waits", text: "waiting for a to found",
 		neighbours: []fakeNode{emptyNeighbour("a").with(func(n *fakeNode) { n.Me.Pledge = n.Me.support() })}},
 	{name: "a supporter whose founder is away", id: pledgedTo("z", "z"), joins: joinList(2, "x", "z"), neighbours: []fakeNode{emptyNeighbour("x")}, want: "waits", text: "waiting for z to found"},
@@ -157,7 +172,13 @@ var startCases = []startCase{
 		neighbours: []fakeNode{member("a").with(func(n *fakeNode) { n.Roster = roster{[]protocol.NodeID{"a", "b", "m"}, 9} })}},
 	{name: "another cluster has taken an address", id: usedDisk, book: []string{"a", "b"}, want: "returns",
 		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrOtherCluster)), member("b")}},
+	{name: "an empty stranger has taken an address", id: usedDisk, book: []string{"a", "b"}, want: "waits", text: "missing: a, b",
+		neighbours: []fakeNode{emptyNeighbour("x").with(func(n *fakeNode) { n.Me.Address = "a" })}},
 	{name: "a member with a twin", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{member("a").with(fails(metaraft.ErrTwin))}, want: "stops", text: "another node of this name"},
+	{name: "an empty node has a member's name", id: usedDisk, book: []string{"a", "b"}, want: "returns",
+		neighbours: []fakeNode{emptyNeighbour("m").with(fails(metaraft.ErrUnavailable)).with(func(n *fakeNode) { n.Me.Address = "a" }), member("b")}},
+	{name: "two empty nodes have one name", id: emptyDisk, joins: joinList(2, "a"), want: "stops", text: "another node of this name",
+		neighbours: []fakeNode{emptyNeighbour("m").with(fails(metaraft.ErrTwin)).with(func(n *fakeNode) { n.Me.Address = "a" })}},
 	{name: "a replaced disk", id: usedDisk, book: []string{"a", "b"}, neighbours: []fakeNode{member("a").with(knowsNewerDisk), member("b").with(knowsNewerDisk)}, want: "joins anew"},
 
 	{name: "an old copy beside a quorum", id: usedDisk, book: []string{"a", "b"}, generation: 3, neighbours: []fakeNode{member("a").with(remembers(4))}, want: "returns"},
@@ -256,6 +277,7 @@ func (c startCase) run(t *testing.T, l *Local) (outcome, text string) {
 		}
 	}).Stop()
 	err := l.FindCluster(ctx)
+	synctest.Wait() // a call may still write to the directory; in a node, closing the port waits for that
 	switch id := l.Identity.Get(); {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "waits", text

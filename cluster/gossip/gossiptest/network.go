@@ -60,8 +60,11 @@ func (p *port) PacketCh() <-chan *memberlist.Packet { return p.packets }
 func (p *port) StreamCh() <-chan net.Conn           { return p.streams }
 func (p *port) GetAutoBindPort() int                { return p.listener.Addr().(*net.TCPAddr).Port }
 
-func (p *port) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (p *port) FinalAdvertiseAddr(advertised string, _ int) (net.IP, int, error) {
 	at := p.listener.Addr().(*net.TCPAddr)
+	if advertised != "" {
+		return net.ParseIP(advertised), at.Port, nil
+	}
 	return at.IP, at.Port, nil
 }
 

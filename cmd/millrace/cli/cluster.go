@@ -190,9 +190,8 @@ func clusterJoin(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "join ADDR", Short: "give a node the address of another member", Args: command.Arguments(1, 1),
 		Long: `Introduces the node at ADDR (its node.addr) and the node that is asked to each other. Use
-it when members have lost each other's addresses. It makes no new members: for that,
-start a node with an empty data directory and --join. A member never changes to another
-cluster.`,
+it when members have lost each other's addresses. A node with an empty data directory that
+still waits for a cluster joins this one. A member never changes to another cluster.`,
 		Example: command.Examples("millrace cluster join n2.example.com:7081", "n2 has another address now"),
 	}
 	l.addFlags(cmd, t)
