@@ -23,6 +23,7 @@ type library struct {
 
 // libraries has RabbitMQ's clients by their peer property "platform".
 var libraries = map[string]library{
+	".NET":       {needsMetadata: true},
 	"Golang":     {needsMetadata: true},
 	"Java":       {ignoresSequenceErrors: true, joinsFirst: true, tracksByName: true, storesZero: true},
 	"javascript": {oneSubBatch: true},

@@ -161,3 +161,20 @@ func TestGroupFilters_untrackedConsumersShareNothing(t *testing.T) {
 		}
 	})
 }
+
+// These libraries take "access refused" for a deleted stream, and would stay closed after the permission is corrected.
+func TestLibraries_outlastAWrongPermission(t *testing.T) {
+	for _, platform := range []string{".NET", "Golang"} {
+		inTime(t, platform, func(t *testing.T) {
+			h, _ := serveGroup(t, nil)
+			h.addUser(t, "ann", "pw")
+			for pattern, want := range map[string]wire.ResponseCode{"^typo$": wire.CodeStreamNotAvailable, "^s$": wire.CodeOK} {
+				h.permit(t, "ann", "/", "", pattern, pattern)
+				answer := h.openLibrary(t, platform, "ann", "pw").ask(&wire.Metadata{Streams: wire.StringsOf("s")}).(*wire.MetadataResponse)
+				if got := slices.Collect(answer.Streams.All())[0].Code; got != want {
+					t.Errorf("with %s: %s, want %s", pattern, got, want)
+				}
+			}
+		})
+	}
+}
