@@ -32,7 +32,7 @@ type deliverer struct {
 	socket      *output
 	handshake   *handshake
 	uses        *streamUses
-	out         *outbox // decides whose turn it is; see schedule.go
+	out         *outbox // decides whose turn it is; see deliver_schedule.go
 	groups      *groups
 	stats       *counters
 	roundBytes  int

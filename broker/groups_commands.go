@@ -15,7 +15,7 @@ import (
 )
 
 // This file handles the commands of single active consumers. Those with the same stream and name
-// are the members of a group, of which one reads at a time. members.go has their states.
+// are the members of a group, of which one reads at a time. groups_members.go has their states.
 
 var (
 	errGroupUnknown = errors.New("the metadata did not say in time whether the consumer is in its group")
@@ -138,9 +138,8 @@ func (s *session) activate(m *member, from wire.OffsetSpec) {
 	if subscribed := specOf(m.spec); subscribed.Kind == segstore.AtOffset && from.Type != wire.OffsetAt {
 		s.checkStartAhead(m.sub, subscribed.Offset) // the Java client still drops what precedes that offset
 	}
-	end, zeroPostponed := m.takeEnd()
-	reader, at, err := s.openReader(m.sub, m.group.Name, from, end)
-	if zeroPostponed && err == nil {
+	reader, at, err := s.openReader(m.sub, m.group.Name, from, m.takeEnd())
+	if err == nil && m.takeZero() {
 		s.storeZero(m)
 	}
 	if err != nil {

@@ -55,8 +55,10 @@ type member struct {
 	// endAtJoin is the stream's end at Subscribe, until the turn that began with the join is answered or lost. Otherwise
 	// it is route.AtEnd, because another member may have read on.
 	endAtJoin chunk.Offset
-	// zeroPostponed means that the group's first store waits for that answer; see offsetStore.withholdsZero.
+	// zeroPostponed means that the group's first store waits for a member's start; see offsets_zero.go.
 	zeroPostponed bool
+	// reading is true from the stage active until the member has stopped. A turn may end before that stage.
+	reading bool
 }
 
 type memberStage uint8
@@ -109,20 +111,13 @@ func (m *member) setEnd(end chunk.Offset) {
 	m.endAtJoin = end
 }
 
-func (m *member) postponeZero() bool {
+// takeEnd returns what "next" means in the member's answer.
+func (m *member) takeEnd() chunk.Offset {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.zeroPostponed = m.endAtJoin != route.AtEnd
-	return m.zeroPostponed
-}
-
-// takeEnd returns what "next" means in the member's answer, and whether a store of 0 has waited for that answer.
-func (m *member) takeEnd() (end chunk.Offset, zeroPostponed bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	end = m.endAtJoin
+	end := m.endAtJoin
 	m.endAtJoin = route.AtEnd
-	return end, m.zeroPostponed && end != route.AtEnd
+	return end
 }
 
 func (m *member) isActive() bool {
@@ -248,6 +243,7 @@ func (m *member) stopped() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.stage = waiting
+	m.reading = false
 }
 
 // activate starts deliveries from a reader. If it returns false, the caller closes the reader.
@@ -258,6 +254,7 @@ func (m *member) activate(reader *segstore.Reader, at route.Start) bool {
 		return false
 	}
 	m.stage = active
+	m.reading = true
 	return m.out.activate(m.sub, reader, at)
 }
 

@@ -25,7 +25,7 @@ func (p *peer) becomes(id uint8, active bool, from wire.OffsetSpec) {
 	p.t.Helper()
 	p.answers(p.wantUpdate(id, active), from)
 	if from.Type == wire.OffsetNext { // behind this answer it is attached
-		p.ask(&wire.Metadata{Correlation: p.next()})
+		p.roundTrip()
 	}
 }
 

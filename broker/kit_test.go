@@ -125,7 +125,8 @@ type peer struct {
 	correlation uint32
 	skip        map[wire.Key]bool // what ask passes over
 	skipped     []wire.Command
-	reset       func() // of openTCP: ends by RST
+	unread      []wire.Command // of roundTrip
+	reset       func()         // of openTCP: ends by RST
 }
 
 // dial connects and says nothing.
@@ -225,6 +226,11 @@ func (p *peer) write(b []byte) {
 // read returns the next command; a Deliver's chunk is copied.
 func (p *peer) read() wire.Command {
 	p.t.Helper()
+	if len(p.unread) > 0 {
+		c := p.unread[0]
+		p.unread = p.unread[1:]
+		return c
+	}
 	c, err := p.NextCommand()
 	if err != nil {
 		p.t.Fatalf("read: %v", err)
@@ -241,6 +247,18 @@ func (p *peer) ask(request wire.Command) wire.Command {
 	p.t.Helper()
 	p.send(request)
 	return p.await(request.Key().Answer())
+}
+
+// roundTrip returns once the broker has handled all earlier commands. Deliveries may overtake
+// its answer, so it keeps everything else for the next reads.
+func (p *peer) roundTrip() {
+	p.t.Helper()
+	p.send(&wire.Metadata{Correlation: p.next()})
+	var others []wire.Command
+	for c := p.read(); c.Key() != wire.KeyMetadata.Answer(); c = p.read() {
+		others = append(others, c)
+	}
+	p.unread = others
 }
 
 func (p *peer) await(key wire.Key) wire.Command {

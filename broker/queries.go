@@ -11,7 +11,7 @@ import (
 )
 
 // The commands in this file ask a replica, which route.Target reaches on this node or another.
-// Most run under query (dispatch.go), which retries them and turns errors into response codes.
+// Most run under query (session_dispatch.go), which retries them and turns errors into response codes.
 
 // queryPublisherSequence answers the last publishing id of a publisher name, or 0. The leader checks with
 // a quorum first, and the connection's other commands wait meanwhile.

@@ -15,9 +15,9 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// session is a connection of the stream protocol. Its methods handle the commands (dispatch.go), and its parts
+// session is a connection of the stream protocol. Its methods handle the commands (session_dispatch.go), and its parts
 // keep the state. Its reader goroutine runs serve, and owns all state that is not marked otherwise.
-// Its writer goroutine (writer.go) empties the outbox.
+// Its writer goroutine (session_writer.go) empties the outbox.
 //
 // A part knows nothing of the session; newSession gives it what it uses. Each lock belongs to one
 // type, and none is held during I/O. They nest in this order: streamUses, member, and then either

@@ -19,6 +19,10 @@ import (
 // A stream client that asks for anything but "next" gets what it asks for. "next" is ambiguous: libraries send it
 // for "only live messages" and for "I have found no offset". Skipping is silent and repeating is not, so the broker
 // assumes the second, unless the operator lists the name in stream.untracked_consumers.
+//
+// A rewind and a new partition store tracking.AtStart, for which "next" is the first message in every row:
+//
+//	P1  After grow, "next" means a new partition's first message, for a known, tracked name that the subscription carries.
 
 // ConsumerKind is a row of that table.
 type ConsumerKind uint8

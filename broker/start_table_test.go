@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -46,7 +47,7 @@ func startsOverAMQP(t *testing.T, h *server, from wire.OffsetSpec) (func() uint6
 	return func() uint64 { return uint64(p.delivery().offset) }, p.Close
 }
 
-// startRig has a stream with a real replica.
+// startRig has the stream "s" with a real replica. It is the second partition of "all".
 type startRig struct {
 	*server
 	t        *testing.T
@@ -58,7 +59,7 @@ func newStartRig(t *testing.T, untracked string, messages int) *startRig {
 	h := serveReal(t, vfstest.NewMem(), "data", func(c *broker.Config) { c.UntrackedConsumers = untracked })
 	h.agree(t)
 	r := &startRig{server: h, t: t, operator: h.openLibrary(t, "", "guest", "guest")}
-	r.operator.create("s")
+	r.operator.wantCode(r.operator.ask(&wire.CreateSuperStream{Name: "all", Partitions: wire.StringsOf("p", "s"), BindingKeys: wire.StringsOf("0", "1")}), wire.CodeOK)
 	r.operator.declare(1, "", "s")
 	r.grow(messages)
 	return r
@@ -239,4 +240,33 @@ func TestStart_theBrokersDelayPostponesZero(t *testing.T) {
 			wantZero(wire.CodeOK)
 		}
 	})
+}
+
+// The start that grow stores, or that a binding remembers, replaces only next (P1). The stream has the offsets 0 to 5.
+func TestStart_inANewPartition(t *testing.T) {
+	starters := map[string]starter{"plain": startsAlone(""), "Java": startsAlone("Java"), "group": startsInGroup(false), "group that queries": startsInGroup(true)}
+	for kind, start := range starters {
+		for how, name := range map[string]string{"grow": "app", "bind": tracking.StartName("app")} {
+			inTime(t, kind+" after "+how, func(t *testing.T) {
+				want := func(untracked string, from wire.OffsetSpec, offset uint64) {
+					t.Helper()
+					r := newStartRig(t, untracked, 6)
+					r.operator.send(&wire.StoreOffset{Reference: name, Stream: "s", Offset: wire.StoredAtStart})
+					time.Sleep(time.Minute)
+					r.operator.wantCode(r.operator.ask(&wire.QueryOffset{Reference: "app", Stream: "s"}), wire.CodeNoOffset)
+					if got := r.run(start, from); got != offset {
+						t.Errorf("asks for %+v, and starts at %d instead of %d", from, got, offset)
+					}
+				}
+				want("", atNext, 0)
+				want("", first, 0)
+				want("", wire.FromOffset(1), 1)
+				want("", wire.OffsetSpec{Type: wire.OffsetLast}, 5)
+				want("", wire.FromTimestamp(time.Now().Add(30*time.Second).UnixMilli()), 6)
+				if how == "bind" {
+					want("^app$", atNext, 6)
+				}
+			})
+		}
+	}
 }

@@ -34,7 +34,7 @@ type subscription struct {
 	coalesces     bool
 	builtBytesMax int // bounds the frames that are built for it
 
-	// Guarded by outbox.mu; see schedule.go.
+	// Guarded by outbox.mu; see deliver_schedule.go.
 	phase  phase
 	credit int
 	closed bool

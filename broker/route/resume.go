@@ -69,7 +69,7 @@ func (s *Server) resumeFrom(body []byte, reply replyFunc) {
 
 func (r *Router) queryHere(replica Replica, q nameQuery) (chunk.Offset, bool, error) {
 	offset, known, err := replica.QueryOffset(q.reference)
-	if err == nil && !known {
+	if _, isStart := tracking.ConsumerOf(q.reference); err == nil && !known && !isStart {
 		r.misses.add(q)
 	}
 	return offset, known, err
