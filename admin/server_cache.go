@@ -47,7 +47,10 @@ func (l *backgroundValue[T]) get(timeout time.Duration, compute func() T) T {
 // is being computed, or soon after, get the same one. That bounds memory and processor time
 // for any number of requests.
 type sharedValue[T any] struct {
-	mu    sync.Mutex // lets one caller compute for all, and guards made
+	once sync.Once
+	// turn lets one caller compute for all, and guards made. The computation may wait for other nodes,
+	// and a caller that waited for a mutex meanwhile would stop the clock of testing/synctest.
+	turn  chan struct{}
 	made  time.Time
 	value atomic.Pointer[T]
 }
@@ -57,8 +60,9 @@ const sharedFor = time.Second
 
 // refresh computes the value, unless a recent caller has done so.
 func (s *sharedValue[T]) refresh(compute func() T) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+	s.once.Do(func() { s.turn = make(chan struct{}, 1) })
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
 	if time.Since(s.made) >= sharedFor {
 		s.value.Store(new(compute()))
 		s.made = time.Now()

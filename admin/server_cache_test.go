@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,7 +12,7 @@ func TestShared_isMadeOnceForAll(t *testing.T) {
 		made := 0
 		compute := func() []byte {
 			made++
-			runtime.Gosched() // other callers arrive meanwhile
+			time.Sleep(time.Millisecond) // other callers arrive meanwhile
 			return []byte{byte(made)}
 		}
 		get := func() []byte {
