@@ -19,7 +19,7 @@ func TestFindings_theReferenceListsEveryKind(t *testing.T) {
 		return string(text)
 	}
 	page := read("../docs/reference/findings.md")
-	kinds := regexp.MustCompile(`Kind = "(.+?)"`).FindAllStringSubmatch(read("findings.go")+read("../mirror/findings.go"), -1)
+	kinds := regexp.MustCompile(`Kind = "(.+?)"`).FindAllStringSubmatch(read("guards_findings.go")+read("../mirror/promote_findings.go"), -1)
 	for _, kind := range kinds {
 		if !strings.Contains(page, "`"+kind[1]+"`") {
 			t.Errorf("findings.md lacks %s", kind[1])

@@ -129,6 +129,8 @@ func (g *growth) findings(view *catalog.State, publishers []string) (list []Find
 	}
 	list = append(list, note(FindingPartition, "hashed keys move to other partitions, so a key's new messages may be read before its old ones; "+
 		"restart the consumers that don't use Millrace's Go client, because they read new partitions only then"))
+	list = append(list, note(FindingPartition, "those consumers must fall back to first where they find no offset; they skip messages with last or a time, "+
+		"and with next unless the subscription carries their name, which plain Python and JavaScript ones don't"))
 	if g.existing != nil {
 		list = append(list, note(FindingPartition, "existing empty streams become partitions: %s", firstNames(namesOfStreams(g.existing))))
 	}

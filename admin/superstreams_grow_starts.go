@@ -156,13 +156,18 @@ func (p partitionNames) copyStarts(ctx context.Context, old, added []*catalog.St
 	return forEachStream(added, func(s *catalog.Stream) error {
 		ctx, cancel := context.WithTimeout(ctx, namesTimeout)
 		defer cancel()
-		for batch := range slices.Chunk(consumers, startsAtOnce) {
-			if _, err := p.askLeader(ctx, s, "/starts", batch); err != nil {
-				return err
-			}
-		}
-		return nil
+		return p.sendStarts(ctx, s, consumers)
 	})
+}
+
+// sendStarts has a stream's leader run storeStarts.
+func (p partitionNames) sendStarts(ctx context.Context, s *catalog.Stream, names [][]byte) error {
+	for batch := range slices.Chunk(names, startsAtOnce) {
+		if _, err := p.askLeader(ctx, s, "/starts", batch); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // askLeader follows a change of the leader until ctx ends.

@@ -143,7 +143,11 @@ func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.Fi
 	options := definitions.Options{AtStart: true, Proves: password.NewProver().Proves}
 	view := c.View()
 	changes := 0
-	err := definitions.NewPlan(keepingAccess(file, view), view, options).Apply(ctx, c, func(e definitions.Entry) {
+	plan := definitions.NewPlan(keepingAccess(file, view), view, options)
+	for _, f := range plan.Findings() {
+		log.Warn("the import of definitions has a finding", "kind", f.Kind, "vhost", f.VHost, "finding", f.Text)
+	}
+	err := plan.Apply(ctx, c, func(e definitions.Entry) {
 		changes++
 		log.Log(level, "definition imported", "kind", e.Kind, "name", e.Name, "vhost", e.VHost, "outcome", e.Outcome)
 	})

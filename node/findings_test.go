@@ -94,10 +94,10 @@ func TestFindings_ofEachRoute(t *testing.T) {
 		{"DELETE /api/v1/users/a?accept=", "", "204 note definitions-file"},
 		{"DELETE /api/users/b", "", "204 note definitions-file"},
 
-		{"POST /api/v1/bindings?accept=", `{"exchange":"sales","destination":"quiet","key":"q"}`, "200 note partition"},
+		{"POST /api/v1/bindings?accept=", `{"exchange":"sales","destination":"quiet","key":"q"}`, "200 note partition note partition"},
 		{"POST /api/v1/bindings/delete?accept=", `{"exchange":"sales","destination":"quiet","key":"q"}`, "200 note partition"},
 		{"POST /api/v1/bindings?accept=", `{"exchange":"amq.direct","destination":"quiet"}`, "200"},
-		{"POST /api/bindings/%2F/e/sales/q/quiet", `{"routing_key":"q"}`, "201 note partition"},
+		{"POST /api/bindings/%2F/e/sales/q/quiet", `{"routing_key":"q"}`, "201 note partition note partition"},
 		{"DELETE /api/bindings/%2F/e/sales/q/quiet/q", "", "204 note partition"},
 		{"DELETE /api/v1/streams/%2F/sales-3?accept=", "", "204 note partition"},
 		{"DELETE /api/queues/%2F/sales-2", "", "204 note partition"},

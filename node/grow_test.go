@@ -50,7 +50,7 @@ func TestGrow_copiesSettingsAndStartsConsumers(t *testing.T) {
 	n.must("PUT /api/v1/streams/%2F/sales-0/tracking/stored%FF", `{"offset":0}`)
 	n.subscribe("sales-1", map[string]string{"name": "connected"})
 	n.subscribe("sales-1", map[string]string{"name": "live"})
-	n.wantFindings(growSales, `{"partitions":4}`, "200 note partition")
+	n.wantFindings(growSales, `{"partitions":4}`, "200 note partition note partition")
 	n.wantPartitions("sales-0 sales-1 sales-2 sales-3")
 	for _, name := range []string{"sales-2", "sales-3"} {
 		if s, _ := n.cluster.View().Stream("/", name); s.AsDeclared().MaxAge != "7D" || s.InForce().MaxAge != "30D" || s.WantedCopies() != 5 {
@@ -93,7 +93,7 @@ func TestGrow_refusalsChangeNothing(t *testing.T) {
 		},
 		"a permission": {
 			[]string{"POST /api/v1/users", `{"name":"app"}`, "PUT /api/v1/permissions/%2F/app", `{"read":"^sales(-[0-2])?$"}`},
-			`{"partitions":4}`, "412 note partition refuses rights",
+			`{"partitions":4}`, "412 note partition note partition refuses rights",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -123,7 +123,7 @@ func TestGrow_despiteANamedPublisherAndANarrowPolicy(t *testing.T) {
 	}
 	n.must("PUT /api/policies/%2F/p", `{"pattern":"^sales-[01]$","definition":{"max-length-bytes":1000000}}`)
 	n.wantStatus(growSales, `{"partitions":3}`, http.StatusPreconditionFailed)
-	n.wantFindings(growSales+"?accept=publisher", `{"partitions":3}`, "200 accepted publisher note partition note settings")
+	n.wantFindings(growSales+"?accept=publisher", `{"partitions":3}`, "200 accepted publisher note partition note partition note settings")
 }
 
 // The first call has created sales-2, and nothing else.

@@ -90,7 +90,8 @@ type Plan struct {
 
 	options Options
 	state   *catalog.State // as it will be after the steps so far
-	home    string         // the virtual host of entries that name none
+	before  *catalog.State
+	home    string // the virtual host of entries that name none
 	steps   []step
 	seen    map[Entry]bool
 
@@ -101,11 +102,14 @@ type Plan struct {
 func (p *Plan) After() *catalog.State { return p.state }
 
 // Findings returns what the importer may not expect of the plan.
-func (p *Plan) Findings() []admin.Finding {
-	if p.losingResume == nil {
-		return nil
+func (p *Plan) Findings() (list []admin.Finding) {
+	if p.losingResume != nil {
+		list = append(list, admin.ResumeFinding(p.losingResume...))
 	}
-	return []admin.Finding{admin.ResumeFinding(p.losingResume...)}
+	for v := range p.before.VHosts() {
+		list = append(list, admin.GrowthFindings(p.before, p.state, v.Name)...)
+	}
+	return list
 }
 
 // A step is one command for some adjacent entries.
@@ -123,7 +127,7 @@ var (
 
 // NewPlan checks a whole file against the catalog.
 func NewPlan(f *File, view *catalog.State, options Options) *Plan {
-	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, home: cmp.Or(f.Original, "/"), seen: map[Entry]bool{}}
+	p := &Plan{Report: Report{DryRun: true, Entries: []Entry{}}, options: options, state: view, before: view, home: cmp.Or(f.Original, "/"), seen: map[Entry]bool{}}
 	if options.VHost != "" && len(f.VHosts) > 1 {
 		// The policies of one virtual host would set the retention of another's streams.
 		p.note(Entry{Kind: "section", Name: "all"}, Skipped, "the file has several virtual hosts, and this import is into one")
