@@ -114,6 +114,8 @@ type MovedOffset struct {
 	Value      uint64  `json:"value"`
 	Removed    bool    `json:"removed,omitempty"` // no offset is stored now, and Value is 0
 	DryRun     bool    `json:"dry_run,omitempty"`
+	// Skipped counts the unread messages that a forward move passes. A leader before release 0.8 leaves it out.
+	Skipped *uint64 `json:"skipped_messages,omitempty"`
 }
 
 // ExpireOffsets is the request to delete stored offsets that nobody updates any more.
@@ -287,6 +289,11 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 		return nil, err
 	}
 	source, err := findTrackingEntry(r, replica, trackingQuery{kind: KindOffset, name: from})
+	if errors.Is(err, errNoReference) { // in a partition that a binding has added, the source may have only a remembered start
+		if start, remembered, _ := replica.QueryOffset(tracking.StartName(from)); remembered && start == tracking.AtStart {
+			return storeOffset(r, replica, MovedOffset{Name: to, Removed: true, DryRun: body.DryRun}, body.Overwrite)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -296,7 +303,8 @@ func (trackingAPI) copy(r *Request, replica *replication.Replica) (any, error) {
 // storeOffset stores m.Value, or removes the offset, and returns m with the previous value.
 func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwrite bool) (any, error) {
 	m.NameBase64 = rawBytes(m.Name)
-	switch before, err := findTrackingEntry(r, replica, trackingQuery{kind: KindOffset, name: m.Name}); {
+	before, err := findTrackingEntry(r, replica, trackingQuery{kind: KindOffset, name: m.Name})
+	switch {
 	case err == nil && !overwrite:
 		return nil, fmt.Errorf("%w: %q", errReferenceTaken, m.Name)
 	case err == nil && before.State == StateUnstored:
@@ -306,6 +314,7 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	case !errors.Is(err, errNoReference):
 		return nil, err
 	}
+	m.Skipped = skippedBy(replica, &before, &m)
 	if m.DryRun {
 		return m, nil
 	}
@@ -324,6 +333,10 @@ func storeOffset(r *Request, replica *replication.Replica, m MovedOffset, overwr
 	}
 	if err == nil && (m.Before == nil || *m.Before != m.Value) {
 		recordReference(r, "set a stored offset of stream", m.Name, fmt.Sprint(m.fromText(), " to ", m.Value))
+	}
+	if err == nil && m.Value == 0 && r.View.Agreed() >= catalog.Release07 {
+		// The Java client takes 0 for "no offset", so only its remembered start can lead it to offset 1.
+		_, err = changeTracking(r, replica, replication.TrackingChange{Reference: tracking.StartName(m.Name), Offset: 0})
 	}
 	return m, err
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/tracking"
 )
 
 // trackingFixture has a stream with the offsets 5 to 24 and three references.
@@ -199,5 +200,44 @@ func TestTracking_failures(t *testing.T) {
 	res, body = call(t, handler, "root", "GET", trackingPath, nil)
 	if res.StatusCode != 503 || decode[Failure](t, body).Code != "not_led" {
 		t.Errorf("without a leader: %d %s", res.StatusCode, body)
+	}
+}
+
+// The stream has the offsets 5 to 24. app has stored 10, and a/b has stored 3.
+func TestTracking_countsOnlyTheMessagesThatAMoveSkips(t *testing.T) {
+	h, _ := trackingFixture(t)
+	h.store(tracking.StartName("java"), 19)
+	for _, row := range []struct {
+		name     string
+		to, want uint64
+	}{{"app", 11, 1}, {"app", ^uint64(0), 14}, {"a/b", 4, 0}, {"a/b", 6, 2}, {"new", 6, 2}, {"java", 24, 5}} {
+		m := ask[MovedOffset](h, "PUT", trackingPath+"/"+router.Escape(row.name), SetOffset{Offset: &row.to, DryRun: true})
+		if m.Skipped == nil {
+			t.Errorf("%+v has no count", row)
+		} else if *m.Skipped != row.want {
+			t.Errorf("%+v skips %d", row, *m.Skipped)
+		}
+	}
+}
+
+// The Java client takes a stored 0 for none, and then begins at its remembered start.
+func TestTracking_aMoveToZeroMovesTheRememberedStart(t *testing.T) {
+	h := newFixture(t)
+	h.fill("s")
+	h.store(tracking.StartName("java"), 19)
+	h.store("java", 0)
+	if lag := *h.references()["offset java"].Lag; lag != 24 {
+		t.Errorf("the lag is %d", lag)
+	}
+}
+
+func TestTracking_aRewindToZeroRemembersAStart(t *testing.T) {
+	h := newFixture(t)
+	h.fill("s")
+	h.store("java", 9)
+	h.store("java", 0)
+	conn, _ := h.connect("root", "/", "java")
+	if start, err := conn.QueryOffset(t.Context(), tracking.StartName("java"), "s"); err != nil || start != 0 {
+		t.Errorf("the remembered start is %d (%v)", start, err)
 	}
 }

@@ -217,7 +217,8 @@ offset before it is stored. There is none before offset 0, so the command then s
 for the start. A stream client that asks for its stored offset then gets none. To read from
 the start, it must subscribe at first, or send its consumer name when it subscribes at next.
 
-If the consumer has an offset already, you must type its name, or give --yes.`,
+If the consumer has an offset already, you must type its name, or give --yes. A move
+forward prints on standard error how many unread messages it skips.`,
 		Example: command.Examples(
 			"millrace tracking set orders billing 12000", "resumes at 12001",
 			"millrace tracking set orders billing first", "reads everything again",
@@ -310,6 +311,7 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 	if method == "PUT" && m.isNewName() { // a copy usually goes to a new name
 		_ = c.Report(admin.NewNameFinding(m.Name)) // for older nodes; a note never fails
 	}
+	c.noteSkipped(m.Name, skippedBy(&m))
 	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
 		_, err := fmt.Fprintln(w, moveReport(&m))
 		return err
@@ -328,7 +330,7 @@ func (m *offsetMove) isNewName() bool { return m.Before == nil && !m.FromStart }
 func moveWarning(m *offsetMove) string {
 	switch {
 	case m.FromStart && !m.Removed:
-		return terminal.Sprintf("This moves %s from the start to offset %s. It will skip the messages up to there.", m.Name, output.Count(m.Value))
+		return terminal.Sprintf("This moves %s from the start to offset %s.", m.Name, output.Count(m.Value)) + skipWarning(m)
 	case m.Before == nil || *m.Before == m.Value && !m.Removed:
 		return ""
 	case m.deleted:
@@ -336,11 +338,7 @@ func moveWarning(m *offsetMove) string {
 	case m.Removed:
 		return terminal.Sprintf("This moves %s from offset %s to the start.", m.Name, output.Count(*m.Before))
 	}
-	warning := terminal.Sprintf("This moves %s from offset %s to %s.", m.Name, output.Count(*m.Before), output.Count(m.Value))
-	if m.Value > *m.Before {
-		warning += " It will skip the messages in between."
-	}
-	return warning
+	return terminal.Sprintf("This moves %s from offset %s to %s.", m.Name, output.Count(*m.Before), output.Count(m.Value)) + skipWarning(m)
 }
 
 func moveReport(m *offsetMove) string {

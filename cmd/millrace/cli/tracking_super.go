@@ -151,10 +151,12 @@ func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream,
 		for i, p := range partitions {
 			var err error
 			if moves[i].offsetMove, err = move(&p, false); err != nil {
+				c.noteSkipped(reference, skippedInAll(moves[:i]))
 				return c.stoppedAt(p.Name, i, err)
 			}
 		}
 	}
+	c.noteSkipped(reference, skippedInAll(moves))
 	return output.PrintOne(c.Terminal.Out, c.format, superResult[partitionMove]{super.Name, moves}, func(w io.Writer) error {
 		for _, m := range moves {
 			if _, err := fmt.Fprintln(w, terminal.Sprintf("%s:", m.Stream), moveReport(&m.offsetMove)); err != nil {

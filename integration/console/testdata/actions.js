@@ -73,7 +73,7 @@ export async function superStreamActions() {
 export async function consumerActions() {
   await open("consumers");
   await act(button("Set offset", row("offsets", "billing")), "tracking set orders billing next", {
-    fill: { "New position": "next" }, warns: "from 499 to 1,999. The consumer will skip", confirm: "billing",
+    fill: { "New position": "next" }, warns: "from 499 to 1,999. The consumer will skip 1,500 messages", confirm: "billing",
   });
   await row("offsets", /billing.*1,999/).waitFor();
   await act(button("Delete", row("offsets", "bytes")), "tracking delete orders Ynl0ZXP/ --base64", { warns: "1,200", confirm: "bytes\ufffd" });

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -89,6 +90,19 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 	return limit{noLimit.offset, ms}, nil
 }
 
+// insteadOfNext returns "first" in a partition whose binding has remembered that start for the name. The broker
+// can't apply it, because this command turns "next" into an offset before it subscribes.
+func (r *reader) insteadOfNext(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
+	if conn.Server.Properties[wire.PropertyExtensions] != "true" {
+		return client.Next(), nil
+	}
+	start, known, err := conn.QueryPosition(ctx, tracking.StartName(r.o.name), r.name)
+	if known && start == 0 {
+		return client.First(), nil
+	}
+	return client.Next(), err
+}
+
 // start finds out where to begin, and where to end.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
 	spec := r.spec
@@ -107,6 +121,11 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 		if known {
 			back = 0
 			r.noteIgnoredStart()
+		}
+		if newName && spec.Type == wire.OffsetNext && back == 0 {
+			if spec, err = r.insteadOfNext(ctx, conn); err != nil {
+				return spec, err
+			}
 		}
 	}
 	if spec.Type == wire.OffsetTimestamp {

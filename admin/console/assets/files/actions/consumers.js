@@ -1,6 +1,6 @@
 // Actions on stored offsets and groups.
 import { call, get, url } from "../lib/api.js";
-import { command, count, counted, fromBase64, some } from "../lib/format.js";
+import { command, count, counted, fromBase64, some, sum } from "../lib/format.js";
 
 /**
  * Returns a reference for an address, as bytes if it is not UTF-8.
@@ -30,15 +30,16 @@ export const setOffset = (reader) => ({
   }],
   command: (v) => commandFor("tracking set", reader, v.to),
   async preview(v, guard) {
-    const { before, value, removed, from_start: fromStart } = await guard.call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
+    const { before, value, removed, from_start: fromStart, skipped_messages: skipped } = await guard.call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
     if (removed) {
       const text = "This moves the consumer to the start. It then gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.";
       return { text, confirm: reader.reference };
     }
-    if (fromStart) return { text: `This moves the consumer from the start to offset ${count(value)}. It will skip the messages up to there.`, confirm: reader.reference };
+    const passed = skipped == null ? "the messages in between" : counted(skipped, "message");
+    if (fromStart) return { text: `This moves the consumer from the start to offset ${count(value)}. It will skip ${passed}.`, confirm: reader.reference };
     if (before === value) return { text: `The stored offset is ${count(value)} now.` };
-    if (before == null) return { text: `This stores the offset ${count(value)}.` };
-    const effect = value > before ? "skip the messages in between" : "read the messages in between again";
+    if (before == null) return { text: `This stores the offset ${count(value)}.${skipped > 0 ? ` The consumer will skip ${passed}.` : ""}` };
+    const effect = value > before ? `skip ${passed}` : "read the messages in between again";
     const text = `This moves the offset from ${count(before)} to ${count(value)}. The consumer will ${effect}.`;
     const edge = value === 0 ? " It continues at offset 1. To read offset 0 too, delete the stored offset instead." : "";
     return { text: text + edge, confirm: reader.reference };
@@ -87,11 +88,12 @@ export const setOffsets = (reader) => ({
     const position = sharedPositionOf(v.to);
     const { partitions } = await guard.call("PUT", pathOf(reader), { ...position, dry_run: true });
     const moves = partitions.map((p) => p.result);
-    const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1)).length;
+    const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1));
+    const passed = skips.some((m) => m.skipped_messages == null) ? "messages" : counted(sum(skips, (m) => m.skipped_messages), "message");
     const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before)).length;
     const sentences = [
       `${some(partitions.map((p) => `${p.stream} ${effectOf(p.result)}`))}.`,
-      skips > 0 && `The consumer will skip messages in ${counted(skips, "partition")}.`,
+      skips.length > 0 && `The consumer will skip ${passed} in ${counted(skips.length, "partition")}.`,
       repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
       moves.some((m) => m.removed) && "At the start it gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.",
     ];
