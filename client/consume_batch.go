@@ -21,7 +21,8 @@ type BatchOptions struct {
 	// Start is where a consumer without a position begins: First(), which is the default, Next() or Since(t).
 	Start wire.OffsetSpec
 	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB. While the handler
-	// runs, each partition reads one batch ahead, up to 10,000 messages.
+	// runs, each partition reads one batch ahead, up to 10,000 messages. Once the call holds 32 MiB, it reads less
+	// ahead, so batches may be smaller unless Linger is long enough to fetch one.
 	Size int
 	// Linger is how long a batch waits to fill up. By default it takes only what has arrived.
 	Linger time.Duration
@@ -181,10 +182,12 @@ type batcher struct {
 	handling context.Context // outlasts the consumer by DrainTimeout
 	size     int             // of a full batch; below options.Size after a timeout
 
-	batch []Message
-	bytes int              // of batch
-	from  received         // the last chunk; all of batch came in its turn and by its subscription
-	due   <-chan time.Time // the end of the batch's Linger
+	batch   []Message
+	bytes   int              // of batch
+	counted int              // the part of bytes that is in callBytes
+	arrived int              // how many of the queued chunks were there when batch began
+	from    received         // the last chunk; all of batch came in its turn and by its subscription
+	due     <-chan time.Time // the end of the batch's Linger
 }
 
 // run returns nil when ctx ends. It drops the open batch, whose offset is not stored.
@@ -221,9 +224,13 @@ func (b *batcher) add(ctx context.Context, c received) error {
 		}
 	}
 	b.from = c
+	b.arrived--
 	for record, err := range c.delivery.Records() {
 		if err != nil {
 			return errors.Join(b.flush(ctx), err)
+		}
+		if len(b.batch) == 0 {
+			b.arrived = len(b.reader.worker.queue)
 		}
 		b.batch = append(b.batch, messageOf(b.reader.stream, record))
 		b.bytes += len(record.Message)
@@ -233,7 +240,14 @@ func (b *batcher) add(ctx context.Context, c received) error {
 			}
 		}
 	}
+	b.count()
 	return b.flushOrLinger(ctx)
+}
+
+// count charges the open batch to the call.
+func (b *batcher) count() {
+	b.reader.ahead.callBytes.Add(int64(b.bytes - b.counted))
+	b.counted = b.bytes
 }
 
 // flushOrLinger decides whether a batch that is not full waits for more messages.
@@ -241,6 +255,8 @@ func (b *batcher) flushOrLinger(ctx context.Context) error {
 	switch options := &b.reader.options; {
 	case len(b.batch) == 0:
 	case options.Linger == 0 && len(b.reader.worker.queue) == 0:
+		return b.flush(ctx)
+	case options.Linger == 0 && b.arrived <= 0 && b.reader.ahead.overBudget(b.bytes): // a fast broker never lets the queue run empty
 		return b.flush(ctx)
 	case options.Linger > 0 && b.due == nil:
 		b.due = time.After(options.Linger)
@@ -252,6 +268,8 @@ func (b *batcher) flushOrLinger(ctx context.Context) error {
 func (b *batcher) flush(ctx context.Context) error {
 	r := b.reader
 	batch := b.batch
+	b.count()
+	defer b.count()
 	b.batch = nil
 	b.bytes = 0
 	b.due = nil
@@ -259,6 +277,10 @@ func (b *batcher) flush(ctx context.Context) error {
 		return nil
 	}
 	last := batch[len(batch)-1].Offset
+	var advice []any
+	if len(batch) > 1 && r.options.beginTurn == nil { // a relay names the input that has failed
+		advice = []any{"messages", len(batch), "hint", "the same batch comes again; if it is too large for the handler, lower BatchOptions.Size"}
+	}
 	return r.retry(ctx, func() error {
 		r.beginWork()
 		defer r.endWork()
@@ -300,7 +322,7 @@ func (b *batcher) flush(ctx context.Context) error {
 		r.advance(via, last)
 		r.store()
 		return nil
-	})
+	}, advice...)
 }
 
 // call runs the handler. If there is an offset to store, it waits for what the handler has sent.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/client/position"
@@ -23,6 +24,7 @@ type partitions struct {
 	routes  *routes
 	shared  *worker // nil if each reader has its own
 	readers []*reader
+	bytes   atomic.Int64 // shared by the readers; see callBytesMax
 	// ranBefore means that the group has an offset in some partition. One without an offset may be new, so the
 	// group reads it from its first message, whatever start the options name.
 	ranBefore bool
@@ -70,7 +72,7 @@ func (p *partitions) add(ctx context.Context, partition string, start wire.Offse
 	r := &reader{client: p.client, stream: partition, name: p.name, options: p.options, worker: p.shared, stop: p.stop, ranBefore: p.ranBefore}
 	r.options.Start = start
 	if r.worker == nil {
-		r.ahead = &readAhead{messagesMax: min(p.options.Size, readAheadMessagesMax)}
+		r.ahead = &readAhead{messagesMax: min(p.options.Size, readAheadMessagesMax), callBytes: &p.bytes}
 		r.worker = newWorker(r.ahead.messagesMax + int(p.options.credit()) + 1) // one more for enqueueSkipped
 	}
 	if err := r.subscribe(ctx, p.routes, p.self); err != nil {

@@ -3,7 +3,10 @@ package client
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
+	"log/slog"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,15 +18,24 @@ import (
 // serveBacklog fills the stream "s" with a chunk for each message size. It delivers one for each credit, and counts them.
 func serveBacklog(t *testing.T, sizes []int) (_ *Client, delivered *atomic.Int64) {
 	g := newGroup(t)
+	delivered = g.deliverByCredit(sizes, time.Microsecond) // so the client can empty its queue, as on a real network
+	return g.client(), delivered
+}
+
+// deliverByCredit gives the same backlog to each connection.
+func (g *group) deliverByCredit(sizes []int, latency time.Duration) (delivered *atomic.Int64) {
 	for _, size := range sizes {
 		g.stream("s").append(append(binary.BigEndian.AppendUint32(nil, uint32(size)), make([]byte, size)...), 1)
 	}
 	delivered = new(atomic.Int64)
 	chunks := g.stream("s").from(First())
+	next := map[*fakeSession]int{}
 	deliver := func(s *fakeSession, id uint8, credit uint16) bool {
-		time.Sleep(time.Microsecond) // so the client can empty its queue, as on a real network
-		for range min(int(credit), len(chunks)-int(delivered.Load())) {
-			s.deliver(id, chunks[delivered.Add(1)-1])
+		time.Sleep(latency)
+		for range min(int(credit), len(chunks)-next[s]) {
+			delivered.Add(1)
+			s.deliver(id, chunks[next[s]])
+			next[s]++
 		}
 		return true
 	}
@@ -36,7 +48,7 @@ func serveBacklog(t *testing.T, sizes []int) (_ *Client, delivered *atomic.Int64
 		q := c.(*wire.Credit)
 		return deliver(s, q.SubscriptionID, q.Credit)
 	})
-	return g.client(), delivered
+	return delivered
 }
 
 func TestConsumeBatch_fillsUpWithinABound(t *testing.T) {
@@ -84,6 +96,8 @@ func TestConsumeBatch_retriesTheSameBatch(t *testing.T) {
 		defer client.Close()
 		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 		defer cancel()
+		var log strings.Builder
+		client.options.Log = slog.New(slog.NewTextHandler(&log, nil))
 		var next uint64
 		largest := 0
 		sizes := map[uint64]int{} // by first offset
@@ -105,5 +119,81 @@ func TestConsumeBatch_retriesTheSameBatch(t *testing.T) {
 		if err != nil || next != backlog || largest < backlog/3 {
 			t.Errorf("%d messages are done, in batches of up to %d: %v", next, largest, err)
 		}
+		if !strings.Contains(log.String(), "BatchOptions.Size") {
+			t.Errorf("the log does not say how to get smaller batches: %s", &log)
+		}
 	})
+}
+
+// W1. The handler of one partition hangs, and keeps its share of the budget.
+func TestConsumeBatch_partitionsShareOneBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const width, size, backlog = 16, 32 << 10, 300
+		g, names := newWideGroup(t, width)
+		delivered := g.deliverByCredit(slices.Repeat([]int{size}, backlog), 0)
+		client := g.client()
+		defer client.Close()
+		ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+		defer cancel()
+		var handled atomic.Int64
+		err := client.ConsumeBatch(ctx, "all", "", BatchOptions{}, func(_ context.Context, batch []Message) error {
+			if batch[0].Stream == names[0] {
+				<-ctx.Done()
+				return nil
+			}
+			time.Sleep(time.Second)
+			const most = callBytesMax + width*2*(readAheadBytesMin+(readerCredit+1)*size)
+			if held := (delivered.Load() - handled.Load()) * size; held > most {
+				return fmt.Errorf("the call holds %d bytes, want at most %d", held, most)
+			}
+			if handled.Add(int64(len(batch))) == (width-1)*backlog {
+				cancel()
+			}
+			return nil
+		})
+		if err != nil || handled.Load() != (width-1)*backlog {
+			t.Errorf("%d messages are done: %v", handled.Load(), err)
+		}
+	})
+}
+
+// newWideGroup has the super stream "all".
+func newWideGroup(t *testing.T, width int) (g *group, names []string) {
+	g = newGroup(t)
+	for i := range width {
+		names = append(names, fmt.Sprint("all-", i))
+		g.stream(names[i])
+	}
+	g.answerTo(wire.KeyPartitions, func(s *fakeSession, q wire.Command) bool {
+		s.send(&wire.PartitionsResponse{Correlation: q.(*wire.Partitions).Correlation, Code: wire.CodeOK, Streams: wire.StringsOf(names...)})
+		return true
+	})
+	return g, names
+}
+
+// W1. Full batches on all partitions exceed the budget, so only Linger gives them.
+func TestConsumeBatch_lingerFillsBatchesAboveTheBudget(t *testing.T) {
+	const width, size, full, batches = 48, 32 << 10, 50, 4
+	for _, linger := range []time.Duration{0, 2 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			g, _ := newWideGroup(t, width)
+			g.deliverByCredit(slices.Repeat([]int{size}, batches*full), 0)
+			client := g.client()
+			defer client.Close()
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+			defer cancel()
+			var handled, calls atomic.Int64
+			err := client.ConsumeBatch(ctx, "all", "", BatchOptions{Size: full, Linger: linger}, func(_ context.Context, batch []Message) error {
+				time.Sleep(time.Second)
+				calls.Add(1)
+				if handled.Add(int64(len(batch))) == width*batches*full {
+					cancel()
+				}
+				return nil
+			})
+			if allFull := calls.Load() == width*batches; err != nil || allFull != (linger > 0) {
+				t.Errorf("with a Linger of %v, %d messages come in %d batches: %v", linger, handled.Load(), calls.Load(), err)
+			}
+		})
+	}
 }

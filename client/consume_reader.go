@@ -298,13 +298,14 @@ func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.O
 }
 
 // retry calls the application, and with options.Retry repeats that until it succeeds or ctx ends.
-func (r *reader) retry(ctx context.Context, call func() error) error {
+// advice holds further attributes for the log.
+func (r *reader) retry(ctx context.Context, call func() error, advice ...any) error {
 	for wait := pauseFirst; ; wait = min(2*wait, retryPauseMax) {
 		err := call()
 		if err == nil || !r.options.Retry || errors.Is(err, errDrainTimeout) || errors.Is(err, ErrRelayUnsafe) {
 			return err
 		}
-		r.client.options.Log.Warn("the consumer has failed and will try again", "stream", r.stream, "consumer", r.name, "error", err)
+		r.client.options.Log.Warn("the consumer has failed and will try again", append([]any{"stream", r.stream, "consumer", r.name, "error", err}, advice...)...)
 		if !pause(ctx, wait) {
 			return nil
 		}
