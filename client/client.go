@@ -31,6 +31,8 @@ type Client struct {
 	claims   sync.Map // a *claim for each stream; it outlives an outbox that has timed out
 	failures failures
 	sources  sync.Map // with StableIDs: for each stream or super stream, the partition whose handlers publish to it
+	// streamsOnly means that it never publishes to a super stream, so a name needs no lookup.
+	streamsOnly bool
 
 	mu       sync.Mutex // guards what follows
 	closed   bool
@@ -104,10 +106,14 @@ func Open(ctx context.Context, cfg Config, options Options) (*Client, error) {
 	cfg.book = cmp.Or(cfg.book, new(addressBook))
 	cfg.usesBook = false
 	options.Log = cmp.Or(options.Log, slog.Default())
-	c := &Client{options: options, cfg: cfg.withDefaults(), routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
+	return newClient(cfg.withDefaults(), options), nil
+}
+
+func newClient(cfg Config, options Options) *Client {
+	c := &Client{options: options, cfg: cfg, routes: map[string]*routes{}, outboxes: map[string]*outbox{}, reported: map[string]uint64{}}
 	c.pinned = map[string]pinnedRoutes{}
 	c.life, c.end = context.WithCancel(context.Background())
-	return c, nil
+	return c
 }
 
 // Config returns the client's configuration. Open and Dial with it also use the brokers that the client learns of.

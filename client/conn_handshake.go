@@ -55,6 +55,7 @@ type Config struct {
 	MetadataUpdate func(stream string, code wire.ResponseCode)
 
 	book      *addressBook      // shared by a Client's connections; may be nil
+	shared    *sharedConns      // for the publishers of a relay; may be nil
 	usesBook  bool              // Dial adds the book's addresses; see Client.Config
 	clusterAt map[string]string // the cluster id that each learned address must have
 }

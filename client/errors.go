@@ -53,7 +53,11 @@ type CodeError struct {
 }
 
 func (e *CodeError) Error() string {
-	return fmt.Sprintf("%s: %s (code %d)", e.Command, e.Code, uint16(e.Code))
+	text := fmt.Sprintf("%s: %s (code %d)", e.Command, e.Code, uint16(e.Code))
+	if e.Command == wire.KeyOpen && e.Code == wire.CodePreconditionFailed {
+		text += "; the user or the virtual host may have reached its quota of connections"
+	}
+	return text
 }
 
 // Code returns the response code in err: CodeOK for nil, 0 if there is none.

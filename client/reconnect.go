@@ -59,6 +59,7 @@ type recovery struct {
 	stalled func(context.Context, *Conn) bool     // polled every second; true: try another broker
 	onEnd   func(error)                           // called once, when recovery ends for good
 	attempt *lastAttempt                          // may be nil
+	sharer  *sharer                               // nil if each session has its own connection
 
 	awaitsToken bool             // see Recovery
 	neededSince func() time.Time // see Recovery
@@ -75,13 +76,17 @@ type recovery struct {
 
 // session is the publisher or subscription on one connection.
 type session struct {
-	conn *Conn
+	conn      *Conn
+	shared    *sharedConn // nil if the session owns conn
+	publisher *Publisher  // once it is declared
 	// lost receives the reason when the session becomes unusable, even if its connection is alive.
 	// It buffers two errors and drops any more.
 	lost chan error
 	// displaced is done once the broker has said that it does not know the publisher.
 	displaced sync.Once
 }
+
+func newSession(conn *Conn) *session { return &session{conn: conn, lost: make(chan error, 2)} }
 
 func (s *session) lose(err error) {
 	select {
@@ -107,7 +112,9 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 	r.neededSince = how.neededSince
 	r.awaitsToken = how.awaitsToken && cfg.Token != nil
 	r.attempt = how.attempt
+	r.seek.hurried = how.startsInOutage
 	s, err := r.connectFirst(first, !how.startsInOutage)
+	r.seek.hurried = false
 	switch {
 	case err == nil:
 		r.set(s, nil)
@@ -125,6 +132,9 @@ func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
 // connectFirst fails at once if no broker is reachable. With retry, it waits for a leader, or for the
 // end of an alarm, until ctx ends.
 func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, error) {
+	if r.sharer != nil { // its caller repeats the attempt
+		return r.connect(ctx, nil)
+	}
 	conn, err := Dial(ctx, r.seek.cfg.withLearned(""))
 	if err != nil {
 		return nil, err
@@ -166,12 +176,15 @@ func (r *recovery) awaitIdle(ctx context.Context) {
 }
 
 // connect opens a session at a broker that serves the stream.
-func (r *recovery) connect(ctx context.Context, present *Conn) (*session, error) {
-	var s *session
-	_, err := r.seek.connect(ctx, present, func(ctx context.Context, c *Conn) error {
-		s = &session{conn: c, lost: make(chan error, 2)}
-		return r.attach(ctx, s)
-	})
+func (r *recovery) connect(ctx context.Context, present *Conn) (s *session, err error) {
+	if r.sharer != nil {
+		s, err = r.sharer.stream.connect(ctx, r.seek.cfg, r.sharer)
+	} else {
+		_, err = r.seek.connect(ctx, present, func(ctx context.Context, c *Conn) error {
+			s = newSession(c)
+			return r.attach(ctx, s)
+		})
+	}
 	if r.attempt != nil && ctx.Err() == nil {
 		r.attempt.err.Store(&err)
 	}
@@ -184,6 +197,10 @@ func (r *recovery) keep(ctx context.Context) {
 	var backoff backoff
 	for {
 		present, cause := r.watch(ctx)
+		if s := r.present; s != nil && s.shared != nil {
+			s.shared.leave(r.sharer, s, cause)
+			present = nil
+		}
 		if ctx.Err() != nil {
 			if present != nil {
 				present.closeQuickly()
@@ -193,7 +210,9 @@ func (r *recovery) keep(ctx context.Context) {
 		}
 		r.set(nil, cause)
 		if errors.Is(cause, ErrTakenOver) {
-			present.closeQuickly()
+			if present != nil {
+				present.closeQuickly()
+			}
 			r.finish(cause)
 			return
 		}
@@ -232,7 +251,9 @@ func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 	}
 	watching, stop := context.WithCancel(ctx)
 	defer stop()
-	go r.seek.cfg.book.refresh(watching, s.conn, r.seek.stream)
+	if s.shared == nil {
+		go r.seek.cfg.book.refresh(watching, s.conn, r.seek.stream)
+	}
 	tick := time.NewTicker(stallCheckEvery)
 	defer tick.Stop()
 	for {
@@ -248,7 +269,9 @@ func (r *recovery) watch(ctx context.Context) (present *Conn, cause error) {
 		if !r.stalled(ctx, s.conn) {
 			continue
 		}
-		if other := r.seek.elsewhere(ctx, s.conn); other != nil {
+		if s.shared != nil {
+			r.sharer.stream.probe(ctx, s.shared)
+		} else if other := r.seek.elsewhere(ctx, s.conn); other != nil {
 			s.conn.Abort()
 			return other, ErrSilent
 		}
@@ -323,7 +346,7 @@ func (r *recovery) finish(err error) {
 func (r *recovery) end() {
 	r.cancel()
 	<-r.done
-	if r.present != nil {
+	if r.present != nil && r.present.shared == nil {
 		r.present.conn.closeQuickly()
 	}
 }

@@ -71,11 +71,18 @@ func (b *addressBook) add(ctx context.Context, conn *Conn, found topology) {
 	}
 }
 
-// refresh keeps adding a stream's brokers until ctx ends.
+// refresh keeps adding a stream's brokers until ctx or the connection ends.
 func (b *addressBook) refresh(ctx context.Context, conn *Conn, stream string) {
 	ctx, cancel := context.WithTimeout(ctx, forever) // or else requests would pile up behind a blocked callback
 	defer cancel()
-	for pause(ctx, refreshEvery) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-conn.Done():
+			return
+		case <-time.After(refreshEvery):
+		}
 		if found, err := conn.topology(ctx, stream); err == nil {
 			b.add(ctx, conn, found)
 		}

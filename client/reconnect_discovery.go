@@ -25,6 +25,8 @@ type seeker struct {
 	cfg    Config
 	stream string
 	reads  bool // any replica will do; publishers need the leader or a broker that forwards
+	// hurried fails at once if the stream has no leader, because the caller has other streams to open.
+	hurried bool
 
 	cluster     string               // the id at the broker that was asked last
 	found       topology             // that broker's metadata for the stream
@@ -74,6 +76,9 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 			return nil, err
 		}
 		s.learn(ctx, entry, found)
+		if s.hurried && found.leader == "" {
+			return nil, fmt.Errorf("stream %q: %w", s.stream, ErrNoLeader)
+		}
 		if first && found.leader == "" { // entry may be cut off from its cluster
 			if other := s.elsewhere(ctx, entry); other != nil {
 				return s.connect(ctx, other, open)

@@ -15,7 +15,7 @@ func (r *relay) handle(ctx context.Context, batch []Message) error {
 	}
 	t := found.(*relayTurn)
 	progress := progressAt(batch[len(batch)-1].Offset+1, false)
-	var sends []*Confirmation
+	var sends []sentResult
 	var failure error
 	for i, m := range batch {
 		sent, err := r.sendResult(ctx, t, m)
@@ -30,19 +30,27 @@ func (r *relay) handle(ctx context.Context, batch []Message) error {
 		if err := sent.Wait(ctx); err != nil {
 			return err
 		}
+		t.last[sent.partition] = max(t.last[sent.partition], sent.id)
 	}
+	t.reached(progress.next())
 	if t.redoUntil > 0 {
 		if err := t.noteRedo(ctx, r.record, progress); err != nil {
 			t.via.leave(errTurnOver) // the next turn reads the record again
 			return err
 		}
 	}
-	t.noteUnused(ctx, r.record, progress.next())
 	return failure
 }
 
+// sentResult is a result on its way to one partition.
+type sentResult struct {
+	*Confirmation
+	partition int // an index into the turn's routes
+	id        uint64
+}
+
 // sendResult calls the relay's function, and sends its result.
-func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (sends []*Confirmation, _ error) {
+func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (sends []sentResult, _ error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
@@ -57,10 +65,10 @@ func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (se
 		return nil, err
 	}
 	for _, stream := range streams {
-		if !slices.Contains(t.routes.Partitions, stream) {
+		partition := slices.Index(t.routes.Partitions, stream)
+		if partition < 0 {
 			continue
 		}
-		delete(t.unused.names, stream)
 		sent, err := t.publisher.Send(ctx, stream, m)
 		if errors.Is(err, ErrTooLarge) && r.options.Oversized != "" {
 			return sends, r.client.DeadLetter(ctx, r.options.Oversized, input, err)
@@ -68,7 +76,7 @@ func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (se
 		if err != nil {
 			return nil, err
 		}
-		sends = append(sends, sent)
+		sends = append(sends, sentResult{Confirmation: sent, partition: partition, id: m.PublishingID})
 	}
 	if len(sends) == 0 {
 		return nil, fmt.Errorf("%w: the key %q is bound to %q, which the output did not have at its first run; choose a new RelayOptions.Prefix", ErrRelayUnsafe, m.RoutingKey, streams[0])

@@ -27,18 +27,15 @@ func (r *relay) checkRecipe(ctx context.Context, partition string, outputs []str
 	if r.options.Prefix != "" || r.options.RecipePrefix == prefix {
 		return nil
 	}
-	for _, stream := range append([]string{r.record.stream}, outputs...) {
-		var id uint64
-		err := r.client.ask(ctx, relayTimeout, func(conn *Conn) (err error) {
-			id, err = conn.QuerySequence(ctx, prefix+partition, stream)
-			return err
-		})
-		if err != nil {
-			return fmt.Errorf("read %q: %w", stream, err)
-		}
+	streams := append([]string{r.record.stream}, outputs...)
+	ids, err := r.client.sequences(ctx, relayTimeout, prefix+partition, streams)
+	if err != nil {
+		return err
+	}
+	for i, id := range ids {
 		if id != 0 {
 			return fmt.Errorf("%w: the publisher %q has written to %q; if that was this group's earlier relay, set RelayOptions.RecipePrefix to %q or to its latest prefix, and otherwise choose a RelayOptions.Prefix",
-				ErrRelayUnsafe, prefix+partition, stream, prefix)
+				ErrRelayUnsafe, prefix+partition, streams[i], prefix)
 		}
 	}
 	if r.options.RecipePrefix != "" && hasResults {

@@ -17,8 +17,12 @@ type relayState struct {
 	outputForked    bool
 	lowest, highest uint64 // of those partitions' last publishing ids
 	// complete is the input offset below which the output has all results of this publisher name. It may exceed
-	// lowest; see unusedPartitions.
+	// lowest; see relayCheckpoint.
 	complete uint64
+	emptied  bool // a partition has no result of this name, and no checkpoint says that it never had one
+
+	baseline    *relayBaseline // nil if the record has none
+	earlierLoss inputRange     // covers the results that the output has lost since the baseline
 }
 
 // relayPlan is how a turn begins.
@@ -38,10 +42,11 @@ func planTurn(s relayState) (relayPlan, error) {
 			ErrRelayUnsafe, s.partition)
 	}
 	start := s.record.firstInput()
-	if s.stored < start { // a restore of the input and a deliberate rewind look the same
+	if s.stored < start && !s.reachesStart() {
 		return relayPlan{}, fmt.Errorf("%w: the stored offset lies before this prefix's first input; run millrace tracking set %s %s %d, or choose a new RelayOptions.Prefix to relay those inputs again",
 			ErrRelayUnsafe, s.partition, s.group, start-1)
 	}
+	s.stored = max(s.stored, start) // a recovery may rewind the group to inputs that belong to an earlier prefix (W2)
 	p := relayPlan{record: s.record, from: s.stored}
 	if s.input.id != 0 {
 		p.record.input = s.record.input.with(s.input.id)
@@ -57,7 +62,11 @@ func planTurn(s relayState) (relayPlan, error) {
 	p.record.output = s.record.output.with(redoOf(s.outputs))
 	if begins := p.record.output != s.record.output; begins {
 		p.record.redo = 0
-		if s.lowest < start && !s.acceptEarlierLoss { // only a later result proves that a partition has the earlier ones
+		if !s.earlierLoss.empty() && !s.acceptEarlierLoss {
+			return relayPlan{}, fmt.Errorf("%w: the output has lost results of an earlier prefix for offsets %d to %d of %q, and maybe for other input partitions; restore a newer copy of the output, or run once with RelayOptions.AcceptEarlierLoss, which logs the range of each partition, and then replay those with a new prefix",
+				ErrRelayUnsafe, s.earlierLoss.first, s.earlierLoss.next-1, s.partition)
+		}
+		if s.emptied && start > 0 && !s.acceptEarlierLoss { // the loss may reach back beyond this prefix
 			return relayPlan{}, fmt.Errorf("%w: the output may have lost results from before offset %d of %q, where this prefix began; if an earlier prefix has written any, check that they are there; then run once with RelayOptions.AcceptEarlierLoss",
 				ErrRelayUnsafe, start, s.partition)
 		}
@@ -67,6 +76,24 @@ func planTurn(s relayState) (relayPlan, error) {
 		p.from = min(s.stored, max(s.complete, start, progress.next()))
 	}
 	return p, nil
+}
+
+// needsBaseline reports whether the name begins after other inputs, or the operator accepts the output as it is.
+func (p relayPlan) needsBaseline(s *relayState) bool {
+	accepted := p.redo && s.acceptEarlierLoss && s.record.firstInput() > 0
+	return accepted || p.record.start != s.record.start
+}
+
+// reachesStart reports whether the input is known to have no new messages below the offset at which the name began.
+func (s *relayState) reachesStart() bool {
+	start := s.record.firstInput()
+	switch {
+	case s.input.id == 0, s.record.input == 0:
+		return false
+	case s.record.input.matches(s.input.id):
+		return !s.input.mirror || start <= s.kept.to
+	}
+	return s.input.forked && start <= s.gapEnd
 }
 
 // isNew reports whether the publisher name has never been used.

@@ -25,7 +25,7 @@ func TestPlanTurn(t *testing.T) {
 			s.stored = stored
 		}
 	}
-	unused := func(s *relayState) { s.lowest = 0; s.complete = 0; s.highest = 0 }
+	unused := func(s *relayState) { s.lowest = 0; s.complete = 0; s.emptied = true; s.highest = 0 }
 	for name, c := range map[string]struct {
 		change func(*relayState)
 		from   uint64
@@ -33,10 +33,23 @@ func TestPlanTurn(t *testing.T) {
 		"no change":                  {func(*relayState) {}, 50},
 		"new name":                   {func(s *relayState) { unused(s); s.record = relayFields{} }, 50},
 		"new output":                 {func(s *relayState) { s.outputs[1]++; s.record.redo = progressAt(40, false) }, 20},
-		"loss before the start":      {func(s *relayState) { s.outputs[1]++; s.record.start = 31 }, stops},
+		"loss before the start":      {func(s *relayState) { s.outputs[1]++; s.record.start = 31; s.emptied = true }, stops},
+		"unused since the start":     {func(s *relayState) { s.outputs[1]++; s.record.start = 11; s.lowest = 0 }, 20},
 		"the same without new input": {func(s *relayState) { unused(s); s.outputs[1]++; s.record.start = 51 }, stops},
-		"the same, accepted":         {func(s *relayState) { s.outputs[1]++; s.record.start = 31; s.acceptEarlierLoss = true }, 30},
-		"offset before the start":    {func(s *relayState) { s.record.start = 52 }, stops},
+		"the same, accepted":         {func(s *relayState) { unused(s); s.outputs[1]++; s.record.start = 31; s.acceptEarlierLoss = true }, 30},
+		"offset before the start":    {func(s *relayState) { s.record.start = 52 }, 51},
+		"the same in a redo":         {func(s *relayState) { s.record.start = 52; s.outputs[1]++ }, 51},
+		"the same after a fork":      {func(s *relayState) { s.record.start = 52; s.input = timeline{id: 8, forked: true}; s.gapEnd = 60 }, 51},
+		"the same without timelines": {func(s *relayState) { s.record.start = 52; s.input.id = 0 }, stops},
+		"the same on a short mirror": {func(s *relayState) { s.record.start = 52; s.input.mirror = true; s.kept.to = 50 }, stops},
+		"the same, name never used":  {func(s *relayState) { unused(s); s.record.start = 52; s.record.output = 0; s.input.id++ }, stops},
+		"loss since the baseline":    {func(s *relayState) { s.outputs[1]++; s.record.start = 31; s.earlierLoss.next = 9 }, stops},
+		"that loss, accepted": {func(s *relayState) {
+			s.outputs[1]++
+			s.record.start = 31
+			s.earlierLoss.next = 9
+			s.acceptEarlierLoss = true
+		}, 30},
 		"new input after the start":  {func(s *relayState) { unused(s); s.record.start = 31; s.input.id++ }, stops},
 		"unused partition":           {func(s *relayState) { s.outputs[1]++; s.lowest = 0 }, 20},
 		"redo, old offset":           {redoing(progressAt(30, false), 50), 30},

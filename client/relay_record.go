@@ -8,9 +8,8 @@ import (
 	"fmt"
 )
 
-// relayRecord is what a relay remembers in the stream GROUP-inputs. Each field is the last publishing id of a
-// publisher name, and nothing reads the messages. Unlike messages, those ids outlast retention and never move
-// to a bucket, and the leader checks with a quorum before it reports one. A field is 0 until it is set, and can only rise.
+// relayRecord is what a relay remembers in the stream GROUP-inputs: fields, checkpoints and baselines.
+// docs/internals/relay-record.md gives the format.
 type relayRecord struct {
 	client *Client
 	stream string
@@ -24,12 +23,9 @@ const (
 	fieldInput      = "#input"      // a stamp of the input's timeline
 	fieldOutput     = "#output"     // a stamp of the output's timelines, or of redoOf them
 	fieldRedo       = "#redo"       // a redoProgress; the count of fieldOutput follows the name
-	fieldUnused     = "#unused"     // see unusedPartitions
 )
 
 // A stamp fits a value of any size into a publishing id. Its count lets it rise when the value changes.
-//
-//	| count: 20 bits | the first 44 bits of the SHA-256 of the value, as fmt.Sprint writes it |
 type stamp uint64
 
 const stampHashBits = 44

@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"log/slog"
 	"slices"
+	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/wire"
 )
@@ -19,24 +21,27 @@ type relayTurn struct {
 	routes    *routes
 	timelines []int64 // of routes.Partitions
 
+	checkpoint atomic.Pointer[relayCheckpoint] // the next one to be written
+
 	// Only the partition's handler uses these.
 	fields    relayFields
-	unused    unusedPartitions
-	redoUntil uint64 // the input's end when the turn began; 0 unless it is a redo
+	last      []uint64 // the highest id that each of routes.Partitions has reported or confirmed
+	redoUntil uint64   // the input's end when the turn began; 0 unless it is a redo
 }
 
 // beginTurn implements BatchOptions.beginTurn.
 func (r *relay) beginTurn(ctx context.Context, via *Consumer, partition string, stored uint64) (from uint64, err error) {
 	t := &relayTurn{via: via, name: r.publisherName(partition)}
 	own := r.client.options
-	t.publisher, err = Open(ctx, r.client.Config(), Options{Reference: t.name, StableIDs: true, Patience: relayTimeout, Compression: own.Compression, Log: own.Log})
-	if err == nil {
-		if from, err = r.resume(ctx, t, partition, stored); err == nil {
-			r.turns.Store(partition, t)
-			return from, nil
-		}
-		t.close()
+	cfg := r.client.cfg
+	cfg.shared = &r.shared
+	t.publisher = newClient(cfg, Options{Reference: t.name, StableIDs: true, Patience: relayTimeout, Compression: own.Compression, Log: own.Log})
+	t.publisher.streamsOnly = true
+	if from, err = r.resume(ctx, t, partition, stored); err == nil {
+		r.turns.Store(partition, t)
+		return from, nil
 	}
+	t.close()
 	if errors.Is(err, ErrRelayUnsafe) || errors.Is(err, ErrName) || ctx.Err() != nil {
 		return 0, &callbackError{err}
 	}
@@ -54,42 +59,52 @@ var errTurnOver = errors.New("the relay has given up the partition")
 // resume carries out planTurn.
 func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stored uint64) (from uint64, err error) {
 	s := relayState{partition: partition, group: r.group, acceptEarlierLoss: r.options.AcceptEarlierLoss, stored: stored}
-	if t.routes, err = r.pinnedRoutes(ctx); err != nil {
+	if err := r.inspectOutput(ctx, t, &s); err != nil {
 		return 0, err
 	}
-	if s.record, err = r.record.read(ctx, t.name); err != nil {
+	stats, err := t.via.conn.Stats(ctx, partition)
+	if err != nil {
 		return 0, err
 	}
-	if err := t.inspect(ctx, &s); err != nil {
-		return 0, err
-	}
-	if !s.record.knowsName() {
-		if err := r.checkRecipe(ctx, partition, t.routes.Partitions, s.highest > 0); err != nil {
+	s.input = timelineIn(stats)
+	s.kept = boundsIn(stats)
+	s.gapEnd = uint64(stats[wire.StatGapEnd])
+	var checkpoint *relayCheckpoint
+	if s.mayLackResults() && s.outputForked { // an output that was created again needs everything
+		if checkpoint, s.baseline, err = r.checkpoints.newest(ctx, r.record, checkpointKey{publisher: t.name, input: s.record.input}); err != nil {
 			return 0, err
 		}
+		now, err := t.measureBaseline(ctx, s.baseline.names())
+		if err != nil {
+			return 0, err
+		}
+		s.earlierLoss = s.baseline.lostSince(now)
 	}
-	t.unused = unusedAmong(t.publisher.reported)
-	if err := t.findComplete(ctx, r.record, &s); err != nil {
-		return 0, err
-	}
+	s.complete, s.emptied = checkpoint.compare(t.last)
 	plan, err := planTurn(s)
 	if err != nil {
 		return 0, err
 	}
 	log := r.client.options.Log.With("stream", partition, "consumer", r.group, "offset", plan.from)
-	if !s.record.knowsName() && s.highest > 0 {
-		log.Warn("the output has results of the relay's publisher name that the group has no record of; if another group uses that name, results are dropped as duplicates", "publisher", t.name)
+	plan.warn(log, &s, t.name)
+	t.fields = plan.record
+	t.timelines = s.outputs
+	t.reached(plan.from)
+	if plan.needsBaseline(&s) {
+		if err := r.writeBaseline(ctx, t, partition); err != nil {
+			return 0, err
+		}
+	}
+	if err := r.record.add(ctx, t.checkpoint.Load().encode()); err != nil { // first, because a new fieldInput voids the earlier ones
+		return 0, err
 	}
 	if err := r.record.write(ctx, t.name, s.record, plan.record); err != nil {
 		return 0, err
 	}
-	t.fields = plan.record
-	t.timelines = s.outputs
-	if plan.record.start != s.record.start {
-		log.Warn("the relay's publisher name is new, so it stores no results for the inputs up to the group's stored offset")
-	}
 	if plan.from < stored {
 		log.Warn("the relay goes back, because its output may have lost results")
+	}
+	if plan.from != stored {
 		if _, _, err := t.via.conn.storeAndQuery(ctx, r.group, partition, plan.from); err != nil {
 			return 0, err
 		}
@@ -97,30 +112,77 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	if !plan.redo {
 		return plan.from, nil
 	}
-	t.redoUntil = max(s.kept.to, stored)
+	t.redoUntil = max(s.kept.to, stored, plan.from)
 	return plan.from, t.noteRedo(ctx, r.record, progressAt(plan.from, false))
 }
 
-// inspect asks for the state of both ends. From then on, the publisher notices a loss of the ids that it has seen.
-func (t *relayTurn) inspect(ctx context.Context, s *relayState) (err error) {
+// warn names the inputs whose results the turn may not store exactly once (W3).
+func (p relayPlan) warn(log *slog.Logger, s *relayState, publisher string) {
+	if !s.record.knowsName() && s.highest > 0 {
+		log.Warn("the output has results of the relay's publisher name that the group has no record of; if another group uses that name, results are dropped as duplicates, and if the output has grown, those of repeated inputs may be stored twice", "publisher", publisher)
+	}
+	if p.record.start != s.record.start {
+		log.Warn("the relay's publisher name is new, so it stores no results for the inputs up to the group's stored offset")
+	}
+	start := s.record.firstInput()
+	if p.redo && !s.earlierLoss.empty() {
+		log.Warn("the relay goes on without some results of an earlier prefix; to get them back, set the stored offset to before the first of these inputs, and choose a new prefix", "first", s.earlierLoss.first, "last", s.earlierLoss.next-1)
+	} else if p.redo && s.lowest < start {
+		log.Warn("the relay can check an earlier prefix's results only if its record names that prefix; others are complete unless the output went back to before the change", "prefix_began_at", start, "checked", s.baseline.names())
+	}
+	if s.stored < start {
+		log.Warn("the relay skips these inputs, because its prefix began after them; that is expected after a crash or a restore, but a replay needs a new RelayOptions.Prefix", "first", s.stored, "last", start-1)
+	}
+	if next := max(s.stored, start); next < s.highest { // lost offsets and a deliberate rewind look the same
+		log.Warn("the output has later results, so it may drop those of these inputs as duplicates; that is expected after a crash or a restore, but a replay needs a new RelayOptions.Prefix", "first", next, "last", s.highest-1)
+	}
+}
+
+// A turn begins with requests about every output partition, and the broker gives it a minute. If hundreds of turns shared
+// a slow broker, all would miss that minute, again and again. So few ask at once, and only while half of it is left.
+const (
+	inspectionsMax    = 16
+	inspectionWaitMax = 30 * time.Second
+)
+
+var errTurnsQueued = errors.New("other partitions are still starting")
+
+// inspectOutput asks for the state of the output and the record. From then on, the publisher notices a loss of the ids
+// that it has seen. It must not wait for the input's partition, which would hold up the others.
+func (r *relay) inspectOutput(ctx context.Context, t *relayTurn, s *relayState) (err error) {
+	select {
+	case r.inspecting <- struct{}{}:
+		defer func() { <-r.inspecting }()
+	case <-time.After(inspectionWaitMax):
+		return errTurnsQueued
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if t.routes, err = r.pinnedRoutes(ctx); err != nil {
+		return err
+	}
+	if s.record, err = r.record.read(ctx, t.name); err != nil {
+		return err
+	}
 	c := t.publisher
 	if s.outputs, s.outputForked, err = c.timelinesOf(ctx, t.routes.Partitions); err != nil {
 		return err
 	}
-	if c.reported, err = c.lastIDs(ctx, t.routes); err != nil {
+	if t.last, err = c.sequences(ctx, relayTimeout, t.name, t.routes.Partitions); err != nil {
 		return err
 	}
 	if again, _, err := c.timelinesOf(ctx, t.routes.Partitions); err != nil || !slices.Equal(again, s.outputs) {
 		return cmp.Or(err, errOutputChanged)
 	}
-	ids := slices.Collect(maps.Values(c.reported))
-	s.lowest = slices.Min(ids)
-	s.highest = slices.Max(ids)
-	stats, err := t.via.conn.Stats(ctx, s.partition)
-	s.input = timelineIn(stats)
-	s.kept = boundsIn(stats)
-	s.gapEnd = uint64(stats[wire.StatGapEnd])
-	return err
+	for i, partition := range t.routes.Partitions {
+		c.reported[partition] = t.last[i]
+	}
+	s.lowest = slices.Min(t.last)
+	s.highest = slices.Max(t.last)
+	if s.record.knowsName() {
+		return nil
+	}
+	return r.checkRecipe(ctx, s.partition, t.routes.Partitions, s.highest > 0)
 }
 
 // noteRedo records the progress of a redo, or its end.
@@ -136,9 +198,15 @@ func (t *relayTurn) noteRedo(ctx context.Context, record relayRecord, progress r
 }
 
 func (r *relay) endTurn(partition string) {
-	if t, found := r.turns.LoadAndDelete(partition); found {
-		t.(*relayTurn).close()
+	found, ok := r.turns.LoadAndDelete(partition)
+	if !ok {
+		return
 	}
+	t := found.(*relayTurn)
+	t.close()
+	ctx, cancel := context.WithTimeout(context.Background(), lastCheckpointTimeout)
+	defer cancel()
+	_ = r.record.add(ctx, t.checkpoint.Load().encode()) // the earlier ones stay true
 }
 
 // close does not wait for confirms, because the next turn repeats an unfinished batch.

@@ -77,6 +77,9 @@ func NewReliablePublisher(ctx context.Context, cfg Config, how Recovery, publish
 	p.cfg.claim = cmp.Or(p.cfg.claim, newClaim())
 	p.link = recovery{attach: p.declare, stalled: p.stalled, onEnd: p.onEnd}
 	p.link.seek.stream = publisher.Stream
+	if cfg.shared != nil {
+		p.link.sharer = &sharer{stream: cfg.shared.of(publisher.Stream), name: publisher.Reference, declare: p.declare, stopWriting: p.stopWriting}
+	}
 	if err := p.link.begin(ctx, cfg, how); err != nil {
 		return nil, err
 	}
@@ -272,6 +275,7 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 	if err != nil {
 		return err
 	}
+	s.publisher = to
 	var now timeline
 	if p.cfg.Reference != "" && s.conn.Server.extended() {
 		if now, err = s.conn.timeline(ctx, p.cfg.Stream); err != nil {
@@ -316,16 +320,21 @@ func (p *ReliablePublisher) declare(ctx context.Context, s *session) error {
 // retire stops all writes to the previous publisher. A frame that arrived after the new declaration
 // would overtake the resent ones.
 func (p *ReliablePublisher) retire(ctx context.Context, next *Conn) {
+	if last := p.stopWriting(); last != nil && last.conn == next {
+		_ = last.Close(ctx) // only the following declaration has to succeed
+	}
+}
+
+// stopWriting waits for a write in progress. Later frames wait for the next declaration.
+func (p *ReliablePublisher) stopWriting() (last *Publisher) {
 	p.mu.Lock()
-	last := p.to
+	defer p.mu.Unlock()
+	last = p.to
 	p.to = nil
 	for p.busy {
 		p.changed.Wait()
 	}
-	p.mu.Unlock()
-	if last != nil && last.conn == next {
-		_ = last.Close(ctx) // only the following declaration has to succeed
-	}
+	return last
 }
 
 func (p *ReliablePublisher) confirmed(ids []uint64) {

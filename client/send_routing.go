@@ -22,10 +22,17 @@ type routes struct {
 	checked time.Time // guarded by Client.mu
 }
 
+func (c *Client) streamRoutes(name string) *routes {
+	return &routes{Router: router.Router{Name: name, Partitions: []string{name}, Strategy: c.options.Routing}, checked: time.Now()}
+}
+
 // lookUp asks a broker what a name stands for. A stream hides a super stream of the same name.
 func (c *Client) lookUp(ctx context.Context, name string) (r *routes, err error) {
+	if c.streamsOnly {
+		return c.streamRoutes(name), nil
+	}
 	err = c.ask(ctx, c.timeout(timeoutDefault), func(conn *Conn) error {
-		r = &routes{Router: router.Router{Name: name, Partitions: []string{name}, Strategy: c.options.Routing}, checked: time.Now()}
+		r = c.streamRoutes(name)
 		found, err := conn.topology(ctx, name)
 		if Code(err) == wire.CodeStreamDoesNotExist {
 			partitions, failed := conn.Partitions(ctx, name)
