@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -107,9 +108,22 @@ func (s *Service) takeOver(r *admin.Request, q TakeOver) (any, error) {
 		now := chunk.Timestamp(s.parts.Replicas.Running.Time().UnixMilli())
 		begin.Outages = append(seen.Outages, catalog.Outage{From: cmp.Or(q.Complete, seen.Complete), To: now})
 	}
-	result, err := s.parts.Cluster.Propose(r.Context(), begin)
+	return TakeOverState{Begun: true}, s.beginTakeOver(r.Context(), r.View.Bucket(), begin)
+}
+
+// beginTakeOver moves the cluster from its own folder, if it has one, to that of begin.
+func (s *Service) beginTakeOver(ctx context.Context, own *catalog.Bucket, begin *catalog.BeginTakeOver) error {
+	if err := s.saving.MarkLeft(ctx, own); err != nil {
+		return explain(err)
+	}
+	result, err := s.parts.Cluster.Propose(ctx, begin)
 	s.saving.ClaimNow()
-	return TakeOverState{Begun: true}, cmp.Or(err, result.Err())
+	if err := cmp.Or(err, result.Err()); err != nil {
+		return err
+	}
+	// If the store or the metadata was slow, claims have overtaken the first mark. Without one, restores ask for a folder.
+	_ = s.saving.MarkLeft(ctx, own)
+	return nil
 }
 
 // ownership returns the newest claim that any node sees. All must find the folder, because all serve its history.

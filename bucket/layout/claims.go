@@ -33,3 +33,9 @@ func Rival(b *catalog.Bucket, listed []catalog.Claim) (_ catalog.Claim, found bo
 	}
 	return catalog.Claim{}, false
 }
+
+// Left reports whether a take-over has left the folder, and no cluster has used it since. The inventory must have
+// the keys below LeftPrefix and ClaimsPrefix.
+func (v *Inventory) Left() bool {
+	return v.leftUpTo > 0 && !slices.ContainsFunc(v.Claims, func(c catalog.Claim) bool { return c.Serial > v.leftUpTo })
+}

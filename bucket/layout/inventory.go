@@ -19,7 +19,9 @@ type Inventory struct {
 	// Aside counts the objects below AsidePrefix, where `bucket resume` moves what it gives up.
 	Aside int
 
-	streams map[chunk.Incarnation]*Objects
+	// leftUpTo is the highest serial of a LeftKey, or 0.
+	leftUpTo uint64
+	streams  map[chunk.Incarnation]*Objects
 }
 
 // Objects are those of one stream. Parts are files of chunks, and RestorePoints are snapshots of
@@ -72,6 +74,11 @@ func (v *Inventory) Add(key string, size int64) {
 			if sound(m.Seal, &v.Flawed) {
 				v.Manifests = append(v.Manifests, m)
 			}
+			return
+		}
+	case LeftPrefix:
+		if serial, ok := ParseLeft(key); ok {
+			v.leftUpTo = max(v.leftUpTo, serial)
 			return
 		}
 	case ClaimsPrefix:

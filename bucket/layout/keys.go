@@ -22,6 +22,7 @@ const (
 	AsidePrefix         = "aside/"
 	ClaimsPrefix        = "claims/"
 	RestorePointsPrefix = "cuts/" // "cut" is the stored name of a restore point
+	LeftPrefix          = "left/"
 	ManifestsPrefix     = "manifests/"
 	PartsPrefix         = "parts/"
 )
@@ -124,6 +125,9 @@ func ClaimKey(c catalog.Claim) string {
 	return fmt.Sprintf("%s%020d-%016x", ClaimsPrefix, c.Serial, c.Random)
 }
 
+// LeftKey returns the key of a mark, which says that a take-over has left the folder. It holds until a claim has a higher serial.
+func LeftKey(serial uint64) string { return fmt.Sprintf("%s%020d", LeftPrefix, serial) }
+
 // Each parser takes only a key that it would write the same way, and whose numbers make sense.
 
 // ParsePart reverses Part.Key.
@@ -158,6 +162,12 @@ func ParseClaim(key string) (catalog.Claim, bool) {
 	f := fieldsOf(strings.TrimPrefix(key, ClaimsPrefix))
 	c := catalog.Claim{Serial: f.count(), Random: f.hex()}
 	return c, c.Random != 0 && ClaimKey(c) == key
+}
+
+// ParseLeft reverses LeftKey.
+func ParseLeft(key string) (serial uint64, _ bool) {
+	serial = fieldsOf(strings.TrimPrefix(key, LeftPrefix)).count()
+	return serial, serial > 0 && LeftKey(serial) == key
 }
 
 // fields reads the numbers between the hyphens of a key. A malformed number reads as 0. Formatting the result then

@@ -40,6 +40,34 @@ func TestKeys_golden(t *testing.T) {
 	}
 }
 
+// A mark holds until a later claim, and a malformed one never does.
+func TestInventory_left(t *testing.T) {
+	const mark = "left/00000000000000000007"
+	if LeftKey(7) != mark {
+		t.Errorf("the key is %s", LeftKey(7))
+	}
+	for _, c := range []struct {
+		keys    []string
+		left    bool
+		foreign int
+	}{
+		{keys: []string{claimKey}},
+		{keys: []string{mark}, left: true},
+		{keys: []string{claimKey, mark}, left: true},
+		{keys: []string{claimKey, LeftKey(6)}},
+		{keys: []string{claimKey, LeftKey(6), LeftKey(8)}, left: true},
+		{keys: []string{"left/", "left/7", LeftKey(0), mark + "-1", mark + "/x", "left/18446744073709551615"}, foreign: 6},
+	} {
+		var v Inventory
+		for _, key := range c.keys {
+			v.Add(key, 1)
+		}
+		if v.Left() != c.left || len(v.Foreign) != c.foreign {
+			t.Errorf("%q: left is %v, and %q are foreign", c.keys, v.Left(), v.Foreign)
+		}
+	}
+}
+
 func TestKeys_foreign(t *testing.T) {
 	for _, key := range []string{
 		"", "parts", "parts/", partKey + "-0", partKey + " ", partKey[:len(partKey)-1], "/" + partKey, strings.ToUpper(claimKey),

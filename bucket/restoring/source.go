@@ -1,7 +1,7 @@
 // Package restoring reads streams back from a bucket, without any node.
 //
-// Find returns the clusters' folders. Source.State says which streams a folder had at a time, and
-// gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
+// Find returns the clusters' folders, and Choose picks among them. Source.State says which streams a folder
+// had at a time, and gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
 // plan.go decide from the keys alone, and complete.go from the last claim, in which the cluster
 // states what it had uploaded. adopt.go prepares a take-over, which leaves the parts where they are.
 // ../FORMAT.md describes the keys.
@@ -47,6 +47,10 @@ type Source struct {
 	// Began is when the cluster began to save, or later. It is 0 if the folder has no manifest.
 	Began      chunk.Timestamp
 	HasStreams bool
+	// HasMessages includes those of earlier states and of deleted streams.
+	HasMessages bool
+	// Left means that a take-over has marked the folder as the one that its cluster gave up.
+	Left bool
 
 	folder objects.Store
 	// timeout is how long a failed request is repeated.
@@ -120,42 +124,55 @@ func clustersIn(ctx context.Context, store objects.Store) (names []string, _ err
 }
 
 // glance reads just enough of a folder to tell it from those of other clusters.
-func (s *Source) glance(ctx context.Context) (err error) {
-	first := func(prefix string) (key string, err error) {
-		err = s.retry(ctx, func() error {
-			for o, err := range s.folder.List(ctx, prefix, "", 1) {
-				key = o.Key
-				return err
-			}
-			return nil
-		})
-		return key, err
+func (s *Source) glance(ctx context.Context) error {
+	manifest, err := s.firstKey(ctx, layout.ManifestsPrefix)
+	if err != nil {
+		return err
 	}
-	manifest, err := first(layout.ManifestsPrefix)
 	if m, ok := layout.ParseManifest(manifest); ok {
 		s.Began = max(m.Time-chunk.Timestamp(m.ClockMillis), 1)
 	}
-	for _, prefix := range []string{layout.RestorePointsPrefix, layout.PartsPrefix} {
-		if err == nil && !s.HasStreams {
-			var key string
-			key, err = first(prefix)
-			s.HasStreams = key != ""
+	marks, err := s.list(ctx, layout.LeftPrefix, layout.ClaimsPrefix)
+	if err != nil {
+		return err
+	}
+	s.Left = marks.own.Left()
+	part, err := s.firstKey(ctx, layout.PartsPrefix)
+	if err != nil {
+		return err
+	}
+	s.HasStreams = part != ""
+	if _, s.HasMessages = layout.ParsePart(part); s.HasMessages {
+		return nil
+	}
+	return s.retry(ctx, func() error { return s.glanceAtRestorePoints(ctx) })
+}
+
+// glanceAtRestorePoints looks for the messages of streams that are too small for a part.
+func (s *Source) glanceAtRestorePoints(ctx context.Context) error {
+	for o, err := range s.folder.List(ctx, layout.RestorePointsPrefix, "", 0) {
+		if err != nil {
+			return err
+		}
+		s.HasStreams = true
+		if point, ok := layout.ParseRestorePoint(o.Key); ok && point.First < point.Next {
+			s.HasMessages = true
+			break
 		}
 	}
-	return err
+	return nil
 }
 
-// Prefer returns the sources that meet a condition, or all if none does.
-func Prefer(sources []*Source, meets func(*Source) bool) []*Source {
-	if some := slices.DeleteFunc(slices.Clone(sources), func(s *Source) bool { return !meets(s) }); len(some) > 0 {
-		return some
-	}
-	return sources
-}
-
-// AtTime prefers the folders that have streams, and among them those that had begun at a time.
-func AtTime(sources []*Source, until chunk.Timestamp) []*Source {
-	return Prefer(Prefer(sources, func(s *Source) bool { return s.HasStreams }), func(s *Source) bool { return s.Began <= until })
+// firstKey returns "" if no key has the prefix.
+func (s *Source) firstKey(ctx context.Context, prefix string) (key string, err error) {
+	err = s.retry(ctx, func() error {
+		for o, err := range s.folder.List(ctx, prefix, "", 1) {
+			key = o.Key
+			return err
+		}
+		return nil
+	})
+	return key, err
 }
 
 // String returns the URL that names the source.

@@ -19,6 +19,8 @@ type Summary struct {
 	// Mirrors counts the streams that were mirrors, as those of a standby are.
 	Mirrors int             `json:"mirrors"`
 	Streams []StreamSummary `json:"streams"`
+	// Left means that a take-over has left the folder, so commands read it only if their URL names it.
+	Left bool `json:"left,omitempty"`
 	// Damage names the first object that was needed, and could not be read.
 	Damage string `json:"damage,omitempty"`
 }
@@ -44,6 +46,7 @@ func (s *Source) Summarize(ctx context.Context) (*Summary, error) {
 		return nil, err
 	}
 	sum := &Summary{URL: s.String(), LastUpload: st.lastUpload(), Bytes: st.listing.bytes, Mirrors: st.claim.Mirrors, Streams: []StreamSummary{}}
+	sum.Left = st.listing.own.Left()
 	if aligned.Time != archive.Forever {
 		sum.Complete = aligned.Time
 	}

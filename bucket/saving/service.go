@@ -13,7 +13,7 @@
 //
 //   - The catalog records a part or a restore point only after the store has acknowledged it (for S3, see objects.Proving).
 //   - A restore point is written only after the parts that it needs.
-//   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves.
+//   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves, and for the mark of a take-over.
 //   - Only the sweep deletes data, and only what retention, a trim or a deletion has released.
 //   - Missing or corrupt objects are recorded (damage.go), and stop no upload.
 //   - Damage in the log stops no upload if the bucket has those messages (salvage.go).

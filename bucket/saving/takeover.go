@@ -132,6 +132,28 @@ func (c *Config) checkNesting(ctx context.Context) error {
 	return nil
 }
 
+// leftMark is the content of a mark. It is for people who browse the bucket, and nothing reads it.
+const leftMark = "A take-over has left this folder. Millrace reads it only if the URL names it.\n"
+
+// MarkLeft marks the folder of b, which the cluster gives up for a take-over, so that restores don't take it for a lost
+// cluster's. b may be nil. Errors: those of the store.
+//
+// The mark and the change of the catalog can't be one step, and afterwards nothing remembers the folder. So the mark
+// comes first, and lapses by itself if the cluster goes on to renew its claim there. It allows for one more claim, which
+// may be on its way.
+func (s *Service) MarkLeft(ctx context.Context, b *catalog.Bucket) error {
+	if b == nil || b.TakingOver || b.URL != s.config.URL {
+		return nil
+	}
+	folder := s.config.folder(b)
+	claims, err := listClaims(ctx, folder)
+	if err != nil || len(claims) == 0 {
+		return err
+	}
+	newest := claims[len(claims)-1]
+	return folder.Put(ctx, layout.LeftKey(newest.Serial+1), []byte(leftMark))
+}
+
 // ClaimNow renews the claim without waiting for the interval, if this node leads the metadata.
 func (s *Service) ClaimNow() { wait.Signal(s.claimer.wake) }
 

@@ -227,3 +227,37 @@ func TestTakeOver_besideEmptyStreams(t *testing.T) {
 	s.run(0, "super describe sales", "sales-1")
 	s.run(0, "bucket verify --read")
 }
+
+// A policy of the new cluster would shorten the retention. The dry run says so, and the refusal deletes no stream.
+func TestTakeOver_shorterPolicyBesideEmptyStreams(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	s, lost, _ := startBesideLost(t, config)
+	s.run(0, "policy set short ^orders --max-age 10m --yes")
+	s.restore(config, lost, "--take-over --dry-run").Want(7, "shorter retention")
+	s.restore(config, lost, takeOver).Want(7, "shorter retention")
+	s.run(0, "stream describe orders")
+	s.restore(config, lost, "--take-over --dry-run --shorten-retention").Want(0, "would take over 1 stream")
+}
+
+// The bucket's own policy would shorten the retention of an empty stream, which is no obstacle, because that goes first.
+func TestTakeOver_savedPolicyBesideEmptyStreams(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	old := startSaver(t, config)
+	old.run(0, "policy set week ^orders --max-age 7D")
+	old.run(0, "policy set rest . --max-age 1h --priority -1")
+	old.create("orders")
+	old.Publish("orders", 10)
+	old.awaitSaved("orders")
+	old.awaitManifest(1, `"week"`, `"rest"`)
+	lost := old.folderName()
+	old.Node.Kill()
+
+	s := startSaver(t, config)
+	s.run(0, "policy set default . --max-age 1D --priority -2")
+	s.create("extra")
+	s.restore(config, lost, "--take-over --dry-run").Want(0, "would take over 1 stream")
+	s.restore(config, lost, takeOver).Want(0, "took over 1 stream")
+	s.run(0, "policy list", "week")
+}

@@ -21,6 +21,7 @@ import (
 // retentionGuard keeps a restore or an import from giving a stream lower limits than it had.
 type retentionGuard struct {
 	mayLowerLimits bool                        // allows lower limits
+	besideEmpties  bool                        // the existing streams will be deleted, so the backup's policies can't harm them
 	policies       map[string]catalog.Policies // by virtual host, as they will be when the streams return
 	missing        definitions.File            // the backup's policies that the restore adds
 }
@@ -102,7 +103,7 @@ func (g *retentionGuard) plan(ctx context.Context, s *session, f *definitions.Fi
 			continue
 		}
 		created = append(created, e)
-		if e.Reason != "" {
+		if e.Reason != "" && !g.besideEmpties {
 			s.note("%v", e)
 		}
 	}
@@ -130,7 +131,7 @@ func (g *retentionGuard) restore(ctx context.Context, s *session) error {
 }
 
 func (g *retentionGuard) send(ctx context.Context, s *session, f *definitions.File, dryRun bool) (report definitions.Report, err error) {
-	err = s.retry(ctx, "POST", fmt.Sprintf("/api/v1/definitions?dry_run=%v&shorten_retention=%v", dryRun, g.mayLowerLimits), f, &report)
+	err = s.retry(ctx, "POST", fmt.Sprintf("/api/v1/definitions?dry_run=%v&shorten_retention=%v", dryRun, g.mayLowerLimits || g.besideEmpties), f, &report)
 	return report, err
 }
 

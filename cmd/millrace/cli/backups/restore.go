@@ -267,26 +267,33 @@ func (r *restore) check(ctx context.Context, cluster *backup.Catalog, existing m
 	if err != nil {
 		return err
 	}
-	policies, err := r.retention.plan(ctx, r.session, r.definitions)
-	if err != nil {
-		return err
-	}
-	if r.empties, err = r.emptyJobs(); err != nil {
-		return err
-	}
-	r.noteUnfinished(cluster.Streams)
-	if err := r.retention.check(r.session, r.jobs...); err != nil {
-		return err
-	}
-	if err := r.checkFit(ctx, r.jobs); err != nil {
-		return err
-	}
-	access, err := r.tryAccess(ctx, cluster.Definitions)
-	r.report.Definitions = slices.Concat(access, policies, supers)
+	admitted, err := r.checkAdmission(ctx, cluster)
+	r.report.Definitions = slices.Concat(admitted, supers)
 	if err == nil {
 		r.adviseConsumers()
 	}
 	return err
+}
+
+// checkAdmission has the checks that don't need the streams' names to be free: retention, space and access. It returns
+// the definitions that are new.
+func (r *restore) checkAdmission(ctx context.Context, cluster *backup.Catalog) ([]definitions.Entry, error) {
+	policies, err := r.retention.plan(ctx, r.session, r.definitions)
+	if err != nil {
+		return nil, err
+	}
+	if r.empties, err = r.emptyJobs(); err != nil {
+		return nil, err
+	}
+	r.noteUnfinished(cluster.Streams)
+	if err := r.retention.check(r.session, r.jobs...); err != nil {
+		return nil, err
+	}
+	if err := r.checkFit(ctx, r.jobs); err != nil {
+		return nil, err
+	}
+	access, err := r.tryAccess(ctx, cluster.Definitions)
+	return slices.Concat(access, policies), err
 }
 
 func (r *restore) checkStreams(ctx context.Context, existing map[key]*backup.Stream) error {

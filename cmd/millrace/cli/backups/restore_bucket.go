@@ -151,7 +151,7 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 		return terminal.Fail(terminal.Unsafe, "%s", catalog.UnfinishedTakeOver)
 	}
 	flagsChecksum := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost)) ^ r.ignored.checksum()
-	source, err := r.chooseFolder(ctx, url, sources, &cluster, flagsChecksum, flags.Stream != 0)
+	source, err := r.chooseFolder(ctx, url, flags, sources, &cluster, flagsChecksum)
 	if err != nil {
 		return err
 	}
@@ -206,23 +206,23 @@ func begunFrom(source *restoring.Source, flagsChecksum uint32, streams []backup.
 	return begun
 }
 
-// chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. After a disaster,
-// the bucket has folders of both the lost cluster and the new one. So the target cluster's own folder is chosen only
-// if the user names it, or asks for a past time or a deleted stream.
-func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring.Source, cluster *backup.Catalog, flagsChecksum uint32, byIncarnation bool) (*restoring.Source, error) {
-	if all[0].Named || byIncarnation {
-		return all[0], nil
+// chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. It takes the target
+// cluster's own folder only if the user names it, or asks for a past time or a deleted stream.
+func (r *restore) chooseFolder(ctx context.Context, url string, flags *bucketFlags, all []*restoring.Source, cluster *backup.Catalog, flagsChecksum uint32) (*restoring.Source, error) {
+	wanted := restoring.Wanted{Until: r.until, Own: cluster.BucketFolder, TookOver: len(adoptedBy(cluster)) > 0}
+	for _, s := range all {
+		if len(begunFrom(s, flagsChecksum, cluster.Streams)) > 0 {
+			wanted.Begun = append(wanted.Begun, s)
+		}
 	}
-	likely := restoring.Prefer(all, func(s *restoring.Source) bool { return len(begunFrom(s, flagsChecksum, cluster.Streams)) > 0 })
-	if len(adoptedBy(cluster)) > 0 { // it has left a folder without streams behind
-		likely = restoring.AtTime(likely, archive.Forever)
+	likely, err := flags.Choose(ctx, url, all, wanted)
+	if err != nil {
+		return nil, err
 	}
-	if r.until == archive.Forever {
-		likely = restoring.Prefer(likely, func(s *restoring.Source) bool { return s.Cluster != cluster.BucketFolder })
-	}
-	likely = restoring.AtTime(likely, r.until)
 	chosen := likely[0]
 	switch {
+	case chosen.Named || flags.Stream != 0:
+		return chosen, nil
 	case len(likely) > 1:
 		return nil, remote.SeveralClusters(ctx, url, likely)
 	case chosen.Cluster == cluster.BucketFolder && (r.until == archive.Forever || !chosen.HasStreams):
@@ -234,6 +234,8 @@ func (r *restore) chooseFolder(ctx context.Context, url string, all []*restoring
 		case s == chosen:
 		case s.Cluster == cluster.BucketFolder:
 			r.note("this run ignores %s, which is this cluster's own folder", s)
+		case s.Left:
+			r.note("this run ignores %s, which a take-over has left", s)
 		default:
 			r.note("this run ignores the folder %s", s)
 		}

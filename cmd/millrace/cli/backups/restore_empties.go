@@ -50,10 +50,21 @@ func occupiedBy(format, vhost, stream string) error {
 }
 
 // checkBesideEmpties is the first check of a cluster that has empty streams. Their names are still taken, so it
-// covers only the bucket.
+// can't try the declarations of streams and exchanges.
 func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 	r, err := t.checkBucket(ctx)
 	if err != nil {
+		return nil, err
+	}
+	cluster, err := t.catalog(ctx)
+	if err != nil {
+		return nil, err
+	}
+	r.retention.besideEmpties = true
+	if r.report.Definitions, err = r.checkAdmission(ctx, &cluster); err != nil {
+		return nil, err
+	}
+	if err := needsAll(r); err != nil {
 		return nil, err
 	}
 	t.note("the take-over deletes the cluster's %s", output.Plural(len(t.empties), "empty stream"))

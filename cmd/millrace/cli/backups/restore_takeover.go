@@ -126,12 +126,26 @@ func (t *takeOver) chooseFolder(ctx context.Context, url string, flags *bucketFl
 		return !cluster.TakingOver, nil
 	}
 	own := cluster.BucketFolder
-	if t.dryRun && len(cluster.Streams) > 0 { // a rehearsal may be about the cluster's own folder
+	if t.dryRun && t.mayRehearseOwn(ctx, &cluster, sources) {
 		cluster.BucketFolder = ""
 	}
-	t.source, err = t.options.chooseFolder(ctx, url, sources, &cluster, t.options.ignored.checksum(), false)
+	t.source, err = t.options.chooseFolder(ctx, url, flags, sources, &cluster, t.options.ignored.checksum())
 	t.occupied = err == nil && len(cluster.Streams) > 0 && !cluster.TakingOver && t.source.Cluster != own
 	return false, err
+}
+
+// mayRehearseOwn reports whether a dry run may be about the cluster's own folder. It is not if the take-over would
+// delete the cluster's streams, and leave that folder for another.
+func (t *takeOver) mayRehearseOwn(ctx context.Context, cluster *backup.Catalog, sources []*restoring.Source) bool {
+	if len(cluster.Streams) == 0 {
+		return false
+	}
+	isOther := func(s *restoring.Source) bool { return s.Cluster != cluster.BucketFolder && !s.Left }
+	if !slices.ContainsFunc(sources, isOther) {
+		return true
+	}
+	_, err := t.emptyStreams(ctx)
+	return err != nil
 }
 
 func (t *takeOver) ask(ctx context.Context, q bucket.TakeOver) (state bucket.TakeOverState, err error) {
@@ -244,11 +258,19 @@ func (t *takeOver) plan(ctx context.Context) (*restore, *restoring.State, error)
 	if err == nil {
 		err = r.check(ctx, &cluster, streamsByName(&cluster))
 	}
-	if err == nil && len(r.report.Refused) > 0 {
-		err = terminal.Fail(terminal.Unsafe, "a take-over needs all streams and definitions, and the cluster refuses %v", r.report.Refused[0]).
-			Suggest("remove the cause, and run the same command again")
+	if err == nil {
+		err = needsAll(r)
 	}
 	return r, state, err
+}
+
+// needsAll fails if the cluster refuses a stream or a definition.
+func needsAll(r *restore) error {
+	if len(r.report.Refused) == 0 {
+		return nil
+	}
+	return terminal.Fail(terminal.Unsafe, "a take-over needs all streams and definitions, and the cluster refuses %v", r.report.Refused[0]).
+		Suggest("remove the cause, and run the same command again")
 }
 
 // rehearse is a dry run against a cluster that can't take the folder over, such as the one that uses it. It shows

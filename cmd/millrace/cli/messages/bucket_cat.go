@@ -76,11 +76,20 @@ the bucket has only a part of the stream, or is not known to be complete up to -
 }
 
 func (c *cat) run(ctx context.Context, url, name string) error {
-	sources, err := c.bucket.Find(ctx, url, c.timeout)
+	all, err := c.bucket.Find(ctx, url, c.timeout)
 	if err != nil {
 		return err
 	}
-	state, names, err := c.find(ctx, url, restoring.AtTime(sources, c.bounds.Until), name)
+	sources, err := c.bucket.Choose(ctx, url, all, restoring.Wanted{Until: c.bounds.Until})
+	if err != nil {
+		return err
+	}
+	for _, s := range all {
+		if s.Left && s.HasMessages && !slices.Contains(sources, s) {
+			c.out.note("this run ignores %s, which a take-over has left; give that URL to read its messages", s)
+		}
+	}
+	state, names, err := c.find(ctx, url, sources, name)
 	if err != nil {
 		return err
 	}

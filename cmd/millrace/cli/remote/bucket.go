@@ -84,9 +84,24 @@ func (b *Bucket) Find(ctx context.Context, url string, timeout time.Duration) ([
 	return nil, terminal.Fail(terminal.NotFound, "no folder at %s has the stream %s", url, b.Stream).Suggest(url + "/CLUSTER/aside    has what millrace bucket resume gave up")
 }
 
+// Choose returns at least one of the folders that Find has found, by restoring.Choose. With --incarnation, Find has chosen.
+func (b *Bucket) Choose(ctx context.Context, url string, all []*restoring.Source, w restoring.Wanted) ([]*restoring.Source, error) {
+	if b.Stream != 0 {
+		return all, nil
+	}
+	likely := restoring.Choose(all, w)
+	if len(likely) == 0 {
+		return nil, suggestFolders(ctx, terminal.Usage("%s holds only what a take-over has left; check the URL, or add a folder to it", url), all)
+	}
+	return likely, nil
+}
+
 // SeveralClusters asks the user to choose a folder.
 func SeveralClusters(ctx context.Context, url string, sources []*restoring.Source) error {
-	p := terminal.Usage("%s holds the folders of several clusters; add one to the URL", url)
+	return suggestFolders(ctx, terminal.Usage("%s holds the folders of several clusters; add one to the URL", url), sources)
+}
+
+func suggestFolders(ctx context.Context, p *terminal.Problem, sources []*restoring.Source) error {
 	for _, s := range sources {
 		sum, err := s.Summarize(ctx)
 		if err != nil {
@@ -103,6 +118,9 @@ func SeveralClusters(ctx context.Context, url string, sources []*restoring.Sourc
 // FolderNote says why a folder may have less than its complete time suggests, or returns "".
 func FolderNote(sum *restoring.Summary) string {
 	var notes []string
+	if sum.Left {
+		notes = append(notes, "left by a take-over")
+	}
 	if sum.Mirrors > 0 {
 		notes = append(notes, "a standby with "+output.Plural(sum.Mirrors, "mirror"))
 	}
