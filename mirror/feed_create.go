@@ -67,6 +67,11 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 	if err := s.guardCreation(r, f, o, body.Force); err != nil {
 		return nil, err
 	}
+	if command.Adopt {
+		if err := noteKeptPassword(r, o.all.Definitions); err != nil {
+			return nil, err
+		}
+	}
 	if body.DryRun {
 		return (&preview{view: after, feed: f, offer: o}).run(), nil
 	}

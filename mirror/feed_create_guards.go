@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/admin/router"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -48,6 +49,20 @@ func (s *Service) guardCreation(r *admin.Request, f *catalog.Feed, o *sourceList
 		return fmt.Errorf("%w: %s; if this cluster is meant to be the standby, stop them, or add --accept publisher to cut them off", catalog.ErrUnsafe, text)
 	}
 	return r.Report(Finding{Kind: KindPublisher, Severity: Refuses, Text: text})
+}
+
+// keptPassword is only a note. The hashes are salted, so different ones don't prove that the passwords differ.
+const keptPassword = "user %q keeps its password here, which may differ from the source's; if it was changed there, run millrace user passwd here too"
+
+// noteKeptPassword warns the caller of --replace. The feed replaces every other user, so only this password may be outdated.
+func noteKeptPassword(r *admin.Request, source *definitions.File) error {
+	caller, exists := r.View.User(r.User)
+	for _, there := range source.Users {
+		if exists && there.Name == r.User && there.Hash != definitions.UserOf(caller).Hash {
+			return r.Report(Finding{Kind: KindRights, Severity: Noted, Text: fmt.Sprintf(keptPassword, r.User)})
+		}
+	}
+	return nil
 }
 
 // withPublishers returns the streams that have a publisher after publisherGrace. Publishers over HTTP are in no list,

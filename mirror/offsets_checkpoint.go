@@ -16,7 +16,7 @@ import (
 // An application reads orders, publishes invoices, and then stores its offset. Mirrors copy independently, so
 // that offset can arrive before the invoices. If the source is lost in between, the application would resume
 // after orders that have no invoice. So each mirror keeps a checkpoint: the newest stored offsets after which all
-// other mirrors have caught up (watermark.go). A forced promotion rewinds to it, and so does a restore.
+// other mirrors have caught up (offsets_watermark.go). A forced promotion rewinds to it, and so does a restore.
 //
 // The checkpoint is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
 // names that have changed since, under their digests. An entry is written before the change that it undoes.

@@ -12,7 +12,7 @@ import (
 )
 
 // audit compares the definitions of the source and of this cluster before a promotion makes the
-// mirrors writable. It does no I/O. audit_stream.go compares what only a stream's leader knows.
+// mirrors writable. It does no I/O. promote_audit_stream.go compares what only a stream's leader knows.
 type audit struct {
 	here  *catalog.State
 	feed  *catalog.Feed

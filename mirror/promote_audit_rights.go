@@ -126,7 +126,11 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 	}
 	here := definitions.UserOf(u)
 	switch {
-	case here.Hash == there.Hash || u.Name == a.caller:
+	case here.Hash == there.Hash:
+	case u.Name == a.caller:
+		if a.feed.Replace || a.switching || a.rehearsing {
+			a.add(Noted, KindRights, qualifiedName{}, keptPassword, u.Name)
+		}
 	case here.Hash == "":
 		a.add(Refuses, KindRights, qualifiedName{}, "user %q has no password here; set it with millrace user passwd", u.Name)
 	default:

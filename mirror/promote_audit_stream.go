@@ -29,6 +29,9 @@ type streamAudit struct {
 	mayDefer           bool         // see promotion.mayDefer
 	trimmed            chunk.Offset // see inspection
 	skipped            uint64       // see worker.countSkipped
+	// rehearsing means that the source's consumers still run. copied are their offsets as the feed has stored them last.
+	rehearsing bool
+	copied     storedOffsets
 
 	findingList
 }
@@ -104,23 +107,45 @@ func (a *streamAudit) revived() {
 }
 
 func (a *streamAudit) offsets() {
+	here, there, copied := a.here.offsets.withStarts(), a.there.offsets.withStarts(), a.copied.withStarts()
 	var differing, own []string
-	for _, consumerName := range slices.Sorted(maps.Keys(a.there.offsets)) {
-		if here, there := a.here.offsets.text(consumerName), a.there.offsets.text(consumerName); here != there {
-			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", consumerName, here, there))
+	for _, name := range slices.Sorted(maps.Keys(there)) {
+		offset, stored := here[name]
+		_, wasCopied := copied[name]
+		switch {
+		case here.text(name) == there.text(name):
+		case a.rehearsing && copied.text(name) != there.text(name): // the feed will copy it
+		case there[name] == tracking.AtStart && stored && offset < a.there.first: // both mean the oldest message
+		case there[name] == tracking.AtStart && !stored && !wasCopied: // older releases copy no starts
+		default:
+			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", name, here.text(name), there.text(name)))
 		}
 	}
 	if len(differing) > 0 {
 		a.add(Refuses, KindOffsets, qualifiedNameOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
 	}
-	for _, consumerName := range slices.Sorted(maps.Keys(a.here.offsets)) {
-		if _, known := a.there.offsets[consumerName]; a.asked && !known && a.here.offsets[consumerName] != tracking.AtStart { // the source's answer lacks these
-			own = append(own, consumerName)
+	for _, name := range slices.Sorted(maps.Keys(here)) {
+		if _, known := there[name]; a.asked && !known && here[name] != tracking.AtStart { // older sources send no starts
+			own = append(own, name)
 		}
 	}
 	if len(own) > 0 {
 		a.add(Noted, KindOffsets, qualifiedNameOf(a.stream), "only this cluster has stored offsets for %s", quoted(own))
 	}
+}
+
+// withStarts returns a copy in which a remembered start at the first message is the offset of a consumer that has none.
+func (o storedOffsets) withStarts() storedOffsets {
+	result := storedOffsets{}
+	for name, offset := range o {
+		consumerName, isStart := tracking.ConsumerOf(name)
+		if !isStart || offset != tracking.AtStart {
+			result[name] = offset
+		} else if _, stored := o[consumerName]; !stored {
+			result[consumerName] = offset
+		}
+	}
+	return result
 }
 
 func (o storedOffsets) text(consumerName string) string {

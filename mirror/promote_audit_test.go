@@ -44,6 +44,35 @@ func TestStreamAudit(t *testing.T) {
 		"an own offset":   {func(a *streamAudit) { a.here.offsets["trial"] = 3 }, []string{`note offsets: "trial"`}},
 		"read":            {func(a *streamAudit) { a.going = old }, []string{"note retention: max-age deletes 5 messages"}},
 		"one unread":      {func(a *streamAudit) { a.going = expiringRange{6, 16, "max-age"} }, []string{`refuses retention: unread by "c"; --lift-max-age`}},
+		"a rehearsal beside a running consumer": {func(a *streamAudit) {
+			a.rehearsing = true
+			a.copied = storedOffsets{"c": 14}
+			a.there.offsets = storedOffsets{"c": 17, "new": 2}
+		}, nil},
+		"a rehearsal after a change here": {func(a *streamAudit) {
+			a.rehearsing = true
+			a.copied = storedOffsets{"c": 3}
+			a.there.offsets["c"] = 3
+		}, []string{`refuses offsets: "c" has 14 here and 3 there`}},
+		"a start there, an offset here": {func(a *streamAudit) { a.there.offsets["c"] = tracking.AtStart }, []string{`refuses offsets: "c" has 14 here and the start there`}},
+		"a start there, the oldest message here": {func(a *streamAudit) {
+			a.there.offsets["c"] = tracking.AtStart
+			a.here.offsets["c"] = 9
+		}, nil},
+		"a start that an older release has not copied": {func(a *streamAudit) { a.there.offsets["new"] = tracking.AtStart }, nil},
+		"a start that was deleted here": {func(a *streamAudit) {
+			a.there.offsets["new"] = tracking.AtStart
+			a.copied = storedOffsets{"new": tracking.AtStart}
+		}, []string{`refuses offsets: "new" has none here and the start there`}},
+		"a binding's start there, an offset here": {func(a *streamAudit) {
+			a.there.offsets = storedOffsets{tracking.StartName("c"): tracking.AtStart}
+		}, []string{`refuses offsets: "c" has 14 here and the start there`}},
+		"a binding's start there, a rewind here": {func(a *streamAudit) {
+			a.there.offsets = storedOffsets{tracking.StartName("c"): tracking.AtStart}
+			a.copied = a.there.offsets
+			a.here.offsets["c"] = tracking.AtStart
+		}, nil},
+		"a binding's start beside an offset": {func(a *streamAudit) { a.there.offsets[tracking.StartName("c")] = tracking.AtStart }, nil},
 		"a consumer at the start": {func(a *streamAudit) {
 			a.going = old
 			a.here.offsets["new"] = tracking.AtStart

@@ -160,7 +160,10 @@ func (p *promotion) inspect(sourceAnswers bool) {
 		p.mirrorStates[i].Error = ""
 		p.mirrorStates[i].Force = p.q.Force // or else the leader of an orphan would refuse it as missing
 		asks := sourceAnswers && !unsettled[qualifiedNameOf(stream)] && !p.orphaned[stream.Incarnation]
-		p.mirrorStates[i].Inspection = &inspection{Ask: asks, LiftMaxAge: p.q.LiftMaxAge, MayDefer: p.mayDefer(stream), Trimmed: p.trims[stream.Incarnation]}
+		p.mirrorStates[i].Inspection = &inspection{
+			Ask: asks, LiftMaxAge: p.q.LiftMaxAge, MayDefer: p.mayDefer(stream), Trimmed: p.trims[stream.Incarnation],
+			Rehearsing: p.purpose == toRehearse,
+		}
 	}
 	p.askLeaders(referencesPath)
 	for i, stream := range p.streams {
@@ -172,7 +175,7 @@ func (p *promotion) inspect(sourceAnswers bool) {
 		case m.Inspection == nil:
 			p.add(Noted, KindUnknown, at, "its leader runs an older version, which does not check retention")
 		case !m.failed():
-			p.findingList = append(p.findingList, m.Inspection.Findings...)
+			p.findingList = append(p.findingList, m.Inspection.findingsFor(p.purpose)...)
 			if !p.orphaned[stream.Incarnation] {
 				p.compared(m.Inspection.CaughtUpAt)
 			}
@@ -207,7 +210,7 @@ func (p *promotion) compared(at time.Time) {
 // arise only because the source is still writable, since the real switchover makes it read-only first.
 func (p *promotion) report() *Promotion {
 	list := slices.DeleteFunc(slices.Clone(p.findingList), func(f Finding) bool {
-		return p.purpose == toRehearse && slices.Contains([]Kind{KindChanging, KindOffsets, KindPublisher, KindWritable}, f.Kind)
+		return p.purpose == toRehearse && slices.Contains([]Kind{KindChanging, KindPublisher, KindWritable}, f.Kind)
 	})
 	return &Promotion{Streams: []Outcome{}, Findings: list.judged(&p.q), ComparedAt: p.comparedAt.UTC()}
 }

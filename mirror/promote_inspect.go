@@ -23,9 +23,20 @@ type inspection struct {
 	LiftMaxAge bool
 	MayDefer   bool         `json:",omitempty"` // see promotion.mayDefer
 	Trimmed    chunk.Offset // the source has trimmed the messages before it
+	// Rehearsing asks only for the differences in stored offsets that copying will not end. A leader before
+	// release 0.8 reports all, and drops this field from its answer.
+	Rehearsing bool `json:",omitempty"`
 
 	Findings   findingList
 	CaughtUpAt time.Time `json:"LevelAt"`
+}
+
+// findingsFor leaves out what an older leader has found out about offsets that are still moving.
+func (in *inspection) findingsFor(why purpose) findingList {
+	if why != toRehearse || in.Rehearsing {
+		return in.Findings
+	}
+	return slices.DeleteFunc(in.Findings, func(f Finding) bool { return f.Kind == KindOffsets })
 }
 
 // serveInspection lets all streams of a forced promotion share one wait for the source.
@@ -55,6 +66,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
 	a.trimmed = in.Trimmed
 	a.mayDefer = in.MayDefer
+	a.rehearsing = in.Rehearsing
 	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
 		a.stream = stream // a worker outlives a change of limits
 	}
@@ -127,8 +139,9 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 		a.here.offsets[o.Name] = o.Offset
 	}
 	w.mu.Lock()
-	a.there.offsets = maps.Clone(w.offsets)
+	a.copied = maps.Clone(w.offsets)
 	w.mu.Unlock()
+	a.there.offsets = a.copied
 	now, err := forecast(ctx, replica, a.stream)
 	if err != nil {
 		return err
@@ -174,9 +187,7 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 		}
 		there = logState{point.Description.First, point.Description.Next, storedOffsets{}}
 		for _, o := range point.Offsets {
-			if !o.AtStart() { // older sources send none
-				there.offsets[o.ConsumerName] = o.Offset
-			}
+			there.offsets[o.ConsumerName] = o.Offset
 		}
 		if a.here.first <= there.first && a.here.next == there.next {
 			a.skipped, err = w.countSkipped(ctx, &point.Description.Extent)

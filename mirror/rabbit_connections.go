@@ -48,7 +48,7 @@ const (
 var errNoRead = errors.New("the feed's user may not read there; give it the read permission")
 
 // pool shares connections to one virtual host of RabbitMQ among the streams of a feed. It looks for a
-// stream's leader, because a replica may lag without knowing it (leaders.go).
+// stream's leader, because a replica may lag without knowing it (rabbit_leaders.go).
 type pool struct {
 	config client.Config
 	addrs  []string

@@ -297,6 +297,23 @@ func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	w.awaitSource()
 }
 
+// An offset that was changed on the standby stays different, so the dry run refuses as the switch does.
+func TestSwitch_dryRunSeesAnOffsetSetHere(t *testing.T) {
+	t.Parallel()
+	w := newSwitchWorld(t)
+	w.a.Run("tracking set two c 0 --vhost two")
+	rig.Eventually(t, "the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
+	w.b.Run("tracking set two c 1 --vhost two --yes")
+	w.b.Expect(7, `"c" has 1 here and 0 there`, "mirror switch dr --dry-run")
+	w.b.Run("mirror switch dr --dry-run --accept offsets")
+
+	w.a.Run("tracking set two c first --vhost two --yes")
+	rig.Eventually(t, "the start is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o json"), `"unstored"`) })
+	w.b.Run("mirror switch dr --dry-run")
+	w.b.Run("tracking set two c 1 --vhost two --yes")
+	w.b.Expect(7, `"c" has 1 here and the start there`, "mirror switch dr --dry-run")
+}
+
 // The new site may be lost before the old one follows it.
 func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	t.Parallel()
