@@ -95,6 +95,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: to, in: query, description: the node to lead; else any other, schema: {type: string}}
+        - &accept {$ref: '#/components/parameters/Accept'}
       responses:
         '200':
           description: The cluster afterwards.
@@ -102,8 +103,9 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
   /api/v1/cluster/join:
     post:
-      summary: Gives this node the address of another node of its cluster.
+      summary: Gives this node the address of another node of its cluster, or invites an empty node.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Joining'}}}
       responses:
@@ -118,6 +120,8 @@ paths:
       x-tag: administrator
       parameters:
         - {name: with, in: query, description: further nodes that leave at the same time; nodes before 0.4 ignore it, schema: {type: array, items: {type: string}}}
+        - &dryRun {$ref: '#/components/parameters/DryRun'}
+        - *accept
       responses:
         '202': {description: It has begun.}
         default: {$ref: '#/components/responses/Failure'}
@@ -137,6 +141,7 @@ paths:
     put: &putClusterMemberDrain
       summary: Drains the node. Its leaders move away, and it gets nothing new.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       responses:
         '200':
           description: The cluster afterwards.
@@ -145,6 +150,7 @@ paths:
     delete: &deleteClusterMemberDrain
       summary: Ends the node's drain.
       x-tag: administrator
+      parameters: [*accept]
       responses:
         '200':
           description: The cluster afterwards.
@@ -165,6 +171,7 @@ paths:
     post:
       summary: Creates an exchange; 409 if one of that name differs.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Exchange'}}}
@@ -177,6 +184,7 @@ paths:
     post:
       summary: Deletes the exchange that vhost and name identify, with its bindings. Streams stay.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Exchange'}}}
@@ -196,6 +204,7 @@ paths:
     post:
       summary: Adds a binding. In a super stream, a binding to a stream is a partition.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Binding'}}}
@@ -204,6 +213,7 @@ paths:
     post:
       summary: Removes a binding; 404 if there is none.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Binding'}}}
@@ -223,6 +233,7 @@ paths:
     post:
       summary: Creates a super stream with all its partitions, or nothing; 409 if a name is taken.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/CreateSuperStream'}}}
@@ -245,8 +256,9 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteSuper
       summary: Deletes a super stream with its partitions. They can be undeleted, unless now is true.
-      parameters: &deleteNow
-        - {name: now, in: query, schema: {type: boolean}, description: "Deletes for good, and waits until the running nodes have erased the messages."}
+      parameters:
+        - &deleteNow {name: now, in: query, schema: {type: boolean}, description: "Deletes for good, and waits until the running nodes have erased the messages."}
+        - *accept
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
@@ -257,6 +269,7 @@ paths:
       summary: Adds partitions with the settings of the last one. Known consumers begin at their first messages.
       description: It has a dry run, and can be repeated. The findings publisher and rights refuse it unless accept names them.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/GrowSuperStream'}}}
@@ -292,6 +305,7 @@ paths:
     post:
       summary: Creates a stream; 409 if the name is taken.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/CreateStream'}}}
@@ -316,7 +330,7 @@ paths:
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteStream
       summary: Deletes a stream. It can be undeleted, unless now is true.
-      parameters: *deleteNow
+      parameters: [*deleteNow, *dryRun, *accept]
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
@@ -381,6 +395,7 @@ paths:
     post:
       summary: Brings back a deleted stream or super stream. 409 if its name is in use or ambiguous; 412 names the nodes to start.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody: &deletedRequest
         content:
           application/json:
@@ -407,6 +422,7 @@ paths:
     post:
       summary: Removes a deleted stream or super stream for good, and waits until the running nodes have erased its messages.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody: *deletedRequest
       responses: *deletedResponses
   /api/v1/mirrors:
@@ -475,6 +491,7 @@ paths:
     post:
       summary: Creates a feed, and answers when its mirrors exist. 412 if it would replace a stream that has a publisher or was promoted from the source. 503 if the source can't be read.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content:
@@ -505,6 +522,7 @@ paths:
     post:
       summary: Changes the password with which a feed logs in. 503 if the source refuses it.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content:
@@ -525,6 +543,8 @@ paths:
       parameters:
         - {name: report, in: query, schema: {type: boolean}, description: 'Answers as /api/v1/mirrors/switch does, also if a finding refuses.'}
         - &bySwitch {name: switch, in: query, schema: {type: boolean}, description: Another cluster's switch sets it. Only that switch takes its demotion back without an offset gap.}
+        - *dryRun
+        - *accept
       requestBody: &mirrorRequest
         required: true
         content:
@@ -566,6 +586,7 @@ paths:
     post:
       summary: Demotes the streams of a feed's Millrace source, and promotes their mirrors. It may be repeated.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody: *mirrorRequest
       responses:
         '200':
@@ -595,19 +616,21 @@ paths:
     post:
       summary: Lets overtaken and diverged mirrors try again. Without streams, vhost and accept_gap it also accepts the deletions that wait.
       x-tag: administrator
+      parameters: [*accept]
       requestBody: *mirrorRequest
       responses: *mirrorResponses
   /api/v1/mirrors/delete:
     post:
       summary: Ends a feed. Its mirrors stay read-only.
       x-tag: administrator
+      parameters: [*accept]
       requestBody: *mirrorRequest
       responses: *mirrorResponses
   /api/v1/mirrors/demote:
     post:
       summary: Makes the named streams mirrors without a feed.
       x-tag: administrator
-      parameters: [*bySwitch]
+      parameters: [*bySwitch, *accept]
       requestBody: *mirrorRequest
       responses: *mirrorResponses
   /api/v1/bucket:
@@ -654,6 +677,7 @@ paths:
     post:
       summary: Has every node try each kind of request on the bucket.
       x-tag: administrator
+      parameters: [*accept]
       responses:
         '200':
           description: One result for each node.
@@ -674,6 +698,7 @@ paths:
     post:
       summary: Pauses the deletion of expired objects for ten intervals. A restore from the cluster's own folder repeats this call.
       x-tag: administrator
+      parameters: [*accept]
       responses:
         '200':
           description: When to repeat the call.
@@ -683,6 +708,7 @@ paths:
     post:
       summary: Finds objects that are missing, flawed or foreign. With read it checks their bytes for about 10 s, and records the corrupt ones.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content:
@@ -722,6 +748,7 @@ paths:
     post:
       summary: Ends a halt, and repairs streams whose objects are missing or corrupt. 412 while another cluster writes claims, after a take-over by another, or if the folder lacks both claims and tiered messages.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content:
@@ -764,6 +791,7 @@ paths:
     post:
       summary: Makes the cluster forget its folder in the bucket. No object is deleted.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {type: object, properties: {folder: {type: string, description: From /api/v1/bucket.}}}}}
@@ -775,6 +803,7 @@ paths:
     put: &putStreamLeader
       summary: Moves the stream's leader to another replica without losing a message, and pins it there. Answers once that node leads.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/LeaderRequest'}}}
@@ -788,6 +817,7 @@ paths:
     delete: &deleteStreamPin
       summary: Lets automatic balancing move the stream's leader again.
       x-tag: administrator
+      parameters: [*accept]
       responses:
         '204': {description: The leader is not pinned.}
         default: {$ref: '#/components/responses/Failure'}
@@ -811,6 +841,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: instead, in: query, description: the node whose replica is removed once the new one has caught up, schema: {type: string}}
+        - *accept
       responses:
         '202':
           description: It has begun; the replicas now.
@@ -819,6 +850,7 @@ paths:
     delete: &deleteStreamReplica
       summary: Removes the node's replica, even if the node is down; a leader hands over first. 412 names the quorum that would be lost.
       x-tag: administrator
+      parameters: [*accept]
       responses:
         '202':
           description: It has begun; the replicas now.
@@ -830,7 +862,8 @@ paths:
       x-tag: administrator
       parameters:
         - {name: what, in: query, description: stop starts no further move of an earlier call, schema: {type: string, enum: [leaders, all, stop], default: leaders}}
-        - {name: dry_run, in: query, description: only say what it would do, schema: {type: boolean}}
+        - *dryRun
+        - *accept
       responses:
         '200':
           description: What was begun, or would be.
@@ -840,6 +873,7 @@ paths:
     post:
       summary: Continues streams that have lost quorum, each from its best copy. Confirmed messages may be lost.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Recover'}}}
@@ -852,6 +886,7 @@ paths:
     post:
       summary: Sets how many replicas streams should have. The cluster then adds and removes replicas.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/Recount'}}}
@@ -875,7 +910,7 @@ paths:
           content: {application/json: {schema: {$ref: '#/components/schemas/Retention'}}}
         default: {$ref: '#/components/responses/Failure'}
     put: &putStreamRetention
-      parameters: [*allPartitions]
+      parameters: [*allPartitions, *accept]
       summary: Changes the stream's retention. The change applies at once and survives restarts.
       x-tag: policymaker
       requestBody:
@@ -889,7 +924,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/retention/run:
     parameters: *stream
     post: &postStreamRetentionRun
-      parameters: [*allPartitions]
+      parameters: [*allPartitions, *accept]
       summary: Applies retention now instead of at next_check.
       x-tag: policymaker
       responses:
@@ -900,7 +935,7 @@ paths:
   /api/v1/streams/{vhost}/{stream}/trim:
     parameters: *stream
     post: &postStreamTrim
-      parameters: [*allPartitions]
+      parameters: [*allPartitions, *dryRun, *accept]
       summary: Deletes the whole retention units before an offset or a time, on all replicas. The newest unit stays.
       x-tag: administrator
       requestBody:
@@ -941,8 +976,9 @@ paths:
     post: &postStreamVerify
       summary: Reads every byte of all replicas' files and says what is wrong.
       x-tag: monitoring
-      parameters: &every
-        - {name: node, in: query, description: the replica on this node alone, schema: {type: string}}
+      parameters:
+        - &every {name: node, in: query, description: the replica on this node alone, schema: {type: string}}
+        - *accept
       responses:
         '200':
           description: A verdict for each file.
@@ -999,6 +1035,7 @@ paths:
       description: For a super stream's name, the answer is a PartitionResults.
       summary: Stores an offset; waits until it is committed.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/SetOffset'}}}
@@ -1013,6 +1050,8 @@ paths:
       x-tag: administrator
       parameters:
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
+        - *dryRun
+        - *accept
       responses:
         '204': {description: It is gone and will not come back.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1021,6 +1060,7 @@ paths:
     post: &postStreamTrackingCopy
       summary: Stores one reference's offset under another; 409 if that has one, unless overwrite is set.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/CopyOffset'}}}
@@ -1034,6 +1074,7 @@ paths:
     post: &postStreamTrackingExpire
       summary: Forgets the stored offsets that nobody has stored for a while.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/ExpireOffsets'}}}
@@ -1047,7 +1088,7 @@ paths:
     post: &postStreamRepair
       summary: Fetches the damaged segments of all replicas from others; 412 if there is no other.
       x-tag: administrator
-      parameters: *every
+      parameters: [*every, *accept]
       responses:
         '200':
           description: What was repaired, and what is damaged still.
@@ -1059,6 +1100,7 @@ paths:
       summary: Chooses the active consumer of a group again.
       x-tag: administrator
       description: A member that was told to stop and has not answered is not waited for any more.
+      parameters: [*accept]
       requestBody:
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/ActivateGroup'}}}
@@ -1102,6 +1144,7 @@ paths:
     post:
       summary: Makes a virtual host, in which the caller may do everything.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/NewVHost'}}}
       responses:
@@ -1112,7 +1155,7 @@ paths:
       - {name: vhost, in: path, required: true, schema: {type: string}}
     delete: &deleteVhost
       summary: Deletes a virtual host with its streams and permissions, and closes its connections. The streams can be undeleted, unless now is true.
-      parameters: *deleteNow
+      parameters: [*deleteNow, *accept]
       x-tag: administrator
       responses:
         '204': {description: It is gone.}
@@ -1129,6 +1172,7 @@ paths:
     post:
       summary: Makes a user.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/NewUser'}}}
       responses:
@@ -1140,6 +1184,7 @@ paths:
     delete: &deleteUser
       summary: Deletes a user with its permissions and closes its connections; the last administrator stays.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       responses:
         '204': {description: It is gone.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1149,6 +1194,7 @@ paths:
     put: &putUserPassword
       summary: Sets a user's password. An empty object removes it.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Secret'}}}
       responses:
@@ -1160,6 +1206,7 @@ paths:
     put: &putUserTags
       summary: Replaces a user's tags. The last administrator must keep that tag.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/UserTags'}}}
       responses:
@@ -1179,6 +1226,7 @@ paths:
     put: &putVhostLimits
       summary: Changes the quotas that the body names. A negative value removes a quota. Existing use above a new quota continues.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/VHostLimits'}}}
       responses:
@@ -1189,6 +1237,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: limit, in: query, schema: {type: string}}
+        - *accept
       responses:
         '204': {description: They are gone.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1206,6 +1255,7 @@ paths:
     put: &putUserLimits
       summary: Changes the quotas that the body names. A negative value removes a quota. Existing use above a new quota continues.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/UserLimits'}}}
       responses:
@@ -1216,6 +1266,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: limit, in: query, schema: {type: string}}
+        - *accept
       responses:
         '204': {description: They are gone.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1235,6 +1286,7 @@ paths:
     put: &putPermission
       summary: Sets a user's permission in a virtual host. It applies to open connections at once.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/Patterns'}}}
       responses:
@@ -1243,6 +1295,7 @@ paths:
     delete: &deletePermission
       summary: Takes a user's access to a virtual host away and closes its connections there.
       x-tag: administrator
+      parameters: [*dryRun, *accept]
       responses:
         '204': {description: It is taken away.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1262,6 +1315,7 @@ paths:
     put: &putTopicPermission
       summary: Limits the keys that a user may use with one topic exchange. It applies to open connections at once.
       x-tag: administrator
+      parameters: [*accept]
       requestBody:
         content: {application/json: {schema: {$ref: '#/components/schemas/TopicPatterns'}}}
       responses:
@@ -1272,6 +1326,7 @@ paths:
       x-tag: administrator
       parameters:
         - {name: exchange, in: query, required: true, schema: {type: string}}
+        - *accept
       responses:
         '204': {description: The limit is gone.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1281,12 +1336,14 @@ paths:
     put: &putVhostProtection
       summary: Protects the virtual host from deletion.
       x-tag: administrator
+      parameters: [*accept]
       responses: &protectionResponses
         '204': {description: Done.}
         default: {$ref: '#/components/responses/Failure'}
     delete: &deleteVhostProtection
       summary: Allows the deletion of the virtual host again.
       x-tag: administrator
+      parameters: [*accept]
       responses: *protectionResponses
   /api/v1/policies:
     get:
@@ -1303,6 +1360,7 @@ paths:
     post:
       summary: Creates or replaces a policy. An operator policy needs the tag administrator. 412 names the streams that would get shorter retention.
       x-tag: policymaker
+      parameters: [*dryRun, *accept]
       requestBody: &policyRequest
         required: true
         content: {application/json: {schema: {$ref: '#/components/schemas/PolicyRequest'}}}
@@ -1315,6 +1373,7 @@ paths:
     post:
       summary: Deletes the policy that vhost, name and operator identify. Its streams may get shorter retention too.
       x-tag: policymaker
+      parameters: [*dryRun, *accept]
       requestBody: *policyRequest
       responses: *policyResponses
   /api/v1/diagnosis:
@@ -1334,10 +1393,11 @@ paths:
       summary: Imports a RabbitMQ definitions file and reports on every entry.
       x-tag: administrator
       parameters:
-        - {name: dry_run, in: query, schema: {type: boolean}, description: Changes nothing.}
+        - *dryRun
         - {name: vhost, in: query, schema: {type: string}, description: Imports into this virtual host.}
         - {name: shorten_retention, in: query, schema: {type: boolean}, description: Lets the file shorten the retention of existing streams.}
         - {name: access_only, in: query, schema: {type: boolean}, description: 'Takes only virtual hosts, new users and permissions.'}
+        - *accept
       requestBody:
         content: {application/json: {schema: {type: object}}}
       responses:
@@ -1365,7 +1425,7 @@ paths:
       summary: The clients that are connected, to any node.
       x-tag: management
       parameters: &ofNodes
-        - {name: node, in: query, description: of this node alone, schema: {type: string}}
+        - &onlyNode {name: node, in: query, description: of this node alone, schema: {type: string}}
       responses:
         '200':
           description: The connections, by node and name, and the nodes that did not answer.
@@ -1397,7 +1457,7 @@ paths:
     delete: &deleteConnection
       summary: Closes a client's connection, on whichever node it is. Only administrators close those of other users. 409 if clients of two nodes have that name.
       x-tag: management
-      parameters: *ofNodes
+      parameters: [*onlyNode, *accept]
       responses:
         '204': {description: Its socket is closed.}
         default: {$ref: '#/components/responses/Failure'}
@@ -1557,6 +1617,20 @@ components:
   securitySchemes:
     basic: {type: http, scheme: basic}
     bearer: {type: http, scheme: bearer, bearerFormat: JWT}
+  parameters:
+    DryRun:
+      name: dry_run
+      in: query
+      description: Changes nothing, and answers with what the call would do.
+      schema: {type: boolean}
+    Accept:
+      name: accept
+      in: query
+      description: >-
+        The kinds of Finding to go on despite, separated by commas. Any other blocking one then gets 412.
+        Send `none` for an empty list, because some libraries drop an empty value.
+      schema: {type: string}
+      example: none
   responses:
     Text:
       description: Plain text.
@@ -2346,6 +2420,7 @@ components:
         from_start: {type: boolean, description: the consumer was to begin at offset 0}
         value: {type: integer}
         removed: {type: boolean, description: 'the message to read next has offset 0, so nothing is stored now; value is 0'}
+        skipped_messages: {type: integer, description: 'the unread messages that a forward move passes; absent if the leader runs a release before 0.8'}
         dry_run: {type: boolean}
     Group:
       type: object

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -38,13 +39,21 @@ func (l *apiCall) nodesGuard(ctx context.Context) bool {
 // nodes it calls standIn, and sends no dry run.
 func (l *apiCall) showNotes(ctx context.Context, method, address string, standIn func() []admin.Finding) {
 	if l.nodesGuard(ctx) {
-		_ = l.Call(ctx, method, address, dryRunBody, nil)
+		_ = l.Call(ctx, method, withDryRun(address), dryRunBody, nil)
 	} else {
 		_ = l.Report(standIn()...)
 	}
 }
 
 var dryRunBody = map[string]bool{"dry_run": true}
+
+// withDryRun repeats dryRunBody in the query, because some gateways drop the body of a DELETE.
+func withDryRun(address string) string {
+	if strings.Contains(address, "?") {
+		return address + "&dry_run=true"
+	}
+	return address + "?dry_run=true"
+}
 
 // guardOlder shows the findings of standIn, unless the nodes report them.
 func (l *apiCall) guardOlder(ctx context.Context, standIn func() []admin.Finding) error {

@@ -62,7 +62,11 @@ export async function dropResume() {
 
 export async function deleteFiledUser() {
   await open("users");
+  const sent = page.waitForRequest((request) => request.method() === "DELETE");
   await button("Delete", row("users", "filed")).press("Enter");
+  const preview = await sent;
+  assert.equal(new URL(preview.url()).searchParams.get("dry_run"), "true", "a gateway that drops the body would let the preview delete");
+  assert.equal(preview.postDataJSON()?.dry_run, true);
   return read("definitions-file");
 }
 

@@ -26,9 +26,10 @@ export function url(path, params) {
  */
 export async function call(method, path, body, headers, guard) {
   const accept = method === "GET" || !path.startsWith("/api/v1/") ? "" : `${path.includes("?") ? "&" : "?"}accept=${guard?.accept ?? ""}`;
+  const dryRun = accept && method === "DELETE" && body?.dry_run ? "&dry_run=true" : ""; // some gateways drop that body
   const token = session.get()?.token ?? "new";
   // location.origin omits any password in the page's address, which fetch would refuse.
-  const response = await fetch(location.origin + path + accept, {
+  const response = await fetch(location.origin + path + accept + dryRun, {
     method,
     headers: { [sessionHeader]: token, "Content-Type": "application/json", ...headers },
     body: body && JSON.stringify(body),
