@@ -53,7 +53,7 @@ export async function superOffsets() {
   await page.getByLabel("New position").fill("3");
   await see("Each partition has its own offsets");
   await page.getByLabel("New position").fill("next");
-  await see("sales-0 from 7 to 9; sales-1 from 4 to 9; sales-2 from no offset to 9. The consumer will skip messages in 3 partitions.");
+  await see("sales-0 from 7 to 9; sales-1 from 4 to 9; sales-2 from no offset to 9. The consumer will skip 17 messages in 3 partitions.");
   await audit("super-offsets");
   await page.keyboard.press("Escape");
 

@@ -9,6 +9,7 @@ import { Grid, number, text } from "../lib/table.js";
 import { paceColumn, readersOf, referenceColumn, streamColumn } from "./consumers.js";
 import { EventList } from "./events.js";
 import { Disk } from "./nodes.js";
+import { folded } from "./streams.js";
 
 const shown = 5;
 const largest = (rows, pick) => rows.filter((row) => pick(row) > 0).sort((a, b) => pick(b) - pick(a)).slice(0, shown);
@@ -34,7 +35,7 @@ export function Overview({ user, params }) {
   return html`
     <${Heading} title="Overview" />
     <${Facts} kind="tiles" list=${[
-      ["Streams", count(streams.data?.items.length)],
+      ["Streams", count(streams.data ? folded(streams.data.items).length : undefined)],
       ["Messages", total((s) => s.messages, count)],
       ["Size of one copy", total((s) => s.user_bytes, bytes)],
       ["Publish rate", total((s) => s.rate, rate)],

@@ -42,7 +42,7 @@ function superRow(name, partitions) {
 }
 
 /** Replaces the partitions of each super stream with one row. @type {(streams: Row[]) => Row[]} */
-function folded(streams) {
+export function folded(streams) {
   const memberships = streams.flatMap((stream) => (stream.partition_of ?? []).map((name) => ({ vhost: stream.vhost, name, stream })));
   const supers = [...Map.groupBy(memberships, keyOf).values()].map((list) => superRow(list[0].name, list.map((m) => m.stream)));
   return [...supers, ...streams.filter((s) => !s.partition_of)];
