@@ -63,8 +63,10 @@ func isConnecting(flags *pflag.FlagSet, name string) bool {
 	return false
 }
 
-// usesStreamPort tells the commands of the stream protocol from those of the HTTP API.
-func usesStreamPort(flags *pflag.FlagSet) bool { return flags.Lookup("tls") != nil }
+// usesStreamPort tells the commands of the stream protocol from those of the HTTP API. Some of the latter have one of these flags.
+func usesStreamPort(flags *pflag.FlagSet) bool {
+	return flags.Lookup("tls") != nil && flags.Lookup("stream") != nil
+}
 
 // connectingTopic returns the page "millrace help connecting".
 func connectingTopic(t *terminal.Terminal) *cobra.Command {

@@ -175,7 +175,7 @@ func (l *lookup) api() *vhostCall {
 		return nil
 	}
 	if stream := own.Lookup("stream"); usesStreamPort(own) {
-		typed := stream.Changed && stream.Annotations[fromProfile] == nil
+		typed := stream.Changed && stream.Annotations[remote.FromProfile] == nil
 		byVariable := l.t.Getenv("MILLRACE_STREAM") != ""
 		if typed || byVariable && l.t.Getenv("MILLRACE_ADDR") == "" {
 			return nil

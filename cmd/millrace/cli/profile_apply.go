@@ -9,14 +9,12 @@ import (
 
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
 // noProfile selects no profile, so no profile can have this name.
 const noProfile = "none"
-
-// fromProfile annotates a flag that a profile has set.
-const fromProfile = "profile"
 
 // applyProfile sets the flags that neither the command line nor the environment has set. It does nothing
 // for a command that connects to no node.
@@ -74,7 +72,7 @@ func (p *profile) apply(t *terminal.Terminal, name string, flags *pflag.FlagSet)
 			if err := flags.Set(flag, value); err != nil {
 				return err
 			}
-			flags.Lookup(flag).Annotations = map[string][]string{fromProfile: {name}}
+			flags.Lookup(flag).Annotations = map[string][]string{remote.FromProfile: {name}}
 		case flag == address: // the default address probably belongs to another cluster
 			return terminal.Usage("profile %q has no --%s, which this command needs", name, flag).Suggest("--"+flag+" HOST", "--profile none    use no profile")
 		}

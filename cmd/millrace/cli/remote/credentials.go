@@ -15,12 +15,13 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// credentials are the login flags. No flag takes the password itself, because other users of the
-// machine can see a command line.
+// credentials are the login flags. None takes the password itself, because other users of the machine
+// can see a command line. Only a stream URL can carry one, as it does for client libraries.
 type credentials struct {
 	User, passwordFile string
 	warned             bool   // warnOfStraySpace has printed its note
 	read               string // the password from the file, which may be a pipe that can be read only once
+	inURL              string // the password from a stream URL
 }
 
 func (c *credentials) addFlags(flags *pflag.FlagSet, t *terminal.Terminal) {
@@ -54,6 +55,9 @@ func firstAdministrator(t *terminal.Terminal) (user, password, passwordFile stri
 }
 
 func (c *credentials) Password(t *terminal.Terminal) (string, error) {
+	if c.inURL != "" {
+		return c.inURL, nil
+	}
 	if user, password, file := firstAdministrator(t); c.User == user && c.passwordFile == "" && t.Getenv("MILLRACE_PASSWORD") == "" {
 		c.passwordFile = file
 		if file == "" && user != "" {

@@ -45,7 +45,8 @@ func (a *StreamPort) AddFlags(flags *pflag.FlagSet, t *terminal.Terminal, needs 
 		}
 		return pflag.NormalizedName(name)
 	})
-	flags.StringVar(&a.Addr, "addr", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, or several with commas: the first that answers is taken (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
+	flags.StringVar(&a.Addr, "addr", t.Getenv("MILLRACE_STREAM"), "HOST[:PORT] of a node, several with commas (the first that answers is taken), or a rabbitmq-stream:// URL (MILLRACE_STREAM; default localhost; port 5552, over TLS 5551)")
+	flags.Lookup("addr").DefValue = "" // the variable may hold a password, which the help must not print
 	flags.BoolVar(&a.tls, "tls", t.Getenv("MILLRACE_TLS") != "", "connect over TLS; --ca, --cert and --insecure imply it (MILLRACE_TLS=1)")
 	a.flags = flags
 	flags.StringVar(&a.VHost, "vhost", "/", "virtual host")
@@ -65,6 +66,9 @@ func (a *StreamPort) UseReconnectTimeout(cmd *cobra.Command) {
 
 // Config returns the client's settings. The broker lists the connection under name.
 func (a *StreamPort) Config(name string) (client.Config, error) {
+	if err := a.takeURL(); err != nil {
+		return client.Config{}, err
+	}
 	password, err := a.login.Password(a.t)
 	if err != nil {
 		return client.Config{}, err
@@ -96,6 +100,42 @@ func (a *StreamPort) Config(name string) (client.Config, error) {
 	cfg.TLS, err = a.tlsFlags.Settings()
 	cfg.External = a.external()
 	return cfg, err
+}
+
+// takeURL splits an address that is a client library's URL into the flags that it stands for. A flag that the user
+// has typed wins over the URL, and the URL over variables and the profile. Afterwards the address has no password,
+// so errors may quote it.
+func (a *StreamPort) takeURL() error {
+	if !strings.HasPrefix(strings.ToLower(a.Addr), "rabbitmq-stream") || !strings.Contains(a.Addr, ":/") {
+		return nil
+	}
+	cfg, err := client.ParseURL(a.Addr)
+	if err != nil {
+		return terminal.Usage("%w", err)
+	}
+	if a.secure() && cfg.TLS == nil {
+		return terminal.Usage("the command uses TLS, but the URL does not").Suggest("--addr rabbitmq-stream+tls://HOST")
+	}
+	a.tls = cfg.TLS != nil
+	a.Addr = strings.Join(append([]string{cfg.Addr}, cfg.Addrs...), ",")
+	if !a.typed("vhost") {
+		a.VHost = cmp.Or(cfg.VirtualHost, a.VHost)
+	}
+	if otherUser := a.typed("user") && a.login.User != cfg.User; otherUser || cfg.User == "" {
+		return nil
+	}
+	if !a.typed("password-file") {
+		a.login.inURL = cfg.Password
+	}
+	return a.flags.Set("user", cfg.User)
+}
+
+// FromProfile is the annotation of a flag that a profile has set.
+const FromProfile = "profile"
+
+// typed reports whether the command line itself has a flag.
+func (a *StreamPort) typed(name string) bool {
+	return a.flags.Changed(name) && a.flags.Lookup(name).Annotations[FromProfile] == nil
 }
 
 // askForPort replaces the URL of a node's HTTP API with the address of its stream port. With https
