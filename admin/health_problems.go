@@ -551,7 +551,7 @@ var clusterConditions = []condition[Cluster]{{
 	text: func(c *Cluster) string {
 		return about("consumers outside a group share a name, so the slower one skips messages when it restarts", c.sharedNames)
 	},
-	remedy: "give each consumer its own name, or let them form a group; if they store no offsets here, add the name to stream.untracked_consumers",
+	remedy: "give each consumer its own name, or let them form a group; if they store no offsets here, add ^NAME$ to stream.untracked_consumers",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },

@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file and deleted_change.go list, bring back and purge deleted streams.
+// This file and streams_undelete.go list, bring back and purge deleted streams.
 //
 // The catalog decides whether names and limits allow an undelete. A call also asks the
 // nodes for their copies, so that it refuses a stream that could not elect a leader.

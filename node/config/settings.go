@@ -152,7 +152,7 @@ func (c *Config) settings() []setting {
 		brokerRow("stream.coalesce", &c.Broker.Coalesce, oneOf(synonyms{"true": "on", "false": "off"}, "auto", "on", "off"),
 			"send small chunks to a fast consumer as one, whose timestamp is up to 100 ms early. auto: if it asks, as Millrace's client does, and the cluster was founded on 0.5 or later. on: also to RabbitMQ's clients, which can then drop more messages after an exception or at a rebalance. off: never"),
 		brokerRow("stream.untracked_consumers", &c.Broker.UntrackedConsumers, anyValue,
-			"regular expression for the names of consumers that want only live messages, or keep their offsets elsewhere: next is always the stream's end for them, and their lag counts from deliveries; empty = none; use the same on all nodes"),
+			"regular expression, such as ^live$, for the names of consumers that want only live messages, or keep their offsets elsewhere: next is always the stream's end for them, and their lag counts from deliveries; empty = none; use the same on all nodes"),
 		row("publisher.duplicate", &c.PublisherDuplicate, "takeover", oneOf(nil, "takeover", "refuse", "share"),
 			"what happens when a publisher declares a publisher name that is in use: takeover, refuse or share"),
 		row("tracking.interval_min", &c.Tracking.IntervalMin, 250*time.Millisecond, span("1ms", "365d"),

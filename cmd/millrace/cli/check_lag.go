@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"time"
 
@@ -112,7 +113,7 @@ func judgeLag(f *checkResult, list []readerLag, consumerName string, limits lagL
 		if level > 0 {
 			hint := ""
 			if l.Subscribed {
-				hint = "; it has stored no offset here, so if it never will, add its name to stream.untracked_consumers"
+				hint = "; it has stored no offset here, so if it never will, add ^" + regexp.QuoteMeta(l.Name) + "$ to stream.untracked_consumers"
 			}
 			f.because(level, "%s on %s is %s behind, %s%s", l.Name, l.Stream, output.Plural(*l.Lag, "message"), ageText, hint)
 		}

@@ -91,7 +91,7 @@ func (l *apiCall) noteLoggedIn(ctx context.Context, user string) {
 func (c *confirmedCall) tryDelete(ctx context.Context, list ...readerLag) error {
 	if c.nodesGuard(ctx) {
 		for _, l := range list {
-			err := c.change(ctx, "DELETE", c.trackingEntryPath(l.Stream, l.Name, l.Kind), dryRunBody, nil)
+			err := c.change(ctx, "DELETE", withDryRun(c.trackingEntryPath(l.Stream, l.Name, l.Kind)), dryRunBody, nil)
 			if failsDryRun := c.dry && err != nil && !isMissing(err); failsDryRun || errors.Is(err, remote.ErrNotAccepted) {
 				return err
 			}
