@@ -6,7 +6,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
 	CGO_ENABLED=0 go build -o bin/millrace ./cmd/millrace
-release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.7.0)
+release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.8.0-dev)
 	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
 test: ## run the unit tests, and a few tests with real nodes
 	go test ./...
@@ -36,10 +36,10 @@ torture: ## break a real cluster and check its history; docs/internals/reliabili
 	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
-whole: ## run whole nodes in virtual time under a random operator: SEED=7, or SEEDS=1..200 [FOR=2m] [LOGS=folder]; NODES=30 runs a large cluster instead
-	go test ./integration/whole -count 1 -timeout 0 -v $(if $(NODES),-run 'TestIdle|TestRackLoss' -args -nodes $(NODES),-run TestSeeds -args -seeds $(or $(SEED),$(SEEDS),1..200) -seeds-for $(or $(FOR),0)) $(if $(LOGS),-logs $(abspath $(LOGS)))
-sites: ## run a primary, a standby and their buckets in virtual time under a random operator: SEED=7, or SEEDS=1..100 [FOR=1m] [LOGS=folder]
-	go test ./integration/whole -count 1 -timeout 0 -v -run TestSites -args -seeds $(or $(SEED),$(SEEDS),1..100) -seeds-for $(or $(FOR),0) $(if $(LOGS),-logs $(abspath $(LOGS)))
+whole: ## run whole nodes in virtual time under a random operator: SEED=7, or SEEDS=1..200 [FOR=2m] [FAILFAST=1] [LOGS=folder]; NODES=30 runs a large cluster instead
+	go test ./integration/whole -count 1 -timeout 0 -v $(if $(NODES),-run 'TestIdle|TestRackLoss' -args -nodes $(NODES),-run TestSeeds -args -seeds $(or $(SEED),$(SEEDS),1..200) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure)) $(if $(LOGS),-logs $(abspath $(LOGS)))
+sites: ## run a primary, a standby and their buckets in virtual time under a random operator: SEED=7, or SEEDS=1..100 [FOR=1m] [FAILFAST=1] [LOGS=folder]
+	go test ./integration/whole -count 1 -timeout 0 -v -run TestSites -args -seeds $(or $(SEED),$(SEEDS),1..100) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure) $(if $(LOGS),-logs $(abspath $(LOGS)))
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, QUICK=1, SEEDS=1..10000, RESULTS=file to go on)
 	go test ./integration/defects -count 1 -timeout 0 -v -args -defects '$(or $(DEFECT),.)' $(if $(QUICK),-defect-quick) $(if $(SEEDS),-defect-seeds $(SEEDS)) $(if $(RESULTS),-defect-results $(abspath $(RESULTS)))
 fuzz: ## fuzz every target for FUZZTIME (5s) each, or those that FUZZ matches ("segstore FuzzRecover")

@@ -19,7 +19,7 @@ const witnessTime = 3 * time.Second
 // replaceDisk kills a node, and gives it a copy of a snapshot, or an empty disk.
 func (w *world) replaceDisk(m *machine, snapshot string) {
 	w.recordCalls()
-	if w.settled < 3 {
+	if harmless := m.removal == removed && snapshot == ""; w.settled < 3 && !harmless {
 		w.exempt("a disk was replaced without three settled nodes")
 	}
 	w.kill(m)
@@ -52,6 +52,9 @@ func (w *world) watchWitnesses() {
 // witnesses tells whether a member can tell a restored node that its disk is an old copy. Members forget a removed node.
 func (w *world) witnesses(member, restored *machine) bool {
 	if !member.runs() || member.process.signaled.Err() != nil || member.removal != staying || !w.network.connected(member.number, restored.number) {
+		return false
+	}
+	if !w.network.lookupsWork() {
 		return false
 	}
 	id, _ := identity.Load(restored.snapshot)

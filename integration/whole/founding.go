@@ -3,7 +3,6 @@ package whole
 import (
 	"bytes"
 	"fmt"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -95,16 +94,24 @@ func (w *world) tellsOfCluster(member, empty *machine) bool {
 	if !member.runs() || member.process.signaled.Err() != nil || !w.network.connected(member.number, empty.number) {
 		return false
 	}
-	if join := empty.process.settings.join; len(join) > 0 {
-		return slices.Contains(join, member.number) && member.identity().Cluster != ""
+	if !w.network.lookupsWork() {
+		return false
 	}
-	return member.isMember() && member.removal == staying && empty.removal == staying && member.knows(empty)
+	if len(empty.process.join) > 0 {
+		return w.hasInJoinList(empty, member.number) && member.identity().Cluster != ""
+	}
+	return member.isMember() && member.removal == staying && empty.removal == staying && w.hasInBook(member, empty)
 }
 
 // knows tells whether a node has another one in its address book.
-func (m *machine) knows(other *machine) bool {
+func (m *machine) knows(other *machine) bool { return m.addressOf(other) != "" }
+
+func (m *machine) addressOf(other *machine) string {
 	book, err := identity.OpenAddressBook(m.dir)
-	return err == nil && book.Address(protocol.NodeID(other.name())) != ""
+	if err != nil {
+		return ""
+	}
+	return book.Address(protocol.NodeID(other.name()))
 }
 
 // isSplit tells whether the disks hold members of two clusters, whether those run or not.
@@ -140,7 +147,7 @@ func (w *world) unreportedSplit() string {
 			if id == otherID {
 				continue
 			}
-			if caller, other, meet := firstMeeting(callers, called); meet && !(w.reports(caller, "cluster_split") && w.reports(other, "cluster_split")) {
+			if caller, other, meet := w.firstMeeting(callers, called); meet && !(w.reports(caller, "cluster_split") && w.reports(other, "cluster_split")) {
 				return fmt.Sprintf("%s and %s are in different clusters, and not both report it", caller.name(), other.name())
 			}
 		}
@@ -149,10 +156,10 @@ func (w *world) unreportedSplit() string {
 }
 
 // firstMeeting finds a node of one cluster that has the address of a node of another.
-func firstMeeting(callers, called []*machine) (caller, other *machine, meet bool) {
+func (w *world) firstMeeting(callers, called []*machine) (caller, other *machine, meet bool) {
 	for _, caller := range callers {
 		for _, other := range called {
-			if slices.Contains(caller.process.settings.join, other.number) || caller.knows(other) {
+			if w.hasInJoinList(caller, other.number) || w.hasInBook(caller, other) {
 				return caller, other, true
 			}
 		}

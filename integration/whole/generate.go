@@ -13,18 +13,19 @@ const (
 	// nodesMax bounds the machines of a seed. It exceeds raft's five voters.
 	nodesMax = 7
 	// movesPerSeed is the number of the operator's random moves. Most take several steps.
-	movesPerSeed = 7
+	movesPerSeed = 5
 )
 
 // generator draws a script. It doesn't know which calls will succeed, so its lists are only likely to be true.
 type generator struct {
 	*rand.Rand
-	script   strings.Builder
-	used     int    // the machines n1 to this one have started
-	staying  []int  // those that it has not tried to remove
-	copied   []int  // those with a snapshot
-	settings string // that all nodes share
-	racks    int
+	script    strings.Builder
+	used      int    // the machines n1 to this one have started
+	staying   []int  // those that it has not tried to remove
+	copied    []int  // those with a snapshot
+	settings  string // that all nodes share
+	racks     int
+	advertise string // how the nodes spell their own addresses
 	// bareFirst means that n1 has no join list, and listAll that the lists name every machine from the beginning.
 	bareFirst, listAll bool
 	// reckless means that disks are replaced without letting the cluster settle first.
@@ -35,10 +36,12 @@ type generator struct {
 func Generate(seed uint64) Script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
 	g.say("latency %d", seed)
+	g.spell()
 	g.found()
 	moves := []func(){
 		g.add, g.add, g.addUnreachable, g.interrupt, g.interrupt, g.remove, g.remove, g.replace, g.drain, g.define, g.overlap,
 		g.kill, g.kill, g.stop, g.startAll, g.outage, g.outage, g.cut, g.empty, g.restore, g.restore,
+		g.move, g.mistype, g.silenceNameServer, g.roll, g.reuse, g.isolate,
 	}
 	for range movesPerSeed {
 		moves[g.IntN(len(moves))]()
@@ -49,6 +52,7 @@ func Generate(seed uint64) Script {
 		if g.oneIn(6) {
 			g.snapshot(g.pick())
 		}
+		g.interlude()
 	}
 	return Script(g.script.String())
 }
@@ -90,7 +94,7 @@ func (g *generator) found() {
 	if g.oneIn(4) {
 		g.settings += " replace-after=10s"
 	}
-	g.say("traffic 1 250ms")
+	g.traffic()
 	if founders == 1 { // the first node has no join list while it founds the cluster
 		g.say("start n1")
 		g.used = 1

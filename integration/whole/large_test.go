@@ -42,5 +42,5 @@ func TestRackLoss(t *testing.T) {
 	if result.Exempt != "" || result.Quorums == 0 {
 		t.Errorf("the run has not checked all rules: %+v", result)
 	}
-	fmt.Printf("FIGURE %d nodes with %d streams have lost a rack: %d confirmed messages in %v of virtual time\n", *nodes, streams, result.Confirmed, result.Took)
+	fmt.Printf("FIGURE %d nodes with %d streams have lost a rack: %d confirmed messages in %v of virtual time\n", *nodes, streams, result.Events["messages"], result.Took)
 }

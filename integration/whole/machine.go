@@ -1,8 +1,10 @@
 package whole
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -28,6 +30,10 @@ type machine struct {
 	snapshot string   // of the step copy
 	process  *process // the latest one; nil before the first start
 
+	// stranger means that the node has another name, and is meant for another cluster.
+	stranger bool
+	// namesakeOf is the member whose name the node has by mistake, or 0.
+	namesakeOf int
 	// restored means that the disk is a snapshot, and that no process has had the time to learn that.
 	restored bool
 	// lost means that nobody starts the machine again.
@@ -39,15 +45,22 @@ type machine struct {
 }
 
 type settings struct {
-	join         []int
-	expect       int
-	rack         string
-	replaceAfter time.Duration // 0 is the default
-	bucket       string        // a URL, or ""
+	join              []int
+	advertise, joinBy spelling
+	expect            int
+	rack              string
+	replaceAfter      time.Duration // 0 is the default
+	bucket            string        // a URL, or ""
 }
 
-func (m *machine) name() string { return nodeName(m.number) }
-func (m *machine) runs() bool   { return m.process != nil && m.process.life.Err() == nil }
+func (m *machine) name() string {
+	if m.stranger {
+		return fmt.Sprint("x", m.number)
+	}
+	return nodeName(cmp.Or(m.namesakeOf, m.number))
+}
+
+func (m *machine) runs() bool { return m.process != nil && m.process.life.Err() == nil }
 
 // node returns nil unless the machine's node has finished its start.
 func (m *machine) node() *node.Node {
@@ -74,7 +87,7 @@ func (m *machine) exit() error {
 	return m.process.exit()
 }
 
-func (m *machine) config(secretFile string) config.Config {
+func (m *machine) config(secretFile string, addresses *directory) config.Config {
 	c := config.Dev()
 	c.NodeName = m.name()
 	c.NodeRack = m.settings.rack
@@ -83,12 +96,14 @@ func (m *machine) config(secretFile string) config.Config {
 	c.AdvertisedHost = host(m.number)
 	c.StreamAddr = address(m.number, streamPort)
 	c.HTTPAddr = address(m.number, httpPort)
-	c.NodeAddr = address(m.number, nodePort)
-	c.GossipAddr = address(m.number, gossipPort)
+	c.NodeAddr = fmt.Sprint(allInterfaces, ":", nodePort)
+	c.NodeAdvertised = addresses.nodeAddress(m.number, m.settings.advertise)
+	c.GossipAddr = fmt.Sprint(allInterfaces, ":", gossipPort)
 	c.AMQPAddr = ""
 	c.ManagementAddr = ""
 	c.MemoryLimit = 16 << 30 // all nodes count the heap that they share
 	c.Disk.FreeMin = 1 << 20
+	scaleDown(&c)
 	c.BootstrapExpect = m.settings.expect
 	if m.settings.replaceAfter > 0 {
 		c.ReplicasReplaceAfter = m.settings.replaceAfter
@@ -98,7 +113,7 @@ func (m *machine) config(secretFile string) config.Config {
 		c.Bucket.Interval = uploadEvery
 	}
 	for _, other := range m.settings.join {
-		c.Join = append(c.Join, address(other, nodePort))
+		c.Join = append(c.Join, addresses.nodeAddress(other, m.settings.joinBy))
 	}
 	return c
 }
@@ -106,6 +121,7 @@ func (m *machine) config(secretFile string) config.Config {
 // process is one run of a node.
 type process struct {
 	settings settings
+	join     []string
 	dir      string
 	started  time.Time
 	life     context.Context // ends when the process does
@@ -162,7 +178,8 @@ func (w *world) start(m *machine) {
 	p.signaled, p.signal = context.WithCancel(p.life)
 	p.founding.begin(m)
 	m.process = p
-	c := m.config(w.secretFile())
+	c := m.config(w.secretFile(), &w.network.directory)
+	p.join = c.Join
 	log := hclog.New(&hclog.LoggerOptions{Name: m.name(), Output: processLog{w.log, p}, TimeFormat: "04:05.000"})
 	p.closed.Go(func() { p.run(sockets{&w.network, m.number, p.life}, c, log) })
 }

@@ -1,116 +1,132 @@
 package whole
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/check"
-	"github.com/millrace/millrace/integration/history"
 )
 
 // This file checks the other half of M3, that no confirmed message is lost, and M4: each consumer processes
 // every confirmed message, and its stored offset is never ahead of the log.
 
-const consumeTimeout = 90 * time.Second
+// consumeTimeout is how long the application gets in a healthy cluster. It is less than a broker waits for a silent member of a group.
+const consumeTimeout = 45 * time.Second
 
-// messageCheckers are the checkers of the torture test that need only publishes and deliveries.
-var messageCheckers = []string{"V1", "V2", "V4", "V6", "V7", "V8", "V11"}
+// demand fails with a rule unless the obstacle goes away.
+func (w *world) demand(rule string, obstacle func() string) {
+	why := w.eventually(consumeTimeout, func() string {
+		w.reportWorkload()
+		w.attendRelay()
+		return obstacle()
+	})
+	if why != "" {
+		w.fail("%s: %s", rule, why)
+	}
+}
 
-func (w *world) checkMessages() {
+// checkWorkload stops the publishers, lets all others catch up, and compares what they have seen with the streams.
+func (w *world) checkWorkload() {
 	l := w.workload
-	if l == nil {
+	if l == nil || !w.protected() {
 		return
 	}
-	l.finish()
-	if why := w.eventually(consumeTimeout, l.publisherAtWork); why != "" {
-		w.fail("M5: %s", why)
-	}
-	consumer := w.eventually(consumeTimeout, l.consumerAtWork)
-	h := &history.History{}
-	for _, s := range l.streams {
-		end := w.logEnd(s)
-		w.readAll(s, end)
-		h.Streams = append(h.Streams, &history.Stream{Name: s.name})
-		h.Replicas = append(h.Replicas, &history.Replica{Stream: s.name, Next: end})
-		w.result.Confirmed += int(s.confirmed.Load())
-	}
-	l.mu.Lock()
-	h.Ops = slices.Clone(l.ops)
-	l.mu.Unlock()
-	for _, result := range check.Only(h, messageCheckers...) {
-		if len(result.Findings) > 0 {
-			w.fail("M3: %s (%s): %s", result.Claim, result.Checker, result.Findings[0].Text)
+	l.held.Store(true)
+	l.all().start()
+	began := time.Now()
+	for _, f := range l.flows {
+		for _, stream := range w.partitionsOf(f.name, f.super) {
+			w.demand("M5", func() string { return unless(f.movesSince(began, stream), "no new message passes through "+stream) })
 		}
 	}
-	if consumer != "" {
-		w.fail("M4: %s", consumer)
-	}
-	w.checkStoredOffsets()
-}
-
-func (l *workload) publisherAtWork() string {
-	if err := l.failure.Load(); err != nil {
-		return (*err).Error()
-	}
-	for _, s := range l.streams {
-		if !s.finished.Load() {
-			return fmt.Sprintf("message %d of %s gets no confirm", s.confirmed.Load()+1, s.name)
+	w.pass(l.publishers.stop)
+	l.paused = true
+	logs := w.readFlows()
+	for _, f := range l.flows {
+		if err := f.compare(logs[f]); err != nil {
+			w.fail("M3: %v", err)
 		}
 	}
-	return ""
-}
-
-func (l *workload) consumerAtWork() string {
-	for _, s := range l.streams {
-		if done := s.processed.Load(); done < s.confirmed.Load() {
-			return fmt.Sprintf("the consumer of %s has not processed message %d of %d", s.name, done+1, s.confirmed.Load())
-		}
+	if len(l.parked) > 0 {
+		w.checkParked(logs[l.flows[0]][0])
 	}
-	return ""
-}
-
-func (w *world) anyMember() *machine {
-	return w.where(func(m *machine) bool { return m.removal == staying })[0]
-}
-
-// logEnd returns the offset that the next message of a stream would get.
-func (w *world) logEnd(s *streamLoad) uint64 {
-	var stream struct {
-		Next *uint64 `json:"next_offset"`
+	for _, b := range l.bookmarks {
+		w.demand("M4", b.backlog)
 	}
-	why := w.eventually(quorumTimeout, func() string { return w.get(w.anyMember(), "/api/v1/streams/%2F/"+s.name, &stream) })
-	if why != "" || stream.Next == nil {
-		w.fail("M5: the end of %s is unknown: %s", s.name, why)
+	for _, g := range l.groups {
+		w.demand("M4", func() string { return cmp.Or(g.backlog(), g.imbalance(logs[g.flow])) })
+		w.demand("M4", func() string { return w.lagOf(g.name, logs[g.flow]) })
 	}
-	return *stream.Next
+	if l.relay != nil {
+		w.checkResults(logs[l.input])
+	}
+	if l.input != nil {
+		w.checkStarts(logs[l.input])
+	}
+	w.reportWorkload()
 }
 
-// readAll reads a stream as a new consumer.
-func (w *world) readAll(s *streamLoad, end uint64) {
-	ctx, cancel := context.WithTimeout(context.Background(), consumeTimeout)
-	defer cancel()
-	c := w.workload.connect(s.name)
-	defer c.Close()
-	_ = c.Consume(ctx, s.name, "", func(_ context.Context, m client.Message) error { // the checkers report what it has missed
-		w.workload.delivered(history.Final, m)
-		if m.Offset+1 >= end {
-			cancel()
+// lagOf returns "" if a group has stored the last offset of each log.
+func (w *world) lagOf(name string, logs []storedLog) (why string) {
+	w.inquire("the offsets of "+name, func(ctx context.Context, c *client.Conn) error {
+		for _, log := range logs {
+			next, _, err := c.QueryPosition(ctx, name, log.stream)
+			if err != nil {
+				return err
+			}
+			if end := log.last().offset + 1; next != end {
+				why = fmt.Sprintf("%s would resume %s at %d, and the log ends before %d", name, log.stream, next, end)
+			}
 		}
 		return nil
 	})
+	return why
 }
 
-func (w *world) checkStoredOffsets() {
-	for _, s := range w.workload.streams {
-		var stored struct{ Value uint64 }
-		why := w.eventually(consumeTimeout, func() string {
-			return w.get(w.anyMember(), "/api/v1/streams/%2F/"+s.name+"/tracking/"+consumerName, &stored)
-		})
-		if end := w.logEnd(s); why != "" || stored.Value >= end {
-			w.fail("M4: the consumer of %s has stored %d, and the log ends before %d: %s", s.name, stored.Value, end, why)
+// movesSince tells whether a consumer has read a message of a stream that was confirmed after t.
+func (f *flow) movesSince(t time.Time, stream string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.ContainsFunc(f.messages, func(m sentMessage) bool { return m.confirmed.After(t) && m.at.stream == stream })
+}
+
+// stored returns the messages that were confirmed or read, and that no disaster has taken.
+func (f *flow) stored() (numbers []int) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for i, m := range f.messages {
+		if known := !m.confirmed.IsZero() || m.at.stream != ""; known && !m.lost {
+			numbers = append(numbers, i+1)
 		}
 	}
+	return numbers
+}
+
+// compare fails unless the logs have each stored message once and in order, apart from what retention may delete.
+func (f *flow) compare(logs []storedLog) error {
+	found := map[int]bool{}
+	expired := 0
+	for _, log := range logs {
+		for i, e := range log.entries {
+			if err := f.locate(e.number, location{log.stream, e.offset}); err != nil {
+				return err
+			}
+			if i > 0 && e.number <= log.entries[i-1].number {
+				return fmt.Errorf("%s has message %d after %d", log.stream, e.number, log.entries[i-1].number)
+			}
+			found[e.number] = true
+		}
+		if f.mayHaveExpired() > 0 && log.bytes > f.limit-deletedBytesMax {
+			expired = log.entries[0].number - 1
+		}
+	}
+	for _, number := range f.stored() {
+		if !found[number] && number > expired {
+			return fmt.Errorf("%s lacks message %d of %d, which was confirmed or delivered; it has %d", f.name, number, f.sent(), len(found))
+		}
+	}
+	return nil
 }

@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -17,14 +18,18 @@ import (
 	"github.com/millrace/millrace/node"
 )
 
-// Machine i has the address 127.0.0.i. Clients and the operator are machine 0, which no cut affects.
+// Machine i has the address 127.0.0.i; see also directory. The operator is machine 0, and the application has the
+// machines from firstServiceMachine on. No cut between nodes affects them.
 const (
-	machinesMax = 250
+	machinesMax         = 250
+	firstServiceMachine = 220
 
 	streamPort = 5552
 	httpPort   = 7080
 	nodePort   = 7081
 	gossipPort = 7946
+
+	allInterfaces = "0.0.0.0"
 )
 
 func host(machine int) string          { return fmt.Sprint("127.0.0.", machine) }
@@ -40,10 +45,12 @@ func machineAt(addr string) int {
 
 // network adds delay and cuts to a network in memory. As with TCP, a cut holds data back and loses none.
 type network struct {
-	ports nettest.Network
-	delay [machinesMax + 1]atomic.Int64 // in nanoseconds, for each direction
-	sent  [machinesMax + 1]atomic.Int64 // bytes
-	cut   atomic.Pointer[split]         // nil while there is none
+	directory
+	ports     nettest.Network
+	delay     [machinesMax + 1]atomic.Int64 // in nanoseconds, for each direction
+	sent      [machinesMax + 1]atomic.Int64 // bytes
+	cut       atomic.Pointer[split]         // nil while there is none
+	clientCut atomic.Pointer[split]         // parts a machine of the application from all nodes
 	// closed marks the machines that can call other nodes, but can't be called by them.
 	closed [machinesMax + 1]atomic.Bool
 }
@@ -60,14 +67,22 @@ func (n *network) setCut(machines []int) {
 	}
 }
 
+func isClient(machine int) bool { return machine == 0 || machine >= firstServiceMachine }
+
 func (c *split) parts(a, b int) bool {
-	return c != nil && a != 0 && b != 0 && slices.Contains(c.machines, a) != slices.Contains(c.machines, b)
+	return c != nil && !isClient(a) && !isClient(b) && slices.Contains(c.machines, a) != slices.Contains(c.machines, b)
 }
 
 func (n *network) connected(a, b int) bool { return !n.cut.Load().parts(a, b) }
 
 // awaitPath waits until no cut parts two machines.
 func (n *network) awaitPath(ctx context.Context, a, b int) error {
+	if c := n.clientCut.Load(); c != nil && slices.Contains([]int{a, b}, c.machines[0]) {
+		select {
+		case <-c.ended:
+		case <-ctx.Done():
+		}
+	}
 	for c := n.cut.Load(); c.parts(a, b); c = n.cut.Load() {
 		select {
 		case <-c.ended:
@@ -82,7 +97,8 @@ func (n *network) awaitPath(ctx context.Context, a, b int) error {
 
 // relay connects two machines, and returns the dialer's end.
 func (n *network) relay(from int, addr string) (net.Conn, error) {
-	if from != 0 && n.closed[machineAt(addr)].Load() {
+	to := n.leadsTo(addr)
+	if !isClient(from) && n.closed[to].Load() {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.EHOSTUNREACH}
 	}
 	far, err := n.ports.Dial(addr)
@@ -94,8 +110,8 @@ func (n *network) relay(from int, addr string) (net.Conn, error) {
 	own, _ := pair.Dial(addr)
 	accepted, _ := l.Accept()
 	near := accepted.(*nettest.Conn)
-	go n.carry(from, machineAt(addr), near, far)
-	go n.carry(machineAt(addr), from, far, near)
+	go n.carry(from, to, near, far)
+	go n.carry(to, from, far, near)
 	return own, nil
 }
 
@@ -128,7 +144,7 @@ func (s sockets) listen(addr string) (*nettest.Listener, error) {
 	if err := s.life.Err(); err != nil {
 		return nil, err
 	}
-	l, err := s.network.ports.Listen(addr)
+	l, err := s.network.ports.Listen(strings.Replace(addr, allInterfaces, s.network.ipOf(s.machine), 1))
 	if err == nil {
 		context.AfterFunc(s.life, func() { _ = l.Close() })
 	}
@@ -152,7 +168,7 @@ func (s sockets) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.life, cancel)()
-	if err := s.network.awaitPath(ctx, s.machine, machineAt(addr)); err != nil || s.life.Err() != nil {
+	if err := s.network.awaitPath(ctx, s.machine, s.network.leadsTo(addr)); err != nil || s.life.Err() != nil {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: context.DeadlineExceeded}
 	}
 	c, err := s.network.relay(s.machine, addr)
@@ -165,7 +181,7 @@ func (s sockets) DialContext(ctx context.Context, _, addr string) (net.Conn, err
 func (s sockets) Gossip() gossip.Network {
 	return gossiptest.Network{Ports: gossipPorts{s}, Passes: func(to string, packet []byte) bool {
 		s.network.sent[s.machine].Add(int64(len(packet)))
-		return s.network.connected(s.machine, machineAt(to))
+		return s.network.connected(s.machine, s.network.leadsTo(to))
 	}}
 }
 

@@ -7,9 +7,10 @@ import (
 
 // A Script has one step in each line. A line that starts with # is a comment. Nodes are named n1 to n250.
 //
-//	set NODES KEY=VALUE…    settings for the next start: join=n1,n2 or join=none, expect=3, rack=a, replace-after=10s
+//	set NODES KEY=VALUE…    settings for the next start: join=n1,n2 or join=none, expect=3, rack=a, replace-after=10s,
+//	                        advertise=ip, name, typo or wrong-ip, join-by=ip or name
 //	latency SEED            gives each machine a random delay of up to 2 ms
-//	traffic STREAMS PERIOD  starts a publisher and a named consumer on each of so many streams
+//	traffic STREAMS PERIOD  starts the application; workload.go has its parts and its other steps
 //	start NODES             starts those that don't run, and does not wait
 //	stop NODES              sends SIGTERM, and does not wait
 //	kill NODES              is kill -9
@@ -17,6 +18,14 @@ import (
 //	cut NODES               lets these nodes reach only each other, and clients
 //	heal                    ends the cut
 //	close NODE, open NODE   blocks or allows the calls of other nodes to it
+//	isolate NUMBER DURATION cuts that process of the application off from all nodes for so long
+//	roll                    restarts the running nodes one after the other
+//	lookups HOW             makes name lookups slow, stale or fast
+//	swap NODE NODE          kills both, and exchanges their IP addresses; one may be a machine that never starts
+//	succeed OLD NEW         kills a node, and starts an empty one at its address; see addresses_reuse.go
+//	strangers               runs two empty nodes of another cluster for a while, on machines that are no members
+//	namesake                runs an empty node with a member's name on such a machine, while the members restart
+//	invite NODE via NODE    runs cluster join with that node's address
 //	empty NODE              kills the node and empties its disk
 //	copy NODE               takes a snapshot of its disk
 //	restore NODE            kills the node and brings that snapshot back
@@ -29,8 +38,8 @@ import (
 //	wait DURATION           lets time pass
 //	await NUMBER|"TEXT"     waits up to 5 s for so many log lines of package cluster, or for one with that text
 //	await ready NODES       likewise waits until so many nodes have said that they are ready
-//	quorum                  checks M2, if its conditions hold
-//	settle                  ends all faults, and checks M5
+//	quorum                  checks M2, if its conditions hold, and M6
+//	settle                  ends all faults, and checks M5 to M7
 //	expect …                waits for a condition; see expect.go
 //	idle DURATION           lets time pass, and prints the traffic of each node
 //

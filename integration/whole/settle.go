@@ -1,7 +1,6 @@
 package whole
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster"
 )
 
@@ -29,6 +27,7 @@ const (
 // settle ends all faults, and does what the manual asks of an operator.
 func (w *world) settle() {
 	w.network.setCut(nil)
+	w.network.setLookups("fast")
 	w.recordCalls()
 	began := time.Now()
 	var seen admin.Cluster
@@ -37,6 +36,7 @@ func (w *world) settle() {
 		if w.isSplit() {
 			w.exempt("there are two clusters")
 		}
+		w.checkNobodyFeelsRemoved()
 		if !w.protected() && time.Since(began) > exemptSettleTimeout {
 			return ""
 		}
@@ -54,8 +54,11 @@ func (w *world) settle() {
 		if !lists(seen, m) {
 			m.removal = removed
 			w.checkRemoved(m)
+		} else if m.node() != nil {
+			w.checkAddress(m)
 		}
 	}
+	w.checkReadiness()
 	w.settled = len(seen.Members)
 }
 
@@ -91,7 +94,7 @@ func (w *world) emptyOldCopy(m *machine) {
 // correctJoinList restarts a new node that has the address of no member.
 func (w *world) correctJoinList(m *machine) {
 	members := w.where(func(other *machine) bool { return other.node() != nil && !other.node().Health().Removed })
-	listed := func(other *machine) bool { return slices.Contains(m.settings.join, other.number) }
+	listed := func(other *machine) bool { return w.hasInJoinList(m, other.number) }
 	if m.isMember() || len(members) == 0 || slices.ContainsFunc(members, listed) {
 		return
 	}
@@ -176,9 +179,7 @@ func (w *world) checkRemoved(m *machine) {
 		if m.node() == nil || m.process.signaled.Err() != nil {
 			return ""
 		}
-		dial := sockets{&w.network, 0, context.Background()}.DialContext
-		if c, err := client.Dial(context.Background(), client.Config{Addr: address(m.number, streamPort), Dial: dial}); err == nil {
-			c.Abort()
+		if w.takesClients(m) {
 			return "still takes clients"
 		}
 		if w.await(w.request(m, http.MethodGet, "/healthz", "")) != http.StatusOK {

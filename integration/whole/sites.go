@@ -1,8 +1,6 @@
 package whole
 
 import (
-	"context"
-	"net/http"
 	"strings"
 	"time"
 )
@@ -24,8 +22,13 @@ import (
 //	failover                       kills the primary, promotes the standby, and fails back
 //	rebuild [again]                replaces the primary with an empty cluster, and fails over; again recreates the feed
 //	takeover                       replaces the primary with a cluster that takes its bucket over
+//	backup                         backs the primary up to a folder
+//	restore NAME…                  replaces these streams or super streams of the application with those of the backup
+//	skip                           moves a consumer name of the application forward
+//	wait DURATION                  lets time pass
+//	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
-// Every run ends with sync. The operator uses the real command line, as docs/disaster.md does.
+// The steps of workload.go work too. Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
 // sites is the state of such a run.
 type sites struct {
@@ -33,19 +36,25 @@ type sites struct {
 	primary, standby *site
 	following        bool
 	password         string // of the feed's user
+	sent             int    // messages of the step publish
+	distance         time.Duration
+	backup           backup
 	model
 }
 
 func (w *world) runSites(steps []step) {
-	// The command line copies this transport, and the process runs nothing else.
-	http.DefaultTransport = &http.Transport{DialContext: sockets{&w.network, 0, context.Background()}.DialContext, DisableKeepAlives: true}
-	w.result.Moves = map[string]int{}
+	w.route = &route{}
 	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
 	for _, s := range append(steps, parseStep("sync")) {
-		w.log.say(s.line)
-		p.do(s)
-		w.result.Moves[s.verb]++
+		w.begin(s)
+		if w.doForWorkload(s) {
+			p.synced = false
+		} else {
+			p.do(s)
+		}
+		w.reportWorkload()
 	}
+	w.checkWorkload()
 }
 
 func (p *sites) do(s step) {
@@ -67,10 +76,20 @@ func (p *sites) do(s step) {
 	case "sync":
 		p.sync()
 	case "restart":
-		leader := p.leaderOf(p.site(s.words[0]))
-		p.kill(leader)
-		time.Sleep(5 * time.Second)
-		p.boot(p.site(s.words[0]))
+		p.restart(p.site(s.words[0]))
+	case "traffic":
+		p.startWorkload(s.words)
+	case "wait":
+		time.Sleep(p.duration(s.words[0]))
+		p.synced = false
+	case "distance":
+		p.distance = p.duration(s.words[0])
+	case "backup":
+		p.backUp()
+	case "restore":
+		p.restore(s.words)
+	case "skip":
+		p.skip()
 	case "detach":
 		p.detach()
 	case "rotate":

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cmd/millrace/cli"
-	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
 const (
@@ -89,17 +87,6 @@ func (p *sites) putAdministrator(s *site, name, password string) {
 	p.must(cmp.Or(err, result.Err()))
 }
 
-// outcome is that of a command.
-type outcome struct {
-	line, text string
-	code       int
-}
-
-func (o outcome) says(text string) bool { return strings.Contains(o.text, text) }
-func (o outcome) String() string {
-	return fmt.Sprintf("millrace %s exits with %d:\n%s", o.line, o.code, o.text)
-}
-
 // command runs the command line as the user ops.
 func (p *sites) command(on *site, line string) outcome {
 	other := p.primary
@@ -110,18 +97,10 @@ func (p *sites) command(on *site, line string) outcome {
 	for _, m := range other.machines {
 		urls = append(urls, "http://mover@"+address(m.number, httpPort))
 	}
-	variables := map[string]string{
-		"MILLRACE_ADDR": "http://" + address(on.machines[0].number, httpPort), "MILLRACE_USER": "ops", "MILLRACE_PASSWORD": "ops",
-		"MILLRACE_FROM_PASSWORD": p.password, "MILLRACE_NEW_PASSWORD": "any password", "MILLRACE_PROFILE": "none",
-	}
-	var text strings.Builder
-	t := &terminal.Terminal{In: strings.NewReader(""), Out: &text, Err: &text, Getenv: func(name string) string { return variables[name] }}
-	ctx, cancel := context.WithTimeout(context.Background(), siteTimeout)
-	defer cancel()
-	code := cli.Run(ctx, t, strings.Fields(strings.Replace(line, "FROM", "--from-http "+strings.Join(urls, ","), 1)))
-	got := outcome{line: line, text: text.String(), code: code}
-	p.log.say(fmt.Sprint("on ", on.machines[0].name(), ", ", got))
-	return got
+	line = strings.Replace(line, "FROM", "--from-http "+strings.Join(urls, ","), 1)
+	return p.runCommand(on.machines[0], line, map[string]string{
+		"MILLRACE_USER": "ops", "MILLRACE_PASSWORD": "ops", "MILLRACE_FROM_PASSWORD": p.password, "MILLRACE_NEW_PASSWORD": "any password",
+	})
 }
 
 func (p *sites) succeed(on *site, line string) outcome {

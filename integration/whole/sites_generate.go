@@ -7,17 +7,21 @@ import (
 )
 
 // siteMoves is the number of moves in a random script.
-const siteMoves = 6
+const siteMoves = 5
 
 // GenerateSites draws a script for two sites.
 func GenerateSites(seed uint64) Script {
 	g := &sitesGenerator{Rand: rand.New(rand.NewPCG(seed, 2))}
 	procedures := "switch switch switch failover failover drill detach rotate part rebuild"
+	limit := "limit=140000"
+	distance := g.pick("0s 0s 100ms")
 	switch kind := g.IntN(12); {
 	case kind == 0 && seed%4 == 0: // six nodes cost several times as much
 		g.add("sites 3")
+		distance = "0s" // it would slow the standby's own quorums
 	case kind >= 1 && kind <= 3:
 		g.add("sites 1 bucket")
+		limit = "limit=0" // a limit may take a whole part of the bucket
 		procedures += " takeover takeover takeover"
 	default:
 		g.add("sites 1")
@@ -30,9 +34,16 @@ func GenerateSites(seed uint64) Script {
 		g.add("change standby user add ann --no-password --tags administrator")
 	}
 	g.add("create /:s0")
+	g.add("distance", distance)
+	g.traffic(limit)
 	g.add("follow")
 	streams := 1
-	for range siteMoves {
+	recovery := g.IntN(siteMoves)
+	for move := range siteMoves {
+		if move == recovery {
+			g.recovery()
+			continue
+		}
 		switch n := g.IntN(20); {
 		case n < 7:
 			g.add("change primary", g.change("max-queues"))
@@ -51,19 +62,87 @@ func GenerateSites(seed uint64) Script {
 			g.add(g.pick(procedures))
 		}
 	}
+	if g.IntN(6) == 0 {
+		g.loseEarlierResults()
+	}
 	return Script(g.script.String())
 }
 
 type sitesGenerator struct {
 	*rand.Rand
 	script strings.Builder
+	aged   bool // the relay has done more work than a recovery may repeat
 }
 
 func (g *sitesGenerator) add(words ...string) { g.script.WriteString(strings.Join(words, " ") + "\n") }
 
-func (g *sitesGenerator) pick(words string) string {
-	list := strings.Fields(words)
-	return list[g.IntN(len(list))]
+func (g *sitesGenerator) pick(words string) string { return oneOf(g.Rand, words) }
+
+func (g *sitesGenerator) sometimes(oneIn int, steps ...string) {
+	if g.IntN(oneIn) == 0 {
+		g.add(strings.Join(steps, "\n"))
+	}
+}
+
+func (g *sitesGenerator) traffic(limit string) {
+	parts := "offsets relay=" + g.pick("equal equal other quiet quiet")
+	if g.IntN(4) == 0 {
+		parts += " group"
+	}
+	g.add(fmt.Sprint("traffic 1 1s seed=", g.Uint32()), "restarts="+g.pick("10s 20s 60s"), limit, parts)
+	if g.aged = strings.Contains(parts, "quiet") && g.IntN(2) == 0; g.aged {
+		g.add("wait 90s") // it costs less before the feed
+	}
+}
+
+// recovery changes the application, and then takes it through a switch or a disaster. After a pause, that loses nothing.
+func (g *sitesGenerator) recovery() {
+	if g.aged {
+		g.add("pause\nfailover")
+		return
+	}
+	switch g.IntN(8) {
+	case 0, 1:
+		g.add("grow in\ngrow out\nprefix")
+	case 2:
+		g.add("prefix")
+	case 3, 4:
+		g.add("grow", g.pick("in out"))
+	case 5:
+		g.add("bind")
+	}
+	switch g.IntN(7) {
+	case 0:
+		g.add("switch")
+	case 1:
+		g.add("failover")
+	case 2, 3:
+		g.add("pause\nfailover")
+	case 4:
+		g.add("pause\nbackup")
+		g.restore()
+	default:
+		g.add("backup\nwait 3s")
+		g.sometimes(4, "prefix", "wait 2s")
+		g.restore()
+	}
+	g.sometimes(8, "rewind")
+	g.sometimes(8, "skip")
+}
+
+// loseEarlierResults takes the whole output back to before one or two changes of the prefix. So the loss can span
+// several partitions and publisher names.
+func (g *sitesGenerator) loseEarlierResults() {
+	g.add("backup")
+	for range 1 + g.IntN(2) {
+		g.add("wait 3s\nprefix")
+	}
+	g.add("wait 2s\nrestore", outputName)
+}
+
+func (g *sitesGenerator) restore() {
+	lastOutput := partitionName(outputName, firstPartitions-1+strings.Count(g.script.String(), "grow out"))
+	g.add("restore", []string{lastOutput, lastOutput, "out", "in", "s0 in out " + relayGroup + "-inputs"}[g.IntN(5)])
 }
 
 // change returns a command that leaves the logins of the test intact.

@@ -21,6 +21,7 @@ type model struct {
 	seen     facts           // of the primary at the last sync
 	ignored  map[fact]bool   // changes of the primary that the standby lacks
 	synced   bool            // nothing has changed since then
+	syncedAt time.Time
 }
 
 // fact names one property of a cluster's definitions.
@@ -147,6 +148,7 @@ func (p *sites) sync() {
 	}
 	p.seen = there
 	p.synced = true
+	p.syncedAt = time.Now()
 }
 
 // mustFollow reports whether R1 covers a change of the primary.

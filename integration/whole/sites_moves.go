@@ -54,6 +54,7 @@ func (p *sites) follow(flags string) {
 			p.fail("R5: the former %s has lost messages or retention: %+v", name, kept)
 		}
 	}
+	p.dropReplaced()
 	p.following = true
 	p.promoted = ""
 	p.seen = p.factsOf(p.primary)
@@ -152,6 +153,10 @@ func (p *sites) switchOver() {
 	if p.promoted != "" {
 		flags = " --accept left-out"
 	}
+	if p.workload != nil && p.workload.flows[0].limit > 0 { // the limit may be about to take what an idle consumer has not read
+		flags += " --accept retention"
+	}
+	endSwitch := p.beginSwitch()
 	got := p.rehearsed(p.standby, "mirror switch dr"+flags)
 	if got.code == 0 && len(p.ignored) > 0 && p.promoted == "" {
 		p.fail("R3: a switch passes over %v: %v", p.ignored, got)
@@ -179,6 +184,7 @@ func (p *sites) switchOver() {
 	}
 	back := p.failbackFlags()
 	p.swap(false)
+	endSwitch()
 	p.follow(back)
 }
 
@@ -197,16 +203,21 @@ func (p *sites) failOver() {
 	p.network.setCut(numbersOf(p.primary.machines))
 	c, _ := p.send(p.primary, orders)
 	_ = c.Close()
+	if p.workload != nil {
+		time.Sleep(time.Second)
+	}
+	d := p.losePrimary()
 	p.kill(p.primary.machines...)
-	p.promoteAndFailBack()
+	p.promoteAndFailBack(d)
 }
 
-func (p *sites) promoteAndFailBack() {
+func (p *sites) promoteAndFailBack(d disaster) {
 	if got := p.rehearsed(p.standby, "mirror promote dr --force"); got.code != 0 {
 		p.fail("R3: a failover fails: %v", got)
 	}
 	back := p.failbackFlags()
 	p.swap(true)
+	p.recoverWorkload(d)
 	p.publish(orders)
 	p.network.setCut(nil)
 	p.boot(p.standby)
@@ -219,6 +230,7 @@ func (p *sites) rebuild(newFeed bool) {
 	if newFeed {
 		p.succeed(p.standby, "mirror delete dr")
 	}
+	d := p.losePrimary()
 	p.found(p.primary)
 	p.succeed(p.primary, "stream create "+idle.arguments())
 	p.putAdministrator(p.primary, "mover", p.password)
@@ -237,11 +249,12 @@ func (p *sites) rebuild(newFeed bool) {
 		p.succeed(p.standby, "mirror promote --force")
 		p.succeed(p.standby, "mirror promote --force --vhost shop")
 	}
-	p.promoteAndFailBack()
+	p.promoteAndFailBack(d)
 }
 
 func (p *sites) takeOver() {
 	p.sync()
+	p.stopWorkload(time.Now())
 	time.Sleep(3 * uploadEvery)
 	folder := p.primary.machines[0].settings.bucket + "/" + p.view(p.primary).Bucket().Cluster
 	p.network.setCut(numbersOf(p.primary.machines)) // so the feed sees no half of the restore
@@ -249,5 +262,6 @@ func (p *sites) takeOver() {
 	p.succeed(p.primary, "restore --take-over --yes "+folder)
 	p.network.setCut(nil)
 	p.checkStreams(true)
+	p.recoverWorkload(disaster{saved: time.Now(), lossless: true})
 	p.publish(orders)
 }

@@ -91,8 +91,8 @@ func (p *sites) connect(s *site, vhost string) *client.Client {
 func (p *sites) send(s *site, name streamName) (*client.Client, message) {
 	vhost, stream := name.split()
 	c := p.connect(s, vhost)
-	p.result.Confirmed++
-	body := fmt.Sprint("message ", p.result.Confirmed)
+	p.sent++
+	body := fmt.Sprint("message ", p.sent)
 	p.must(c.Publish(context.Background(), stream, client.Message{Body: []byte(body)}))
 	return c, message{p.describe(s, name).NextOffset - 1, body}
 }

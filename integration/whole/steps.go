@@ -25,7 +25,7 @@ func (w *world) do(s step) {
 			w.network.delay[i].Store(int64(50+random.IntN(2000)) * int64(time.Microsecond))
 		}
 	case "traffic":
-		w.workload = startWorkload(&w.network, w.log, w.number(s.words[0]), w.duration(s.words[1]))
+		w.startTraffic(s.words)
 	case "wait":
 		w.sleep(w.duration(s.words[0]))
 	case "await":
@@ -35,6 +35,7 @@ func (w *world) do(s step) {
 		machines[0].snapshot = w.copyDir(machines[0].dir)
 	case "quorum":
 		w.checkQuorum()
+		w.checkReadiness()
 	case "settle":
 		w.settle()
 	case "expect":
@@ -72,6 +73,21 @@ func (w *world) disturb(s step, machines []*machine) {
 		w.network.setCut(s.nodes)
 	case "close", "open":
 		w.network.closed[s.nodes[0]].Store(s.verb == "close")
+	case "lookups":
+		w.network.setLookups(s.words[0])
+	case "swap":
+		w.kill(machines...)
+		w.network.swap(s.nodes[0], s.nodes[1], false)
+	case "succeed":
+		w.succeed(machines[0], machines[1])
+	case "strangers":
+		w.startStrangers()
+	case "namesake":
+		w.startNamesake()
+	case "roll":
+		w.restartInTurn()
+	case "invite":
+		w.invite(machines[0], w.machine(s.via))
 	case "empty":
 		w.replaceDisk(machines[0], "")
 	case "restore":
@@ -92,6 +108,10 @@ func (w *world) configure(to *settings, pairs []string) {
 			to.join = parseStep("join " + strings.ReplaceAll(value, ",", " ")).nodes
 		case "expect":
 			to.expect = w.number(value)
+		case "advertise":
+			to.advertise = spelling(value)
+		case "join-by":
+			to.joinBy = spelling(value)
 		case "rack":
 			to.rack = value
 		case "replace-after":

@@ -2,7 +2,6 @@ package whole
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"flag"
@@ -11,9 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"runtime"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -21,8 +18,6 @@ import (
 )
 
 var (
-	seeds      = flag.String("seeds", "", "the seeds that TestSeeds and TestSites run: 7, or 1..1500")
-	budget     = flag.Duration("seeds-for", 0, "start no seed after this time")
 	allScripts = flag.Bool("all-scripts", false, "run the scripts in testdata/more too")
 	logs       = flag.String("logs", "", "a folder that gets the nodes' log of each failed run")
 )
@@ -30,7 +25,7 @@ var (
 const (
 	// dirVariable makes the test binary run the script on its standard input, in that folder.
 	dirVariable = "MILLRACE_WHOLE_DIR"
-	// runTimeout is in real time. It ends a run whose virtual clock has stopped.
+	// runTimeout is in real time. It ends a run that goes on for ever.
 	runTimeout = 30 * time.Minute
 	// logTail is how much of the log a failure shows.
 	logTail = 6 << 10
@@ -46,11 +41,22 @@ func TestChild(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	synctest.Test(t, func(t *testing.T) {
-		if err := json.NewEncoder(os.Stdout).Encode(Run(Script(script), dir, os.Stderr)); err != nil {
-			t.Fatal(err)
-		}
-		os.Exit(0) // the nodes still run
+	exit := func(result Result) {
+		_ = json.NewEncoder(os.Stdout).Encode(result) // the parent notices a missing result
+		os.Exit(0)                                    // the nodes still run
+	}
+	tick := watchClock(stoppedAfter, func(stacks string) {
+		fmt.Fprintln(os.Stderr, stacks)
+		exit(Result{Violation: "the clock has stopped; the log has all goroutines, and these hold it:\n" + clockHolders(stacks)})
+	})
+	synctest.Test(t, func(*testing.T) {
+		time.Sleep(time.Until(firstMoment))
+		go func() {
+			for range time.Tick(50 * time.Millisecond) {
+				tick()
+			}
+		}()
+		exit(Run(Script(script), dir, os.Stderr))
 	})
 }
 
@@ -72,6 +78,9 @@ func run(t *testing.T, name string, script Script) Result {
 	var result Result
 	if out, err := child.Output(); err != nil || json.Unmarshal(out, &result) != nil {
 		result.Violation = fmt.Sprintf("the process has failed: %v: %s", err, out)
+	}
+	if state := child.ProcessState; state != nil {
+		result.CPU = state.UserTime() + state.SystemTime()
 	}
 	if result.Violation == "" {
 		return result
@@ -107,71 +116,4 @@ func TestScripts(t *testing.T) {
 			}
 		})
 	}
-}
-
-func TestSeeds(t *testing.T) {
-	sum := runSeeds(t, Generate)
-	fmt.Printf("FIGURE whole nodes: %d seeds from %d on, %d failed, %d checked by M1 alone; %d confirmed messages, %d changes of definitions, %d quorums; %v of virtual time\n",
-		sum.runs, sum.first, sum.failed, sum.exempt, sum.Confirmed, sum.Definitions, sum.Quorums, sum.Took.Round(time.Second))
-	if sum.runs >= 20 && 2*sum.exempt > sum.runs {
-		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
-	}
-}
-
-func TestSites(t *testing.T) {
-	sum := runSeeds(t, GenerateSites)
-	fmt.Printf("FIGURE two sites: %d seeds from %d on, %d failed; %d confirmed messages; steps: %s; %v of virtual time\n",
-		sum.runs, sum.first, sum.failed, sum.Confirmed, strings.TrimPrefix(fmt.Sprint(sum.Moves), "map"), sum.Took.Round(time.Second))
-}
-
-func runSeeds(t *testing.T, generate func(seed uint64) Script) *totals {
-	if *seeds == "" {
-		t.Skip("make whole runs seeds")
-	}
-	from, to, _ := strings.Cut(*seeds, "..")
-	var first, last uint64
-	if _, err := fmt.Sscan(from+" "+cmp.Or(to, from), &first, &last); err != nil {
-		t.Fatalf("-seeds %s: %v", *seeds, err)
-	}
-	sum := &totals{first: first, Result: Result{Moves: map[string]int{}}}
-	var workers sync.WaitGroup
-	next := make(chan uint64)
-	for range runtime.GOMAXPROCS(0) {
-		workers.Go(func() {
-			for seed := range next {
-				sum.add(run(t, fmt.Sprint("seed ", seed), generate(seed)))
-			}
-		})
-	}
-	for seed, began := first, time.Now(); seed <= last && (*budget == 0 || time.Since(began) < *budget); seed++ {
-		next <- seed
-	}
-	close(next)
-	workers.Wait()
-	return sum
-}
-
-type totals struct {
-	first uint64
-	mu    sync.Mutex // guards all below
-	Result
-	runs, failed, exempt int
-}
-
-func (s *totals) add(r Result) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.runs++
-	if r.Violation != "" {
-		s.failed++
-	} else if r.Exempt != "" {
-		s.exempt++
-	}
-	s.Confirmed += r.Confirmed
-	s.Definitions += r.Definitions
-	s.Quorums += r.Quorums
-	for verb, count := range r.Moves {
-		s.Moves[verb] += count
-	}
-	s.Took += r.Took
 }

@@ -3,123 +3,188 @@ package whole
 import (
 	"context"
 	"fmt"
-	"log/slog"
-	"strconv"
-	"sync"
-	"sync/atomic"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/integration/history"
-	"github.com/millrace/millrace/internal/wait"
 )
+
+// The application runs during all steps of both kinds of script. These steps concern it:
+//
+//	traffic STREAMS PERIOD [PART…]  starts a named publisher and a consumer on each of so many streams
+//	leader kill|stop|drain          does that to the leader of s0, in a cluster
+//	grow in|out                     adds a partition to that super stream
+//	bind                            adds one to "in" with exchange bind, if the cluster has settled
+//	prefix                          stops the relay, and starts it with a new prefix
+//	rewind                          stops the relay, and moves its group to the first message
+//	check                           lets the application catch up, and checks its rules; the cluster must be healthy
+//	pause                           is check, but the publishers stay away until the next check
+//
+// The parts are:
+//
+//	restarts=DURATION  each process is stopped or killed after about that time, and starts again
+//	seed=NUMBER        for those times, and for the bursts
+//	limit=BYTES        those streams have a size limit, which must exceed a segment
+//	offsets            two more consumers of s0 store after each message, and resume from the broker's offset
+//	group              a group of three reads the super stream "in"
+//	relay=KEYS         two workers relay "in" to "out"; KEYS is equal, other or quiet (see relay.keyOf)
 
 const (
 	consumerName = "billing"
-	// clientAddresses is how many machines the clients know. They learn the others from the cluster.
-	clientAddresses = 7
+	inputName    = "in"
+	outputName   = "out"
+	// firstPartitions is the size of both super streams before they grow.
+	firstPartitions = 2
 )
 
-// workload is an application that publishes numbered messages to each stream, and consumes them.
+// workload is that application. Only the operator's goroutine uses it; its parts have their own locks.
 type workload struct {
-	config  client.Config
-	log     *slog.Logger
-	began   time.Time
-	streams []*streamLoad
+	*platform
+	flows     []*flow
+	input     *flow // that of the super stream, or nil
+	groups    []*group
+	bookmarks []*bookmark
+	relay     *relay // or nil
+	parked    []parkedOffset
+	calms     int // so far
+	copies    int // of formerName's offsets, so far
+	// bound has the partitions that a binding may have added.
+	bound []string
+	// startMissed means that a binding has failed, or has said that the consumers get no start.
+	startMissed bool
+	// watched has the partitions that were added while watcherName was connected.
+	watched   []string
+	paused    bool
+	recovered bool // a disaster may have taken absentName back to the first message
 
-	publishing context.Context
-	finish     context.CancelFunc // lets each publisher end after its next confirm
-	failure    atomic.Pointer[error]
-
-	mu  sync.Mutex // guards ops
-	ops []*history.Op
+	publishers, members, resumers, workers services
 }
 
-// streamLoad is the progress on one stream. Messages are numbered from 1.
-type streamLoad struct {
-	name      string
-	confirmed atomic.Uint64
-	finished  atomic.Bool   // the publisher has ended
-	processed atomic.Uint64 // the consumer has handled all messages up to this one
-}
-
-func startWorkload(n *network, log *sharedLog, streams int, period time.Duration) *workload {
-	l := &workload{log: slog.New(slog.NewTextHandler(log, nil)), began: time.Now()}
-	l.config.Dial = sockets{n, 0, context.Background()}.DialContext
-	for machine := 1; machine <= clientAddresses; machine++ {
-		l.config.Addrs = append(l.config.Addrs, address(machine, streamPort))
+func (w *world) startTraffic(words []string) {
+	parts := map[string]string{"seed": "0", "limit": "0", "restarts": "0s"}
+	for _, word := range words[2:] {
+		key, value, _ := strings.Cut(word, "=")
+		if !slices.Contains([]string{"restarts", "seed", "limit", "offsets", "group", "relay"}, key) {
+			w.fail("the script has an unknown part: %s", word)
+		}
+		parts[key] = value
 	}
-	l.publishing, l.finish = context.WithCancel(context.Background())
-	for i := range streams {
-		s := &streamLoad{name: fmt.Sprint("s", i)}
-		l.streams = append(l.streams, s)
-		go l.run(s, period)
+	has := func(part string) bool {
+		_, found := parts[part]
+		return found
 	}
-	return l
+	l := &workload{platform: newPlatform(w, uint64(w.number(parts["seed"])))}
+	period := w.duration(words[1])
+	lifetime := w.duration(parts["restarts"])
+	for i := range w.number(words[0]) {
+		f := &flow{name: fmt.Sprint("s", i), period: period, limit: w.number(parts["limit"])}
+		l.addFlow(f, lifetime)
+		l.addGroup(f, 1, 2*lifetime)
+	}
+	if has("offsets") {
+		l.addResumer("eager", lifetime/2, lifetime/4)
+		l.addResumer("nightly", lifetime/4, 2*lifetime)
+	}
+	if has("group") || has("relay") {
+		l.input = &flow{name: inputName, period: period, super: true}
+		l.addFlow(l.input, 3*lifetime)
+	}
+	if has("group") {
+		l.addGroup(l.input, 3, lifetime)
+	}
+	if has("relay") {
+		l.relay = &relay{progress: progress{name: relayGroup, flow: l.input}, keys: parts["relay"]}
+		for range 2 {
+			l.workers = append(l.workers, l.newService("relay", l.input, 3*lifetime, l.relay.work))
+		}
+	}
+	for _, f := range l.flows {
+		go l.declare(f, f.super && has("relay"))
+	}
+	l.all().start()
+	w.workload = l
 }
 
-// connect waits for a cluster, however long that takes, and declares a stream.
-func (l *workload) connect(stream string) *client.Client {
+func (l *workload) all() services {
+	return slices.Concat(l.publishers, l.members, l.resumers, l.workers)
+}
+
+func (l *workload) addFlow(f *flow, lifetime time.Duration) {
+	f.declared = make(chan struct{})
+	l.flows = append(l.flows, f)
+	s := l.newService("publisher", f, lifetime, f.publish)
+	s.downtime = time.Second
+	l.publishers = append(l.publishers, s)
+}
+
+func (l *workload) addGroup(f *flow, members int, lifetime time.Duration) {
+	g := &group{progress: progress{name: consumerName, flow: f}, size: members}
+	l.groups = append(l.groups, g)
+	for range members {
+		l.members = append(l.members, l.newService("member", f, lifetime, g.consume))
+	}
+}
+
+func (l *workload) addResumer(name string, lifetime, downtime time.Duration) {
+	b := &bookmark{progress: progress{name: name, flow: l.flows[0]}, stores: []uint64{0}}
+	l.bookmarks = append(l.bookmarks, b)
+	s := l.newService("consumer", b.flow, lifetime, b.consume)
+	s.downtime = downtime
+	l.resumers = append(l.resumers, s)
+}
+
+// declare waits for a cluster, however long that takes, and creates a flow's streams.
+func (p *platform) declare(f *flow, withOutput bool) {
 	ctx := context.Background()
-	for ; ; time.Sleep(pollEvery) {
-		c, err := client.Open(ctx, l.config, client.Options{Reference: "orders", Patience: time.Hour, Log: l.log})
+	create := func() error {
+		c, err := client.Open(ctx, p.config(ctx, 0), client.Options{})
 		if err != nil {
-			continue
+			return err
 		}
-		if c.DeclareStream(ctx, stream, nil) == nil {
-			return c
+		defer c.Close()
+		if !f.super {
+			return c.DeclareStream(ctx, f.name, f.arguments())
 		}
-		_ = c.Close()
+		if err := c.DeclareSuperStream(ctx, f.name, firstPartitions, f.arguments()); err != nil || !withOutput {
+			return err
+		}
+		return c.DeclareSuperStream(ctx, outputName, firstPartitions, f.arguments())
 	}
+	for create() != nil {
+		time.Sleep(pollEvery)
+	}
+	close(f.declared)
 }
 
-func (l *workload) run(s *streamLoad, period time.Duration) {
-	c := l.connect(s.name)
-	go func() {
-		l.fail(s, "consumer", c.Consume(context.Background(), s.name, consumerName, func(_ context.Context, m client.Message) error {
-			number := l.delivered(consumerName, m)
-			s.processed.CompareAndSwap(number-1, number)
-			return nil
-		}))
-	}()
-	for last := false; !last; last = !wait.Sleep(l.publishing, period) {
-		if !l.publish(c, s) {
-			return
-		}
-	}
-	s.finished.Store(l.publish(c, s))
-}
-
-func (l *workload) publish(c *client.Client, s *streamLoad) (confirmed bool) {
-	number := s.confirmed.Load() + 1
-	op := &history.Op{Kind: history.Publish, Start: time.Since(l.began), Result: history.OK, Stream: s.name, Reference: "orders", Messages: span(number)}
-	if err := c.Publish(context.Background(), s.name, client.Message{Body: strconv.AppendUint(nil, number, 10)}); err != nil {
-		l.fail(s, "publisher", err)
+// doForWorkload carries out a step if it is one of the application's.
+func (w *world) doForWorkload(s step) (done bool) {
+	switch s.verb {
+	case "leader":
+		w.hitLeader(s.words[0])
+	case "isolate":
+		w.isolate(w.number(s.words[0]), w.duration(s.words[1]))
+	case "grow":
+		w.grow(s.words[0])
+	case "bind":
+		w.bind()
+	case "prefix":
+		w.changePrefix()
+	case "rewind":
+		w.rewindRelay()
+	case "check":
+		w.checkWorkload()
+		w.workload.resume()
+	case "pause":
+		w.checkWorkload()
+	default:
 		return false
 	}
-	l.record(op)
-	s.confirmed.Store(number)
 	return true
 }
 
-// delivered records a message, and returns its number.
-func (l *workload) delivered(reader string, m client.Message) uint64 {
-	number, _ := strconv.ParseUint(string(m.Body), 10, 64) // nobody has sent 0
-	l.record(&history.Op{Kind: history.Deliver, Start: time.Since(l.began), Result: history.OK, Client: reader, Stream: m.Stream, Offset: m.Offset, Messages: span(number)})
-	return number
-}
-
-func span(number uint64) []history.Span {
-	return []history.Span{{Producer: 1, First: number, Count: 1}}
-}
-
-func (l *workload) record(op *history.Op) {
-	op.End = time.Since(l.began)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.ops = append(l.ops, op)
-}
-
-func (l *workload) fail(s *streamLoad, who string, err error) {
-	l.failure.CompareAndSwap(nil, new(fmt.Errorf("the %s of %s has ended: %w", who, s.name, err)))
+func (l *workload) resume() {
+	l.paused = false
+	l.held.Store(false)
+	l.all().start()
 }

@@ -1,9 +1,11 @@
 package whole
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,12 +19,13 @@ type Result struct {
 	Violation string
 	// Exempt says why only M1 was checked from some step on, or is empty.
 	Exempt string
-	// Confirmed, Definitions and Quorums count what M2 to M4 have judged.
-	Confirmed, Definitions, Quorums int
-	// Moves counts the steps that two sites have carried out, by verb.
-	Moves   map[string]int
+	// Definitions and Quorums count what M2 and M3 have judged.
+	Definitions, Quorums int
+	// Events counts the steps, and what has happened to the application and the streams.
+	Events  map[string]int
 	Figures []string
 	Took    time.Duration // in virtual time
+	CPU     time.Duration // of the run's process; its parent fills it in
 }
 
 // world is the state of one run. Only the operator's goroutine uses it.
@@ -34,10 +37,17 @@ type world struct {
 	calls    []*call // whose outcome is not recorded yet
 	defined  definitions
 	workload *workload // nil before the step traffic
+	route    *route    // nil without sites
+	votes    *votes    // nil with sites
+	events   events
+	counted  map[replicaCounter]int
 	// settled is the number of members while no step has disturbed the cluster since settle, or else 0.
 	settled int
 	result  Result
 }
+
+// firstMoment is when a run begins. Nodes distrust the year 2000, in which virtual time does.
+var firstMoment = time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC)
 
 // violation ends a run, as the value of a panic.
 type violation string
@@ -45,9 +55,9 @@ type violation string
 // Run carries out a script in the folder dir. It must run under testing/synctest. It leaves goroutines behind,
 // and nodes change process-wide limits, so the process should run no other script.
 func Run(script Script, dir string, log io.Writer) (result Result) {
-	time.Sleep(time.Until(time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC))) // nodes distrust the year 2000
+	time.Sleep(time.Until(firstMoment))
 	began := time.Now()
-	w := &world{root: dir, log: &sharedLog{to: log}, machines: map[int]*machine{}, defined: definitions{}}
+	w := &world{root: dir, log: &sharedLog{to: log}, machines: map[int]*machine{}, defined: definitions{}, counted: map[replicaCounter]int{}}
 	defer func() {
 		switch failure := recover().(type) {
 		case nil:
@@ -56,26 +66,54 @@ func Run(script Script, dir string, log io.Writer) (result Result) {
 		default:
 			panic(failure)
 		}
+		w.countStorage()
 		result = w.result
+		result.Events = w.events.all()
 		result.Took = time.Since(began)
 	}()
 	w.must(os.WriteFile(w.secretFile(), []byte(strings.Repeat("0123456789abcdef", 4)), 0o600))
 	for i := range w.network.delay {
 		w.network.delay[i].Store(int64(250 * time.Microsecond))
 	}
+	// The command line copies this transport, and the process runs nothing else.
+	http.DefaultTransport = &http.Transport{DialContext: sockets{&w.network, 0, context.Background()}.DialContext, DisableKeepAlives: true}
 	if steps := script.steps(); len(steps) > 0 && steps[0].verb == "sites" {
 		w.runSites(steps)
 		return result
 	}
+	w.votes = newVotes()
 	for _, s := range append(script.steps(), parseStep("settle")) {
-		w.log.say(s.line)
-		w.do(s)
+		w.perform(s)
 	}
 	if w.protected() {
 		w.checkDefinitions()
-		w.checkMessages()
+		w.checkWorkload()
+		w.checkServers()
 	}
 	return result
+}
+
+// begin logs and counts a step.
+func (w *world) begin(s step) {
+	w.log.say(s.line)
+	w.events.add("step "+s.verb, 1)
+	w.countStorage()
+}
+
+// perform carries out a step in a cluster, and keeps the checks informed.
+func (w *world) perform(s step) {
+	w.begin(s)
+	w.announce(s)
+	if !w.doForWorkload(s) {
+		w.do(s)
+	}
+	switch {
+	case s.verb == "empty", s.verb == "restore":
+		w.noteDisk(w.machine(s.nodes[0]))
+	case s.verb == "settle" && w.workload != nil:
+		w.reportWorkload()
+		w.beginCalm()
+	}
 }
 
 func (w *world) secretFile() string { return filepath.Join(w.root, "secret") }
@@ -118,6 +156,10 @@ func (w *world) where(holds func(*machine) bool) []*machine {
 	return slices.DeleteFunc(all, func(m *machine) bool { return m.process == nil || !holds(m) })
 }
 
+func (w *world) anyMember() *machine {
+	return w.where(func(m *machine) bool { return m.removal == staying })[0]
+}
+
 func numbersOf(machines []*machine) (numbers []int) {
 	for _, m := range machines {
 		numbers = append(numbers, m.number)
@@ -138,6 +180,7 @@ func (w *world) sleep(d time.Duration) { w.pass(func() { time.Sleep(d) }) }
 func (w *world) observe() {
 	w.watchFounders()
 	w.watchWitnesses()
+	w.watchVotes()
 }
 
 // pollEvery is the pause between two looks at a condition.

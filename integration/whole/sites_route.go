@@ -1,0 +1,55 @@
+package whole
+
+import (
+	"context"
+	"net"
+	"slices"
+	"sync"
+	"syscall"
+)
+
+// route leads the application to the primary, as a name in DNS would. So its processes can outlast a change of sites.
+type route struct {
+	mu       sync.Mutex // guards all below
+	machines []int      // of the primary
+	open     bool
+	conns    []net.Conn
+}
+
+// block ends the application's connections, and refuses new ones.
+func (r *route) block() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.open = false
+	for _, c := range r.conns {
+		_ = c.Close()
+	}
+	r.conns = nil
+}
+
+func (r *route) set(primary *site, open bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.machines = numbersOf(primary.machines)
+	r.open = open
+}
+
+func (r *route) isPrimary(m *machine) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Contains(r.machines, m.number)
+}
+
+// dial calls the machine of the primary that corresponds to an address of either site. Between sites, no client's dial waits.
+func (r *route) dial(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string) (net.Conn, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.open {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
+	}
+	c, err := dial(ctx, "tcp", address(r.machines[(machineAt(addr)-1)%len(r.machines)], streamPort))
+	if err == nil {
+		r.conns = append(r.conns, c)
+	}
+	return c, err
+}
