@@ -34,7 +34,7 @@ func installApplications(t *testing.T) map[string]applications.Program {
 
 func playApplications(t *testing.T, play *applications.Play) applications.Results {
 	t.Helper()
-	play.Settle = map[string]time.Duration{"go": time.Second, "python": 2 * time.Second, "java": 6 * time.Second}[play.Client]
+	play.Settle = map[string]time.Duration{"go": time.Second, "javascript": 2 * time.Second, "python": 2 * time.Second, "java": 6 * time.Second}[play.Client]
 	results, err := play.Run(t.Context())
 	if err != nil {
 		t.Errorf("%s at %s: %v", play.Client, play.Address, err)
@@ -43,16 +43,20 @@ func playApplications(t *testing.T, play *applications.Play) applications.Result
 }
 
 // The applications get no less from this version than from the recorded releases. With all names untracked, they get
-// what they do from RabbitMQ. APPLICATIONS=java,python adds those clients.
+// what they do from RabbitMQ. They also outlast a growth. APPLICATIONS=java,javascript,python adds those clients.
 func TestApplications(t *testing.T) {
 	rabbitmq, old := applications.Recorded("rabbitmq"), []applications.Results{applications.Recorded("0.5"), applications.Recorded("0.6")}
 	for name, program := range installApplications(t) {
-		if len(rabbitmq[applications.All(name)[0].Name()][0]) == 0 {
-			t.Fatalf("nothing is recorded for %s", name)
-		}
+		t.Run(name+"/growth", func(t *testing.T) {
+			t.Parallel()
+			playGrowth(t, name, program)
+		})
 		for setup, untracked := range map[string]string{"default": "", "untracked": ".", "alerts": applications.StoreNothing} {
 			t.Run(name+"/"+setup, func(t *testing.T) {
 				t.Parallel()
+				if len(rabbitmq[applications.All(name)[0].Name()][0]) == 0 {
+					t.Fatalf("nothing is recorded for %s", name)
+				}
 				n := harness.Start(t, "--stream-untracked-consumers="+untracked, "--log-level=warn")
 				play := &applications.Play{Client: name, Program: program, Address: n.Stream}
 				if setup == "alerts" {

@@ -50,6 +50,16 @@ var impliedImports = strings.Fields(`context crypto/tls database/sql encoding/js
 	strconv strings sync syscall testing time github.com/millrace/millrace/client github.com/millrace/millrace/millracetest
 	github.com/millrace/millrace/node/config github.com/millrace/millrace/wire github.com/millrace/millrace/wire/compress`)
 
+// importsOf declares the impliedImports that a block uses.
+func importsOf(block string) (imports string) {
+	for _, name := range impliedImports {
+		if regexp.MustCompile(`\b` + path.Base(name) + `\.[A-Z]`).MatchString(block) {
+			imports += fmt.Sprintf("import %q\n", name)
+		}
+	}
+	return imports
+}
+
 // compileBlock compiles a file or top-level declarations. It makes them a library, so that nothing is linked.
 func compileBlock(t *testing.T, block string) error {
 	head := "package example\n"
@@ -58,10 +68,8 @@ func compileBlock(t *testing.T, block string) error {
 	if err != nil {
 		return err
 	}
-	for _, name := range impliedImports {
-		if len(parsed.Imports) == 0 && regexp.MustCompile(`\b`+path.Base(name)+`\.[A-Z]`).MatchString(block) {
-			head += fmt.Sprintf("import %q\n", name)
-		}
+	if len(parsed.Imports) == 0 {
+		head += importsOf(block)
 	}
 	file := filepath.Join(t.TempDir(), "block.go")
 	if err := os.WriteFile(file, []byte(head+block), 0o600); err != nil {

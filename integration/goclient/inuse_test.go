@@ -29,7 +29,7 @@ func TestOffsetsInUse_stay(t *testing.T) {
 	for i, n := range cluster.Others(leader) {
 		name := func(kind string) string {
 			used = append(used, fmt.Sprint(kind, i))
-			site.Run("tracking set orders", used[len(used)-1], "0")
+			site.Run("tracking set orders", used[len(used)-1], "1") // 0 would take a second entry, for a remembered start
 			return used[len(used)-1]
 		}
 		openAMQP(t, n).consumeNext(name("amqp"))
@@ -55,7 +55,7 @@ func TestOffsetsInUse_stay(t *testing.T) {
 	overflow := func(prefix string) {
 		t.Helper()
 		for i := range 14 {
-			harness.Must(t, site.Call("PUT", fmt.Sprint("/api/v1/streams/%2F/orders/tracking/", prefix, i), admin.SetOffset{Offset: new(uint64)}, nil))
+			harness.Must(t, site.Call("PUT", fmt.Sprint("/api/v1/streams/%2F/orders/tracking/", prefix, i), admin.SetOffset{Offset: new(uint64(1))}, nil))
 		}
 		if count := others(); count != 4 {
 			t.Fatalf("%d other names are left, want 4", count)

@@ -117,7 +117,7 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "Metadata, Partitions and Route", rabbitmq: "answers every user of the virtual host", millrace: "answers code 16 without read or write on the names; Route needs write",
+		topic: "Metadata, Partitions and Route", rabbitmq: "answers every user of the virtual host", millrace: "answers code 16 without read or write on the names, or code 6 to Metadata of the Go and .NET clients; Route needs write",
 		reason: "A user learns nothing about streams that it may not use.",
 		matches: []match{
 			{step: "stream (partitions|route)", field: "code", rabbitmq: "ok|2 ", millrace: "16 ", when: restricted},

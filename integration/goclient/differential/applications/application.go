@@ -7,7 +7,7 @@ import (
 
 // An Application is one way to consume a stream.
 type Application struct {
-	Client   string // go, java or python
+	Client   string // go, java, javascript or python
 	Kind     string // unnamed, named or group
 	Tracking string // none, automatic, manual, or database for offsets that the application keeps by itself
 	// Start applies while the application has no offset: first, next, offset or time. With idle it is next, and
@@ -25,7 +25,7 @@ func All(client string) (all []Application) {
 		// subscribing. Those groups come last, so that its results don't depend on the machine's speed.
 		for _, tracking := range []string{"none", "automatic", "database", "manual"} {
 			needsName := tracking == "automatic" || tracking == "manual"
-			lacking := client == "python" && tracking == "automatic"
+			lacking := client != "go" && client != "java" && tracking == "automatic"
 			if lacking || needsName && kind == "unnamed" {
 				continue
 			}
@@ -48,7 +48,7 @@ func (a Application) line(saved uint64, timeMS int64) string {
 	if a.Tracking == "database" && saved > 0 {
 		start = fmt.Sprint("offset ", saved)
 	}
-	return fmt.Sprintln(a.Name(), a.Kind, a.Tracking, start)
+	return fmt.Sprintln(a.Name(), a.Kind, a.Tracking, start, a.Name())
 }
 
 // firstWanted returns the first message that the application asks for.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	"github.com/rabbitmq/rabbitmq-stream-go-client/pkg/amqp"
@@ -21,11 +22,13 @@ func Go(_ context.Context, address string, in io.Reader, out io.Writer) error {
 	var consumers []*stream.Consumer
 	lines := bufio.NewScanner(in)
 	for lines.Scan() && lines.Text() != "" {
-		c, err := consume(env, lines.Text(), out)
-		if err != nil {
-			return errors.Join(err, env.Close())
+		for _, from := range strings.Fields(lines.Text())[5:] {
+			c, err := consume(env, from, lines.Text(), out)
+			if err != nil {
+				return errors.Join(err, env.Close())
+			}
+			consumers = append(consumers, c)
 		}
-		consumers = append(consumers, c)
 	}
 	fmt.Fprintln(out, "ready")
 	lines.Scan()
@@ -35,17 +38,17 @@ func Go(_ context.Context, address string, in io.Reader, out io.Writer) error {
 	return errors.Join(err, env.Close())
 }
 
-func consume(env *stream.Environment, line string, out io.Writer) (*stream.Consumer, error) {
+func consume(env *stream.Environment, from, line string, out io.Writer) (*stream.Consumer, error) {
 	var name, kind, tracking, start string
 	var value int64
 	if _, err := fmt.Sscan(line, &name, &kind, &tracking, &start, &value); err != nil {
 		return nil, err
 	}
 	var at stream.OffsetSpecification
-	own := map[string]stream.OffsetSpecification{"first": at.First(), "next": at.Next(), "offset": at.Offset(value), "time": at.Timestamp(value)}[start]
+	own := map[string]stream.OffsetSpecification{"first": at.First(), "last": at.Last(), "next": at.Next(), "offset": at.Offset(value), "time": at.Timestamp(value)}[start]
 	resume := func() stream.OffsetSpecification {
 		if tracking == "automatic" || tracking == "manual" {
-			if stored, err := env.QueryOffset(name, name); err == nil {
+			if stored, err := env.QueryOffset(name, from); err == nil {
 				return at.Offset(stored + 1)
 			}
 		}
@@ -63,7 +66,7 @@ func consume(env *stream.Environment, line string, out io.Writer) (*stream.Consu
 	if tracking == "automatic" {
 		options.SetAutoCommit(stream.NewAutoCommitStrategy().SetFlushInterval(time.Second))
 	}
-	return env.NewConsumer(name, func(c stream.ConsumerContext, m *amqp.Message) {
+	return env.NewConsumer(from, func(c stream.ConsumerContext, m *amqp.Message) {
 		if tracking == "manual" {
 			_ = c.Consumer.StoreOffset() // a failure shows as repeats
 		}

@@ -14,12 +14,14 @@ import (
 var (
 	//go:embed java/Applications.java
 	javaSource []byte
+	//go:embed javascript/applications.js
+	javascriptSource []byte
 	//go:embed python/applications.py
 	pythonSource []byte
 )
 
-// Install builds the program for java or python in a folder. It takes the library's version from clients, which is
-// the folder integration/clients. Java needs a JDK and Maven, and Python needs pip.
+// Install builds the program for java, javascript or python in a folder. It takes the library's version from clients, which is
+// the folder integration/clients. Java needs a JDK and Maven, JavaScript needs npm, and Python needs pip.
 func Install(ctx context.Context, client, clients, dir string) (Program, error) {
 	recipe := map[string]struct {
 		file, build, run string
@@ -28,6 +30,10 @@ func Install(ctx context.Context, client, clients, dir string) (Program, error) 
 		"java": {
 			file: "Applications.java", source: javaSource, run: "java -XX:TieredStopAtLevel=1 -cp .:lib/* Applications",
 			build: `cp "$0/java/pom.xml" . && mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib && javac -cp 'lib/*' Applications.java`,
+		},
+		"javascript": {
+			file: "applications.js", source: javascriptSource, run: "node applications.js",
+			build: `cp "$0"/javascript/package*.json . && npm ci --silent`,
 		},
 		"python": {
 			file: "applications.py", source: pythonSource, run: "env PYTHONPATH=lib python3 -u applications.py",
