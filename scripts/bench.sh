@@ -19,6 +19,8 @@
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
 #   client    the Go client's cost for a message
+#   service   publishing, ConsumeBatch and Relay beside the last release's client in ROUNDS (5), and on PARTITIONS (48);
+#             RUN=release, wide or memory takes one part
 #
 # TIME and MESSAGES set the length of a run. For node and peers, PROFILE=1 writes CPU
 # profiles to build/. For node, PEER=host:port measures another broker in turn.
@@ -179,6 +181,11 @@ bench_group() {
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }
+
+bench_service() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run "^TestService\$/${RUN:-}" -count 1 -timeout 0 -v \
+    -args -service-rounds "${ROUNDS:-5}" -service-partitions "${PARTITIONS:-48}"
+}
 
 # Each function bench_NAME is a benchmark.
 if ! declare -F "bench_${1:-node}" >/dev/null; then

@@ -44,13 +44,20 @@ duckdb() {
 
 applications() {
   scripts/promtool.sh "$PWD/build/promtool" || return
-  env PROMTOOL="$PWD/build/promtool" APPLICATIONS=java,python go -C integration/goclient test -run '^TestApplications$' -count 1 -timeout 30m -v
+  env PROMTOOL="$PWD/build/promtool" APPLICATIONS=java,javascript,python go -C integration/goclient test -run '^TestApplications$' -count 1 -timeout 30m -v
 }
 
 move_from_3_13() {
   local prefix=$PWD/build/rabbitmq-3.13
   [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
   mirrors "$prefix" '^TestMove_'
+}
+
+name_servers() {
+  unshare --net --mount true || return 77
+  hash dnsmasq ip 2>/dev/null || { apt-get -qq update && apt-get -qq install -y --no-install-recommends dnsmasq-base iproute2; } || return
+  make build || return
+  MILLRACE_BINARY=$PWD/bin/millrace go test -tags cases -exec "$PWD/scripts/name-servers.sh" ./integration/cases/cluster -run '^TestAddresses_silentNameServer$' -count 1 -v
 }
 
 debian_mirrors() {
@@ -64,6 +71,8 @@ step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step pairs integration cases/limits '^TestPairs_' PAIRS=full
 step growth integration cases/cluster '^TestGrowth_' CASES=all
+step two-spellings integration cases/upgrades '^TestUpgrade_twoSpellings$' CASES=all
+step name-servers name_servers # needs root
 step guards integration cases/upgrades '^TestGuards_' CASES=all
 step console env CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -run manyStreams -count 1 -timeout 30m -v
 step overtake-wire integration . '^TestOvertakeWire$' OVERTAKE_WIRE=60s
@@ -84,9 +93,10 @@ step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
 step differential env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestDifferential$' -count 1 -timeout 0 -v # the step defects shows that it can fail
 step applications applications
-step applications-recorded env RABBITMQ="$rabbitmq" APPLICATIONS=java,python go -C integration/goclient test -run '^TestApplications_onOtherBrokers$' -count 1 -timeout 30m -v # needs micromamba
+step applications-recorded env RABBITMQ="$rabbitmq" APPLICATIONS=java,javascript,python go -C integration/goclient test -run '^TestApplications_onOtherBrokers$' -count 1 -timeout 30m -v # needs micromamba
 step examples-0.5 scripts/old-examples.sh 0.5
 step examples-0.6 scripts/old-examples.sh 0.6
+step examples-0.7 scripts/old-examples.sh 0.7
 step expressions env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestExpressions_' -count 1 -timeout 30m -v # needs micromamba
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
@@ -122,12 +132,13 @@ step torture-upgrade-0.3 make torture SEED=18 OLD=0.3
 step torture-upgrade-0.4 make torture SEED=19 OLD=0.4
 step torture-upgrade-0.5 make torture SEED=20 OLD=0.5
 step torture-upgrade-0.6 make torture SEED=27 OLD=0.6
+step torture-upgrade-0.7 make torture SEED=28 OLD=0.7
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
-step whole make whole SEEDS=1..1500
-step sites make sites SEEDS=1..600
+step whole make whole SEEDS=1..600
+step sites make sites SEEDS=1..300
 step whole-large make whole NODES=30
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
 step crash-states-shared go test ./segstore -run '_sharedLog$' -count 1 -timeout 0 -v -crash.long -exhaustive

@@ -64,7 +64,7 @@ var layers = []layer{
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
 		reason: "it starts nodes for the tests of any client"},
-	{path: "cmd/millrace/cli", may: []string{"wire/...", "client/...", "segstore/...", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "broker/admission/tokens", "node/hosting", "internal/pace", "internal/usertext", "internal/wait"},
+	{path: "cmd/millrace/cli", may: []string{"wire/...", "client/...", "segstore/...", "tracking", "replication/link", "replication/protocol", "cluster/...", "admin/...", "backup/...", "mirror", "bucket/...", "node/...", "broker/admission/tokens", "node/hosting", "internal/pace", "internal/usertext", "internal/wait"},
 		libraries: []string{"cmd/millrace/cli/..."},
 		reason:    "commands reach a running node through its ports"},
 	{path: "cmd", may: []string{"cmd/millrace/cli"}, testsMay: []string{"*"},
