@@ -120,6 +120,10 @@ var extraRows = []row{
 	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
 		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(3)}, {confirmP99, oneStream1, ratioAtMost(10)},
 		{deviceWrites, oneStream1, noGoal}, {deviceFlushes, oneStream1, noGoal}, {sharedSyncs, oneStream1, noGoal}, {ownSyncs, nil, noGoal}}},
+	{"R3", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+		{confirmP50, released1, noGoal}, {confirmP99, released1, noGoal}}},
+	{"R4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
+		{confirmP50, released1, noGoal}, {confirmP99, released1, noGoal}}},
 	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
 	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), flatTail(calm1)},

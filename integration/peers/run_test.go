@@ -234,7 +234,7 @@ func (run *run) saveCharts(t *testing.T, dir string) {
 func (run *run) page() string {
 	text := "\n![The messages that each broker still has, second by second](" + survivalChartName + ")\n\n" + pageTable(run.results)
 	text += "\n![The table's ratios, on a logarithmic scale](" + chartName + ")\n\n"
-	text += fmt.Sprintf("These are medians of %d rounds on %d cores (%s), from one run of %v.", *rounds, runtime.NumCPU(), processor(), time.Since(run.begin).Round(time.Second))
+	text += fmt.Sprintf("These are medians of %d rounds on %d cores (%s).", *rounds, runtime.NumCPU(), processor())
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
 		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
 	}
