@@ -18,5 +18,24 @@ if [ "${1:-}" = compile ]; then
   # shellcheck disable=SC2086 # one word for each package
   exec go list "${flags[@]}" -test -deps -export -f '{{""}}' $packages
 fi
+
+output=$(mktemp)
+trap 'rm -f "$output"' EXIT
+run() { GORACE="atexit_sleep_ms=0 ${GORACE:-}" go test "${flags[@]}" -short -vet=off -timeout 30m "$@"; }
+
+# The detector itself can crash under testing/synctest (golang/go#78156): all timers of a bubble share one
+# of its contexts, and two threads may fire timers at once. With -cpu 1 they can't.
+# only_crashed prints the failed packages, and fails unless each one had that crash and no other failure.
+only_crashed() {
+  awk '/ThreadSanitizer: CHECK failed/ { crashed = 1 }
+    /^ *--- FAIL|DATA RACE/ { other = 1 }
+    /^FAIL\t/ { print $2; count++; if (!crashed) other = 1; crashed = 0 }
+    END { exit other || !count }' "$output"
+}
+
 # shellcheck disable=SC2086 # one word for each package
-GORACE="atexit_sleep_ms=0 ${GORACE:-}" go test "${flags[@]}" -short -vet=off -timeout 30m $packages "$@"
+if ! run $packages "$@" | tee "$output"; then
+  crashed=$(only_crashed)
+  echo "The race detector crashed. These packages run again with -cpu 1:" $crashed
+  run -cpu 1 $crashed "$@"
+fi
