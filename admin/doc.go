@@ -1,28 +1,34 @@
 // Package admin serves the main HTTP port to operators.
 //
-// It has five jobs:
-//   - The server takes a request through login and rights, and on to the node that must answer
-//     (server.go, request.go, logins.go, session.go, rights.go, peers.go).
-//   - The API under /api/v1 shows and changes streams, users and the cluster.
-//   - The metrics serve Prometheus (metrics.go, metrics_streams.go).
-//   - Health decides what /readyz and `millrace status` say (health.go, problems.go).
-//   - Inspection reads a stream's files, also those of a stopped node (inspect.go).
+// A file's name begins with its subject. In reading order:
+//
+//   - server: takes a request through the check of rights, and on to the node that must answer.
+//   - logins: signing in, and the console's sessions.
+//   - guards: dry runs, and the findings that a change reports before it acts.
+//   - streams, superstreams, exchanges: what applications publish to.
+//   - retention, policies: the limits of streams.
+//   - tracking, lag, groups: stored offsets, how far consumers are behind, and single active consumers.
+//   - connections, publishers: the connected clients, and the memory for publisher names.
+//   - users, quotas, auditlog: who may do what and how much, and who has changed what.
+//   - cluster, replicas: the members, and where the streams are.
+//   - health: what /readyz and `millrace status` say.
+//   - metrics: what Prometheus scrapes.
+//   - inspect, bugreport: a stream's files, also those of a stopped node, and the parts of a bug report.
 //
 // Other packages add their routes to the same logins and rights: console and management below it,
 // and backup, bucket and mirror beside it.
 //
-// A topic of the API has a file of its name, such as streams.go or users.go, with its JSON structs,
-// routes and handlers. A large topic has more files, such as deleted.go and deleted_change.go. The
-// handlers call the cluster, the broker and the replicas directly.
+// The file of an API's subject has its JSON structs, routes and handlers. The handlers call the cluster,
+// the broker and the replicas directly.
 //
 // The JSON structs are a public contract. openapi.yaml describes them, the command line
 // prints them with -o json, and the golden files in testdata pin them.
 //
-// A handler reports what a caller may not expect as a Finding (findings.go, guards.go). A route refuses
-// dry runs unless it declares a preview (dryrun.go).
+// A handler reports what a caller may not expect as a Finding. A route refuses
+// dry runs unless it declares a preview.
 //
-// To add a call, write its route and handler in the topic's file, describe it in
-// openapi.yaml, and state who may call it in rights_test.go.
+// To add a call, write its route and handler in the subject's file, describe it in
+// openapi.yaml, and state who may call it in server_rights_test.go.
 //
-// Read first: Server (server.go), Handler and Request (request.go), Peers (peers.go).
+// Read first: Server, Handler and Request, Peers.
 package admin

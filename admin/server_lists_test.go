@@ -126,7 +126,7 @@ func TestHandlers_unknownNamesCauseNoPanic(t *testing.T) {
 	if log.Len() > 0 {
 		t.Fatal(log.String())
 	}
-	if res, _ := call(t, handler, "", "GET", "/bug", nil); res.StatusCode != 500 || !strings.Contains(log.String(), "list_test.go") {
+	if res, _ := call(t, handler, "", "GET", "/bug", nil); res.StatusCode != 500 || !strings.Contains(log.String(), "server_lists_test.go") {
 		t.Errorf("a panic gives status %d, and the log has %q", res.StatusCode, log.String())
 	}
 }

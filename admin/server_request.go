@@ -28,7 +28,7 @@ import (
 //	http.Handler  whatever that handler writes
 //	other         200 with the value as JSON
 //
-// If it returns an error, the result is ignored and errors.go selects the status.
+// If it returns an error, the result is ignored and server_errors.go selects the status.
 type Handler func(*Request) (any, error)
 
 // withStream passes a handler the stream that the path names.

@@ -8,21 +8,25 @@
 //	socket ─────┤
 //	            └ writer goroutine: outbox → answers, confirms, Deliver frames
 //
-// Read first: the table in dispatch.go, which names the handler of each command. Messages come in
-// through publish.go, or from HTTP through publish_one.go, and go out through deliver.go. session.go
-// lists the parts of a connection.
+// A file's name begins with its subject. In reading order:
 //
-// Client (client.go) is the part of a connection that knows no protocol. Package amqp builds its
+//   - broker, config, errors: the listeners, their settings, and the response code of each error.
+//   - session: one connection of the stream protocol. Read first the table in session_dispatch.go, which names each command's handler.
+//   - client, permissions, proxy: who is connected, and what they may do.
+//   - publishers, publish: how messages come in.
+//   - subscriptions, deliver: how they go out.
+//   - offsets, start: stored offsets, and where a named consumer starts.
+//   - consumers, groups: the names in use, and single active consumers.
+//   - streams, superstreams, metadata, queries: the other commands.
+//   - directory, availability: the cluster's metadata, and whether this node can serve a stream.
+//   - library: workarounds for the faults of client libraries.
+//   - connections, stats: what operators see.
+//
+// Client is the part of a connection that knows no protocol. Package amqp builds its
 // sessions on it, so both protocols share logins, limits, alarms and the lists for operators.
 //
 // The handlers are methods of session. The parts keep the state, and none of them points back to
 // the session. access, locator and flow know no frame of the stream protocol.
-//
-// service.go decides whether this node can serve a stream, and sendaway.go tells the clients if not.
-//
-// startrule.go decides where a named consumer starts, and consumers.go knows which ones are connected.
-//
-// coalesce.go decides when small chunks share a frame, and deliver_matches.go serves filter expressions.
 //
 // Package route finds the replica that carries out a command, on this node or on another. Package
 // socket moves bytes to and from a client. Packages admission and logins set the limits on clients.
@@ -37,5 +41,5 @@
 //   - Permissions are checked on the client's node, and nowhere else.
 //   - Each Deliver costs one credit, and none is sent without credit.
 //   - A member of a group gets messages only while it is active, and none after the ConsumerUpdate
-//     that stops it (members.go).
+//     that stops it.
 package broker

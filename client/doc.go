@@ -20,7 +20,7 @@
 //   - Client publishes and consumes messages with properties, on streams and super streams. It
 //     stores the offsets of named consumers. It is built on the next layer.
 //   - ReliablePublisher and ReliableConsumer reconnect to another broker. They find it through the
-//     configured addresses and the cluster's metadata (seeker.go).
+//     configured addresses and the cluster's metadata.
 //   - Conn is one connection with its publishers and consumers, with as few copies and
 //     locks as the protocol allows. When it breaks, everything on it ends with the reason.
 //
@@ -32,4 +32,16 @@
 // all else on its connection. A callback must not wait for a response there: nothing would read it.
 // The other sends heartbeats, credits and responses to the broker's requests. So reading never
 // waits for writing, which would deadlock with a broker that is waiting for us to read.
+//
+// # Source files
+//
+// A file's name begins with its subject. In reading order:
+//
+//   - client, message, declare: a Client, its messages and its streams.
+//   - send: Publish and Send.
+//   - consume: Consume and ConsumeBatch.
+//   - relay: Relay.
+//   - reliable, reconnect: the layer that reconnects.
+//   - conn, publisher, consumer: one connection.
+//   - errors, mutex: what all layers share.
 package client

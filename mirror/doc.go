@@ -3,24 +3,24 @@
 //
 // The catalog holds the feeds, each of which names a source and what to mirror from it. It also
 // marks the streams that are mirrors. The metadata's leader reads each source's definitions and
-// creates the mirrors (feed.go). The leader of each mirror runs its worker, so an election moves
+// creates the mirrors. The leader of each mirror runs its worker, so an election moves
 // the worker and makes the replica refuse the old one's writes.
 //
 //	RabbitMQ ── subscription ─▶ rabbit.go ───┐
 //	                                         ├─▶ tail ─▶ replication.Replica.BeginMirror
 //	Millrace ── backup calls ─▶ millrace.go ─┘
 //
-// The workers of a feed from Millrace share their polls (fetch.go). A backlog gets a transfer of its own.
+// A file's name begins with its subject. In reading order:
 //
-// A worker resumes from the mirror's log alone. It forgets which offsets it has copied, so a planned
-// promotion asks the source for them (inspect.go). Read tail.go first, then worker.go.
-//
-// A promotion makes mirrors writable, and begins with an audit. examine.go collects both sides'
-// states, audit.go and audit_stream.go turn them into findings, and promote.go acts if none
-// refuses. switch.go first demotes the source, which makes it read-only.
-//
-// A feed of a whole cluster also copies definitions (whole.go). ownership.go says which it leaves alone. undone.go
-// and baselines.go report the changes that it undoes or ignores.
+//   - service, status: what runs on each node, its HTTP calls and its report.
+//   - feed: creates a feed, and the mirrors that it selects.
+//   - source: the connections and requests to a source of either kind.
+//   - worker: copies one stream, and resumes from the mirror's log alone. Read tail first, then worker.
+//   - rabbit, millrace: the two kinds of source. The workers of a feed from Millrace share their polls, and a backlog gets a transfer of its own.
+//   - offsets: which copied offsets a forced promotion may keep.
+//   - definitions: what a feed of a whole cluster copies besides streams, and what it leaves alone.
+//   - promote: makes mirrors writable, unless an audit of both sides refuses. A worker forgets which offsets it has copied, so the audit asks the source.
+//   - switch: first demotes the source, which makes it read-only.
 //
 // Invariants:
 //
@@ -33,5 +33,5 @@
 //  4. A stream takes chunks from its worker or from publishers, never from both.
 //  5. A feed shortens the limits of an existing mirror only after the mirror was caught up with that source.
 //  6. A forced promotion keeps a stored offset only if all other mirrors of the source have caught up since
-//     it arrived. Otherwise it rewinds the consumer, or names it (checkpoint.go).
+//     it arrived. Otherwise it rewinds the consumer, or names it.
 package mirror

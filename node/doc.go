@@ -9,5 +9,14 @@
 //	                               ├── broker.Broker (clients) ───────┤
 //	                               └── admin.Server (operators) ──────┘
 //
-// Read first: Start and Stop (node.go), storage (storage.go), network (network.go).
+// A file's name begins with its subject. In reading order:
+//
+//   - node, stopping: the order of Start and Stop. Read those first.
+//   - datadir, storage: the data directory and its logs.
+//   - network, metadata, replicas: the port between nodes, and what the cluster needs from this node.
+//   - ports, http, health: the ports for clients and operators, and the node's report about itself.
+//   - keys, users, definitions: certificates and secrets, the first user and tokens, and the import at a start.
+//   - machine, container: what the node runs on.
+//   - memory, disk, clocks: alarms and failures.
+//   - bucket: tiered storage.
 package node

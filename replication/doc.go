@@ -27,6 +27,17 @@
 //	peers      sends and receives frames
 //	lifecycle  starts, restarts and closes the replica
 //
+// A file's name begins with its subject. In reading order:
+//
+//   - node, replica, errors: the replicas of a node, and the turns of one.
+//   - publish, publisher: from a batch to its confirm, and de-duplication.
+//   - offsets: stored offsets.
+//   - transport, followers, election: the other replicas, and the change of a leader.
+//   - retention, compaction, tiered: what leaves the log.
+//   - backup, mirror, copy: chunks to and from other logs.
+//   - damage, disk: corrupt data, and a full or failed disk.
+//   - clock, stats: time and counters.
+//
 // Other packages define the bytes on disk (segstore), connect nodes (link) and choose
 // leaders (cluster). Labels such as F2 refer to the rules in PROTOCOL.md.
 //

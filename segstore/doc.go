@@ -30,6 +30,15 @@
 //	progress                                  tail, durable tail, commit and failure, and their lock
 //	folder, logCache, loader                  the files, the newest chunks in memory, and the page cache
 //
-// The Compactor and the Scrubber schedule the upkeep across all logs of a store. Read Store, Log
-// and Reader first, then recover.go.
+// The Compactor and the Scrubber schedule the upkeep across all logs of a store.
+//
+// A file's name begins with its subject. In reading order:
+//
+//   - store, log, errors: the data directory, and one replica's log. Read Store, Log and Reader first.
+//   - chunk, append, sync, wal: how chunks go in and become durable.
+//   - segment: the files of a log.
+//   - reader: how chunks come out.
+//   - recover, truncate: opening a log after a crash, and cutting off its end.
+//   - retention, compact: dropping old messages and outdated tracking data.
+//   - integrity: finding and repairing damage.
 package segstore

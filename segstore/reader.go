@@ -27,7 +27,7 @@ const (
 //
 // A Reader remembers the next LSN. It looks for the chunk's place again whenever files were truncated,
 // replaced or removed meanwhile. If retention removes chunks before the Reader gets there, it skips them
-// and counts that in Jumps. Chunks outside the log come from a Cursor; see history.go.
+// and counts that in Jumps. Chunks outside the log come from a Cursor; see reader_tiered.go.
 type Reader struct {
 	// Admit may be nil. The Reader asks it before it gives out a chunk's data in memory, and before it reads
 	// that from a file. shared identifies a cached chunk, and is nil otherwise.

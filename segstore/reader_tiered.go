@@ -17,7 +17,7 @@ import (
 type History interface {
 	// First returns the offset at which the stream begins. A Reader skips what lies below it.
 	First() chunk.Offset
-	// Spare returns the offsets at which the History may stand in for damaged chunks of the log; see detour.go.
+	// Spare returns the offsets at which the History may stand in for damaged chunks of the log; see reader_damage.go.
 	Spare() (first, next chunk.Offset)
 	// Open returns a Cursor for one Reader.
 	Open() Cursor

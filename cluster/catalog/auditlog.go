@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps the audit log: who changed what. A user's command names its Actor, and Do adds
-// the events in the same step as the change. auditor.go says what each command records.
+// the events in the same step as the change. auditlog_changes.go says what each command records.
 
 // Actor says who makes a change. It is zero for the cluster's own commands.
 type Actor struct {

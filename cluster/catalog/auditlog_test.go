@@ -32,7 +32,7 @@ func (w *world) as(user string, b Body) []*Event {
 func TestEvents_everyCommandHasADecision(t *testing.T) {
 	for kind, entry := range bodies {
 		if !(&auditor{before: New(), after: New()}).audit(entry.empty()) {
-			t.Errorf("nobody has decided what %s records: see auditor.go", kind)
+			t.Errorf("nobody has decided what %s records: see auditlog_changes.go", kind)
 		}
 	}
 }

@@ -4,13 +4,22 @@
 // It is the state machine behind the metadata raft. A Command is a value with
 // a versioned JSON form and a request id; State.Apply turns one State into the
 // next. A State is immutable: once made it is read by any number of goroutines
-// without a lock, and a change shares all that it does not touch (tree.go).
+// without a lock, and a change shares all that it does not touch (state_tree.go).
 //
-// The package says whether a change is allowed (allow.go, good.go), and Router finds the streams
+// The package says whether a change is allowed, and Router finds the streams
 // to which an exchange routes a message. Package planner decides which changes of replicas and
 // leaders to propose.
 //
-// Read first: State, Stream, Command (command.go).
+// A file's name begins with its subject. In reading order:
+//
+//   - state, command, errors, names: the state machine. Read State, Stream and Command first.
+//   - streams, arguments, retention, policies: streams and their settings.
+//   - superstreams, exchanges: routing.
+//   - nodes, replicas, leaders: the members, and where the streams are.
+//   - groups: single active consumers.
+//   - vhosts, users, quotas, auditlog: who may do what and how much, and who has changed what.
+//   - bucket, mirrors: tiered storage and standbys.
+//   - version: which commands all members know.
 //
 // # Changes and rolling upgrades
 //
@@ -21,7 +30,7 @@
 // that needs a newer one is refused with ErrOldMember. If you add
 //
 //   - a new command: register it by enterSince in command.go, and say in
-//     auditor.go what it records.
+//     auditlog_changes.go what it records.
 //   - a new field, of a command or of what the state keeps: give it the tags
 //     `json:"color,omitempty" since:"8"`.
 //   - a new value of an old field: give the command a method needs.
@@ -35,7 +44,7 @@
 // version rises.
 //
 // The first such change after a release adds a version to version.go. Tests check all
-// commands and snapshots against what each release knows (releases_test.go). When you make
+// commands and snapshots against what each release knows (version_releases_test.go). When you make
 // a release, record what it knows:
 //
 //	go test ./cluster/catalog -run TestReleases_keepANewOne -release MAJOR.MINOR
