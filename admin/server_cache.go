@@ -4,6 +4,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // backgroundValue holds a value whose computation may block on the disk. A caller waits for a
@@ -47,10 +49,7 @@ func (l *backgroundValue[T]) get(timeout time.Duration, compute func() T) T {
 // is being computed, or soon after, get the same one. That bounds memory and processor time
 // for any number of requests.
 type sharedValue[T any] struct {
-	once sync.Once
-	// turn lets one caller compute for all, and guards made. The computation may wait for other nodes,
-	// and a caller that waited for a mutex meanwhile would stop the clock of testing/synctest.
-	turn  chan struct{}
+	turn  wait.Mutex // lets one caller compute for all, and guards made
 	made  time.Time
 	value atomic.Pointer[T]
 }
@@ -60,9 +59,8 @@ const sharedFor = time.Second
 
 // refresh computes the value, unless a recent caller has done so.
 func (s *sharedValue[T]) refresh(compute func() T) {
-	s.once.Do(func() { s.turn = make(chan struct{}, 1) })
-	s.turn <- struct{}{}
-	defer func() { <-s.turn }()
+	s.turn.Lock()
+	defer s.turn.Unlock()
 	if time.Since(s.made) >= sharedFor {
 		s.value.Store(new(compute()))
 		s.made = time.Now()

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client/position"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -44,7 +45,7 @@ type reader struct {
 	closing    sync.Once
 	closeErr   error
 
-	mu       longLock // held while the handler runs; guards what follows
+	mu       wait.Mutex // held while the handler runs; guards what follows
 	position position.Position
 	// unconfirmed lists the messages after position that Consume has handled, but whose sends it has not awaited.
 	unconfirmed []handled

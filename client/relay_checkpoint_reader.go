@@ -8,14 +8,15 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
 // checkpointReader finds checkpoints and baselines in the record. After a failover every turn needs one, so it goes on where
 // the last search has ended, and a worker reads the record only once.
 type checkpointReader struct {
-	mu        longLock // guards what follows
-	timeline  timeline // of the record
+	mu        wait.Mutex // guards what follows
+	timeline  timeline   // of the record
 	next      uint64
 	found     map[checkpointKey]*relayCheckpoint
 	baselines map[string]*relayBaseline // by successor

@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/raftstore"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -69,7 +70,7 @@ type Raft struct {
 
 	current atomic.Pointer[instance] // nil before Open; replaced by Reopen
 	// inUse is held for reading during calls on the instance, and for writing to stop it.
-	inUse *useLock
+	inUse wait.RWMutex
 	// leadership receives each gain and loss of leadership, across instances.
 	leadership chan bool
 
@@ -94,7 +95,7 @@ type instance struct {
 
 // New makes a Raft that is not open yet. Its calls return ErrStopped once life has ended.
 func New(life context.Context, config Config) *Raft {
-	r := &Raft{config: config, life: life, view: newView(), inUse: newUseLock(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
+	r := &Raft{config: config, life: life, view: newView(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
 	r.propagate = RegisterAction(r, MethodPropagate, r.propagateHere)

@@ -27,7 +27,7 @@ var layers = []layer{
 	{path: "internal/scaletest", reason: "the tests of several layers share it, so it knows none of them"},
 	{path: "wire", may: []string{"segstore/chunk"}, libraries: []string{"wire/compress"},
 		reason: "the clients' protocol must not depend on how we store or replicate"},
-	{path: "client", may: []string{"wire/...", "segstore/chunk", "internal/usertext"}, testsMay: []string{"node/config"}, libraries: []string{"client"},
+	{path: "client", may: []string{"wire/...", "segstore/chunk", "internal/usertext", "internal/wait"}, testsMay: []string{"node/config"}, libraries: []string{"client"},
 		reason: "the client must work with any broker of this protocol"},
 	{path: "tracking", may: []string{"segstore/chunk"},
 		reason: "stored offsets are folded from chunks, whoever stores or sends those"},

@@ -1,4 +1,4 @@
-package metaraft
+package wait
 
 import (
 	"slices"
@@ -8,10 +8,30 @@ import (
 	"time"
 )
 
-// Readers share the lock. A writer waits for them, and holds up the readers and writers after it.
-func TestUseLock(t *testing.T) {
+// Holders take turns in the order of their arrival, and virtual time passes while the others wait.
+func TestMutex(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l, begin := newUseLock(), time.Now()
+		m, begin := new(Mutex), time.Now()
+		var holders sync.WaitGroup
+		for i := range 3 {
+			holders.Go(func() {
+				m.Lock()
+				defer m.Unlock()
+				if waited := time.Since(begin); waited != time.Duration(i)*time.Second {
+					t.Errorf("holder %d waited %s", i, waited)
+				}
+				time.Sleep(time.Second)
+			})
+			synctest.Wait()
+		}
+		holders.Wait()
+	})
+}
+
+// Readers share the lock. A writer waits for them, and holds up the readers and writers after it.
+func TestRWMutex(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, begin := new(RWMutex), time.Now()
 		var holders sync.WaitGroup
 		hold := func(name string, lock, unlock func(), want ...time.Duration) {
 			holders.Go(func() {
