@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/wal"
 )
@@ -124,7 +125,7 @@ type HealthView struct {
 	status  func() Status
 
 	lastStatus backgroundValue[Status]
-	collecting sync.Mutex // lets one caller of Recent collect for all
+	collecting wait.Mutex // lets one caller of Recent collect for all
 	last       atomic.Pointer[Seen]
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -30,7 +31,7 @@ type Lags struct {
 	reports     backgroundValue[lag.Report] // runs one full round at a time
 	sample      atomic.Pointer[lag.Report]
 
-	mu         sync.Mutex // guards the fields below; its holder may wait for the disk
+	mu         wait.Mutex // guards the fields below; its holder may wait for the disk
 	meter      lag.Meter
 	subscribed map[chunk.Incarnation]Positions
 	expected   map[chunk.Incarnation]lag.SuperConsumers

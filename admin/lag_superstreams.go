@@ -4,11 +4,11 @@ import (
 	"context"
 	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -94,7 +94,7 @@ type expectedReaders struct {
 	// vanish from the metrics, and the waiting period of an alert on their lag would start again.
 	last map[string][]superReaders
 
-	mu     sync.Mutex // guards the fields below
+	mu     wait.Mutex // guards the fields below
 	recent map[chunk.Incarnation]lag.SuperConsumers
 	asked  time.Time
 	served map[chunk.Incarnation]bool // the partitions that have used recent

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -19,7 +20,7 @@ type Conn struct {
 	cfg Config
 	raw *Raw
 
-	writing sync.Mutex // held while frames are written
+	writing wait.Mutex // held while frames are written
 	wrote   atomic.Bool
 
 	// urgent holds the frames that sendSoon has queued. wake signals sendLoop to write them.

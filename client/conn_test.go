@@ -408,30 +408,31 @@ func TestConn_heartbeats(t *testing.T) {
 
 // A hung broker also stops reading. The connection must still fail and unblock its writers.
 func TestConn_silentWhileWriting(t *testing.T) {
-	t.Parallel() // in real time, because the heartbeat waits for a mutex, which stops the virtual clock
-	s := newFakeServer(t)
-	s.tune.Heartbeat = 1
-	c := s.dial(nil)
-	hangs := make(chan struct{})
-	defer close(hangs)
-	s.answerTo(wire.KeyPublish, func(*fakeSession, wire.Command) bool {
-		<-hangs
-		return true
-	})
-	p := declare(t, c, PublisherConfig{Stream: "s"})
-	sent := make(chan error, 1)
-	go func() {
-		message := make([]byte, 1<<19)
-		for {
-			if err := p.Send(1, message); err != nil {
-				sent <- err
-				return
+	synctest.Test(t, func(t *testing.T) {
+		s := newFakeServer(t)
+		s.tune.Heartbeat = 1
+		c := s.dial(nil)
+		hangs := make(chan struct{})
+		defer close(hangs)
+		s.answerTo(wire.KeyPublish, func(*fakeSession, wire.Command) bool {
+			<-hangs
+			return true
+		})
+		p := declare(t, c, PublisherConfig{Stream: "s"})
+		sent := make(chan error, 1)
+		go func() {
+			message := make([]byte, 1<<19)
+			for {
+				if err := p.Send(1, message); err != nil {
+					sent <- err
+					return
+				}
 			}
+		}()
+		if err := receive(t, sent, "end of sending"); !errors.Is(err, ErrSilent) {
+			t.Errorf("sending ended with %v", err)
 		}
-	}()
-	if err := receive(t, sent, "end of sending"); !errors.Is(err, ErrSilent) {
-		t.Errorf("sending ended with %v", err)
-	}
+	})
 }
 
 // The client rejects a malformed frame and a response of the wrong type.

@@ -42,8 +42,10 @@ type reader struct {
 	// checkpoint is the lowest Checkpoint.Next that the application can have, unless it has lost results. Unlike
 	// position, it does not pass the messages that a filter has skipped.
 	checkpoint atomic.Uint64
-	closing    sync.Once
-	closeErr   error
+
+	closing  wait.Mutex // guards closed and closeErr
+	closed   bool
+	closeErr error
 
 	mu       wait.Mutex // held while the handler runs; guards what follows
 	position position.Position
@@ -436,7 +438,12 @@ var errNotStored = errors.New("the broker has dropped it; check the user's permi
 
 // close makes sure that the offset is stored, and only then leaves the group. Further calls return the same result.
 func (r *reader) close(ctx context.Context) error {
-	r.closing.Do(func() { r.closeErr = r.storeAndLeave(ctx) })
+	r.closing.Lock()
+	defer r.closing.Unlock()
+	if !r.closed {
+		r.closed = true
+		r.closeErr = r.storeAndLeave(ctx)
+	}
 	return r.closeErr
 }
 

@@ -5,9 +5,9 @@ import (
 	"io/fs"
 	"slices"
 	"sort"
-	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
@@ -35,7 +35,7 @@ type segmentList struct {
 	// pinnedBytes are those of replaced files that somebody still reads.
 	pinnedBytes atomic.Int64
 	// truncating is held while a truncation rereads the files. Take it before progress.mu.
-	truncating sync.RWMutex
+	truncating wait.RWMutex
 }
 
 // layout is an immutable snapshot of a log's segments.

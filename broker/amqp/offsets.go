@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -24,7 +25,7 @@ type offsetStore struct {
 	due     map[*consumer]chunk.Offset // the positions that the next flush stores
 	delayed bool                       // a timer will flush
 
-	flushing sync.Mutex                 // keeps the stores in order, and guards the fields below
+	flushing wait.Mutex                 // keeps the stores in order, and guards the fields below
 	spare    map[*consumer]chunk.Offset // empty; it takes turns with due
 	streams  map[chunk.Incarnation]bool // their stores may still be on the way to the leader
 }

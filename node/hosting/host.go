@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/link"
@@ -42,7 +43,7 @@ type Host struct {
 	cancel      context.CancelFunc
 	work        sync.WaitGroup
 	unsubscribe func()
-	removing    sync.Mutex // removals run one at a time, to leave the disk to the confirms
+	removing    wait.Mutex // removals run one at a time, to leave the disk to the confirms
 
 	mu     sync.RWMutex // guards roster, which decides what should run here
 	roster *planner.Roster

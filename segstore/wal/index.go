@@ -3,8 +3,8 @@ package wal
 import (
 	"maps"
 	"slices"
-	"sync"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -14,7 +14,7 @@ type index map[chunk.Incarnation]*stream
 // stream is a stream with records that a start would replay.
 type stream struct {
 	// writing is held while the stream's records are written back to its own files.
-	writing sync.Mutex
+	writing wait.Mutex
 	// locations point to the records that were not written back yet, oldest first.
 	locations []recordLocation
 	// gathered counts the bytes of the records since the last write-back began.

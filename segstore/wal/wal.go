@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -54,7 +55,7 @@ type Log struct {
 
 	// emptying is held for writing while both files are emptied, and for reading by all other
 	// write-backs.
-	emptying sync.RWMutex
+	emptying wait.RWMutex
 	round    round // only Checkpoint uses it
 
 	mu        sync.Mutex // guards the fields below
