@@ -2,9 +2,10 @@ package wait
 
 import "sync"
 
-// Mutex is a lock whose holder may wait for a timer, a sync or the network. A goroutine that waits
+// Mutex is a lock whose holder may wait for a timer or the network. A goroutine that waits
 // for a sync.Mutex stops the clock of testing/synctest, so such a holder would never go on.
-// Waiters get the lock in the order of their arrival. The zero value is unlocked.
+// Waiters get the lock in the order of their arrival. The zero value is unlocked. If the first Lock
+// runs in a synctest bubble, all later calls must run in that bubble.
 type Mutex struct {
 	once sync.Once
 	held chan struct{}
@@ -17,7 +18,13 @@ func (m *Mutex) Lock() {
 }
 
 // Unlock undoes Lock.
-func (m *Mutex) Unlock() { <-m.held }
+func (m *Mutex) Unlock() {
+	select {
+	case <-m.held:
+	default:
+		panic("wait: Unlock of an unlocked Mutex")
+	}
+}
 
 // RWMutex is the readers-writer form of Mutex, but keeps no order. A waiting writer keeps new
 // readers out. The zero value is unlocked.
@@ -42,6 +49,9 @@ func (m *RWMutex) RLock() {
 func (m *RWMutex) RUnlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.readers == 0 {
+		panic("wait: RUnlock of an RWMutex without readers")
+	}
 	m.readers--
 	if m.readers == 0 {
 		m.changed.Broadcast()
@@ -65,6 +75,9 @@ func (m *RWMutex) Lock() {
 func (m *RWMutex) Unlock() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if !m.hasWriter {
+		panic("wait: Unlock of an RWMutex without a writer")
+	}
 	m.hasWriter = false
 	m.changed.Broadcast()
 }

@@ -55,3 +55,17 @@ func TestRWMutex(t *testing.T) {
 		}
 	})
 }
+
+// A stray unlock would let two holders in later.
+func TestUnlock_panicsWithoutAHolder(t *testing.T) {
+	for name, unlock := range map[string]func(){"Mutex": new(Mutex).Unlock, "writer": new(RWMutex).Unlock, "reader": new(RWMutex).RUnlock} {
+		t.Run(name, func(t *testing.T) {
+			defer func() {
+				if recover() == nil {
+					t.Error("no panic")
+				}
+			}()
+			unlock()
+		})
+	}
+}
