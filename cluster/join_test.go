@@ -142,6 +142,35 @@ func TestJoin_besideAnEmptyNamesake(t *testing.T) {
 	})
 }
 
+// The registration of a killed process may commit after that of its successor, which then registers again.
+func TestJoin_lateRegistrationOfAnEarlierProcess(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		sites := newTestbed(t).gather("n1", "n2", "n3")
+		voting(t, sites, 3, 0)
+		for setting, change := range map[string]func(*catalog.PutNode){
+			"node address":   func(p *catalog.PutNode) { p.Endpoints.Node = "127.0.0.1:1" },
+			"stream address": func(p *catalog.PutNode) { p.Endpoints.Stream = "127.0.0.1:1" },
+			"rack":           func(p *catalog.PutNode) { p.Rack = "mistyped" },
+			"version":        func(p *catalog.PutNode) { p.Version = "99.0.0" },
+		} {
+			for _, s := range sites {
+				leader := leaderOf(t, sites)
+				want, _ := leader.View().Node(s.name)
+				late := &catalog.PutNode{ID: want.ID, Disk: want.Disk, Endpoints: want.Endpoints, Rack: want.Rack, Version: want.Version}
+				change(late)
+				if err := leader.raft.Do(within(t), late); err != nil {
+					t.Fatal(err)
+				}
+				until(t, string(s.name)+" has corrected its "+setting, func() bool {
+					n, _ := leader.View().Node(s.name)
+					return *n == *want
+				})
+			}
+		}
+	})
+}
+
 // node.json copied to a second node is refused while the first runs; the first
 // goes on undisturbed.
 func TestJoin_copiedIdentity(t *testing.T) {

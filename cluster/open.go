@@ -259,6 +259,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	if err != nil {
 		return errors.Join(err, c.Close())
 	}
+	c.tasks.Go(func() { c.local.WatchRegistration(c.life) })
 	return nil
 }
 
@@ -274,36 +275,12 @@ func (c *Cluster) gossipByCatalog(ctx context.Context) error {
 	if err := c.gossip.Listen(c.life, c.identity.Get()); err != nil {
 		return err
 	}
-	first := c.local.Endpoints
 	c.local.Endpoints.Gossip = c.gossip.Addr()
 	c.tasks.Go(func() { c.gossip.Run(c.life) })
 	if n, ok := c.View().Node(c.node); ok && n.Endpoints.Gossip == c.local.Endpoints.Gossip {
 		return nil
 	}
-	if err := c.local.Register(ctx); err != nil {
-		return err
-	}
-	if first != c.local.Endpoints {
-		c.tasks.Go(func() { c.registerAgainAfter(c.life, first) })
-	}
-	return nil
-}
-
-// registerAgainAfter registers the node whenever the catalog shows its outdated endpoints. A node
-// registers through several others at once, so a copy of its first request may arrive after the second.
-func (c *Cluster) registerAgainAfter(ctx context.Context, outdated catalog.Endpoints) {
-	changed := metaraft.NewSignal()
-	defer c.raft.Subscribe(func([]catalog.Change) { changed.Notify() })()
-	for {
-		if n, ok := c.View().Node(c.node); ok && n.Endpoints == outdated {
-			_ = c.local.Register(ctx) // it retries until the node is refused or stops
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-			return
-		}
-	}
+	return c.local.Register(ctx)
 }
 
 // Close stops all parts. It may be repeated.

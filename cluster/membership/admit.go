@@ -105,10 +105,15 @@ func (m *Members) record(ctx context.Context, put *catalog.PutNode, mayBeNew boo
 	switch old, ok := m.c.Raft.View().Node(put.ID); {
 	case !ok && !mayBeNew:
 		return removedError(put.ID)
-	case ok && old.Disk == put.Disk && old.Endpoints == put.Endpoints && old.Rack == put.Rack && old.Version == put.Version:
+	case ok && listedAs(old, put):
 		return nil
 	}
 	return m.c.Raft.Do(ctx, put)
+}
+
+// listedAs reports whether a registration would leave a member's entry unchanged.
+func listedAs(n *catalog.Node, put *catalog.PutNode) bool {
+	return n.Disk == put.Disk && n.Endpoints == put.Endpoints && n.Rack == put.Rack && n.Version == put.Version
 }
 
 // dropOldDisk removes a member from raft because it returns with another disk. Its votes and

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,6 +26,8 @@ const (
 	enterStagger = 200 * time.Millisecond
 	// enterRound is how long one list of addresses is used before it is refreshed.
 	enterRound = 2 * time.Second
+	// registerPause limits how often two running copies of a data directory can overwrite each other's entry.
+	registerPause = time.Second
 	// waitingEvery is how often Config.Waiting is updated.
 	waitingEvery = 200 * time.Millisecond
 )
@@ -120,6 +123,34 @@ func (l *Local) Register(ctx context.Context) error {
 		}
 		if err := l.Raft.Pause(ctx, enterPause, err); err != nil {
 			return err
+		}
+	}
+}
+
+// WatchRegistration registers this node again whenever the catalog lists its data directory with other
+// settings. Other nodes forward registrations, so an outdated one may commit last, even after its process has ended.
+func (l *Local) WatchRegistration(ctx context.Context) {
+	changed := metaraft.NewSignal()
+	defer l.Raft.Subscribe(func(changes []catalog.Change) {
+		if slices.ContainsFunc(changes, func(c catalog.Change) bool { return c.Kind == catalog.NodeChanged && c.Node == l.Node }) {
+			changed.Notify()
+		}
+	})()
+	self := l.self()
+	for {
+		if n, ok := l.Raft.View().Node(l.Node); ok && n.Disk == self.Disk && !listedAs(n, self) {
+			l.Log.Info("the metadata has outdated settings of this node, so it registers again", "address", n.Endpoints.Node, "rack", n.Rack, "version", n.Version)
+			if err := l.Register(ctx); err != nil && ctx.Err() == nil {
+				l.Log.Warn("this node could not correct its settings in the metadata; a restart tries again", "error", err)
+			}
+			if !next(ctx, time.After(registerPause)) {
+				return
+			}
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return
 		}
 	}
 }
