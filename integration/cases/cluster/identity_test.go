@@ -28,7 +28,7 @@ func TestIdentity_damaged(t *testing.T) {
 	file := filepath.Join(n3.DataDir, "node.json")
 	whole := rig.ReadFile(t, file)
 	disk := bytes.Index(whole, []byte(`"disk": "`)) + len(`"disk": "`)
-	copies := regexp.MustCompile(`cp (\S+) (\S+)`)
+	copies := regexp.MustCompile(`start again: cp (\S+) (\S+)`)
 	for _, row := range []struct {
 		name  string
 		spoil func() error
