@@ -208,9 +208,7 @@ func (m *Mux) greet(g *greeting) {
 		if join != nil {
 			join(nil)
 		}
-		if m.ctx.Err() == nil {
-			m.config.Refused(conn.RemoteAddr(), err)
-		}
+		m.reportRefusal(conn, err)
 		return
 	}
 	switch c.hello.purpose {
@@ -220,6 +218,13 @@ func (m *Mux) greet(g *greeting) {
 		m.answerOneShot(c)
 	default:
 		join(c)
+	}
+}
+
+// reportRefusal calls Refused, unless the mux is closing: then it has closed the connection itself.
+func (m *Mux) reportRefusal(conn net.Conn, err error) {
+	if m.ctx.Err() == nil {
+		m.config.Refused(conn.RemoteAddr(), err)
 	}
 }
 

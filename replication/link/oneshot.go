@@ -63,7 +63,7 @@ func (m *Mux) answerOneShot(c *peerConn) {
 	case m.oneShots <- struct{}{}:
 		defer func() { <-m.oneShots }()
 	default:
-		m.config.Refused(c.RemoteAddr(), ErrTooMany)
+		m.reportRefusal(c, ErrTooMany)
 		return
 	}
 	stop := context.AfterFunc(m.ctx, func() { _ = c.Close() })
@@ -73,7 +73,7 @@ func (m *Mux) answerOneShot(c *peerConn) {
 	}
 	question, err := readText(c)
 	if err != nil {
-		m.config.Refused(c.RemoteAddr(), err)
+		m.reportRefusal(c, err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(m.ctx, oneShotTimeout)

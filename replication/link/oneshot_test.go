@@ -88,3 +88,25 @@ func TestOneShot_bounds(t *testing.T) {
 		b.waitRefused(ErrTooLarge)
 	})
 }
+
+// A node that stops while it waits for a question closes the connection itself, which is no refusal.
+func TestOneShot_stopRefusesNobody(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		b := w.host(t, "b", withSecret(1), echo)
+		a := w.host(t, "a", withSecret(1), nil)
+		addr, _ := w.address("b")
+		c, err := a.mux.dialAt(t.Context(), addr, hello{purpose: PurposeOneShot, slots: 1}, func() {})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		synctest.Wait()
+		if err := b.mux.Close(); err != nil {
+			t.Fatal(err)
+		}
+		if len(b.refused) > 0 {
+			t.Errorf("refused: %v", b.refused)
+		}
+	})
+}
