@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/cluster"
+	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/node/hosting"
@@ -121,7 +122,7 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))
 	if _, err := storedName(c.DataDir); err == nil {
 		s.hosting.JournalLost = store.Journal().Made() || store.SharedLogLost() != nil
-	} else if errors.Is(err, fs.ErrNotExist) {
+	} else if _, err := identity.Load(c.DataDir); errors.Is(err, fs.ErrNotExist) {
 		s.beginEmpty()
 	}
 	s.scrubber = store.NewScrubber(segstore.ScrubOptions{Period: c.ScrubPeriod})
@@ -151,12 +152,12 @@ func startRemedy(err error) string {
 
 // storedName reads the node's name from package cluster's file, before the cluster is open.
 func storedName(dataDir string) (string, error) {
-	var identity struct{ Node string }
+	var stored struct{ Node string }
 	text, err := os.ReadFile(filepath.Join(dataDir, "node.json"))
 	if err == nil {
-		err = json.Unmarshal(text, &identity)
+		err = json.Unmarshal(text, &stored)
 	}
-	return identity.Node, err
+	return stored.Node, err
 }
 
 // beginEmpty reports that the data directory holds no node. That is normal for a new node.

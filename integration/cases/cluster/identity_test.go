@@ -50,6 +50,9 @@ func TestIdentity_damaged(t *testing.T) {
 		if n3.ExitCode() != rig.ExitFailed || repair == nil {
 			t.Fatalf("%s: exit code %d and no repair: %s", row.name, n3.ExitCode(), n3.LogSinceStart())
 		}
+		if strings.Contains(n3.LogSinceStart(), "starting as a new node") {
+			t.Errorf("%s: the node refuses to start, yet says that it starts as a new one", row.name)
+		}
 		if out, err := exec.Command("cp", repair[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", row.name, err, out)
 		}
@@ -79,6 +82,7 @@ func TestIdentity_damaged(t *testing.T) {
 		}
 	}
 	c.Cluster.Restart(n3)
+	rig.Eventually(t, "the node says that it is new", func() bool { return strings.Contains(n3.LogSinceStart(), "starting as a new node") })
 	c.Await("the replica counts again", s, rig.Counts(n3))
 	for _, n := range c.Cluster.Nodes {
 		rig.CheckOrders(t, n, s.Ledger, "on "+n.Name)
