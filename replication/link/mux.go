@@ -221,9 +221,9 @@ func (m *Mux) greet(g *greeting) {
 	}
 }
 
-// reportRefusal calls Refused, unless the mux is closing: then it has closed the connection itself.
+// reportRefusal calls Refused, unless the cause is that this node has closed its mux or its links.
 func (m *Mux) reportRefusal(conn net.Conn, err error) {
-	if m.ctx.Err() == nil {
+	if m.ctx.Err() == nil && !errors.Is(err, ErrClosed) {
 		m.config.Refused(conn.RemoteAddr(), err)
 	}
 }

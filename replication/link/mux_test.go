@@ -549,3 +549,18 @@ func linksOverTCP(t *testing.T, as, bs Security, near func(net.Conn) bool) {
 		}
 	}
 }
+
+// A node that stops closes its links before its port. A peer that dials in between is not at fault.
+func TestMux_closedLinksRefuseQuietly(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTown(t)
+		b := w.host(t, "b", withSecret(1), nil)
+		a := w.host(t, "a", withSecret(1), nil)
+		b.links.Close()
+		a.links.Connect("b")
+		synctest.Wait()
+		if len(b.refused) > 0 {
+			t.Errorf("refused: %v", b.refused)
+		}
+	})
+}
