@@ -22,7 +22,7 @@ func newThrottledLog(to hclog.Logger) *log.Logger { return log.New(&throttledLog
 
 func (h *throttledLog) Write(b []byte) (int, error) {
 	line, level := splitLevel(string(b))
-	if strings.HasSuffix(line, net.ErrClosed.Error()) { // the node is stopping, and has closed its socket
+	if strings.Contains(line, net.ErrClosed.Error()) { // the node is stopping, and has closed its socket
 		level = min(level, hclog.Debug)
 	}
 	if level < h.log.GetLevel() { // a hidden line must not suppress a visible one
