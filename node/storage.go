@@ -165,11 +165,14 @@ func storedName(dataDir string) (string, error) {
 func (s *storage) beginEmpty() {
 	s.beganEmpty = true
 	next := "it founds a new cluster, which has no streams"
+	streams := len(s.store.List())
 	if len(s.config.Join) > 0 || s.config.BootstrapExpect > 1 {
 		next = "it contacts the nodes to join, and founds a cluster only with all expected nodes"
+	} else if streams > 0 {
+		return // identity.Open refuses the start, and says why
 	}
 	stats := []any{"data", s.config.DataDir, "next", next}
-	if streams := len(s.store.List()); streams > 0 {
+	if streams > 0 {
 		s.log.Warn("the data directory has streams, but not the node that they belong to: starting as a new node",
 			append(stats, "streams", streams)...)
 		return

@@ -141,6 +141,9 @@ func TestFailedStart_withoutTheStreams(t *testing.T) {
 	}
 	away := filepath.Join(t.TempDir(), "streams")
 	move(t, remedyOf(t, n, `to begin without these streams, move (\S+) away`)[0], away)
+	if strings.Contains(n.LogSinceStart(), "starting as a new node") {
+		t.Error("the node refuses to start, yet says that it starts as a new one")
+	}
 	before := hashed(t, away)
 	n.Restart()
 	wantHealthy(t, n, newDamagedStream(t, n, "orders"))
