@@ -46,12 +46,17 @@ func TestTakeOver_leavesItsFirstFolder(t *testing.T) {
 	third.restore(config, "", "--take-over --dry-run").Want(0, "would take over 1 stream, 10 messages")
 	third.restore(config, "", fmt.Sprint("--dry-run --inexact --until @", instant(t))).Want(0, "would restore 1 stream, 10 messages")
 	// The take-over deleted the empty stream just before it left the folder, which may or may not have recorded that.
-	third.restore(config, left, "--dry-run").Want(0, "would restore", ", 0 messages", left)
+	preview := third.restore(config, left, "--dry-run")
+	holds := "1 stream, 0 messages"
+	if strings.Contains(preview.Text(), `a deleted stream "orders"`) {
+		holds = "0 streams, 0 messages"
+	}
+	preview.Want(0, "would restore "+holds, left)
 	third.restore(config, "", "--only orders").Want(0, "restored 1 stream, 10 messages", left)
 
 	released := harness.Release07.Start(t, saverFlags(config)...)
-	released.Run(t, reading(config, "restore", left, "--dry-run")...).Want(0, "would restore", ", 0 messages", left)
-	released.Run(t, reading(config, "restore", left, takeOver+" --no-gap")...).Want(0, "took over", ", 0 messages")
+	released.Run(t, reading(config, "restore", left, "--dry-run")...).Want(0, "would restore "+holds, left)
+	released.Run(t, reading(config, "restore", left, takeOver+" --no-gap")...).Want(0, "took over "+holds)
 	if list := third.Node.Run(t, reading(config, "bucket list", "", "")...).Want(0); hasLine(list, left, "left by") {
 		t.Errorf("a folder that is in use again counts as left:\n%s", list)
 	}
