@@ -7,6 +7,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -81,6 +82,7 @@ type Gossip struct {
 	ring       *memberlist.Keyring
 	events     chan *memberlist.Node
 	closed     sync.Once
+	stopping   atomic.Bool
 	ownChanged chan struct{} // wakes announce
 
 	mu     sync.Mutex // guards all below
@@ -152,7 +154,7 @@ func (g *Gossip) Listen(ctx context.Context, id identity.Identity) error {
 	m.Conflict = d
 	m.Alive = d
 	m.Ping = d
-	m.Logger = newThrottledLog(g.local.Log)
+	m.Logger = newThrottledLog(g.local.Log, g.stopping.Load)
 	if err := g.bind(ctx, m); err != nil {
 		return fmt.Errorf("gossip on %s: %w", g.config.Addr, err)
 	}
@@ -271,6 +273,7 @@ func (g *Gossip) Close() {
 		return
 	}
 	g.closed.Do(func() {
+		g.stopping.Store(true)
 		_ = g.list.Leave(leaveTimeout) // the others also notice by themselves
 		_ = g.list.Shutdown()
 	})

@@ -14,15 +14,18 @@ import (
 // throttledLog passes on one line of memberlist a second at most. Memberlist logs a line for
 // every packet from a stranger.
 type throttledLog struct {
-	log   hclog.Logger
-	lines pace.Limiter
+	log      hclog.Logger
+	lines    pace.Limiter
+	stopping func() bool
 }
 
-func newThrottledLog(to hclog.Logger) *log.Logger { return log.New(&throttledLog{log: to}, "", 0) }
+func newThrottledLog(to hclog.Logger, stopping func() bool) *log.Logger {
+	return log.New(&throttledLog{log: to, stopping: stopping}, "", 0)
+}
 
 func (h *throttledLog) Write(b []byte) (int, error) {
 	line, level := splitLevel(string(b))
-	if strings.Contains(line, net.ErrClosed.Error()) { // the node is stopping, and has closed its socket
+	if h.stopping() && strings.Contains(line, net.ErrClosed.Error()) { // the node has closed its own socket
 		level = min(level, hclog.Debug)
 	}
 	if level < h.log.GetLevel() { // a hidden line must not suppress a visible one
