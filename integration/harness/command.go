@@ -90,6 +90,9 @@ func (c *Command) Wait(within time.Duration) int {
 	case <-c.exited:
 		return c.process.ProcessState.ExitCode()
 	case <-time.After(within):
+		if strings.Contains(c.line, " consume ") && strings.Contains(c.line, " --count ") {
+			c.t.Error("V10: the consumer still waits for messages")
+		}
 		c.t.Fatalf("%s did not end within %v\nstdout: %s\nstderr: %s", c.line, within, c.Out(), c.Err())
 		return -1
 	}
@@ -115,14 +118,30 @@ func (c *Command) Finish() Outcome {
 // Text is all that the command has printed.
 func (o Outcome) Text() string { return o.Out + o.Err }
 
+// exitDegraded is the exit code of a verification that finds damaged or missing data.
+const exitDegraded = 8
+
 // Want fails the test unless the command has the exit code and has printed all parts. It returns
 // the standard output.
 func (o Outcome) Want(code int, parts ...string) string {
 	o.t.Helper()
+	if code == 0 && o.Code == exitDegraded && strings.Contains(o.line, " verify") {
+		o.t.Fatalf("V20: %v\nwant exit code 0", o)
+	}
 	if o.Code != code || !containsAll(o.Text(), parts) {
 		o.t.Fatalf("%v\nwant exit code %d and %q", o, code, parts)
 	}
 	return o.Out
+}
+
+// WantData is Want(0, parts...) for parts that show messages, their number or a stored offset. It
+// names an invariant if the command succeeds and prints something else.
+func (o Outcome) WantData(invariant string, parts ...string) string {
+	o.t.Helper()
+	if o.Code == 0 && !containsAll(o.Text(), parts) {
+		o.t.Fatalf("%s: %v\nwant %q", invariant, o, parts)
+	}
+	return o.Want(0, parts...)
 }
 
 func (o Outcome) String() string {

@@ -21,6 +21,8 @@ type Copy struct {
 	Chunks      []Line
 	// Problem holds the errors found without comparing it to other copies.
 	Problem error
+	// wrong is set if the copy has a gap or an altered chunk, which no second reading excuses.
+	wrong bool
 }
 
 // Line summarises a user chunk. It has every field that the running digest covers, so equal lines
@@ -41,6 +43,7 @@ func newCopy(where string, first chunk.Offset) Copy {
 func (c *Copy) add(h *chunk.Header) {
 	if h.Start() != c.Next {
 		c.fail("V10: a chunk begins at offset %d where %d is due", h.Start(), c.Next)
+		c.wrong = true
 	}
 	c.Chunks = append(c.Chunks, Line{h.BaseOffset, h.Records, h.Timestamp, h.Epoch, h.DataCRC})
 	c.Next = h.Next()
@@ -63,7 +66,7 @@ func (c *Copy) from(o chunk.Offset) []Line {
 // SameMessages compares two copies. Their first offsets may differ, so it starts at the higher one.
 func (c *Copy) SameMessages(other *Copy) error {
 	if c.Next != other.Next {
-		return fmt.Errorf("replicas differ in their ends: offset %d %s, %d %s", c.Next, c.Where, other.Next, other.Where)
+		return fmt.Errorf("V17: replicas differ in their ends: offset %d %s, %d %s", c.Next, c.Where, other.Next, other.Where)
 	}
 	first := max(c.First, other.First)
 	a := c.from(first)
@@ -71,11 +74,11 @@ func (c *Copy) SameMessages(other *Copy) error {
 	for i := range max(len(a), len(b)) {
 		switch {
 		case i >= len(a):
-			return fmt.Errorf("replicas differ: %s lacks chunk %+v, which is %s", c.Where, b[i], other.Where)
+			return fmt.Errorf("V17: replicas differ: %s lacks chunk %+v, which is %s", c.Where, b[i], other.Where)
 		case i >= len(b):
-			return fmt.Errorf("replicas differ: %s lacks chunk %+v, which is %s", other.Where, a[i], c.Where)
+			return fmt.Errorf("V17: replicas differ: %s lacks chunk %+v, which is %s", other.Where, a[i], c.Where)
 		case a[i] != b[i]:
-			return fmt.Errorf("replicas differ in a chunk: %+v %s, %+v %s", a[i], c.Where, b[i], other.Where)
+			return fmt.Errorf("V17: replicas differ in a chunk: %+v %s, %+v %s", a[i], c.Where, b[i], other.Where)
 		}
 	}
 	return nil
@@ -93,7 +96,7 @@ func (n *Node) ReadCopyWithin(stream string, first, next uint64, timeout time.Du
 	defer cancel()
 	// A node returns to its own replica once it hears that this has caught up.
 	for until := time.Now().Add(timeout / 2); ; time.Sleep(100 * time.Millisecond) {
-		if c := n.readCopy(ctx, stream, first, next); !errors.Is(c.Problem, ErrRelayed) || time.Now().After(until) {
+		if c := n.readCopy(ctx, stream, first, next); c.wrong || !errors.Is(c.Problem, ErrRelayed) || time.Now().After(until) {
 			return c
 		}
 	}
@@ -161,6 +164,7 @@ func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) 
 		case <-ctx.Done():
 			err = ctx.Err()
 		}
+		err = ReadFailure(err)
 	}
 	if err == nil && source == nil {
 		source = n.checkSource(stream)
@@ -171,6 +175,7 @@ func (n *Node) readCopy(ctx context.Context, stream string, first, next uint64) 
 	}
 	if err != nil {
 		c.fail("reading ended at offset %d of %d: %w", c.Next, next, err)
+		c.wrong = c.wrong || isAltered(err)
 	}
 	return c
 }

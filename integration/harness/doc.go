@@ -7,4 +7,8 @@
 //
 // A test drives a node with three methods: Node.Run runs a command, Node.Request calls HTTP, and
 // Node.Publish publishes messages. Must fails the test on an error.
+//
+// A check of messages, stored offsets or sequences names its invariant from INVARIANTS.md when it
+// fails, as in "V1: ". CI never forgives such a failure. A failure to connect, a missed time goal and
+// a wrong wording name no invariant, and neither does anything that a passing test prints.
 package harness

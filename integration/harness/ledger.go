@@ -16,8 +16,9 @@ import (
 //	V6  the same offset gives the same bytes in every reading
 //	V12 the end of the stream never steps back
 //	V2  nothing is there that was not sent
+//	V7  each producer's messages are in order
 //
-// It also checks that each producer's messages are in order. INVARIANTS.md has the numbers.
+// INVARIANTS.md has the numbers.
 type Ledger struct {
 	mu        sync.Mutex // guards all below
 	producers map[uint32]*account
@@ -87,13 +88,15 @@ func (l *Ledger) account(producer uint32) *account {
 
 // Reading is one reader's pass over a stream from its first record to its end.
 type Reading struct {
-	ledger   *Ledger
-	last     map[uint32]uint64 // by producer: the last counter
-	found    map[uint32]map[uint64]bool
-	from     uint64
-	next     uint64
-	begun    bool
-	hashes   []uint64
+	ledger *Ledger
+	last   map[uint32]uint64 // by producer: the last counter
+	found  map[uint32]map[uint64]bool
+	from   uint64
+	next   uint64
+	begun  bool
+	hashes []uint64
+
+	mu       sync.Mutex // guards problems
 	problems []error
 }
 
@@ -152,16 +155,25 @@ func (r *Reading) judge(offset uint64, producer uint32, counter uint64) {
 	case of[counter]:
 		r.fail("V4: message %d of producer %d stands twice, again at offset %d", counter, producer, offset)
 	case counter < r.last[producer]:
-		r.fail("order: message %d of producer %d stands behind %d, at offset %d", counter, producer, r.last[producer], offset)
+		r.fail("V7: message %d of producer %d stands behind %d, at offset %d", counter, producer, r.last[producer], offset)
 	}
 	of[counter] = true
 	r.last[producer] = max(r.last[producer], counter)
 }
 
 func (r *Reading) fail(format string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
 	if len(r.problems) < problemsMax {
 		r.problems = append(r.problems, fmt.Errorf(format, args...))
 	}
+}
+
+// Problems returns the violations found so far, or nil. Any goroutine may call it.
+func (r *Reading) Problems() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return errors.Join(r.problems...)
 }
 
 // Next is the offset that the next record would have.
@@ -189,7 +201,7 @@ func (r *Reading) End() error {
 		}
 	}
 	r.compare()
-	return errors.Join(r.problems...)
+	return r.Problems()
 }
 
 // compare checks this reading against the longest earlier one (V6).

@@ -23,7 +23,7 @@ func TestLedger_findsEachFault(t *testing.T) {
 		{"confirmed and gone", []uint64{0, 1}, [][]byte{one, three}, "V1: 1 confirmed messages of producer 7 are gone, the first is 2"},
 		{"twice", []uint64{0, 1, 2}, [][]byte{one, two, two}, "V4: message 2 of producer 7 stands twice"},
 		{"a hole in the offsets", []uint64{0, 2}, [][]byte{one, two}, "V10: offset 2 where 1 is due"},
-		{"out of order", []uint64{0, 1, 2}, [][]byte{one, three, two}, "order: message 2"},
+		{"out of order", []uint64{0, 1, 2}, [][]byte{one, three, two}, "V7: message 2"},
 		{"never sent", []uint64{0, 1, 2}, [][]byte{one, two, four}, "V2: offset 2 holds message 4 of producer 7"},
 		{"of an unknown producer", []uint64{0, 1, 2}, [][]byte{one, two, AppendMessage(nil, 8, 1, 40)}, "V2: offset 2"},
 		{"damaged bytes", []uint64{0, 1, 2}, [][]byte{one, two, forged}, "V2: offset 2: not a message"},

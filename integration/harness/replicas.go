@@ -31,6 +31,9 @@ func (c *Cluster) AwaitLevel(stream string) error {
 			}
 		}
 		if time.Now().After(deadline) {
+			if slices.ContainsFunc(now, func(s admin.Stream) bool { return s.NextOffset != now[0].NextOffset }) {
+				return fmt.Errorf("V17: stream %s: the replicas have different ends after %v%s", stream, readyWithin, commits(now))
+			}
 			return fmt.Errorf("stream %s: the replicas are not level after %v: %w%s", stream, readyWithin, err, commits(now))
 		}
 		time.Sleep(20 * time.Millisecond)

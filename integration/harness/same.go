@@ -59,7 +59,7 @@ func (c *Cluster) SameReplicas() error {
 			if d := disks[name][s.Incarnation]; d != nil {
 				replicas = append(replicas, d)
 			} else {
-				problems = append(problems, fmt.Errorf("node %s has no replica", name))
+				problems = append(problems, fmt.Errorf("V17: node %s has no replica", name))
 			}
 		}
 		if err := errors.Join(append(problems, judgeReplicas(replicas, seen[i]))...); err != nil {
@@ -163,10 +163,10 @@ func ReadDisk(t testing.TB, dir string) (map[string]*Disk, error) {
 		}
 		v, err := offline.VerifyDir(vfs.OS{}, folders[0], inc)
 		if err != nil {
-			return nil, err
+			return nil, fmt.Errorf("V20: %w", err)
 		}
 		for _, p := range v.Problems {
-			d.fail("%w", p)
+			d.fail("V20: %w", p)
 		}
 	}
 	return found, nil
@@ -181,11 +181,11 @@ func readLogs(dir, where string, found map[string]*Disk) error {
 	for _, s := range store.List() {
 		log, r, err := store.Open(s.Incarnation, segstore.Config{})
 		if err != nil {
-			return err
+			return fmt.Errorf("V20: %w", err)
 		}
 		d := readLog(log, "in "+where)
 		for _, damage := range r.Damage {
-			d.fail("%w", damage)
+			d.fail("V20: %w", damage)
 		}
 		state, _ := store.Journal().State(s.Incarnation)
 		d.Registration = uint64(state.Registration)
@@ -207,7 +207,7 @@ func readLog(log *segstore.Log, where string) *Disk {
 		d.Publishers[ref] = sequence
 	}
 	if !log.Tracking().Known() {
-		d.fail("its tracking is not known")
+		d.fail("V18: its tracking is not known")
 	}
 	digest := log.LogStart().Digest
 	reader := log.AttachLSN(log.LogStart().LSN)
@@ -215,7 +215,7 @@ func readLog(log *segstore.Log, where string) *Disk {
 	for {
 		v, ok, err := reader.Next(d.Tail.LSN)
 		if err != nil {
-			d.fail("%w", err)
+			d.fail("V20: %w", err)
 			return d
 		}
 		if !ok {
@@ -224,7 +224,7 @@ func readLog(log *segstore.Log, where string) *Disk {
 		if h := v.Header; h.Type == chunk.User {
 			d.add(&h)
 			if h.DigestBefore != digest {
-				d.fail("chunk %d continues digest %v, and %v is before it", h.LSN, h.DigestBefore, digest)
+				d.fail("V20: chunk %d continues digest %v, and %v is before it", h.LSN, h.DigestBefore, digest)
 			}
 			digest = h.DigestAfter()
 		}
@@ -239,20 +239,20 @@ func readLog(log *segstore.Log, where string) *Disk {
 // Same compares two replicas; log starts may differ.
 func (d *Disk) Same(other *Disk) error {
 	problems := []error{d.SameMessages(&other.Copy)}
-	differ := func(what string, a, b any) {
-		problems = append(problems, fmt.Errorf("replicas differ in %s: %v %s, %v %s", what, a, d.Where, b, other.Where))
+	differ := func(invariant, what string, a, b any) {
+		problems = append(problems, fmt.Errorf("%s: replicas differ in %s: %v %s, %v %s", invariant, what, a, d.Where, b, other.Where))
 	}
 	if d.Tail != other.Tail {
-		differ("their tails", d.Tail, other.Tail)
+		differ("V17", "their tails", d.Tail, other.Tail)
 	}
 	if d.Digest != other.Digest {
-		differ("the digest of user chunks", d.Digest, other.Digest)
+		differ("V17", "the digest of user chunks", d.Digest, other.Digest)
 	}
 	if a, b := fmt.Sprint(d.Offsets), fmt.Sprint(other.Offsets); a != b {
-		differ("stored offsets", a, b)
+		differ("V18", "stored offsets", a, b)
 	}
 	if a, b := fmt.Sprint(d.Publishers), fmt.Sprint(other.Publishers); a != b {
-		differ("publishers' sequences", a, b)
+		differ("V18", "publishers' sequences", a, b)
 	}
 	return errors.Join(problems...)
 }

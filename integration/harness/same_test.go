@@ -138,15 +138,15 @@ func TestSame_findsWhatIsPlanted(t *testing.T) {
 		want   string // "": nothing
 	}{
 		{name: "nothing"},
-		{name: "another message", change: func(p *planted) { p.message = "massage" }, want: "differ in a chunk"},
-		{name: "the same, stored twice", change: func(p *planted) { p.chunks++ }, want: "differ in their ends"},
-		{name: "a chunk less", change: func(p *planted) { p.chunks-- }, want: "differ in their ends"},
-		{name: "a sequence", change: func(p *planted) { p.sequence = 12 }, want: "publishers' sequences"},
-		{name: "a stored offset", change: func(p *planted) { p.offset = 99 }, want: "stored offsets"},
+		{name: "another message", change: func(p *planted) { p.message = "massage" }, want: "V17: replicas differ in a chunk"},
+		{name: "the same, stored twice", change: func(p *planted) { p.chunks++ }, want: "V17: replicas differ in their ends"},
+		{name: "a chunk less", change: func(p *planted) { p.chunks-- }, want: "V17: replicas differ in their ends"},
+		{name: "a sequence", change: func(p *planted) { p.sequence = 12 }, want: "V18: replicas differ in publishers' sequences"},
+		{name: "a stored offset", change: func(p *planted) { p.offset = 99 }, want: "V18: replicas differ in stored offsets"},
 		{name: "a bit of a sealed segment", damage: func(s []string) error { return Flip(s[1], 8*400) }, want: "damaged"},
 		{name: "a segment lost", damage: func(s []string) error { return os.Remove(s[1]) }, want: "damaged"},
-		{name: "the end truncated", damage: func(s []string) error { return Truncate(s[len(s)-1], 10) }, want: "differ"},
-		{name: "the newest segment lost", damage: func(s []string) error { return os.Remove(s[len(s)-1]) }, want: "differ"},
+		{name: "the end truncated", damage: func(s []string) error { return Truncate(s[len(s)-1], 10) }, want: "V17: replicas differ"},
+		{name: "the newest segment lost", damage: func(s []string) error { return os.Remove(s[len(s)-1]) }, want: "V17: replicas differ"},
 	}
 	good := disk(t, writeReplica(t, asOthers()))
 	if good.Problem != nil || good.Next != 12 || len(good.Chunks) != 12 || len(good.Offsets) != 3 {
@@ -190,11 +190,11 @@ func TestSame_asReadersSee(t *testing.T) {
 	}{
 		"all":            {func(l []Line) []Line { return l }, ""},
 		"offsets jump":   {func(l []Line) []Line { return append(l[:3:3], l[4:]...) }, "V10"},
-		"an end too few": {func(l []Line) []Line { return l[:11] }, "differ in their ends"},
-		"another time":   {func(l []Line) []Line { l[5].Time++; return l }, "differ in a chunk"},
-		"another CRC":    {func(l []Line) []Line { l[5].CRC++; return l }, "differ in a chunk"},
-		"another epoch":  {func(l []Line) []Line { l[5].Epoch++; return l }, "differ in a chunk"},
-		"other borders":  {func(l []Line) []Line { l[5].Records = 2; return append(l[:6:6], l[7:]...) }, "differ"},
+		"an end too few": {func(l []Line) []Line { return l[:11] }, "V17: replicas differ in their ends"},
+		"another time":   {func(l []Line) []Line { l[5].Time++; return l }, "V17: replicas differ in a chunk"},
+		"another CRC":    {func(l []Line) []Line { l[5].CRC++; return l }, "V17: replicas differ in a chunk"},
+		"another epoch":  {func(l []Line) []Line { l[5].Epoch++; return l }, "V17: replicas differ in a chunk"},
+		"other borders":  {func(l []Line) []Line { l[5].Records = 2; return append(l[:6:6], l[7:]...) }, "V17: replicas differ"},
 	} {
 		err := judgeReplicas([]*Disk{good}, []Copy{seen(r.change)})
 		if (err == nil) != (r.want == "") || err != nil && !strings.Contains(err.Error(), r.want) {

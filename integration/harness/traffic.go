@@ -302,10 +302,7 @@ func (p *trafficPublisher) lost(begun time.Time) bool {
 // confirmed id.
 func (p *trafficPublisher) resend(pub *client.Publisher) error {
 	p.mu.Lock()
-	known := pub.Last()
-	if known < p.highest {
-		p.problem(fmt.Errorf("stream %s: publisher %d: sequence %d was confirmed, and the leader knows %d", p.stream, p.producer, p.highest, known))
-	}
+	p.judge(pub.Last())
 	again := maps.Clone(p.unconfirmed)
 	p.mu.Unlock()
 	for _, id := range slices.Sorted(maps.Keys(again)) {
@@ -314,6 +311,13 @@ func (p *trafficPublisher) resend(pub *client.Publisher) error {
 		}
 	}
 	return pub.Flush()
+}
+
+// judge checks the sequence that a leader knows. The caller holds mu.
+func (p *trafficPublisher) judge(known uint64) {
+	if known < p.highest {
+		p.problem(fmt.Errorf("V15: stream %s: publisher %d: sequence %d was confirmed, and the leader knows %d", p.stream, p.producer, p.highest, known))
+	}
 }
 
 func (p *trafficPublisher) sendNew(pub *client.Publisher) error {
@@ -466,7 +470,7 @@ func (s *storer) judge(got uint64, f *Traffic) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if got > s.sent {
-		f.problem(fmt.Errorf("stream %s: offset %d is answered, and %d was the last stored", f.stream, got, s.sent))
+		f.problem(fmt.Errorf("V13: stream %s: offset %d is answered, and %d was the last stored", f.stream, got, s.sent))
 	}
 	if len(s.taken) == 0 {
 		return
@@ -486,7 +490,7 @@ func (s *storer) judge(got uint64, f *Traffic) {
 		defer s.forget(got)
 	}
 	if least := s.takenBy(moment.Add(-window)); got < least {
-		f.problem(fmt.Errorf("stream %s: offset %d is answered, and %d was stored more than %v before", f.stream, got, least, window))
+		f.problem(fmt.Errorf("V13: stream %s: offset %d is answered, and %d was stored more than %v before", f.stream, got, least, window))
 	}
 	// The loss has been checked. This value is the new baseline.
 	s.taken = append(slices.DeleteFunc(s.taken, func(t taken) bool { return t.value > got }), taken{time.Now(), got})

@@ -52,13 +52,18 @@ func (w *Watcher) read(ctx context.Context, addr string) {
 	var once sync.Once
 	_, err = conn.Subscribe(attempt, client.ConsumerConfig{
 		Stream: w.stream, Offset: wire.FromOffset(w.Next()),
-		Ended: func(error) { once.Do(func() { close(ended) }) },
+		Ended: func(err error) {
+			if isAltered(err) { // the next connection would hide it
+				w.reading.fail("V2: %w", err)
+			}
+			once.Do(func() { close(ended) })
+		},
 		Deliver: func(d *client.Delivery) {
 			w.mu.Lock()
 			defer w.mu.Unlock()
 			for record, err := range d.Records() {
 				if err != nil {
-					w.reading.fail("%w", err)
+					w.reading.fail("V2: %w", err)
 					return
 				}
 				w.reading.Record(uint64(record.Offset), record.Message)
@@ -81,6 +86,9 @@ func (w *Watcher) Next() uint64 {
 	defer w.mu.Unlock()
 	return w.reading.Next()
 }
+
+// Problems returns the violations seen so far, or nil.
+func (w *Watcher) Problems() error { return w.reading.Problems() }
 
 // Stop ends the reading.
 func (w *Watcher) Stop() {
