@@ -101,6 +101,7 @@ func (c *LoadedCluster) Start() {
 	c.T.Helper()
 	for _, s := range c.Streams {
 		s.Traffic = harness.StartTraffic(c.Cluster.Addrs(), s.Name, s.Ledger, 1, StreamPublishers)
+		harness.ReportAtEnd(c.T, s.Traffic.Problems)
 	}
 	c.Flows()
 }

@@ -15,3 +15,9 @@ func WantCommand(t *testing.T, n *harness.Node, line string, exit int, part stri
 	t.Helper()
 	n.Run(t, strings.Fields(line)...).Want(exit, part)
 }
+
+// WantData runs a command that must succeed, and whose output shows that an invariant holds.
+func WantData(t *testing.T, n *harness.Node, invariant, line, part string) {
+	t.Helper()
+	n.Run(t, strings.Fields(line)...).WantData(invariant, part)
+}

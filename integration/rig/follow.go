@@ -30,6 +30,7 @@ func Follow(t *testing.T, n *harness.Node, s *LoadedStream) *Follower {
 	conn := Dial(t, n)
 	ctx, stop := context.WithCancel(t.Context())
 	f := &Follower{t: t, node: n, stream: s, stop: stop, ended: make(chan error, 1), reading: s.Ledger.Read()}
+	harness.ReportAtEnd(t, f.reading.Problems)
 	go func() {
 		defer conn.Abort()
 		f.ended <- ReadRecords(ctx, conn, s.Name, FromFirst, ^uint64(0), func(record client.Record) error {
@@ -48,7 +49,7 @@ func (f *Follower) CatchUp() {
 	Retry(f.t, UsableWithin, func() error {
 		f.failIfEnded()
 		if next := f.next.Load(); next < confirmed {
-			return fmt.Errorf("the consumer on %s has %d of %d messages", f.node.Name, next, confirmed)
+			return fmt.Errorf("V10: the consumer on %s has %d of %d messages", f.node.Name, next, confirmed)
 		}
 		return nil
 	})

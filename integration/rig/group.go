@@ -150,7 +150,7 @@ func (g *Group) checkNodes() error {
 		for _, group := range groups {
 			active := slices.DeleteFunc(slices.Clone(group.Members), func(m admin.GroupMember) bool { return m.Role != "active" || m.Reach == "presumed down" })
 			if len(active) > 1 {
-				g.t.Fatalf("%s shows two active members: %+v", n.Name, group)
+				g.t.Fatalf("V25: %s shows two active members: %+v", n.Name, group)
 			}
 			absent := slices.ContainsFunc(group.Members, func(m admin.GroupMember) bool { return !g.cluster.Named(m.Node).Running() })
 			settled = settled && !absent && len(active) == 1 && len(group.Members) == len(g.leave)

@@ -54,12 +54,16 @@ func (s Site) Await(stream string, state mirror.State, next uint64) (m mirror.Mi
 		if err := s.Call("GET", mirror.Path, nil, &report); err != nil {
 			return err
 		}
+		short := "" // a mirror that has caught up must lack nothing
 		for _, m = range report.Mirrors {
 			if m.Stream == stream && (state == "" || m.State == state) && m.Next >= next {
 				return nil
 			}
+			if m.Stream == stream && m.State == mirror.CaughtUp && m.Next < next {
+				short = "R3: "
+			}
 		}
-		return fmt.Errorf("%s is not %s at %d: %+v", stream, state, next, report)
+		return fmt.Errorf("%s%s is not %s at %d: %+v", short, stream, state, next, report)
 	})
 	return m
 }
@@ -99,7 +103,7 @@ func Messages(t *testing.T, conn *client.Conn, stream string, from, next uint64)
 		case some := <-arrived:
 			list = append(list, some...)
 		case <-ctx.Done():
-			t.Fatalf("%s ends after %d messages, before offset %d", stream, len(list), next)
+			t.Fatalf("V10: %s ends after %d messages, before offset %d", stream, len(list), next)
 		}
 	}
 	cancel()
@@ -114,11 +118,11 @@ func SameMessages(t *testing.T, got, want []Message) {
 	t.Helper()
 	for i := range min(len(got), len(want)) {
 		if got[i] != want[i] {
-			t.Fatalf("message %d is %+v, want %+v", i, got[i], want[i])
+			t.Fatalf("R3: message %d is %+v, want %+v", i, got[i], want[i])
 		}
 	}
 	if len(got) != len(want) {
-		t.Fatalf("there are %d messages, want %d", len(got), len(want))
+		t.Fatalf("R3: there are %d messages, want %d", len(got), len(want))
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"os"
 	"strconv"
@@ -38,6 +39,15 @@ func GetJSON[T any](t testing.TB, n *harness.Node, path string) (answer T) {
 		t.Fatal(err)
 	}
 	return answer
+}
+
+// IfAnswered begins the failure text of a query. It names the invariant if the node gave an answer,
+// which may be that it has no offset. It is empty after any other error, because that shows no loss.
+func IfAnswered(invariant string, err error) string {
+	if err != nil && client.Code(err) != wire.CodeNoOffset {
+		return ""
+	}
+	return invariant + ": "
 }
 
 // ReadRecords visits a stream's records until a chunk reaches the offset end, or until the
@@ -74,6 +84,10 @@ func ReadRecords(ctx context.Context, conn *client.Conn, stream string, from wir
 	mu.Lock()
 	defer mu.Unlock()
 	if err := context.Cause(reading); !errors.Is(err, reached) {
+		// A reader without an end is not yet short of messages when its node stops serving.
+		if end != math.MaxUint64 || !errors.Is(err, client.ErrStreamUnavailable) {
+			err = harness.ReadFailure(err)
+		}
 		return fmt.Errorf("read %s: at offset %d of %d: %w", stream, next, end, err)
 	}
 	return closeErr
@@ -85,12 +99,16 @@ func ReadAll(ctx context.Context, conn *client.Conn, stream string, end uint64, 
 	if end == 0 {
 		return reading, nil
 	}
-	return reading, ReadRecords(ctx, conn, stream, FromFirst, end, func(record client.Record) error {
+	err := ReadRecords(ctx, conn, stream, FromFirst, end, func(record client.Record) error {
 		if reading.Next() < end {
 			reading.Record(uint64(record.Offset), record.Message)
 		}
 		return nil
 	})
+	if err != nil {
+		err = errors.Join(err, reading.Problems()) // the caller won't get to End
+	}
+	return reading, err
 }
 
 // CheckStream reads all committed records from one node and compares them with a ledger.

@@ -132,9 +132,9 @@ func ReadNumbered(ctx context.Context, conn *client.Conn, stream string, from wi
 		text, _, _ := strings.Cut(string(record.Message), " ")
 		switch said, err := strconv.Atoi(text); {
 		case err != nil || said != offset:
-			return fmt.Errorf("the record at offset %d says %.20q", offset, record.Message)
+			return fmt.Errorf("V2: the record at offset %d says %.20q", offset, record.Message)
 		case offset < due:
-			return fmt.Errorf("offset %d comes after %d", offset, due-1)
+			return fmt.Errorf("V9: offset %d comes after %d", offset, due-1)
 		case first < 0:
 			first = offset
 		}

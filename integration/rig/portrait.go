@@ -17,7 +17,7 @@ func Portrait(t *testing.T, conn *client.Conn, stream string, end uint64, publis
 	var b strings.Builder
 	line := func(kind, reference string, value uint64, err error) {
 		if err != nil {
-			t.Fatalf("%s %q of %s: %v", kind, reference, stream, err)
+			t.Fatalf("%s%s %q of %s: %v", IfAnswered("V13", err), kind, reference, stream, err)
 		}
 		fmt.Fprintln(&b, kind, reference, value)
 	}

@@ -26,7 +26,7 @@ func WantEachServes(t *testing.T, nodes []*harness.Node, prefix string) {
 		harness.Must(t, conn.Create(ctx, stream, nil))
 		harness.Must(t, harness.Publish(ctx, conn, client.PublisherConfig{Stream: stream}, harness.Messages(count, NumberedMessage)...))
 		if first, err := ReadNumbered(ctx, conn, stream, wire.FromOffset(0), count); err != nil || first != 0 {
-			t.Fatalf("%s: a consumer on %s begins at %d: %v", prefix, n.Name, first, err)
+			t.Fatalf("%s%s: a consumer on %s begins at %d: %v", IfAnswered("V1", err), prefix, n.Name, first, err)
 		}
 	}
 }

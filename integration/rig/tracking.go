@@ -70,7 +70,7 @@ func (d *TrackingNode) Store() {
 			d.T.Fatal(err)
 		}
 	}
-	d.Until("stored offsets are written", func(s *admin.Stream) bool {
+	d.Until("V13: stored offsets are written", func(s *admin.Stream) bool {
 		return s.StoredOffsets == TrackingReferences && s.StoredOffsetsPending == 0
 	})
 }

@@ -48,15 +48,15 @@ func WantFilled(t *testing.T, n *harness.Node, stream string, count uint64) {
 	conn := Dial(t, n)
 	defer conn.Abort()
 	if sequence, err := conn.QuerySequence(t.Context(), "writer", stream); err != nil || sequence != count {
-		t.Errorf("the sequence is %d (%v), want %d", sequence, err, count)
+		t.Errorf("%sthe sequence is %d (%v), want %d", IfAnswered("V15", err), sequence, err, count)
 	}
 	if offset, err := conn.QueryOffset(t.Context(), "reader", stream); err != nil || offset != 42 {
-		t.Errorf("the stored offset is %d (%v), want 42", offset, err)
+		t.Errorf("%sthe stored offset is %d (%v), want 42", IfAnswered("V13", err), offset, err)
 	}
 	got := strings.Fields(n.Run(t, "consume", stream, "--offset", "first", "--count", fmt.Sprint(count), "-f").Want(0))
 	for i := range int(count) {
 		if i >= len(got) || got[i] != fmt.Sprint(i+1) {
-			t.Fatalf("message %d is wrong or missing among %d", i+1, len(got))
+			t.Fatalf("V1: message %d is wrong or missing among %d", i+1, len(got))
 		}
 	}
 }

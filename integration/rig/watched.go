@@ -27,6 +27,7 @@ func NewWatchedCluster(t *testing.T, cluster *harness.Cluster, network *harness.
 		for _, n := range cluster.Nodes {
 			w := harness.Watch(n, s.Name, s.Ledger)
 			c.watchers[s] = append(c.watchers[s], w)
+			harness.ReportAtEnd(t, w.Problems)
 			t.Cleanup(w.Stop)
 		}
 	}
@@ -51,7 +52,7 @@ func (c *WatchedCluster) Judge() {
 	for _, s := range c.Streams {
 		end := c.end(s)
 		for i, w := range c.watchers[s] {
-			Eventually(c.T, fmt.Sprintf("the consumer of %s on node %d reaches offset %d", s.Name, i+1, end), func() bool { return w.Next() >= end })
+			Eventually(c.T, fmt.Sprintf("V10: the consumer of %s on node %d reaches offset %d", s.Name, i+1, end), func() bool { return w.Next() >= end })
 			if err := w.End(); err != nil {
 				c.T.Error(err)
 			}
