@@ -74,7 +74,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 	leader.Kill()
 	release()
 	if r := reportOf(t, command).Streams[0]; r.Resumed == 0 || r.Digest != orders.Digest {
-		t.Fatalf("restored %+v, saved %+v", r, orders)
+		t.Fatalf("R3: restored %+v, saved %+v", r, orders)
 	}
 	c.Restart(leader)
 	rig.Retry(t, waitTimeout, func() error { return c.AwaitLevel("orders") })
@@ -82,7 +82,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 	fresh.run("replica add orders", leader.Name)
 	fresh.run("stream create other")
 	stop = fresh.load("other")
-	same(t, "digests", fresh.report("restore", folder).digests(), saved.digests())
+	same(t, "R3: digests", fresh.report("restore", folder).digests(), saved.digests())
 	stop()
 	fresh.run("stream delete other --yes")
 	for _, n := range c.Nodes {
@@ -91,15 +91,15 @@ func TestBackup_afterADisaster(t *testing.T) {
 	c.Restart(c.Nodes...)
 
 	for _, s := range []report{busy, orders} {
-		same(t, "sequence", fresh.sequence(s.Name), s.Next)
+		same(t, "V15: sequence", fresh.sequence(s.Name), s.Next)
 		want := old.consume(s.Name, s.Next, nil)
 		for _, n := range c.Nodes {
-			same(t, "chunks on "+n.Name, operator{t, n}.consume(s.Name, s.Next, nil), want)
+			same(t, "R3: chunks on "+n.Name, operator{t, n}.consume(s.Name, s.Next, nil), want)
 		}
 	}
 	eu := map[string]string{"filter.0": "eu"}
-	same(t, "filtered chunks", fresh.consume("orders", orders.Next, eu), old.consume("orders", orders.Next, eu))
-	same(t, "stored offset", fresh.storedOffset("orders", "billing"), 33)
+	same(t, "R3: filtered chunks", fresh.consume("orders", orders.Next, eu), old.consume("orders", orders.Next, eu))
+	same(t, "V13: stored offset", fresh.storedOffset("orders", "billing"), 33)
 	same(t, "arguments", fresh.describe("orders").Arguments, old.describe("orders").Arguments)
 	same(t, "a client's create", fresh.connect().Create(t.Context(), "orders", declared), old.connect().Create(t.Context(), "orders", declared))
 	for _, line := range []string{"user list", "permission list", "user limit list", "vhost limit list", "super describe sales --vhost shop -o name"} {
@@ -114,7 +114,7 @@ func TestBackup_afterADisaster(t *testing.T) {
 	command, release = fresh.holdAt("chunks", 2, "stream export orders", filepath.Join(folder, "again"))
 	leader.Kill()
 	release()
-	same(t, "digest of a new export", reportOf(t, command).Digest, orders.Digest)
+	same(t, "R3: digest of a new export", reportOf(t, command).Digest, orders.Digest)
 }
 
 // wantClosed checks that clients can neither change nor read a half-restored stream.
@@ -142,7 +142,7 @@ func TestExport_largestMessage(t *testing.T) {
 	o.fill("large", 1, wire.FrameMaxCeiling-100)
 	saved := operator{t, c.Others(c.Leader("large"))[0]}.report("stream export large", file)
 	o.killAt("cut", 1, "stream import", file, "copy")
-	same(t, "digest", operator{t, c.Others(c.Leader("copy"))[0]}.report("stream import", file, "copy").Digest, saved.Digest)
+	same(t, "R3: digest", operator{t, c.Others(c.Leader("copy"))[0]}.report("stream import", file, "copy").Digest, saved.Digest)
 }
 
 // An export through another node works while the stream's references fit into one answer. With
@@ -181,5 +181,5 @@ func TestBackup_waitsForTheUpgrade(t *testing.T) {
 	}
 	rig.Retry(t, waitTimeout, func() error { return o.Call("GET", "/api/backup/ready", nil, nil) })
 	o.run("backup", folder)
-	o.expect(0, "4 messages", "restore --only orders --as copy", folder)
+	start(t, o.HTTP, "restore --only orders --as copy", folder).Finish().WantData("R3", "4 messages")
 }

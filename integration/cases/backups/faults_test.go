@@ -79,7 +79,7 @@ func TestImport_refusesChangesUntilItEnds(t *testing.T) {
 	}
 	release()
 	reportOf(t, command)
-	same(t, "stored offset", o.storedOffset("copy", "billing"), 2)
+	same(t, "V13: stored offset", o.storedOffset("copy", "billing"), 2)
 	o.run("tracking set copy billing 3 --yes")
 }
 
@@ -110,7 +110,7 @@ func TestExport_startsTheRepairOfDamage(t *testing.T) {
 		}
 		return nil
 	})
-	same(t, "digest", o.report("stream export --overwrite orders", file).Digest, saved.Digest)
+	same(t, "R3: digest", o.report("stream export --overwrite orders", file).Digest, saved.Digest)
 }
 
 func TestImport_refillsAnEmptiedReplica(t *testing.T) {
@@ -126,6 +126,6 @@ func TestImport_refillsAnEmptiedReplica(t *testing.T) {
 	harness.Must(t, os.RemoveAll(emptied.DataDir))
 	c.Restart(emptied)
 	rig.Retry(t, waitTimeout, func() error { return c.AwaitLevel("orders") })
-	same(t, "chunks", operator{t, emptied}.consume("orders", saved.Next, nil), old.consume("orders", saved.Next, nil))
+	same(t, "R3: chunks", operator{t, emptied}.consume("orders", saved.Next, nil), old.consume("orders", saved.Next, nil))
 	same(t, "the node has its own segments", len(emptied.Segments()) > 0, true)
 }

@@ -31,7 +31,7 @@ func TestRestore_staysAboveTheLowMark(t *testing.T) {
 
 	// A repeated run needs free space only for the remainder.
 	disk.Leave(rig.LowBelow + 4*rig.MiB)
-	same(t, "digests", o.report("restore", folder).digests(), saved.digests())
+	same(t, "R3: digests", o.report("restore", folder).digests(), saved.digests())
 }
 
 func TestBackup_refusesASmallDisk(t *testing.T) {

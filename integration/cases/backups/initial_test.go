@@ -25,10 +25,10 @@ func TestInitialOffset_survivesAKillAnUndeleteAndAnExport(t *testing.T) {
 	want := func(stream string, messages uint64) {
 		t.Helper()
 		if messages > 0 {
-			same(t, "the first offset of "+stream, o.consume(stream, highest+messages, nil)[0].offset, highest)
+			same(t, "V1: the first offset of "+stream, o.consume(stream, highest+messages, nil)[0].offset, highest)
 		}
 		s := o.describe(stream)
-		same(t, stream, []any{s.FirstOffset, s.NextOffset, s.Messages, s.Arguments["stream-initial-offset"]}, []any{highest, highest + messages, messages, highest})
+		same(t, "V1: "+stream, []any{s.FirstOffset, s.NextOffset, s.Messages, s.Arguments["stream-initial-offset"]}, []any{highest, highest + messages, messages, highest})
 	}
 	o.run("stream create plain")
 	same(t, "codes", []wire.ResponseCode{create("s", highest+1), create("s", highest), create("s", highest), create("s", 7), create("plain", 7)},

@@ -197,7 +197,7 @@ func (o operator) consumeOn(conn *client.Conn, stream string, next uint64, prope
 		case c := <-arrived:
 			chunks = append(chunks, c)
 		case <-ctx.Done():
-			o.t.Fatalf("%s ends after %d chunks, before offset %d", stream, len(chunks), next)
+			o.t.Fatalf("V10: %s ends after %d chunks, before offset %d", stream, len(chunks), next)
 		}
 	}
 	return chunks
@@ -216,7 +216,9 @@ func (o operator) sequence(stream string) (sequence uint64) {
 func (o operator) storedOffset(stream, reference string) uint64 {
 	o.t.Helper()
 	offset, err := o.connect().QueryOffset(o.t.Context(), reference, stream)
-	harness.Must(o.t, err)
+	if err != nil {
+		o.t.Fatalf("%sthe offset of %s in %s: %v", rig.IfAnswered("V13", err), reference, stream, err)
+	}
 	return offset
 }
 

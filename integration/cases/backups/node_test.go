@@ -38,7 +38,7 @@ func TestExport_resumes(t *testing.T) {
 	o.fill("orders", 3, 100)
 	resumed := o.report("stream export orders", file)
 	same(t, "resumed", resumed.Resumed > 0, true)
-	same(t, "digest", resumed.Digest, o.report("stream export orders", file+"2").Digest)
+	same(t, "R3: digest", resumed.Digest, o.report("stream export orders", file+"2").Digest)
 
 	for _, call := range []string{"append", "chunks", "finish"} {
 		o.killAt(call, 1, "stream import", file, "copy")
@@ -47,7 +47,7 @@ func TestExport_resumes(t *testing.T) {
 	}
 	o.expect(4, "another file", "stream import", file+"2", "copy")
 	o.expect(8, "still being restored", "backup --dry-run unused")
-	same(t, "digest", o.report("stream import", file, "copy").Digest, resumed.Digest)
+	same(t, "R3: digest", o.report("stream import", file, "copy").Digest, resumed.Digest)
 
 	// The start of another stream's export is not kept.
 	o.killAt("chunks", 2, "stream export orders --overwrite", file)
@@ -58,14 +58,14 @@ func TestExport_keepsNoMessageThatWasTrimmedMeanwhile(t *testing.T) {
 	o, file := withOrders(t, 12, 500_000) // each chunk is a unit of retention
 	o.killAt("chunks", 3, "stream export orders", file)
 	o.run("stream trim orders --before 1 --yes")
-	same(t, "first offset", o.report("stream export orders", file).First, 1)
+	same(t, "R3: first offset", o.report("stream export orders", file).First, 1)
 }
 
 // A machine that loses power closes no connection, so the call to it takes the whole timeout.
 func TestExport_leavesASilentNode(t *testing.T) {
 	o, file := withOrders(t, 1, 100)
 	silent := o.proxy("chunks", func(int) { <-t.Context().Done() })
-	same(t, "next offset", reportOf(t, start(t, silent+","+o.HTTP, "stream export orders -o json --timeout 3s", file)).Next, 1)
+	same(t, "R3: next offset", reportOf(t, start(t, silent+","+o.HTTP, "stream export orders -o json --timeout 3s", file)).Next, 1)
 }
 
 // A node that is cut off from the others answers every call with 503.
@@ -77,7 +77,7 @@ func TestExport_leavesAnIsolatedNode(t *testing.T) {
 		}
 	}))
 	defer isolated.Close()
-	same(t, "next offset", reportOf(t, start(t, isolated.URL+","+o.HTTP, "stream export orders -o json --timeout 5s", file)).Next, 1)
+	same(t, "R3: next offset", reportOf(t, start(t, isolated.URL+","+o.HTTP, "stream export orders -o json --timeout 5s", file)).Next, 1)
 }
 
 func TestExport_overtakenByRetention(t *testing.T) {
@@ -89,7 +89,7 @@ func TestExport_overtakenByRetention(t *testing.T) {
 	saved := reportOf(t, command)
 	same(t, "a note", strings.Contains(command.Err(), "starts over"), true)
 	o.run("stream import", file, "copy")
-	same(t, "chunks", o.consume("copy", saved.Next, nil), o.consume("orders", saved.Next, nil))
+	same(t, "R3: chunks", o.consume("copy", saved.Next, nil), o.consume("orders", saved.Next, nil))
 }
 
 // An export starts again each time that retention overtakes it. It fails at the fifth time.
@@ -107,7 +107,7 @@ func TestExport_givesUpAfterFiveAttempts(t *testing.T) {
 		})
 		same(t, "exit code", start(t, addr, "stream export orders --overwrite", file).Wait(waitTimeout), code)
 	}
-	same(t, "first offset of the good export", o.report("stream import", file, "copy").First, chunks[4].offset)
+	same(t, "R3: first offset of the good export", o.report("stream import", file, "copy").First, chunks[4].offset)
 }
 
 func TestImport_until(t *testing.T) {
@@ -118,11 +118,11 @@ func TestImport_until(t *testing.T) {
 	o.fill("orders", 5, 100)
 	o.run("tracking set orders fast 10")
 	o.run("stream export orders", file)
-	same(t, "next offset", o.report("stream import", file, "copy", fmt.Sprint("--until=@", before[4].timestamp)).Next, next)
-	same(t, "chunks", o.consume("copy", next, nil), before)
-	same(t, "sequence", o.sequence("copy"), next)
-	same(t, "earlier offset", o.storedOffset("copy", "slow"), 1)
-	same(t, "later offset", o.storedOffset("copy", "fast"), next-1)
+	same(t, "R3: next offset", o.report("stream import", file, "copy", fmt.Sprint("--until=@", before[4].timestamp)).Next, next)
+	same(t, "R3: chunks", o.consume("copy", next, nil), before)
+	same(t, "V15: sequence", o.sequence("copy"), next)
+	same(t, "V13: earlier offset", o.storedOffset("copy", "slow"), 1)
+	same(t, "V13: later offset", o.storedOffset("copy", "fast"), next-1)
 	o.expect(0, "gets no messages", "stream import --until @2001-01-01T00:00:00Z", file, "empty")
 	o.expect(2, "millrace stream import FILE NAME", "restore", file)
 }
@@ -154,7 +154,7 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 	o.fill("old", 1, 100)
 	o.run("stream retention old --run")
 	chunks := o.consume("old", 106, nil)
-	same(t, "chunks", len(chunks), 6)
+	same(t, "R3: chunks", len(chunks), 6)
 	same(t, "a new message has the current time", time.Since(time.UnixMilli(chunks[5].timestamp)) < time.Hour, true)
 
 	o.run("stream retention old --set max-age=1s")
@@ -169,8 +169,8 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 
 	// An emptied stream keeps its next offset and its sequences.
 	o.run("stream export old --overwrite", file)
-	same(t, "next offset", o.report("stream import", file, "empty").Next, 106)
-	same(t, "sequence", o.sequence("empty"), 1)
+	same(t, "R3: next offset", o.report("stream import", file, "empty").Next, 106)
+	same(t, "V15: sequence", o.sequence("empty"), 1)
 }
 
 func TestImport_manyReferences(t *testing.T) {
@@ -216,7 +216,7 @@ func TestBackup_names(t *testing.T) {
 		return err
 	}))
 	same(t, "files", files, len(names)+2)
-	same(t, "digests", o.report("restore --only-vhost / --into-vhost ..", folder).digests(), saved.digests())
+	same(t, "R3: digests", o.report("restore --only-vhost / --into-vhost ..", folder).digests(), saved.digests())
 }
 
 // Scheduled backups go on after a disaster.
@@ -249,7 +249,7 @@ func TestBackup_keepsTheLastGoodOne(t *testing.T) {
 	same(t, "users and permissions", o.run("user list")+o.run("permission list"), access)
 	release()
 	same(t, "streams of the second backup", len(reportOf(t, command).Streams), 0)
-	same(t, "digests", o.report("restore", good.Backup).digests(), good.digests())
+	same(t, "R3: digests", o.report("restore", good.Backup).digests(), good.digests())
 }
 
 func TestRestore_refusesDamage(t *testing.T) {

@@ -60,9 +60,9 @@ func TestRestore_reusesNoOffset(t *testing.T) {
 		o.run("stream delete orders --now --yes")
 		o.run("restore", folder)
 		o.publish("orders", 8)
-		same(t, "new messages", o.countFrom("orders", position), 8)
+		same(t, "V10: new messages", o.countFrom("orders", position), 8)
 		again := o.report("restore", folder).Streams[0]
-		same(t, "the gap in the report", []uint64{again.Next, again.ContinuesAt}, []uint64{10, o.describe("orders").NextOffset - 8})
+		same(t, "R3: the gap in the report", []uint64{again.Next, again.ContinuesAt}, []uint64{10, o.describe("orders").NextOffset - 8})
 	}
 	o.expect(0, "follow an offset gap", "restore --only orders --as copy", folder)
 	o.run("restore --only orders --as dense --no-gap", folder)
@@ -70,7 +70,7 @@ func TestRestore_reusesNoOffset(t *testing.T) {
 	o.run("stream import", files[0], "imported")
 	for _, stream := range []string{"dense", "imported"} {
 		o.publish(stream, 1)
-		same(t, "the end of "+stream, o.describe(stream).NextOffset, 11)
+		same(t, "R3: the end of "+stream, o.describe(stream).NextOffset, 11)
 	}
 }
 
@@ -106,8 +106,8 @@ func TestBackup_savesNoOffsetAheadOfOtherStreams(t *testing.T) {
 
 	o.Node = harness.Start(t)
 	same(t, "consumers ahead", len(o.report("restore", folder).Ahead), 0)
-	same(t, "invoices", o.describe("invoices").Messages, 10)
-	same(t, "the worker's offset", o.storedOffset("orders", "worker"), 4)
+	same(t, "R3: invoices", o.describe("invoices").Messages, 10)
+	same(t, "V13: the worker's offset", o.storedOffset("orders", "worker"), 4)
 	o.expect(0, "unstored", "tracking list orders -o json")
 }
 
@@ -211,12 +211,12 @@ func TestRecover_reusesNoOffset(t *testing.T) {
 	for _, stream := range []string{"invoices", "orders", "sole"} {
 		o.publish(stream, 8)
 	}
-	same(t, "new invoices", o.countFrom("invoices", 15), 8)
-	same(t, "the end of a complete stream", o.describe("sole").NextOffset, 11)
+	same(t, "V10: new invoices", o.countFrom("invoices", 15), 8)
+	same(t, "R3: the end of a complete stream", o.describe("sole").NextOffset, 11)
 	same(t, "streams", len(recovered.Streams), 3)
 	for _, s := range recovered.Streams {
 		now := o.describe(s.Stream)
-		same(t, "the gap of "+s.Stream, []uint64{s.Next, s.ContinuesAt}, []uint64{now.Messages - 8, now.NextOffset - 8})
+		same(t, "R3: the gap of "+s.Stream, []uint64{s.Next, s.ContinuesAt}, []uint64{now.Messages - 8, now.NextOffset - 8})
 	}
 	declined.Want(0, "messages from offset 10 on may be lost\n")
 	declined.Want(0, "start it before the publishers")

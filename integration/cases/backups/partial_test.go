@@ -53,7 +53,7 @@ func TestRestore_skipsAnExistingSuperStream(t *testing.T) {
 	o.run("stream delete orders --yes")
 	o.expect(0, "other partitions", "restore --skip-existing", folder)
 	same(t, "partitions", o.run("super describe sales -o name"), "sales-eu\n")
-	same(t, "sequence", o.sequence("orders"), 1)
+	same(t, "V15: sequence", o.sequence("orders"), 1)
 }
 
 func TestRestore_skipsDamagedFiles(t *testing.T) {

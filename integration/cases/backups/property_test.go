@@ -49,10 +49,10 @@ func TestRestore_whateverTheClusterAccepted(t *testing.T) {
 			got := fresh.contents()
 			for _, what := range slices.Sorted(maps.Keys(want)) {
 				if got[what] != want[what] {
-					t.Errorf("%.300s:\n got %.2000s\nwant %.2000s", what, got[what], want[what])
+					t.Errorf("R3: %.300s:\n got %.2000s\nwant %.2000s", what, got[what], want[what])
 				}
 			}
-			same(t, "entries", len(got), len(want))
+			same(t, "R3: entries", len(got), len(want))
 		})
 	}
 }

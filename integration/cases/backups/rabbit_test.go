@@ -66,15 +66,15 @@ func (r *recorded) gap(t *testing.T) (offset, next uint64) {
 func (o operator) wantRecorded(r *recorded) {
 	t, conn := o.t, o.connect()
 	t.Helper()
-	same(t, r.name, rig.Portrait(t, conn, r.name, r.end(), r.references["publisher"], r.references["consumer"]), r.portrait)
+	same(t, "R3: "+r.name, rig.Portrait(t, conn, r.name, r.end(), r.references["publisher"], r.references["consumer"]), r.portrait)
 	inGap, next := r.gap(t)
 	var first []uint64
 	harness.Must(t, rig.ReadRecords(t.Context(), conn, r.name, wire.FromOffset(inGap), 0, func(record client.Record) error {
 		first = append(first, uint64(record.Offset))
 		return nil
 	}))
-	same(t, "the first offset after a subscription in a hole", first[0], next)
-	same(t, "messages", o.describe(r.name).Messages, len(r.offsets))
+	same(t, "V10: the first offset after a subscription in a hole", first[0], next)
+	same(t, "R3: messages", o.describe(r.name).Messages, len(r.offsets))
 }
 
 func TestImport_foldersOfRabbitMQ(t *testing.T) {
@@ -120,8 +120,8 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	leader.Kill()
 	o.Node = c.Others(leader)[0]
 	folder := t.TempDir()
-	same(t, "digests of the backup", o.report("backup", folder).digests(), digests)
-	same(t, "digests of the restore", other.report("restore --no-gap", folder).digests(), digests)
+	same(t, "R3: digests of the backup", o.report("backup", folder).digests(), digests)
+	same(t, "R3: digests of the restore", other.report("restore --no-gap", folder).digests(), digests)
 	for _, r := range []*recorded{whole, retained} {
 		o.wantRecorded(r)
 		other.wantRecorded(r)
@@ -134,7 +134,7 @@ func TestImport_foldersOfRabbitMQ(t *testing.T) {
 	harness.Must(t, p.Send(last+1, []byte("new")))
 	harness.Must(t, p.Drain(t.Context()))
 	after := other.describe(whole.name)
-	same(t, "after a resent and a new message", []uint64{after.Messages, after.NextOffset}, []uint64{uint64(len(whole.offsets)) + 1, whole.end() + 1})
+	same(t, "V4: after a resent and a new message", []uint64{after.Messages, after.NextOffset}, []uint64{uint64(len(whole.offsets)) + 1, whole.end() + 1})
 }
 
 func TestImport_damagedFolderOfRabbitMQ(t *testing.T) {
@@ -155,7 +155,7 @@ func TestImport_damagedFolderOfRabbitMQ(t *testing.T) {
 	edit(files[1], flip)
 	edit(files[len(files)-1], func(b []byte) []byte { return b[:len(b)-1] }) // the last chunk holds a stored offset
 	out := o.expect(0, "ends with an incomplete chunk", "stream import", folder, "s")
-	same(t, out, o.describe("s").Messages, len(r.offsets))
+	same(t, "R3: "+out, o.describe("s").Messages, len(r.offsets))
 
 	o.expect(2, "*.segment files", "stream import", t.TempDir(), "empty")
 	o.expect(2, "has its own settings", "stream import --max-age 1d", r.folder+".txt", "file")

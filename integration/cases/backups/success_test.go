@@ -52,7 +52,7 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	o.expect(terminal.Degraded, "still being restored", "backup", folder)
 	repeat := o.report("restore", folder)
 	same(t, "backup", repeat.Backup, saved.Backup)
-	same(t, "digests", repeat.digests(), saved.digests())
+	same(t, "R3: digests", repeat.digests(), saved.digests())
 	o.expect(0, "ada", "user list")
 	remedy.Ends()
 	o.run("status")
@@ -153,7 +153,7 @@ func (o operator) behindProxy(bodyBytesMax int64) operator {
 func TestRestore_throughAProxyWithALimit(t *testing.T) {
 	o, folder := withOrders(t, 10, 256<<10)
 	saved := o.report("backup", folder)
-	same(t, "digest", o.behindProxy(1<<20).report("restore --only orders --as copy", folder).Streams[0].Digest, saved.Streams[0].Digest)
+	same(t, "R3: digest", o.behindProxy(1<<20).report("restore --only orders --as copy", folder).Streams[0].Digest, saved.Streams[0].Digest)
 	o.behindProxy(128<<10).expect(terminal.Failed, "client_max_body_size", "restore --only orders --as other --dry-run", folder)
 
 	var end archive.Batch

@@ -47,24 +47,24 @@ func TestBackup_readsSurvivingCopies(t *testing.T) {
 
 	const lacks = `"two" in "/" is read from the copy on `
 	o.incomplete(lacks+others[0].Name, "stream export two --timeout 2s --dry-run", file)
-	same(t, "digest of the export", o.incomplete("from offset 6 on may be missing", "stream export two --timeout 2s", file).Digest, whole["two"])
+	same(t, "R3: digest of the export", o.incomplete("from offset 6 on may be missing", "stream export two --timeout 2s", file).Digest, whole["two"])
 	o.expect(terminal.Unreachable, "no copy of it can be read", "stream export one --timeout 1s --overwrite", file)
 	delete(whole, "one")
-	same(t, "digests", o.incomplete(`"one" in "/" is left out`, "backup --timeout 3s", folder).digests(), whole)
+	same(t, "R3: digests", o.incomplete(`"one" in "/" is left out`, "backup --timeout 3s", folder).digests(), whole)
 	o.run("restore --only three --as whole --dry-run --skip-space-check", folder)
 
 	o.Kill()
 	o.Node = others[0]
-	same(t, "digests of the last node", o.incomplete("the metadata has no quorum", "backup --timeout 3s", folder).digests(), whole)
+	same(t, "R3: digests of the last node", o.incomplete("the metadata has no quorum", "backup --timeout 3s", folder).digests(), whole)
 
 	fresh := operator{t, harness.Start(t)}
 	fresh.expect(terminal.Unsafe, `has "one" in "/", which the newest could not save`, "restore", folder)
 	folder = newestIn(t, folder)
 	fresh.incomplete(`"three" in "/" was saved from the copy on `+o.Name, "restore --dry-run", folder)
-	same(t, "restored digests", fresh.incomplete("the backup does not have everything", "restore", folder).digests(), whole)
-	same(t, "stored offset", fresh.storedOffset("two", "billing"), 3)
-	same(t, "sequence", fresh.sequence("two"), sequence)
-	same(t, "imported digest", fresh.incomplete("from offset 6 on may be missing", "stream import", file, "imported").Digest, whole["two"])
+	same(t, "R3: restored digests", fresh.incomplete("the backup does not have everything", "restore", folder).digests(), whole)
+	same(t, "V13: stored offset", fresh.storedOffset("two", "billing"), 3)
+	same(t, "V15: sequence", fresh.sequence("two"), sequence)
+	same(t, "R3: imported digest", fresh.incomplete("from offset 6 on may be missing", "stream import", file, "imported").Digest, whole["two"])
 }
 
 // Nobody can repair a sole replica. Its backup has every chunk that can be read.
@@ -92,15 +92,15 @@ func TestBackup_readsADamagedSoleReplica(t *testing.T) {
 			o.run("stream create healthy")
 			saved := o.incomplete(row.says, "backup", folder)
 			same(t, "streams", len(saved.Streams), 2)
-			same(t, "digests", o.incomplete(row.says, "restore --only-vhost / --into-vhost new", folder).digests(), saved.digests())
+			same(t, "R3: digests", o.incomplete(row.says, "restore --only-vhost / --into-vhost new", folder).digests(), saved.digests())
 			o.run("restore --only healthy --as whole", folder)
 			copied := o.incomplete(row.says, "restore --only orders --as copy", folder).Streams[0]
 			after := o.consume("copy", copied.Next, nil)
-			same(t, "chunks", len(after), len(before)-row.lost)
+			same(t, "R3: chunks", len(after), len(before)-row.lost)
 			for _, c := range after {
-				same(t, "the stream had the chunk", slices.Contains(before, c), true)
+				same(t, "V2: the stream had the chunk", slices.Contains(before, c), true)
 			}
-			same(t, "a sequence is ahead of the messages", o.sequence("copy") > copied.Next, false)
+			same(t, "V15: a sequence is ahead of the messages", o.sequence("copy") > copied.Next, false)
 		})
 	}
 }

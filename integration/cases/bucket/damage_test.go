@@ -3,6 +3,7 @@
 package bucket
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -62,7 +63,13 @@ func TestDamage_soleReplicaIsReadFromTheBucket(t *testing.T) {
 				s.flipMessage("orders", row.offset)
 			})
 			readAll := func() error { return readWhole(s.Context(), rig.Dial(t, s.Node), "orders", 0, s.Next["orders"]) }
-			rig.Retry(t, rig.UsableWithin, readAll)
+			rig.Retry(t, rig.UsableWithin, func() error {
+				err := readAll()
+				if errors.Is(err, errWrongMessage) { // a later success must not hide it
+					t.Fatal(err)
+				}
+				return err
+			})
 			rig.Retry(t, rig.UsableWithin, func() error {
 				status := s.Node.Run(t, "status")
 				if out := status.Out + status.Err; !strings.Contains(out, "consumers get these messages from the bucket") || strings.Contains(out, "stream trim") {

@@ -38,7 +38,7 @@ func TestHistory_coalescesAndFilters(t *testing.T) {
 				Timestamp int64 `json:"timestamp_ms"`
 			}
 			if err := printed.Decode(&got); err != nil || got.Timestamp != want.Timestamp {
-				t.Fatalf("consume prints the timestamp %d for %+v: %v", got.Timestamp, want, err)
+				t.Fatalf("V19: consume prints the timestamp %d for %+v: %v", got.Timestamp, want, err)
 			}
 		}
 	})
@@ -53,10 +53,10 @@ func TestHistory_coalescesAndFilters(t *testing.T) {
 			return s.Node.Run(t, "consume", "orders", "--name", "app", "--where", rig.ShardExpression, "--count", count).Want(0)
 		}
 		if got := consume("50") + consume("0"); got != want.String() { // the first one ends inside a run
-			t.Errorf("got the messages %s", strings.Fields(got))
+			t.Errorf("V10: got the messages %s", strings.Fields(got))
 		}
 		if next, _, err := s.Conn.QueryPosition(s.Context(), "app", "orders"); int(next) != s.Next["orders"] {
-			t.Errorf("the stored position is %d, not the stream's end: %v", next, err)
+			t.Errorf("%sthe stored position is %d, not the stream's end: %v", rig.IfAnswered("V13", err), next, err)
 		}
 		s.Node.Run(t, "consume", "orders", "--where", "shard =").Want(2, "--where")
 	})
@@ -72,7 +72,7 @@ func (s *saver) countFrames(t *testing.T, messages int) (frames int) {
 		frames++
 		for r, err := range d.Records() {
 			if int(r.Offset) != next || !bytes.Equal(r.Message, rig.ShardedMessage(next)) {
-				t.Errorf("got %q at offset %d, want message %d: %v", r.Message, r.Offset, next, err)
+				t.Errorf("I9: got %q at offset %d, want message %d: %v", r.Message, r.Offset, next, err)
 			}
 			next++
 			if next == messages {
@@ -85,7 +85,7 @@ func (s *saver) countFrames(t *testing.T, messages int) (frames int) {
 	select {
 	case <-done:
 	case <-s.Context().Done():
-		t.Fatal("the replay does not end")
+		t.Fatal("V10: the replay does not end")
 	}
 	return frames
 }

@@ -91,7 +91,7 @@ func TestDisaster_leaderlessStreamRewindsOthers(t *testing.T) {
 	back := startSaver(t, config)
 	dry := back.restore(config, "", "--dry-run -o json")
 	if r := parse[restoreReport](t, dry.Want(0)); fmt.Sprint(r.Rewound, r.Lagging, r.Ahead) != "[{billing 45}] [{scratch}] []" {
-		t.Fatalf("the dry run reports %+v", r)
+		t.Fatalf("R3: the dry run reports %+v", r)
 	}
 	dry.Want(0, "billing", "--no-rewind-for scratch")
 	back.restore(config, "", "--no-rewind-for scrach").Want(3)
@@ -285,7 +285,7 @@ func TestDisaster_newestPartIsLost(t *testing.T) {
 	s.run(8, "restore --no-gap --only orders --as copy "+backups)
 	s.Publish("copy", 1)
 	if next := s.Describe("copy").NextOffset; next != 3 {
-		t.Errorf("the copy ends at %d", next)
+		t.Errorf("R3: the copy ends at %d", next)
 	}
 	s.Publish("orders", 1)
 	standby.Await("orders", mirror.CaughtUp, 3)
@@ -345,7 +345,7 @@ func TestDisaster_rehearsal(t *testing.T) {
 	for _, at := range []*saver{s, saverOf(t, harness.Start(t), server.Config)} {
 		r := parse[restoreReport](t, at.restore(server.Config, "", "--take-over --dry-run -o json --bucket-region "+region).Want(0))
 		if r.Rehearsal == "" || r.Streams[0].Next != s.Next["orders"] || reads.Load() == 0 {
-			t.Errorf("after %d requests, the rehearsal reports %+v", reads.Load(), r)
+			t.Errorf("R3: after %d requests, the rehearsal reports %+v", reads.Load(), r)
 		}
 	}
 	s.run(0, "bucket status")
@@ -396,5 +396,5 @@ func TestDisaster_backupWhileTheBucketIsDown(t *testing.T) {
 	s.run(8, "backup --timeout 2s "+backups)
 	fresh := harness.Start(t)
 	fresh.Run(t, "restore", backups).Want(8)
-	fresh.Run(t, "consume", "orders", "--last", "1").Want(0, "never uploaded")
+	fresh.Run(t, "consume", "orders", "--last", "1").WantData("R3", "never uploaded")
 }

@@ -85,7 +85,7 @@ func TestEviction_endsAnAlarm(t *testing.T) {
 	s.Restart(s.Node.Kill)
 	s.wantWhole(s.Node, "orders", 0)
 	if last := s.Read("orders", wire.OffsetSpec{Type: wire.OffsetLast}); last != 10_000 {
-		t.Errorf("the last chunk begins at %d", last)
+		t.Errorf("V10: the last chunk begins at %d", last)
 	}
 	s.Publish("orders", 1)
 	s.awaitSaved("orders")

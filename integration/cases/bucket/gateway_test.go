@@ -47,7 +47,7 @@ func evictsOnlyWhatIsProven(t *testing.T, store objects.Config) {
 	s.Units("orders", 8)
 	rig.Eventually(t, "repeated uploads, or an eviction", func() bool { return dropped.Load() >= 4 || s.Describe("orders").History.Messages > 0 })
 	if evicted := s.Describe("orders").History.Messages; evicted > 0 {
-		t.Fatalf("%d messages have left the disk, and the store has none", evicted)
+		t.Fatalf("V1: %d messages have left the disk, and the store has none", evicted)
 	}
 	dropping.Store(false)
 	s.awaitHistory(s.Node, "orders")

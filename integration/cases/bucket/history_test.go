@@ -59,7 +59,10 @@ func (s *saver) awaitHistory(n *harness.Node, stream string) (stats admin.Stream
 	rig.Retry(s.T, rig.UsableWithin, func() error {
 		stats = admin.Stream{}
 		err := n.Call("GET", "/api/v1/streams/%2F/"+stream+"?node="+n.Name, nil, &stats)
-		if err != nil || stats.History.Messages == 0 || stats.Bytes.User > keptBytesMax || stats.NextOffset != uint64(s.Next[stream]) {
+		if err == nil && stats.NextOffset != uint64(s.Next[stream]) {
+			return fmt.Errorf("M3: %s has %+v, want the next offset %d", n.Name, stats.LogStats, s.Next[stream])
+		}
+		if err != nil || stats.History.Messages == 0 || stats.Bytes.User > keptBytesMax {
 			return fmt.Errorf("%s has %+v: %v", n.Name, stats.LogStats, err)
 		}
 		return nil
@@ -79,10 +82,12 @@ func (s *saver) wantWhole(n *harness.Node, stream string, first int) {
 	harness.Must(s.T, readWhole(s.Context(), rig.Dial(s.T, n), stream, first, s.Next[stream]))
 }
 
+var errWrongMessage = errors.New("I9: a wrong message")
+
 func readWhole(ctx context.Context, conn *client.Conn, stream string, due, next int) error {
 	return rig.ReadRecords(ctx, conn, stream, rig.FromFirst, uint64(next), func(r client.Record) error {
 		if int(r.Offset) != due || !slices.Equal(r.Message, rig.NumberedMessage(due)) {
-			return fmt.Errorf("offset %d has %.20q, and %d is due", r.Offset, r.Message, due)
+			return fmt.Errorf("%w: offset %d has %.20q, and %d is due", errWrongMessage, r.Offset, r.Message, due)
 		}
 		due++
 		return nil
@@ -102,7 +107,7 @@ func (s *saver) wantStarts(n *harness.Node, all []rig.Message, count int) {
 			return nil
 		})
 		if err != nil || uint64(got[0].Offset) != want.Offset || int64(got[0].Timestamp) != want.Timestamp || !slices.Equal(got[0].Message, rig.NumberedMessage(int(want.Offset))) {
-			s.T.Errorf("%s begins %+v with %d records, want %+v: %v", n.Name, from, len(got), want, err)
+			s.T.Errorf("%s%s begins %+v with %d records, want %+v: %v", rig.IfAnswered("V10", err), n.Name, from, len(got), want, err)
 		}
 	}
 	for range connections {
@@ -138,7 +143,7 @@ func servesHistory(t *testing.T, config objects.Config, starts int) {
 	away := c.Nodes[slices.IndexFunc(c.Nodes, func(n *harness.Node) bool { return !slices.Contains(s.Describe("orders").Replicas, n.Name) })]
 	for _, n := range c.Others(away) {
 		if f := s.awaitHistory(n, "orders"); f.FirstOffset != 0 || f.Messages != f.NextOffset || f.UserBytes() < 10*localBytes {
-			t.Errorf("%s has %+v", n.Name, f.LogStats)
+			t.Errorf("V1: %s has %+v", n.Name, f.LogStats)
 		}
 	}
 	all := rig.Messages(t, s.Conn, "orders", 0, uint64(s.Next["orders"]))
@@ -203,7 +208,7 @@ func outlastsTheBucket(t *testing.T, store testStore) {
 	wantEnd := func(logged string) {
 		t.Helper()
 		err := readWhole(s.Context(), s.Conn, "orders", 0, s.Next["orders"])
-		if err == nil || errors.Is(err, context.DeadlineExceeded) || strings.Contains(err.Error(), "is due") {
+		if err == nil || errors.Is(err, context.DeadlineExceeded) || errors.Is(err, errWrongMessage) {
 			t.Errorf("the reader ends with %v", err)
 		}
 		rig.Eventually(t, "the log says "+logged, func() bool { return strings.Contains(s.Node.LogSinceStart(), logged) })
@@ -285,7 +290,7 @@ func (s *saver) awaitFirst(first uint64) {
 	rig.Retry(s.T, rig.UsableWithin, func() error {
 		f, saved := s.Describe("orders"), s.awaitSaved("orders")
 		if want := uint64(s.Next["orders"]) - first; f.FirstOffset != first || f.Messages != want || saved.Messages != want || saved.Bytes != f.UserBytes() {
-			return fmt.Errorf("want offset %d; the stream has %+v, and the bucket %+v", first, f.LogStats, saved)
+			return fmt.Errorf("V21: want offset %d; the stream has %+v, and the bucket %+v", first, f.LogStats, saved)
 		}
 		return nil
 	})
@@ -309,7 +314,7 @@ func limitsHistory(t *testing.T, store testStore) {
 	s.awaitHistory(s.Node, "orders")
 	billing := rig.GetJSON[admin.TrackingEntry](t, s.Node, ordersPath+"/tracking/billing")
 	if billing.Value != 7 || billing.Stale || int(*billing.Lag) != s.Next["orders"]-8 || billing.LagMS == nil {
-		t.Errorf("billing is %+v", billing)
+		t.Errorf("V13: billing is %+v", billing)
 	}
 
 	parts := s.objectsOf(orders).Parts
@@ -372,16 +377,16 @@ func otherFeaturesHaveHistory(t *testing.T, store testStore) {
 	s.Node.AddArgs("--bucket-local-max-age", "1s")
 	s.Restart(func() { s.Node.Stop() })
 	if f := s.awaitHistory(s.Node, "orders"); f.Bytes.User == 0 || digestOf(t, s, "orders") != digest {
-		t.Errorf("the export has changed, or the disk lacks the newest messages: %+v", f.LogStats)
+		t.Errorf("V19: the export has changed, or the disk lacks the newest messages: %+v", f.LogStats)
 	}
 	s.run(0, "stream describe orders", "only in the bucket")
 	if first, next := s.Stats("orders"); first != 0 || next != s.Next["orders"] || s.awaitSaved("orders").HistoryMessages < 600 {
-		t.Errorf("clients see the offsets from %d up to %d", first, next)
+		t.Errorf("V1: clients see the offsets from %d up to %d", first, next)
 	}
 	for query, want := range map[string]uint64{"offset=5": 5, "before=100&count=10": 90, fmt.Sprint("time=", middle): 300} {
 		page := rig.GetJSON[console.MessagePage](t, s.Node, "/console/streams/%2F/orders/messages?"+query)
 		if len(page.Messages) != 10 || page.Messages[0].Offset != want || page.From != want || page.Older != want {
-			t.Errorf("the console answers %s from %d, with %d older messages", query, page.From, page.Older)
+			t.Errorf("V10: the console answers %s from %d, with %d older messages", query, page.From, page.Older)
 		}
 	}
 	s.run(0, fmt.Sprint("tracking set orders billing @", middle))
@@ -395,7 +400,7 @@ func otherFeaturesHaveHistory(t *testing.T, store testStore) {
 	s.run(0, "backup "+folder)
 	s.run(0, fmt.Sprintf("restore %s --only orders --as earlier --until @%d", folder, middle))
 	if got, err := s.Conn.QuerySequence(s.Context(), "a publisher with a long name", "earlier"); got != 300 || err != nil {
-		t.Errorf("the restored sequence is %d: %v", got, err)
+		t.Errorf("%sthe restored sequence is %d: %v", rig.IfAnswered("V15", err), got, err)
 	}
 
 	// The mirror is saved too, and has a local limit of its own.
@@ -419,13 +424,14 @@ type slowReader struct {
 
 func readSlowly(t *testing.T, n *harness.Node, stream string, ledger *harness.Ledger) *slowReader {
 	r := &slowReader{ledger.Read(), make(chan uint64, 1), make(chan error, 1)}
-	addr, errSkips := n.Stream, errors.New("the node skips")
+	harness.ReportAtEnd(t, r.reading.Problems)
+	addr, errSkips := n.Stream, errors.New("V10: the node skips")
 	var next, end chunk.Offset
 	visit := func(record client.Record) error {
+		r.reading.Record(uint64(record.Offset), record.Message)
 		if record.Offset != next {
 			return fmt.Errorf("%w from offset %d to %d", errSkips, next, record.Offset)
 		}
-		r.reading.Record(uint64(next), record.Message)
 		next++
 		if len(r.end) == 0 && end == 0 {
 			time.Sleep(5 * time.Millisecond)
@@ -444,7 +450,7 @@ func readSlowly(t *testing.T, n *harness.Node, stream string, ledger *harness.Le
 				conn.Abort()
 			}
 			cancel()
-			if errors.Is(err, errSkips) || t.Context().Err() != nil {
+			if errors.Is(err, errSkips) || errors.Is(err, chunk.ErrDataCRC) || t.Context().Err() != nil {
 				r.done <- err
 				return
 			}
@@ -463,7 +469,7 @@ func (r *slowReader) finish(t *testing.T, end uint64) {
 	case err := <-r.done:
 		harness.Must(t, err)
 	case <-time.After(2 * rig.UsableWithin):
-		t.Fatal("a reader does not reach the end")
+		t.Fatal("V10: a reader does not reach the end")
 	}
 }
 

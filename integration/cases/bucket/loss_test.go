@@ -42,7 +42,7 @@ func (s *saver) awaitComplete(stream chunk.Incarnation, at int64) {
 func wantLines(t *testing.T, printed string, lines int) {
 	t.Helper()
 	if got := strings.Count(printed, "\n"); got != lines {
-		t.Errorf("cat has printed %d messages, want %d", got, lines)
+		t.Errorf("M3: cat has printed %d messages, want %d", got, lines)
 	}
 }
 
@@ -76,10 +76,10 @@ func TestRestore_afterAHalt(t *testing.T) {
 	if at := report.Complete.UnixMilli(); at < idle || at > halted {
 		t.Errorf("the bucket is complete up to %d, want a time from %d to %d", at, idle, halted)
 	}
-	s.restore(config, own, dry).Want(0, "10 messages", own+", which is complete up to 20")
-	s.restore(config, own, fmt.Sprint(dry, " --until @", idle)).Want(0, "10 messages")
+	s.restore(config, own, dry).WantData("R3", "10 messages", own+", which is complete up to 20")
+	s.restore(config, own, fmt.Sprint(dry, " --until @", idle)).WantData("R3", "10 messages")
 	s.restore(config, own, dry+during).Want(7, "complete only up to", "--inexact")
-	s.restore(config, own, dry+during+" --inexact").Want(0, "10 messages")
+	s.restore(config, own, dry+during+" --inexact").WantData("R3", "10 messages")
 	wantLines(t, cat(t, config, "orders").Want(0, "is complete up to"), 10)
 	wantLines(t, cat(t, config, "orders"+during).Want(8, "complete only up to"), 10)
 
@@ -121,7 +121,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	s.run(0, "stream recover orders --yes", fmt.Sprintf("from offset %d ", parted))
 	for name, want := range map[string]int{"billing": 7, "ahead": parted - 1} {
 		if got, err := s.Conn.QueryOffset(s.Context(), name, "orders"); int(got) != want || err != nil {
-			t.Errorf("%s is at %d, want %d: %v", name, got, want, err)
+			t.Errorf("%s%s is at %d, want %d: %v", rig.IfAnswered("V13", err), name, got, want, err)
 		}
 	}
 
@@ -143,13 +143,13 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 		t.Errorf("the restore point does not say that its log began at %d: %+v, %v", parted, point, err)
 	}
 	if kept := s.objectsOf(orders).Parts; len(kept) != len(parts) {
-		t.Errorf("%d of %d parts are kept", len(kept), len(parts))
+		t.Errorf("V1: %d of %d parts are kept", len(kept), len(parts))
 	}
 	rig.Eventually(t, "a manifest without the halt", func() bool { return cat(t, config, "orders --last 1").Code == 0 })
 	wantLines(t, cat(t, config, "orders").Want(0, "after the hole"), parted+1)
 	wantLines(t, s.run(0, "consume orders --offset first", "after the hole"), parted+1)
 	if got := s.Describe("orders"); got.FirstOffset != 0 || got.Messages != uint64(parted+1) {
-		t.Errorf("the stream has %+v", got)
+		t.Errorf("V1: the stream has %+v", got)
 	}
 }
 
@@ -263,7 +263,7 @@ func TestCat_namesakes(t *testing.T) {
 		fmt.Sprint("--incarnation ", incarnations[1], " --until @", times[1]): "second\n",
 	} {
 		if got := cat(t, config, line).Want(0); got != want {
-			t.Errorf("%s: cat prints %q, want %q", line, got, want)
+			t.Errorf("R3: %s: cat prints %q, want %q", line, got, want)
 		}
 	}
 	cat(t, config, "orders").Want(3, "--incarnation "+incarnations[0].String(), "--incarnation "+incarnations[1].String())

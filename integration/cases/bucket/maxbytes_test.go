@@ -36,7 +36,7 @@ func TestSmallMaxBytes(t *testing.T) {
 			for range 2 * limit / batch / rig.MessageBytes {
 				r.Publish("orders", batch)
 				if kept := r.Describe("orders").Bytes.User; kept < limit*2/3 {
-					t.Fatalf("the stream keeps only %d bytes", kept)
+					t.Fatalf("V21: the stream keeps only %d bytes", kept)
 				}
 			}
 			rig.Eventually(t, "the limit holds", func() bool { return r.Describe("orders").Bytes.User <= limit })

@@ -112,7 +112,7 @@ func TestMistake_undeleteAfterANamesake(t *testing.T) {
 	s.run(0, "stream delete orders --yes --now")
 	s.run(0, "stream undelete orders")
 	s.awaitSaved("orders")
-	s.restore(config, s.folderName(), "--only orders --as copy --dry-run").Want(0, original.String(), "200 messages", "--incarnation "+namesake.String())
+	s.restore(config, s.folderName(), "--only orders --as copy --dry-run").WantData("R3", original.String(), "200 messages", "--incarnation "+namesake.String())
 }
 
 // One byte changes in a part that only the bucket has.

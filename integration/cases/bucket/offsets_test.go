@@ -36,7 +36,7 @@ func TestRestore_noOffsetAheadOfOtherStreams(t *testing.T) {
 	s.Node.Kill()
 
 	back := saverOf(t, harness.Start(t), server.Config)
-	if text := back.restore(server.Config, "", "").Want(0, "17 messages"); strings.Contains(text, "may be ahead") {
+	if text := back.restore(server.Config, "", "").WantData("R3", "17 messages"); strings.Contains(text, "may be ahead") {
 		t.Errorf("the restore leaves the rewind to the operator:\n%s", text)
 	}
 	back.want("orders", 0, 12, 4)

@@ -63,10 +63,10 @@ func (s *saver) want(stream string, first, next int, billing uint64) {
 	s.T.Helper()
 	s.Next[stream] = next
 	if gotFirst, gotNext := s.Stats(stream); gotFirst != first || gotNext != next || s.Read(stream, rig.FromFirst) != first {
-		s.T.Fatalf("%s has the offsets from %d up to %d, want %d and %d", stream, gotFirst, gotNext, first, next)
+		s.T.Fatalf("R3: %s has the offsets from %d up to %d, want %d and %d", stream, gotFirst, gotNext, first, next)
 	}
 	if got, err := s.Conn.QueryOffset(s.Context(), "billing", stream); got != billing || err != nil {
-		s.T.Errorf("billing is at %d of %s, want %d: %v", got, stream, billing, err)
+		s.T.Errorf("%sbilling is at %d of %s, want %d: %v", rig.IfAnswered("V13", err), got, stream, billing, err)
 	}
 }
 
@@ -77,7 +77,7 @@ func (s *saver) storeOffset(stream string, offset int) {
 	var i chunk.Incarnation
 	harness.Must(s.T, i.UnmarshalText([]byte(s.Describe(stream).Incarnation)))
 	s.awaitSaved(stream)
-	rig.Eventually(s.T, "a restore point with the stored offset", func() bool {
+	rig.Eventually(s.T, "V13: a restore point with the stored offset", func() bool {
 		point, _ := s.objectsOf(i).LastRestorePoint()
 		c, err := saving.ReadRestorePoint(s.T.Context(), s.folder(), point, nil)
 		return err == nil && len(c.Offsets) == 1 && int(c.Offsets[0].Offset) == offset
@@ -169,7 +169,7 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 	second := saverOf(t, cluster.Nodes[0], config)
 	second.create("early")
 	second.awaitSaved("early")
-	second.restore(config, "", "--dry-run").Want(0, "would restore 3 streams, 410 messages", "this cluster's own folder", orders.String())
+	second.restore(config, "", "--dry-run").WantData("R3", "would restore 3 streams, 410 messages", "this cluster's own folder", orders.String())
 	second.killAt("finish", reading(config, "restore", "", ""))
 	old.resend("orders", 450)
 	old.storeOffset("orders", 420)
@@ -205,10 +205,10 @@ func restoresAfterDisasters(t *testing.T, config objects.Config, nodes int) {
 
 	third := startSaver(t, config, smallDisk...)
 	third.restore(config, "", "").Want(2, "several clusters", oldFolder, secondFolder)
-	third.restore(config, secondFolder, "--no-gap").Want(0, "restored 4 streams, 500 messages")
+	third.restore(config, secondFolder, "--no-gap").WantData("R3", "restored 4 streams, 500 messages")
 	third.restore(config, secondFolder, "").Want(0, "4 streams had been restored before")
 	if got := portrait(third); got != seen {
-		t.Errorf("clients see\n%.300s\nin place of\n%.300s", got, seen)
+		t.Errorf("R3: clients see\n%.300s\nin place of\n%.300s", got, seen)
 	}
 	third.resend("orders", 510)
 	third.awaitSomeHistory("orders")
@@ -267,7 +267,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	other := saverOf(t, harness.Start(t), config)
 	other.restore(config, "", "--dry-run").Want(0, `a deleted stream "purged"`, "--incarnation "+incarnations["purged"].String())
 	other.restore(config, "", fmt.Sprint("--until @", beforeSaving)).Want(7, "--inexact")
-	other.restore(config, "", "--no-gap"+until).Want(0, "restored 3 streams, 930 messages")
+	other.restore(config, "", "--no-gap"+until).WantData("R3", "restored 3 streams, 930 messages")
 	other.want("busy", 0, 320, 10)
 	other.want("quiet", 0, 300, 11)
 	other.want("purged", 0, 310, 12)
@@ -276,7 +276,7 @@ func restoresAnEarlierTime(t *testing.T, config objects.Config) {
 	other.restore(config, "", "--as again --incarnation "+incarnations["purged"].String()).Want(0)
 	other.want("again", 0, 310, 12)
 	if got := cat(t, config, "purged --last 1"+until).Want(0); got != string(rig.NumberedMessage(309))+"\n" {
-		t.Errorf("the last message of that time is %.20q", got)
+		t.Errorf("R3: the last message of that time is %.20q", got)
 	}
 }
 
@@ -322,7 +322,7 @@ func TestRestore_namesWhatIsMissing(t *testing.T) {
 	gap := "the bucket lacks " + layout.Range{First: lost.First, Next: lost.Next}.String()
 
 	if printed := cat(t, config, "orders").Want(1, gap, fmt.Sprint("--offset ", lost.Next)); strings.Count(printed, "\n") != int(lost.First) {
-		t.Errorf("cat has printed %d messages before the gap at %d", strings.Count(printed, "\n"), lost.First)
+		t.Errorf("R3: cat has printed %d messages before the gap at %d", strings.Count(printed, "\n"), lost.First)
 	}
 	cat(t, config, fmt.Sprint("orders --offset ", lost.Next)).Want(0)
 
@@ -372,7 +372,7 @@ func TestRestore_whatAResumeGaveUp(t *testing.T) {
 	back.want("orders-lost", 0, s.Next["orders"], 600)
 	back.Node.Run(t, suggested(t, resumed.Text(), newer.String(), "newer-lost")...).Want(0)
 	back.want("newer-lost", 0, 5, 2)
-	back.restore(config, back.folderName()+"/aside", "--skip-existing").Want(0, "restored 1 stream, 5 messages")
+	back.restore(config, back.folderName()+"/aside", "--skip-existing").WantData("R3", "restored 1 stream, 5 messages")
 	back.want("newer", 0, 5, 2)
 }
 
@@ -408,9 +408,9 @@ func TestRestore_waitsForTheUploads(t *testing.T) {
 		t.Errorf("the restore has sent %d bytes that are not saved", sent)
 	}
 	server.Intercept(nil)
-	target.restore(config, "", "--addr "+addr).Want(0, "restored 1 stream, 96 messages")
+	target.restore(config, "", "--addr "+addr).WantData("R3", "restored 1 stream, 96 messages")
 	if f := target.Describe("orders"); f.Messages != messages || f.Bytes.Disk > 36<<20 {
-		t.Errorf("the restored stream has %+v", f.LogStats)
+		t.Errorf("R3: the restored stream has %+v", f.LogStats)
 	}
 	rig.Eventually(t, "the local limit", func() bool { return target.Describe("orders").Bytes.Disk < 2<<20 })
 }
@@ -454,7 +454,7 @@ func catPrintsAsConsume(t *testing.T, store testStore) {
 	s.Node.Kill()
 	for line, want := range consumed {
 		if got := cat(t, config, line).Want(0); got != want || got == "" {
-			t.Errorf("%s: cat prints\n%.200q\nand consume\n%.200q", line, got, want)
+			t.Errorf("V6: %s: cat prints\n%.200q\nand consume\n%.200q", line, got, want)
 		}
 	}
 	cat(t, config, "missing").Want(3, `no stream "missing"`)
@@ -477,6 +477,6 @@ func TestCat_intoDuckDB(t *testing.T) {
 	out, err := duckdb.CombinedOutput()
 	var rows []struct{ Messages, Last, Texts int }
 	if n := s.Next["orders"]; err != nil || json.Unmarshal(out, &rows) != nil || fmt.Sprint(rows) != fmt.Sprintf("[{%d %d %d}]", n, n-1, n-1) || !strings.Contains(string(out), "true") {
-		t.Fatalf("DuckDB answers %s for %d messages: %v", out, n, err)
+		t.Fatalf("%sDuckDB answers %s for %d messages: %v", rig.IfAnswered("V1", err), out, n, err)
 	}
 }

@@ -109,7 +109,10 @@ func (s *saver) awaitSaved(stream string) (found bucket.StreamStatus) {
 		if at := slices.IndexFunc(status.Streams, func(x bucket.StreamStatus) bool { return x.Stream == stream }); at >= 0 {
 			found = status.Streams[at]
 		}
-		if err != nil || found.State != bucket.Saved || found.Next < uint64(s.Next[stream]) {
+		if err == nil && found.State == bucket.Saved && found.Next < uint64(s.Next[stream]) {
+			return fmt.Errorf("V1: %s counts as saved, but ends before %d: %+v", stream, s.Next[stream], status)
+		}
+		if err != nil || found.State != bucket.Saved {
 			return fmt.Errorf("%s is not saved up to %d: %+v, %v", stream, s.Next[stream], status, err)
 		}
 		return nil
@@ -198,12 +201,12 @@ func (s *saver) wantNumbered(o *layout.Objects, point layout.RestorePoint, first
 	s.T.Helper()
 	contents := s.readRestorePoint(o, point, func(offset uint64, body []byte) {
 		if offset != uint64(first) || !strings.HasSuffix(string(body), string(rig.NumberedMessage(first))) {
-			s.T.Fatalf("the bucket has %.20q at offset %d, and %d is due", body, offset, first)
+			s.T.Fatalf("M3: the bucket has %.20q at offset %d, and %d is due", body, offset, first)
 		}
 		first++
 	})
 	if first != next {
-		s.T.Fatalf("the bucket ends at %d, want %d", first, next)
+		s.T.Fatalf("V1: the bucket ends at %d, want %d", first, next)
 	}
 	return contents
 }
@@ -214,7 +217,7 @@ func (s *saver) wantSaved(stream string, i chunk.Incarnation) *archive.Contents 
 	status, o := s.awaitSaved(stream), s.objectsOf(i)
 	point, _ := o.LastRestorePoint()
 	if want := uint64(s.Next[stream]) - status.First; status.Messages != want {
-		s.T.Errorf("the status counts %d messages, want %d", status.Messages, want)
+		s.T.Errorf("V1: the status counts %d messages, want %d", status.Messages, want)
 	}
 	return s.wantNumbered(o, point, int(status.First), s.Next[stream])
 }

@@ -46,9 +46,9 @@ func savesEverything(t *testing.T, config objects.Config) {
 	s.Next["orders"]++
 	s.awaitSaved("orders")
 	s.run(0, "tracking set orders billing 7")
-	rig.Eventually(t, "a restore point with the stored offset", func() bool { return len(s.wantSaved("orders", orders).Offsets) == 1 })
+	rig.Eventually(t, "V13: a restore point with the stored offset", func() bool { return len(s.wantSaved("orders", orders).Offsets) == 1 })
 	if got := s.wantSaved("orders", orders); got.Offsets[0].Offset != 7 || len(got.Sequences) != 1 || got.Arguments["max-age"] != "7D" {
-		t.Errorf("the restore point has %+v", got)
+		t.Errorf("V18: the restore point has %+v", got)
 	}
 	s.run(0, "bucket check", "ok")
 	s.run(0, "bucket status", "orders", "saved")
@@ -58,7 +58,7 @@ func savesEverything(t *testing.T, config objects.Config) {
 	part := s.objectsOf(orders).Parts[0]
 	s.run(0, "stream import "+rig.WriteFile(t, "part.stream", string(s.download(part.Key())))+" imported")
 	if first, next := s.Stats("imported"); first != 0 || next != int(part.Next) {
-		t.Errorf("the part has become the offsets from %d up to %d", first, next)
+		t.Errorf("R3: the part has become the offsets from %d up to %d", first, next)
 	}
 	s.run(0, "user add ada --new-password-file "+rig.WriteFile(t, "password", "very-secret"))
 	rig.Eventually(t, "a manifest with the user and the streams", func() bool {
@@ -110,7 +110,7 @@ func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 	s.Publish("trimmed", 1)
 	s.Node.Stop()
 	if got := cat(t, config, "trimmed --last 1").Want(0); got != string(rig.NumberedMessage(s.Next["trimmed"]-1))+"\n" {
-		t.Errorf("after a stop, the last saved message is %.20q", got)
+		t.Errorf("V1: after a stop, the last saved message is %.20q", got)
 	}
 
 	// The node now waits for its first claim.
@@ -142,7 +142,7 @@ func TestSaving_outage(t *testing.T) {
 	rig.Eventually(t, "the limit applies", func() bool { return s.Describe("bounded").FirstOffset > 0 })
 	time.Sleep(5*time.Second - time.Since(down))
 	if first := s.Read("orders", rig.FromFirst); first != 0 {
-		t.Errorf("orders begins at %d", first)
+		t.Errorf("V1: orders begins at %d", first)
 	}
 
 	server.Intercept(nil)
@@ -315,6 +315,7 @@ func outlastsLeaders(t *testing.T, store testStore, rounds int) {
 		readers = append(readers, readSlowly(t, n, "orders", ledger))
 	}
 	traffic := harness.StartTraffic(c.Addrs(), "orders", ledger, 1, 2)
+	harness.ReportAtEnd(t, traffic.Problems)
 	// advance waits until a node that runs has seen the saved stream grow.
 	advance := func(n *harness.Node) {
 		t.Helper()

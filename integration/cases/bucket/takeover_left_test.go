@@ -34,8 +34,8 @@ func TestTakeOver_leavesItsFirstFolder(t *testing.T) {
 	t.Parallel()
 	config := folderStore(t)
 	s, lost, left := startBesideLost(t, config)
-	s.restore(config, "", "--take-over --dry-run").Want(0, "would take over 1 stream, 10 messages")
-	s.restore(config, "", takeOver+" --no-gap").Want(0, "took over 1 stream, 10 messages")
+	s.restore(config, "", "--take-over --dry-run").WantData("R3", "would take over 1 stream, 10 messages")
+	s.restore(config, "", takeOver+" --no-gap").WantData("R3", "took over 1 stream, 10 messages")
 
 	s.restore(config, "", "--only orders --as copy").Want(3, "is this cluster's own", lost)
 	wantLines(t, s.Node.Run(t, reading(config, "bucket cat", "", "orders")...).Want(0), 10)
@@ -43,8 +43,8 @@ func TestTakeOver_leavesItsFirstFolder(t *testing.T) {
 	s.Node.Kill()
 
 	third := startSaver(t, config)
-	third.restore(config, "", "--take-over --dry-run").Want(0, "would take over 1 stream, 10 messages")
-	third.restore(config, "", fmt.Sprint("--dry-run --inexact --until @", instant(t))).Want(0, "would restore 1 stream, 10 messages")
+	third.restore(config, "", "--take-over --dry-run").WantData("R3", "would take over 1 stream, 10 messages")
+	third.restore(config, "", fmt.Sprint("--dry-run --inexact --until @", instant(t))).WantData("R3", "would restore 1 stream, 10 messages")
 	// The take-over deleted the empty stream just before it left the folder, which may or may not have recorded that.
 	preview := third.restore(config, left, "--dry-run")
 	holds := "1 stream, 0 messages"
@@ -52,7 +52,7 @@ func TestTakeOver_leavesItsFirstFolder(t *testing.T) {
 		holds = "0 streams, 0 messages"
 	}
 	preview.Want(0, "would restore "+holds, left)
-	third.restore(config, "", "--only orders").Want(0, "restored 1 stream, 10 messages", left)
+	third.restore(config, "", "--only orders").WantData("R3", "restored 1 stream, 10 messages", left)
 
 	released := harness.Release07.Start(t, saverFlags(config)...)
 	released.Run(t, reading(config, "restore", left, "--dry-run")...).Want(0, "would restore "+holds, left)
@@ -71,7 +71,7 @@ func TestCat_namesALeftFolderWithMessages(t *testing.T) {
 	s.Publish("early", 5)
 	s.awaitSaved("early")
 	s.Node.Run(t, "stream", "delete", "early", "--yes").Want(0)
-	s.restore(config, "", takeOver).Want(0, "took over 1 stream, 10 messages")
+	s.restore(config, "", takeOver).WantData("R3", "took over 1 stream, 10 messages")
 	s.Node.Run(t, reading(config, "bucket cat", "", "early")...).Want(3, "ignores", left)
 }
 
@@ -119,7 +119,7 @@ func TestTakeOver_crashAfterTheMark(t *testing.T) {
 	startSaver(t, config).restore(config, "", "--dry-run").Want(2, "several clusters", lost, own)
 
 	s.run(0, "stream delete refunds --now --yes")
-	s.restore(config, "", takeOver).Want(0, "took over 1 stream, 10 messages")
+	s.restore(config, "", takeOver).WantData("R3", "took over 1 stream, 10 messages")
 	s.restore(config, "", "--only orders --as copy").Want(3, "is this cluster's own")
 }
 

@@ -155,7 +155,7 @@ func TestTakeOver_bucketsOfAllReleases(t *testing.T) {
 		s.run(0, "policy set short ^orders --max-age 10m")
 		s.restore(store, "", takeOver).Want(7, "shorter retention")
 		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, "took over 1 stream")
-		s.run(0, "tracking list orders", "billing")
+		rig.WantData(t, s.Node, "V13", "tracking list orders", "billing")
 		s.storeOffset("orders", releasedOffset) // the recorded one may be newer than the last claim, and is then rewound
 		s.wantReleased()
 		s.fill("orders", 1)
@@ -187,7 +187,7 @@ func TestRestore_downloadsNoUpload(t *testing.T) {
 	target.awaitManifest(0)
 	target.killAt("finish", reading(config, "restore", "", ""))
 	target.awaitSomeHistory("orders")
-	target.restore(config, "", "").Want(0, "restored 1 stream, 24 messages")
+	target.restore(config, "", "").WantData("R3", "restored 1 stream, 24 messages")
 	target.restore(config, "", "").Want(0, "had been restored before")
 	if n := downloads.Load(); n > 0 {
 		t.Errorf("the restore has caused %d downloads of its own parts", n)

@@ -69,6 +69,7 @@ func growAndShrink(t *testing.T, founders, nodes, streams int, racks ...string) 
 	names, ledger := createSmall(t, n1, streams-1), harness.NewLedger()
 	n1.Run(t, "stream", "create", "busy").Want(0)
 	traffic := harness.StartTraffic(c.Addrs()[:founders], "busy", ledger, 1, 1)
+	harness.ReportAtEnd(t, traffic.Problems)
 	stop := sync.OnceValue(traffic.Stop)
 	defer stop()
 	copies := func() (count int) {
@@ -106,7 +107,7 @@ func growAndShrink(t *testing.T, founders, nodes, streams int, racks ...string) 
 	for _, name := range names {
 		conn := rig.Dial(t, c.Leader(name))
 		if got := rig.Messages(t, conn, name, 0, 1); len(got) != 1 {
-			t.Errorf("%s has %d messages", name, len(got))
+			t.Errorf("V1: %s has %d messages", name, len(got))
 		}
 		conn.Close()
 	}

@@ -95,6 +95,6 @@ func TestCluster_plannedMovesKeepOffsets(t *testing.T) {
 	}
 	t.Logf("%d offsets were stored", total)
 	if len(lost) > 0 || total == 0 {
-		t.Errorf("%d of %d stored offsets are lost: %v", len(lost), total, lost)
+		t.Errorf("I16: %d of %d stored offsets are lost: %v", len(lost), total, lost)
 	}
 }

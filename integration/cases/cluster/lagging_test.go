@@ -86,10 +86,10 @@ func wantFirst(t *testing.T, readers map[string]<-chan first, at map[string]int6
 		select {
 		case f := <-got:
 			if f.from > at[what] || f.to <= at[what] {
-				t.Errorf("%s: the first chunk is %d to %d, and should hold %d", what, f.from, f.to-1, at[what])
+				t.Errorf("V10: %s: the first chunk is %d to %d, and should hold %d", what, f.from, f.to-1, at[what])
 			}
 		case <-time.After(rig.UsableWithin):
-			t.Errorf("%s: nothing comes", what)
+			t.Errorf("V10: %s: nothing comes", what)
 		}
 	}
 }
@@ -111,10 +111,10 @@ func TestLagging_readersKeepTheirPlace(t *testing.T) {
 	conn := c.Dial(n3)
 	defer conn.Close()
 	if stats, err := conn.Stats(t.Context(), "orders"); err != nil || stats["committed_offset"] != 1999 {
-		t.Errorf("the stream's stats are %v, %v", stats, err)
+		t.Errorf("%sthe stream's stats are %v, %v", rig.IfAnswered("V12", err), stats, err)
 	}
 	if got, err := conn.ResolveOffset(t.Context(), "orders", at); err != nil || got < 1900 || got > 1950 {
-		t.Errorf("offset 1950 is at %d, %v", got, err)
+		t.Errorf("%soffset 1950 is at %d, %v", rig.IfAnswered("V10", err), got, err)
 	}
 	network.Heal()
 	publishOrders(c, n1, 21, 100)
@@ -196,7 +196,7 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 				conn.Abort()
 				answers++
 				if err == nil && stats["committed_offset"] != 999 {
-					t.Errorf("without %s: clients are told %v", gone, stats)
+					t.Errorf("V12: without %s: clients are told %v", gone, stats)
 				}
 			}
 			for _, query := range []string{"", "?node=" + n3.Name} {
@@ -209,7 +209,7 @@ func TestLagging_unknownIsNotEmpty(t *testing.T) {
 				}
 				stats++
 				if told.Messages != 1000 || told.NextOffset != 1000 {
-					t.Errorf("without %s: operators are told of %d messages by %q, next offset %d", gone, told.Messages, query, told.NextOffset)
+					t.Errorf("V12: without %s: operators are told of %d messages by %q, next offset %d", gone, told.Messages, query, told.NextOffset)
 				}
 			}
 		}

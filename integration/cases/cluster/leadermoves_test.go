@@ -49,7 +49,9 @@ func TestLeaderMoves_behindOneAddress(t *testing.T) {
 				n, _ := strconv.ParseInt(m.ID, 10, 64)
 				last := got[i][publisher].Load()
 				if resent := names[publisher] == "" && n <= last; n != last+1 && !resent {
-					return fmt.Errorf("message %d of publisher %q follows %d", n, names[publisher], last)
+					err := fmt.Errorf("M3: message %d of publisher %q follows %d", n, names[publisher], last)
+					t.Error(err) // the context keeps only its first cause
+					return err
 				}
 				got[i][publisher].Store(max(n, last))
 				return nil
@@ -59,7 +61,7 @@ func TestLeaderMoves_behindOneAddress(t *testing.T) {
 	flows := func(more int64) {
 		for publisher := range sent {
 			want := sent[publisher].Load() + more
-			rig.Eventually(t, "new messages reach both consumers", func() bool {
+			rig.Eventually(t, "M4: new messages reach both consumers", func() bool {
 				harness.Must(t, context.Cause(ctx))
 				return min(got[0][publisher].Load(), got[1][publisher].Load()) >= want
 			})

@@ -50,7 +50,7 @@ func TestOldCopy_isNoMajority(t *testing.T) {
 	rig.Eventually(t, "n3 says what it waits for", func() bool {
 		log := n3.LogSinceStart()
 		if strings.Contains(log, "ready: node=n3") {
-			t.Fatal("n3 serves clients from its old copy")
+			t.Fatal("M3: n3 serves clients from its old copy")
 		}
 		return strings.Contains(log, "missing: n1")
 	})

@@ -77,7 +77,7 @@ func TestOldDisk_comesBack(t *testing.T) {
 	t.Logf("FIGURE old disk: the node counts again %d ms after its start; goal 3000 ms", time.Since(begin).Milliseconds())
 	for _, r := range c.Replicas(n1, s) {
 		if r.NextOffset == nil || *r.NextOffset != 1000 {
-			t.Errorf("the replica on %s counts with %v of 1000 messages", r.Node, r.NextOffset)
+			t.Errorf("I27: the replica on %s counts with %v of 1000 messages", r.Node, r.NextOffset)
 		}
 	}
 	publishOrders(c, n3, 3, 500)
@@ -122,9 +122,9 @@ func TestOldDisk_isNoMajority(t *testing.T) {
 	for end := time.After(emptyFor); end != nil; { // a majority would elect somebody several times over
 		select {
 		case err := <-ready[0]:
-			t.Fatalf("n2 serves clients though only an old disk is with it (%v)", err)
+			t.Fatalf("M3: n2 serves clients though only an old disk is with it (%v)", err)
 		case err := <-ready[1]:
-			t.Fatalf("n3 serves clients with its old disk and no other current node (%v)", err)
+			t.Fatalf("M3: n3 serves clients with its old disk and no other current node (%v)", err)
 		case <-end:
 			end = nil
 		}

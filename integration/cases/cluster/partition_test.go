@@ -81,7 +81,7 @@ func firstChunk(c *rig.WatchedCluster, s *rig.LoadedStream, n *harness.Node, fro
 		case err := <-ended:
 			c.T.Fatalf("a subscription from %+v ended before its first chunk: %v", from, err)
 		case <-time.After(rig.UsableWithin):
-			c.T.Fatalf("a subscriber got no chunk within %v", rig.UsableWithin)
+			c.T.Fatalf("V10: a subscriber got no chunk within %v", rig.UsableWithin)
 		}
 		return h
 	}
@@ -223,7 +223,7 @@ func (y *stray) settled(c *rig.WatchedCluster, s *rig.LoadedStream) {
 		c.T.Fatal(err)
 	}
 	if got, err := y.conn.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != strayOffset {
-		c.T.Fatalf("the stray's offset is %d, %v", got, err)
+		c.T.Fatalf("%sthe stray's offset is %d, %v", rig.IfAnswered("V13", err), got, err)
 	}
 	// An offset survives its leader after StoreWindow. A busy machine gets five times as long.
 	pass(5 * harness.StoreWindow)
@@ -261,7 +261,7 @@ func cutMinority(c *rig.WatchedCluster) {
 	lasts(at)
 	y.mu.Lock()
 	if y.confirmed != kept {
-		c.T.Errorf("a leader without a majority confirmed %d messages", y.confirmed-kept)
+		c.T.Errorf("I10: a leader without a majority confirmed %d messages", y.confirmed-kept)
 	}
 	accepted := (first - kept - 1) * strayBytes
 	y.mu.Unlock()
@@ -278,16 +278,16 @@ func cutMinority(c *rig.WatchedCluster) {
 	back := heal(c)
 	start := awaitFirst()
 	if before := firstChunk(c, s, leader, wire.FromOffset(uint64(start.BaseOffset-1)))(); before.Epoch == start.Epoch {
-		c.T.Errorf("a subscriber of the deposed leader starts at offset %d, and misses the new leader's first messages", start.BaseOffset)
+		c.T.Errorf("V10: a subscriber of the deposed leader starts at offset %d, and misses the new leader's first messages", start.BaseOffset)
 	}
 	y.conn.Abort()
 	conn := c.Dial(c.Cluster.Leader(s.Name))
 	defer conn.Close()
 	if got, err := conn.QuerySequence(c.T.Context(), strayName, s.Name); err != nil || got != kept {
-		c.T.Errorf("the stray's sequence is %d (%v), not %d, the last confirmed", got, err, kept)
+		c.T.Errorf("%sthe stray's sequence is %d (%v), not %d, the last confirmed", rig.IfAnswered("V15", err), got, err, kept)
 	}
 	if got, err := conn.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != strayOffset {
-		c.T.Errorf("the stray's offset is %d (%v), not %d as before the cut", got, err, strayOffset)
+		c.T.Errorf("%sthe stray's offset is %d (%v), not %d as before the cut", rig.IfAnswered("V13", err), got, err, strayOffset)
 	}
 	c.T.Logf("FIGURE %s: a stream's leader in the minority took %d MiB in %d ms, refused the rest and confirmed nothing; %d ms after healing it had taken all back, tracking too; others' longest gap %d ms",
 		c.T.Name(), accepted>>20, refusedAfter.Milliseconds(), back.Milliseconds(), confirmWait.Milliseconds())
@@ -351,7 +351,7 @@ func cutLate(c *rig.WatchedCluster) {
 	}
 	wantStored := func(at *client.Conn, want uint64) {
 		if got, err := at.QueryOffset(c.T.Context(), strayName, s.Name); err != nil || got != want {
-			c.T.Errorf("the offset is %d (%v), and %d was stored last", got, err, want)
+			c.T.Errorf("%sthe offset is %d (%v), and %d was stored last", rig.IfAnswered("V13", err), got, err, want)
 		}
 	}
 	follow := func(n *harness.Node) {

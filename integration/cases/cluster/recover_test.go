@@ -144,7 +144,7 @@ func TestRecover_majorityIsLost(t *testing.T) {
 	remedy.Ends()
 	rig.Retry(t, rig.FollowWithin, func() error {
 		if n := c.Stats(survivor, s).NextOffset; n != 100 {
-			return fmt.Errorf("the stream ends at %d", n)
+			return fmt.Errorf("V1: the stream ends at %d", n)
 		}
 		return nil
 	})

@@ -40,7 +40,7 @@ func refill(c *rig.LoadedCluster, victim *harness.Node) time.Duration {
 				continue
 			}
 			if *r.NextOffset < had[s] {
-				c.T.Fatalf("%s: the emptied replica on %s counts with %d of %d messages", s.Name, victim.Name, *r.NextOffset, had[s])
+				c.T.Fatalf("I27: %s: the emptied replica on %s counts with %d of %d messages", s.Name, victim.Name, *r.NextOffset, had[s])
 			}
 			counting++
 		}
@@ -86,7 +86,7 @@ func TestRefill_isNoMajority(t *testing.T) {
 		return strings.Contains(victim.LogSinceStart(), "does not take this node in yet")
 	})
 	if _, confirmed := countMessages(c); confirmed > sent {
-		t.Errorf("%d new messages were confirmed by one node and an empty one", confirmed-sent)
+		t.Errorf("I27: %d new messages were confirmed by one node and an empty one", confirmed-sent)
 	}
 	if conn, err := c.DialWithin(third, time.Second); err == nil {
 		if err := conn.Create(t.Context(), "made-by-a-minority", nil); err == nil {
@@ -134,7 +134,7 @@ func readDamaged(c *rig.LoadedCluster, n *harness.Node, s *rig.LoadedStream) {
 	}
 	for _, l := range got.Chunks {
 		if right[l.Base] != l && l.Base < want.Next {
-			c.T.Fatalf("a reader on %s got %+v where %+v is", n.Name, l, right[l.Base])
+			c.T.Fatalf("V6: a reader on %s got %+v where %+v is", n.Name, l, right[l.Base])
 		}
 	}
 }

@@ -24,10 +24,10 @@ func TestRelay_outlivesItsSource(t *testing.T) {
 	entry := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *harness.Node) bool { return rig.IsGone(n)(replicas) })]
 	fill(c, s, 4<<20)
 
-	entry.Run(t, "consume", s.Name, "--last", "1", "-o", "json").Want(0, `"offset":255`)
-	entry.Run(t, "consume", s.Name, "--since", "1h", "--count", "1", "-o", "json").Want(0, `"offset":0`)
+	entry.Run(t, "consume", s.Name, "--last", "1", "-o", "json").WantData("V10", `"offset":255`)
+	entry.Run(t, "consume", s.Name, "--since", "1h", "--count", "1", "-o", "json").WantData("V10", `"offset":0`)
 	entry.Run(t, "tracking", "set", s.Name, "app", "7", "--yes").Want(0)
-	entry.Run(t, "tracking", "get", s.Name, "app").Want(0, "7")
+	entry.Run(t, "tracking", "get", s.Name, "app").WantData("V13", "7")
 	entry.Request("GET", "/console/streams/%2F/orders/messages?count=1", nil).Want(t, 200, `"offset"`)
 	if got := entry.ReadCopyWithin(s.Name, 255, 256, time.Second); !errors.Is(got.Problem, harness.ErrRelayed) {
 		t.Errorf("relayed chunks pass for the node's own copy: %v", got.Problem)

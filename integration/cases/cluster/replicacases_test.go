@@ -78,7 +78,7 @@ func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		if last := p.Last(); last != round {
-			t.Fatalf("round %d: the sequence is %d on %s", round, last, leader.Name)
+			t.Fatalf("V15: round %d: the sequence is %d on %s", round, last, leader.Name)
 		}
 		s.Ledger.Sent(1, round+1)
 		if err := p.Send(round+1, harness.AppendMessage(nil, 1, round+1, 100)); err != nil {
@@ -98,11 +98,11 @@ func TestReplicaCases_registersFollowTheLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got, err := conn.QueryOffset(t.Context(), "r", s.Name); err != nil || got != value {
-			t.Fatalf("round %d: stored %d, answered %d (%v)", round, value, got, err)
+			t.Fatalf("%sround %d: stored %d, answered %d (%v)", rig.IfAnswered("V13", err), round, value, got, err)
 		}
 		stats, err := conn.Stats(t.Context(), s.Name)
 		if err != nil || stats["committed_offset"] < int64(round) || stats["committed_offset"] < committed {
-			t.Fatalf("round %d: message %d is confirmed, stats say %v (%v), and said %d", round, round, stats, err, committed)
+			t.Fatalf("%sround %d: message %d is confirmed, stats say %v (%v), and said %d", rig.IfAnswered("V12", err), round, round, stats, err, committed)
 		}
 		committed = stats["committed_offset"]
 		conn.Abort()
@@ -136,7 +136,7 @@ func checkRegisters(c *rig.LoadedCluster, round uint64, n *harness.Node, s *rig.
 	defer conn.Abort()
 	stats, err := conn.Stats(c.T.Context(), s.Name)
 	if err != nil || stats["committed_offset"] < committed {
-		c.T.Fatalf("round %d: %s says of the commit %v (%v); clients were told %d", round, n.Name, stats, err, committed)
+		c.T.Fatalf("%sround %d: %s says of the commit %v (%v); clients were told %d", rig.IfAnswered("V12", err), round, n.Name, stats, err, committed)
 	}
 	var got uint64
 	rig.Eventually(c.T, "the query is answered", func() bool { // while an epoch begins it is not
@@ -144,7 +144,7 @@ func checkRegisters(c *rig.LoadedCluster, round uint64, n *harness.Node, s *rig.
 		return err == nil || client.Code(err) == wire.CodeNoOffset
 	})
 	if err != nil || got != stored {
-		c.T.Fatalf("round %d: %s answers offset %d (%v), and %d was stored last", round, n.Name, got, err, stored)
+		c.T.Fatalf("%sround %d: %s answers offset %d (%v), and %d was stored last", rig.IfAnswered("V13", err), round, n.Name, got, err, stored)
 	}
 }
 
@@ -194,7 +194,7 @@ func TestReplicaCases_readersOfWholeChunks(t *testing.T) {
 	reading.Wait()
 	for i := range copies {
 		if copies[i].Problem != nil || len(copies[i].Chunks) != messages {
-			t.Errorf("reader %d got %d chunks: %v", i, len(copies[i].Chunks), copies[i].Problem)
+			t.Errorf("%sreader %d got %d chunks: %v", rig.IfAnswered("V10", copies[i].Problem), i, len(copies[i].Chunks), copies[i].Problem)
 		} else if err := copies[0].SameMessages(&copies[i]); err != nil {
 			t.Error(err)
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // These are the time goals for a node whose peers are gone.
@@ -62,7 +63,7 @@ func TestStop_withoutAMajority(t *testing.T) {
 		t.Fatal(err)
 	}
 	if at, err := conn.QueryOffset(t.Context(), "reader", s.Name); err != nil || at != 5 { // what came before it has arrived too
-		t.Fatal(at, err)
+		t.Fatalf("%sthe stored offset is %d (%v), want 5", rig.IfAnswered("V13", err), at, err)
 	}
 	stopWithin(t, leader, "a leader without a majority", stopAloneMax)
 }

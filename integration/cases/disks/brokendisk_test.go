@@ -97,7 +97,7 @@ func TestBrokenDisk(t *testing.T) {
 			d.Connect()
 			_, next := d.Stats("orders")
 			if least := 100 + int(d.confirmed.Load()); next < least {
-				t.Errorf("%d messages are there, %d were confirmed", next, least)
+				t.Errorf("V1: %d messages are there, %d were confirmed", next, least)
 			}
 			pub, err := d.Conn.DeclarePublisher(d.Context(), client.PublisherConfig{Stream: "orders"})
 			harness.Must(t, err)

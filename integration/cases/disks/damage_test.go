@@ -266,7 +266,7 @@ func TestDamage_indexes(t *testing.T) {
 	for offset := uint64(0); offset < r.sent; offset += 37 {
 		messages, _, err := r.read(wire.FromOffset(offset))
 		if err != nil || !slices.Contains(messages[:10], offset+1) {
-			t.Fatalf("from offset %d: %.40v, %v", offset, messages, err)
+			t.Fatalf("%sfrom offset %d: %.40v, %v", rig.IfAnswered("V10", err), offset, messages, err)
 		}
 	}
 	for _, file := range index[:4] {
@@ -303,12 +303,12 @@ func TestDamage_missingFiles(t *testing.T) {
 		refused.wantRefused(other)
 		messages, next, err := middle.read(wire.OffsetSpec{Type: wire.OffsetFirst})
 		if err == nil || len(messages) == 0 || next != uint64(len(messages)) {
-			t.Fatalf("read up to %d over the missing file: %v", next, err)
+			t.Fatalf("%sread up to %d over the missing file: %v", rig.IfAnswered("I26", err), next, err)
 		}
 		middle.publish(1, 100)
 		behind, _, err := middle.read(wire.FromOffset(middle.sent - 5))
 		if err != nil || len(behind) == 0 || behind[len(behind)-1] != middle.sent {
-			t.Fatalf("behind the missing file: %d messages, %v", len(behind), err)
+			t.Fatalf("%sbehind the missing file: %d messages, %v", rig.IfAnswered("V10", err), len(behind), err)
 		}
 		if got := strings.Count(n.Log(), "a log is damaged"); got > 20 {
 			t.Errorf("the damage is told %d times", got)
@@ -382,12 +382,12 @@ func TestDamage_flips(t *testing.T) {
 	for _, r := range all {
 		messages, next, err := r.read(wire.OffsetSpec{Type: wire.OffsetFirst})
 		if err == nil || len(messages) == 0 || next >= r.sent {
-			t.Fatalf("%s: read up to %d of %d: %v", r.stream, next, r.sent, err)
+			t.Fatalf("%s%s: read up to %d of %d: %v", rig.IfAnswered("I26", err), r.stream, next, r.sent, err)
 		}
 		r.publish(1, 100)
 		behind, _, err := r.read(wire.FromOffset(r.sent - 5))
 		if err != nil || len(behind) == 0 {
-			t.Errorf("%s: behind the damage: %v", r.stream, err)
+			t.Errorf("%s%s: behind the damage: %v", rig.IfAnswered("V10", err), r.stream, err)
 		}
 		body, err := n.Get("/api/v1/streams/%2F/" + r.stream)
 		if err != nil || !bytes.Contains(body, []byte(`"damaged_segments":1`)) {
@@ -451,7 +451,7 @@ func TestDamage_metadata(t *testing.T) {
 			t.Errorf("%s: not said why: %v", damage.name, err)
 		}
 		if hashed(t, streams) != before {
-			t.Errorf("%s: the stream's data was touched", damage.name)
+			t.Errorf("V20: %s: the stream's data was touched", damage.name)
 		}
 	}
 	harness.Must(t, os.WriteFile(raft, good, 0o600))

@@ -69,7 +69,7 @@ func TestDamage_metadataSnapshot(t *testing.T) {
 		t.Errorf("start with nothing that is whole: %v", err)
 	}
 	if hashed(t, filepath.Join(n.DataDir, "streams")) != streams {
-		t.Error("streams were touched")
+		t.Error("V20: streams were touched")
 	}
 	harness.Must(t, os.WriteFile(log, entries, 0o600))
 	n.Restart()

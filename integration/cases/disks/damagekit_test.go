@@ -93,7 +93,7 @@ func (r *damagedStream) read(from wire.OffsetSpec) (messages []uint64, next uint
 		offset := uint64(record.Offset)
 		n := len(messages)
 		if err != nil || producer != 1 || counter == 0 || n > 0 && (counter <= messages[n-1] || offset != next && offset != r.afterGap) {
-			r.t.Errorf("offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
+			r.t.Errorf("I9: offset %d holds message %d, and offset %d was due: %v", offset, counter, next, err)
 		}
 		messages = append(messages, counter)
 		next = offset + 1
@@ -116,7 +116,7 @@ func (r *damagedStream) wantAll(lost ...uint64) {
 		}
 	}
 	if !slices.Equal(messages, want) {
-		r.t.Fatalf("%s holds %d messages, want %d", r.stream, len(messages), len(want))
+		r.t.Fatalf("M3: %s holds %d messages, want %d", r.stream, len(messages), len(want))
 	}
 }
 

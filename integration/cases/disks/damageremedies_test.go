@@ -28,7 +28,7 @@ func TestDamageRemedy_soleReplica(t *testing.T) {
 			s.rot(chunks / 30)
 			s.node.Restart()
 			if _, _, err := s.read(rig.FromFirst); err == nil {
-				t.Fatal("a consumer reads past the damage")
+				t.Fatal("I26: a consumer reads past the damage")
 			}
 			var problem *rig.Remedy
 			var named []string

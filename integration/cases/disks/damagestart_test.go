@@ -45,7 +45,7 @@ func TestDamage_noSpaceAtStart(t *testing.T) {
 		n.Kill()
 		for file, was := range before {
 			if now, err := os.ReadFile(file); err != nil || !bytes.HasPrefix(now, was) && !bytes.HasPrefix(was, now) {
-				t.Errorf("%s: %s was changed: %v", how, filepath.Base(file), err)
+				t.Errorf("%s%s: %s was changed: %v", rig.IfAnswered("V20", err), how, filepath.Base(file), err)
 			}
 		}
 		_ = os.Remove(f.ballast()) // unless that is done

@@ -148,7 +148,7 @@ func TestFailedStart_withoutTheStreams(t *testing.T) {
 	n.Restart()
 	wantHealthy(t, n, newDamagedStream(t, n, "orders"))
 	if hashed(t, away) != before {
-		t.Error("the old streams' files have changed")
+		t.Error("V20: the old streams' files have changed")
 	}
 }
 

@@ -118,7 +118,7 @@ func (f *fullDisk) publish(count uint64) {
 	defer conn.Close()
 	pub := f.declare(ctx, conn)
 	if pub.Last() < f.known {
-		f.t.Errorf("the node knows %d, and confirmed %d", pub.Last(), f.known)
+		f.t.Errorf("V15: the node knows %d, and confirmed %d", pub.Last(), f.known)
 	}
 	upTo := f.sent + count
 	for id := f.known + 1; id <= upTo; id++ {

@@ -187,7 +187,7 @@ func TestLostDisk(t *testing.T) {
 			}
 			d.wantFailed(c.says)
 			if n := d.confirmed.Load(); n > 0 {
-				t.Errorf("%d messages were confirmed without a file", n)
+				t.Errorf("I10: %d messages were confirmed without a file", n)
 			}
 			if c.back == nil {
 				return
@@ -197,7 +197,7 @@ func TestLostDisk(t *testing.T) {
 			d.wantWell()
 			_, d.Next["orders"] = d.Stats("orders")
 			if d.Next["orders"] < 100 {
-				t.Errorf("%d messages are there, 100 were confirmed", d.Next["orders"])
+				t.Errorf("V1: %d messages are there, 100 were confirmed", d.Next["orders"])
 			}
 			d.Read("orders", rig.FromFirst)
 			d.Publish("orders", 10)

@@ -88,16 +88,16 @@ func TestLowDisk_alarm(t *testing.T) {
 		return n == 1
 	})
 	if _, next := (&rig.NumberedNode{T: t, Node: d.Node, Conn: other}).Stats("s"); next != d.Next["s"]-1 || pub.Unconfirmed() != 1 {
-		t.Errorf("%d messages are there, %d are unconfirmed", next, pub.Unconfirmed())
+		t.Errorf("M3: %d messages are there, %d are unconfirmed", next, pub.Unconfirmed())
 	}
 
 	// All others go on.
 	if first, err := rig.ReadNumbered(d.Context(), other, "s", rig.FromFirst, d.Next["s"]-1); err != nil || first != 0 {
-		t.Errorf("read from %d: %v", first, err)
+		t.Errorf("%sread from %d: %v", rig.IfAnswered("V1", err), first, err)
 	}
 	harness.Must(t, other.StoreOffset("r", "s", 7))
 	if stored, err := other.QueryOffset(d.Context(), "r", "s"); err != nil || stored != 7 {
-		t.Errorf("stored offset %d: %v", stored, err)
+		t.Errorf("%sstored offset %d: %v", rig.IfAnswered("V13", err), stored, err)
 	}
 	harness.Must(t, other.Create(d.Context(), "new", nil))
 	harness.Must(t, other.Delete(d.Context(), "new"))

@@ -69,7 +69,7 @@ func TestSharedLog_thereIsAWayOn(t *testing.T) {
 					r.afterGap = rig.GetJSON[admin.Stream](t, n, "/api/v1/streams/%2F/"+r.stream).ContinuesAt
 				}
 				if streams[0].afterGap == 0 {
-					t.Error("the stream that has lost messages has no offset gap at its end")
+					t.Error("V6: the stream that has lost messages has no offset gap at its end")
 				}
 				wantHealthy(t, n, streams...)
 				backup := filepath.Join(t.TempDir(), "backup")

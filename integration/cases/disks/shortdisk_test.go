@@ -84,7 +84,7 @@ func TestOperators_lowDisks(t *testing.T) {
 	}
 	s := rig.Parsed[admin.Stream](o, first.Node.Run(t, "stream", "describe", "s", "-o", "json").Want(0))
 	if !s.PublishersStopped || s.Messages != 2500 {
-		t.Errorf("described as %+v", s)
+		t.Errorf("M3: described as %+v", s)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), rig.UsableWithin)
 	defer cancel()

@@ -89,6 +89,7 @@ func TestCluster_sickDisks(t *testing.T) {
 	s.Create("s", 0, nil)
 	ledger := harness.NewLedger()
 	s.traffic = harness.StartTraffic(cluster.Addrs(), "s", ledger, 1, 1)
+	harness.ReportAtEnd(t, s.traffic.Problems)
 
 	s.oneFills()
 	s.oneHangs()

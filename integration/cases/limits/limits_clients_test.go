@@ -113,7 +113,7 @@ var limitsOfClients = map[string]func(*limit){
 			if i == few {
 				want = []string{"r1", "r2", "r3"}
 			}
-			rig.Eventually(l.T, fmt.Sprintf("%d stored offsets are kept", min(i+1, few)), func() bool { return slices.Equal(kept(), want[:min(i+1, few)]) })
+			rig.Eventually(l.T, fmt.Sprintf("V13: %d stored offsets are kept", min(i+1, few)), func() bool { return slices.Equal(kept(), want[:min(i+1, few)]) })
 		}
 	},
 	"publishers that a stream remembers": func(l *limit) {
@@ -135,7 +135,7 @@ var limitsOfClients = map[string]func(*limit){
 			publish(i)
 		}
 		if last := sequence(); last != 7 {
-			l.Errorf("within the limit the first publisher's sequence is %d, want 7", last)
+			l.Errorf("V15: within the limit the first publisher's sequence is %d, want 7", last)
 		}
 		publish(few)
 		rig.Eventually(l.T, "the publisher that has been silent longest goes", func() bool { return sequence() == 0 })

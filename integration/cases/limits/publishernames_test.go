@@ -60,7 +60,7 @@ func TestPublisherNames_neverStopANode(t *testing.T) {
 	n.Restart()
 	sendFirst(rig.Dial(t, n))
 	if got := rig.GetJSON[admin.Stream](t, n, "/api/v1/streams/%2F/s0").Messages; got != namesEach+1 {
-		t.Errorf("the stream has %d messages, want %d", got, namesEach+1)
+		t.Errorf("M3: the stream has %d messages, want %d", got, namesEach+1)
 	}
 	if strings.Contains(n.Log(), "memory alarm") {
 		t.Error("the node had a memory alarm")

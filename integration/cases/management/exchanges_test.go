@@ -120,7 +120,7 @@ func TestExchanges_publishKeepsAllProperties(t *testing.T) {
 	got := m.node.Run(t, "consume", "s", "--offset", "first", "--count", "1", "-o", "json").Want(0)
 	for _, want := range []string{`"user_id":"guest"`, `"group_id":"shop"`, `"x-basic-type":"order"`, `"x-list":[1]`} {
 		if !strings.Contains(got, want) {
-			t.Errorf("%s lacks %s", got, want)
+			t.Errorf("V2: %s lacks %s", got, want)
 		}
 	}
 }

@@ -54,6 +54,9 @@ func (m manager) want(status int, call, body string, parts ...string) string {
 	got, answer := m.send(call, body)
 	missing := slices.DeleteFunc(slices.Clone(parts), func(part string) bool { return strings.Contains(answer, part) })
 	if got != status || len(missing) > 0 {
+		if got == status && slices.ContainsFunc(missing, func(part string) bool { return strings.HasPrefix(part, `"messages":`) }) {
+			m.Error("M3: the number of messages is wrong")
+		}
 		m.Errorf("%.200s as %q: %d %s\nwant %d with %s", call, m.user, got, answer, status, missing)
 	}
 	return answer

@@ -81,7 +81,7 @@ func TestPromote_keepsUnreadMessagesBeyondMaxAge(t *testing.T) {
 	site.Expect(0, "accepted  retention", "mirror promote old --stream given-up --shorten-retention")
 	site.Expect(0, "its max-age of 10m is lifted, which keeps 3 messages", "mirror promote old --lift-max-age")
 	for name, want := range map[string]string{"unread": "3 ", "read": "3 ", "given-up": "0 10m", "young": "1 10m"} {
-		rig.Eventually(t, name+" has "+want, func() bool {
+		rig.Eventually(t, "V21: "+name+" has "+want, func() bool {
 			harness.Must(t, site.Call("POST", "/api/v1/streams/%2F/"+name+"/retention/run", nil, nil))
 			s := describe(site, name)
 			return fmt.Sprint(s.Messages, " ", s.Arguments["max-age"]) == want
@@ -170,7 +170,7 @@ func TestPromote_printsOffsetsThatOtherCommandsTake(t *testing.T) {
 	site.Expect(0, " 287587 ", "mirror status old --wait")
 	site.Expect(0, " 287587 ", "mirror promote old")
 	site.Expect(0, "287,587", "stream describe s")
-	same(t, "the message", site.Node.Run(t, "consume", "s", "--raw", "--offset", "287,586", "--count", "1").Want(0), "b\n")
+	same(t, "R3: the message", site.Node.Run(t, "consume", "s", "--raw", "--offset", "287,586", "--count", "1").Want(0), "b\n")
 	site.Run("tracking set s c 287,586")
 	site.Run("stream trim s --before 287,586 --dry-run")
 	site.Expect(2, "is not a position", "tracking set s c 28,7586")

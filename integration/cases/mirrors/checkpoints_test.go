@@ -61,7 +61,7 @@ func restoreUnderAService(t *testing.T, restore string, wantErr error) {
 			mu.Lock()
 			defer mu.Unlock()
 			if got != letters {
-				return fmt.Errorf("the consumer has %q, want %q", got, letters)
+				return fmt.Errorf("M4: the consumer has %q, want %q", got, letters)
 			}
 			return nil
 		})

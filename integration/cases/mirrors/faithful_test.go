@@ -43,18 +43,18 @@ func TestFromRabbit_keepsWhatItsSourceStillHas(t *testing.T) {
 	site.Run("mirror create old", source.Flags...)
 	site.Run("mirror status old --wait")
 	rig.Eventually(t, "the operator policy deletes", func() bool { return retain(site, "capped") == 3 })
-	same(t, "the first offsets", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{0, 0})
+	same(t, "V21: the first offsets", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{0, 0})
 
 	site.Expect(0, "3 messages", "policy set more ^sized --operator --max-bytes 500 --dry-run")
 
 	source.Replace("aged", log[2:]...)
 	rig.Eventually(t, "the mirror follows the source's retention", func() bool { return retain(site, "aged") > 0 })
-	same(t, "the first offset", retain(site, "aged"), 2)
+	same(t, "V21: the first offset", retain(site, "aged"), 2)
 	source.SetDown(true)
 	site.Kill()
 	site.Restart()
 	site.Await("sized", mirror.Unreachable, 4)
-	same(t, "the first offsets without a source", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{2, 0})
+	same(t, "V21: the first offsets without a source", []uint64{retain(site, "aged"), retain(site, "sized")}, []int{2, 0})
 }
 
 // Two policies have the same priority. The mirror follows the one that RabbitMQ chose, also after
@@ -86,7 +86,7 @@ func TestFromRabbit_findsTheLeaderBehindOneAddress(t *testing.T) {
 	stalled.Follow(leader)
 	leader.Append("s", user(1, "b"))
 	site.Run("mirror promote old")
-	same(t, "the end", describe(site, "s").NextOffset, 2)
+	same(t, "R3: the end", describe(site, "s").NextOffset, 2)
 }
 
 // A promotion refuses if the source's node may be only a replica. The feed goes on.
@@ -206,7 +206,7 @@ func TestFromRabbit_forgetsTheReferencesThatItsSourceForgets(t *testing.T) {
 	source.Append("s", snapshot(2, ot.Offset("d", 0)), user(3, "b"))
 	site.Restart()
 	site.Await("s", mirror.CaughtUp, 4)
-	same(t, "tracking", tracked(site, "s"), "[{d offset 0} {own offset 0} {p writer 103}]")
+	same(t, "R3: tracking", tracked(site, "s"), "[{d offset 0} {own offset 0} {p writer 103}]")
 }
 
 func TestFromMillrace_followsBindingsAndReferences(t *testing.T) {
@@ -228,7 +228,7 @@ func TestFromMillrace_followsBindingsAndReferences(t *testing.T) {
 	a.Run("tracking delete s forgotten --yes")
 	b.Restart()
 	b.Await("s", mirror.CaughtUp, 1)
-	same(t, "tracking", tracked(b, "s"), "[{own offset 0} {p writer 1}]")
+	same(t, "R3: tracking", tracked(b, "s"), "[{own offset 0} {p writer 1}]")
 
 	a.Run("stream demote s")
 	a.Expect(0, "with 0 mirrors", "mirror create back --stream s", from(b))

@@ -23,7 +23,7 @@ func promoteWithGap(s rig.Site, line string, next uint64) uint64 {
 	s.T.Helper()
 	got := promoteOne(s, line)
 	if got[0] != next || got[1] <= max(next, uint64(chunk.HoleEndMin)) {
-		s.T.Fatalf("mirror promote %s gives the hole %v, want one from %d on", line, got, next)
+		s.T.Fatalf("R3: mirror promote %s gives the hole %v, want one from %d on", line, got, next)
 	}
 	return got[1]
 }
@@ -105,11 +105,11 @@ func TestHole_outlastsLeadersAndCountsNowhere(t *testing.T) {
 	conn := b.Connect()
 	publish(t, conn, "s", "own", 1)
 	publish(t, conn, "s", "own", 2)
-	same(t, "the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterGap+2)), []uint64{afterGap, afterGap + 1})
+	same(t, "R3: the offsets", offsetsOf(rig.Messages(t, conn, "s", 8, afterGap+2)), []uint64{afterGap, afterGap + 1})
 	same(t, "the lags", lags(b, "s"), []int{4, 2})
-	same(t, "the counts", []uint64{describe(b, "s").Messages, published(b, "s")}, []int{5, 5})
+	same(t, "R3: the counts", []uint64{describe(b, "s").Messages, published(b, "s")}, []int{5, 5})
 	last := b.Run("consume s --last 4 -o json --stream", b.Stream)
-	same(t, "the last messages", []int{strings.Count(last, `"offset"`), strings.Count(last, `"offset":0`)}, []int{4, 0})
+	same(t, "R3: the last messages", []int{strings.Count(last, `"offset"`), strings.Count(last, `"offset":0`)}, []int{4, 0})
 
 	b.Run("stream retention s --set max-age=1s --yes")
 	rig.Eventually(t, "retention deletes the hole", func() bool { return describe(b, "s").FirstOffset > afterGap })
@@ -124,9 +124,9 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	b, c := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
 	b.Run("user add mover --tags administrator")
 	mirrorOfThree(b, "idle", "busy", "narrow")
-	same(t, "with --no-gap", promoteOne(b, "old --stream narrow --force --no-gap"), []int{3, 3})
+	same(t, "R3: with --no-gap", promoteOne(b, "old --stream narrow --force --no-gap"), []int{3, 3})
 	b.Run("stream demote narrow")
-	same(t, "an undone demotion", promoteOne(b, "--force"), []int{3, 3})
+	same(t, "R3: an undone demotion", promoteOne(b, "--force"), []int{3, 3})
 	afterIdle := promoteWithGap(b, "old --force --stream idle", 3)
 	afterGap := promoteWithGap(b, "old --force", 3)
 	publish(t, b.Connect(), "busy", "own", 1)
@@ -136,7 +136,7 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 		b.Run("stream export", name, filepath.Join(folder, name))
 		c.Run("stream import", filepath.Join(folder, name), name+".copy")
 		publish(t, c.Connect(), name+".copy", "q", 1)
-		same(t, "the import of "+name, []uint64{describe(c, name+".copy").NextOffset, published(c, name+".copy")}, want)
+		same(t, "R3: the import of "+name, []uint64{describe(c, name+".copy").NextOffset, published(c, name+".copy")}, want)
 	}
 
 	c.Run("mirror create dr", from(b))
@@ -145,12 +145,12 @@ func TestHole_travelsWithBackupsAndMirrors(t *testing.T) {
 	c.Await("busy", mirror.CaughtUp, afterGap+1)
 	c.Expect(0, "10 offsets copied, 0 behind", "mirror status dr")
 	b.Run("stream demote idle busy narrow")
-	same(t, "a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterIdle})
+	same(t, "R3: a planned promotion", promoteOne(c, "dr --stream idle"), []uint64{3, afterIdle})
 	c.Run("mirror delete dr")
 	promoteWithGap(c, "--stream busy --force", afterGap+1) // a second disaster
-	same(t, "a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
+	same(t, "R3: a hole that is taken back", promoteOne(b, "--stream idle --force --no-hole"), []int{3, 3})
 	publish(t, b.Connect(), "idle", "own", 1)
-	same(t, "the end without that hole", describe(b, "idle").NextOffset, 4)
+	same(t, "R3: the end without that hole", describe(b, "idle").NextOffset, 4)
 }
 
 // Nodes of release 0.3 copy and restore an offset gap, and refuse a stream that ends before one.
@@ -176,7 +176,7 @@ func TestHole_besideRelease03(t *testing.T) {
 	old.Await("busy", mirror.CaughtUp, afterGap+1)
 	mixed.Expect(0, "needs version 0.4.0 on all nodes", "mirror promote dr --force")
 	publish(t, mixed.Connect(), "busy", "own", 2)
-	same(t, "the end", describe(mixed, "busy").NextOffset, afterGap+2)
+	same(t, "R3: the end", describe(mixed, "busy").NextOffset, afterGap+2)
 }
 
 // A mirror begins after its source's offset gap, and copies a stored offset from before the gap.

@@ -53,6 +53,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	a.Run("stream create orders --segment-bytes 64KiB")
 	ledger := harness.NewLedger()
 	traffic := harness.StartTraffic([]string{a.Stream}, "orders", ledger, 1, 2)
+	harness.ReportAtEnd(t, traffic.Problems)
 	b.Expect(6, "certificate", "mirror create dr --from-http https://mover@"+secure.HTTPTLS)
 	b.Run("mirror create dr --from-http https://mover@"+secure.HTTPTLS, "--from-ca", secure.File("ca.crt"))
 	copied := b.Await("orders", mirror.CaughtUp, 1).Next
@@ -77,7 +78,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 			sequences += r.Value
 		}
 	}
-	same(t, "the sum of the sequences", sequences, end)
+	same(t, "V15: the sum of the sequences", sequences, end)
 	publish(t, b.Connect(), "orders", "late", 1)
 
 	a.Expect(8, "name taken", "mirror create back --dry-run", from(b))
@@ -91,7 +92,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	b.Run("stream demote orders")
 	a.Run("mirror promote back")
 	if _, err := connected.Publish([]byte("too late")); err == nil && connected.Drain(t.Context()) == nil {
-		t.Error("a demoted stream confirms a message")
+		t.Error("R3: a demoted stream confirms a message")
 	}
 	publish(t, a.Connect(), "orders", "late", 2)
 	before := describe(b, "orders").Incarnation
@@ -99,7 +100,7 @@ func TestFromMillrace_failsOverAndBack(t *testing.T) {
 	b.Await("orders", mirror.CaughtUp, after+2)
 	same(t, "the incarnations", []string{describe(a, "orders").Incarnation, describe(b, "orders").Incarnation}, []string{incarnation, before})
 	rig.SameMessages(t, messages(b, "orders", after+2), messages(a, "orders", after+2))
-	same(t, "tracking", tracked(b, "orders"), tracked(a, "orders"))
+	same(t, "R3: tracking", tracked(b, "orders"), tracked(a, "orders"))
 
 	folder := filepath.Join(t.TempDir(), "backup")
 	b.Run("backup", folder)
@@ -148,9 +149,9 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	b.Run("policy set short . --max-bytes 1kB --yes")
 	b.Run("mirror create dr", from(a))
 	b.Await("s", mirror.CaughtUp, next)
-	same(t, "the first offsets", []uint64{describe(b, "s").FirstOffset, describe(a, "s").FirstOffset}, []int{30, 30})
+	same(t, "R3: the first offsets", []uint64{describe(b, "s").FirstOffset, describe(a, "s").FirstOffset}, []int{30, 30})
 	same(t, "the limits", describe(b, "s").Arguments, describe(a, "s").Arguments)
-	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+	same(t, "R3: tracking", tracked(b, "s"), tracked(a, "s"))
 
 	refused := b.Connect()
 	_, err := refused.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: "s"})
@@ -167,17 +168,17 @@ func TestFromMillrace_followsRetentionAndOperators(t *testing.T) {
 	a.Run("stream retention s --set max-age=9d")
 	a.Run("stream create new")
 	b.Expect(0, "2 streams would be promoted", "mirror promote dr --dry-run")
-	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+	same(t, "R3: tracking", tracked(b, "s"), tracked(a, "s"))
 	same(t, "the age limit", describe(b, "s").Arguments["max-age"], "9D")
 
 	b.Stop()
 	end := fill()
 	a.Run("stream trim s --before 75 --yes")
 	b.Restart()
-	same(t, "the end of the overtaken mirror", b.Await("s", mirror.Overtaken, next).Next, next)
+	same(t, "R3: the end of the overtaken mirror", b.Await("s", mirror.Overtaken, next).Next, next)
 	b.Expect(0, "1 stream resumed", "mirror resume dr --accept-gap") // the halt is not recorded yet
 	b.Await("s", mirror.CaughtUp, end)
-	same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+	same(t, "R3: tracking", tracked(b, "s"), tracked(a, "s"))
 	same(t, "the audit lines, one for each stream", strings.Count(a.Log(), "export started"), 2)
 
 	b.Run("tracking delete s kept --yes")

@@ -77,7 +77,7 @@ func TestPromoted_keepsMessagesBeyondMaxAge(t *testing.T) {
 	site.Expect(0, "max-age deletes 1 message", "mirror promote old --force --shorten-retention --dry-run")
 	site.Expect(0, "counts from the promotion", "mirror promote old --force")
 	harness.Must(t, site.Call("POST", "/api/v1/streams/%2F/s/retention/run", nil, nil))
-	same(t, "the messages", int(describe(site, "s").Messages), 1)
+	same(t, "R3: the messages", int(describe(site, "s").Messages), 1)
 }
 
 func TestPromoted_doesNotFollowItsFormerSource(t *testing.T) {

@@ -263,7 +263,7 @@ func TestPromote_reportsEveryDifference(t *testing.T) {
 					found[a.kind]++
 					mu.Unlock()
 				default:
-					t.Errorf("%+v is %q on the source and %q here, but the report lacks it:\n%+v", a, there[a], here[a], report)
+					t.Errorf("R3: %+v is %q on the source and %q here, but the report lacks it:\n%+v", a, there[a], here[a], report)
 				}
 			}
 		})

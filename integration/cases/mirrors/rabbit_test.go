@@ -82,20 +82,20 @@ func TestFromRabbit_keepsOffsetsTimestampsAndTracking(t *testing.T) {
 		t.Errorf("the worker had to connect again:\n%s", log)
 	}
 	stored, err := conn.QueryOffset(t.Context(), "c", "s")
-	same(t, "the consumer's offset", fmt.Sprint(stored, err), "3 <nil>")
+	same(t, "V13: the consumer's offset", fmt.Sprint(stored, err), "3 <nil>")
 	source.Append("s", delta(17, 16))
 	if list := site.Run("tracking list s"); strings.Contains(list, "mirror") {
 		t.Errorf("the position is listed:\n%s", list)
 	}
 
 	site.Expect(0, "1 stream promoted", "mirror promote old")
-	same(t, "tracking", rig.Tracking(t, conn, "s", "gone", "first", "zero", "c", "p"), "gone published 7; first published 1; zero stored 0; c stored 16; p published 116")
+	same(t, "R3: tracking", rig.Tracking(t, conn, "s", "gone", "first", "zero", "c", "p"), "gone published 7; first published 1; zero stored 0; c stored 16; p published 116")
 	publish(t, conn, "s", "p", 116)
 	publish(t, conn, "s", "p", 117)
 	all := rig.Messages(t, conn, "s", 0, 18)
-	same(t, "offsets", offsetsOf(all), []int{10, 11, 14, 16, 17})
-	same(t, "timestamps", []int64{all[1].Timestamp, all[2].Timestamp}, []chunk.Timestamp{began + 20, began + 20})
-	same(t, "a subscription inside a hole", offsetsOf(rig.Messages(t, conn, "s", 12, 15)), []int{14})
+	same(t, "R3: offsets", offsetsOf(all), []int{10, 11, 14, 16, 17})
+	same(t, "R3: timestamps", []int64{all[1].Timestamp, all[2].Timestamp}, []chunk.Timestamp{began + 20, began + 20})
+	same(t, "V10: a subscription inside a hole", offsetsOf(rig.Messages(t, conn, "s", 12, 15)), []int{14})
 	site.Expect(0, `"stored_offsets": 2`, "stream describe s -o json")
 	site.Expect(0, "[]", "mirror list -o json")
 }
@@ -157,7 +157,7 @@ func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 	source.SetDown(false)
 	for name, c := range cases {
 		if m := site.Await(name, c.state, 0); c.state != mirror.CaughtUp && m.Next != 2 {
-			t.Errorf("%s has gone on to %d", name, m.Next)
+			t.Errorf("R3: %s has gone on to %d", name, m.Next)
 		}
 	}
 	site.Await("all-copied", mirror.CaughtUp, 6)
@@ -179,7 +179,7 @@ func TestFromRabbit_stopsAndNeverSkips(t *testing.T) {
 	site.Await("shorter", mirror.CaughtUp, 2)
 	site.Run("mirror resume old --stream lost --accept-gap")
 	site.Await("lost", mirror.CaughtUp, 7)
-	same(t, "offsets around the gap", offsetsOf(rig.Messages(t, site.Connect(), "lost", 0, 7)), []int{0, 1, 6})
+	same(t, "R3: offsets around the gap", offsetsOf(rig.Messages(t, site.Connect(), "lost", 0, 7)), []int{0, 1, 6})
 	source.Replace("lost", user(9, "d"))
 	site.Await("lost", mirror.Overtaken, 7)
 }
@@ -199,16 +199,16 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	site.Expect(7, "can't be read", "mirror promote old --stream cut")
 	afterGap := promoteWithGap(site, "old --stream cut --force", 1)
 	conn := site.Connect()
-	same(t, "tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
+	same(t, "R3: tracking", rig.Tracking(t, conn, "cut", "p", "c"), "p published 100; c stored 0")
 	publish(t, conn, "cut", "p", 101)
-	same(t, "offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, afterGap+1)), []uint64{0, afterGap})
+	same(t, "R3: offsets", offsetsOf(rig.Messages(t, conn, "cut", 0, afterGap+1)), []uint64{0, afterGap})
 
 	source.Append("resumed", ot.Chunk{Offset: 2, Timestamp: began, Entries: ot.Messages("b")})
 	source.SetDown(false)
 	site.Await("resumed", mirror.CaughtUp, 3)
 	site.Run("backup", filepath.Join(t.TempDir(), "backup"))
 	site.Run("mirror promote old --force")
-	same(t, "tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
+	same(t, "R3: tracking", rig.Tracking(t, conn, "resumed", "p"), "p published 101")
 }
 
 // The log of a mirror without messages has no time at all, which must not pass for 1970.
@@ -237,7 +237,7 @@ func TestFromRabbit_readsOnlyFromTheLeader(t *testing.T) {
 	rig.Eventually(t, "the mirror is promoted", func() bool {
 		return site.Node.Run(t, "mirror", "promote", "old").Code == 0
 	})
-	same(t, "the end", describe(site, "s").NextOffset, 2)
+	same(t, "R3: the end", describe(site, "s").NextOffset, 2)
 }
 
 // The mirror may hold the only copy of what the source had before it was created again.
@@ -280,7 +280,7 @@ func TestFromRabbit_promotesOnlyWhereConsumersCanContinue(t *testing.T) {
 	site.Run("tracking set tried c 0 --yes")
 	source.Append("gap", user(3, "b"))
 	site.Run("mirror promote old")
-	same(t, "the end of a stream without messages", describe(site, "only-tracking").NextOffset, 5001)
+	same(t, "R3: the end of a stream without messages", describe(site, "only-tracking").NextOffset, 5001)
 }
 
 func TestFromRabbit_takesSilenceForNoEmptyStream(t *testing.T) {
@@ -305,6 +305,6 @@ func TestFromRabbit_lastCountsMessagesAndNotHoles(t *testing.T) {
 	site.Await("s", mirror.CaughtUp, 14)
 	for last, want := range map[int]string{1: "e", 2: "de", 3: "cde", 4: "bcde", 5: "abcde", 6: "abcde", 99: "abcde"} {
 		out := site.Node.Run(t, "consume", "s", "--raw", "--last", fmt.Sprint(last)).Want(0)
-		same(t, fmt.Sprint("--last ", last), strings.ReplaceAll(out, "\n", ""), want)
+		same(t, fmt.Sprint("V10: --last ", last), strings.ReplaceAll(out, "\n", ""), want)
 	}
 }

@@ -51,6 +51,6 @@ func TestRemedy_ofMirrors(t *testing.T) {
 	stopped.Ends()
 	site.Await("s", mirror.CaughtUp, 3)
 	if got := len(rig.Messages(t, site.Connect(), "s", 0, 3)); got != 3 {
-		t.Errorf("the mirror has %d of 3 messages", got)
+		t.Errorf("R3: the mirror has %d of 3 messages", got)
 	}
 }

@@ -22,7 +22,7 @@ func awaitCheckpoint(s rig.Site, feed string) {
 
 func awaitOffset(s rig.Site, reference string, want uint64) {
 	conn := s.Connect()
-	rig.Eventually(s.T, "the offset is copied", func() bool {
+	rig.Eventually(s.T, "R3: the offset is copied", func() bool {
 		got, err := conn.QueryOffset(s.T.Context(), reference, "orders")
 		return err == nil && got == want
 	})
@@ -57,8 +57,8 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	folder, restored := t.TempDir(), rig.Site{T: t, Node: harness.Start(t)}
 	b.Run("backup", folder)
 	same(t, "a restore names consumers", strings.Contains(restored.Run("restore -o json", folder), "consumers_ahead"), false)
-	same(t, "the restored offsets", rig.Tracking(t, restored.Connect(), "orders", "worker", "newer"), "worker stored 1")
-	same(t, "the end of the invoices", promoteOne(b, "dr --force --stream invoices")[0], 0)
+	same(t, "R3: the restored offsets", rig.Tracking(t, restored.Connect(), "orders", "worker", "newer"), "worker stored 1")
+	same(t, "R3: the end of the invoices", promoteOne(b, "dr --force --stream invoices")[0], 0)
 	b.Expect(0, "2 stored offsets would be rewound", "mirror promote dr --force --dry-run")
 	for _, advice := range []string{`"newer" of "orders"`, "must subscribe at first", "start it before the publishers", "reuses its offsets", "under another name"} {
 		b.Expect(0, advice, "mirror promote dr --force --dry-run")
@@ -69,7 +69,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	b.Node = cluster.Others(leader)[0]
 	b.Await("orders", mirror.Unreachable, 5)
 	b.Expect(0, "stop running consumers first", "mirror promote dr --force")
-	same(t, "the offsets", rig.Tracking(t, b.Connect(), "orders", "worker", "newer"), "worker stored 1")
+	same(t, "R3: the offsets", rig.Tracking(t, b.Connect(), "orders", "worker", "newer"), "worker stored 1")
 }
 
 // A mirror that has stopped holds no checkpoint back. The promotion names the consumers, and its command rewinds them.
@@ -118,7 +118,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfANewStream(t *testing.T) {
 	awaitOffset(b, "worker", 1)
 	a.Kill()
 	b.Run("mirror promote dr --force")
-	same(t, "the offsets", rig.Tracking(t, b.Connect(), "orders", "worker"), "worker stored 0")
+	same(t, "R3: the offsets", rig.Tracking(t, b.Connect(), "orders", "worker"), "worker stored 0")
 }
 
 func TestPromote_namesConsumersThatMayBeAheadOfATakenName(t *testing.T) {

@@ -75,7 +75,7 @@ func TestSwitch_toAndFromRelease04(t *testing.T) {
 		b.Await("s", mirror.CaughtUp, next)
 		b.Run("mirror switch dr")
 		rig.SameMessages(t, messages(b, "s", next), messages(a, "s", next))
-		same(t, "tracking", tracked(b, "s"), tracked(a, "s"))
+		same(t, "R3: tracking", tracked(b, "s"), tracked(a, "s"))
 		a, b = b, a
 	}
 }

@@ -91,7 +91,7 @@ func (p *programs) want(named, unnamed string) {
 	rig.Retry(p.t, 30*time.Second, func() error {
 		for name, want := range map[string]string{"group": named, "batches": named, "command": named, "": unnamed} {
 			if got := p.read[name](); got != want {
-				return fmt.Errorf("consumer %q has %q, want %q", name, got, want)
+				return fmt.Errorf("M4: consumer %q has %q, want %q", name, got, want)
 			}
 		}
 		return nil
@@ -154,7 +154,7 @@ func TestRunning_rewindAfterAForcedPromotion(t *testing.T) {
 	b.Run("mirror create dr --all", wayTo(a).flag)
 	b.Await("s", mirror.CaughtUp, 2)
 	b.Run("mirror status dr --wait")
-	rig.Eventually(t, "the offsets are copied", func() bool { return strings.Contains(b.Run("tracking list s"), "command") })
+	rig.Eventually(t, "R3: the offsets are copied", func() bool { return strings.Contains(b.Run("tracking list s"), "command") })
 	awaitCheckpoint(b, "dr")
 	b.Stop()
 	p := startPrograms(a)
@@ -209,7 +209,7 @@ func TestRunning_rewindWhileConnected(t *testing.T) {
 	p.want("abc", "abc")
 	conn := site.Connect()
 	for _, name := range []string{"group", "batches", "command"} {
-		rig.Eventually(t, name+" stores its offset", func() bool {
+		rig.Eventually(t, "V13: "+name+" stores its offset", func() bool {
 			offset, _ := conn.QueryOffset(t.Context(), name, "s")
 			return offset == 2
 		})

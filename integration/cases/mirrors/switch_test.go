@@ -121,7 +121,7 @@ func (w *switchWorld) publish(ctx context.Context, site rig.Site, standby bool, 
 			continue
 		}
 		if moved && !standby {
-			w.t.Errorf("the old site confirms a message of %q after the new one has", stream)
+			w.t.Errorf("R3: the old site confirms a message of %q after the new one has", stream)
 		}
 		w.mu.Lock()
 		w.confirmed[stream] = append(w.confirmed[stream], text)
@@ -147,12 +147,12 @@ func (w *switchWorld) check() {
 	w.stop()
 	for _, name := range switchedStreams {
 		if send(w.a, "app", name, name, "late") == nil {
-			w.t.Errorf("the old site still takes messages for %q", name)
+			w.t.Errorf("R3: the old site still takes messages for %q", name)
 		}
 		stored := w.b.Node.Run(w.t, "consume", name, "--vhost", name, "--raw", "--offset", "first", "--user", "app", "--password-file", rig.WriteFile(w.t, "password", "app")).Want(0)
 		for _, text := range w.confirmed[name] {
 			if !strings.Contains(stored, text) {
-				w.t.Fatalf("%q lacks the confirmed message %s", name, text)
+				w.t.Fatalf("R3: %q lacks the confirmed message %s", name, text)
 			}
 		}
 	}
@@ -281,7 +281,7 @@ func TestSwitch_leavesTheSourceOpenIfItRefuses(t *testing.T) {
 	w.a.Run("stream create closed --vhost one")
 	w.a.Run("stream demote closed --vhost one")
 	w.a.Run("tracking set two c 0 --vhost two")
-	rig.Eventually(t, "the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
+	rig.Eventually(t, "R3: the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
 	w.b.Run("tracking set two c 1 --vhost two --yes")
 	w.b.Expect(7, `"c" has 1 here and 0 there`, "mirror switch dr --shorten-retention")
 	w.awaitSource()
@@ -302,13 +302,13 @@ func TestSwitch_dryRunSeesAnOffsetSetHere(t *testing.T) {
 	t.Parallel()
 	w := newSwitchWorld(t)
 	w.a.Run("tracking set two c 0 --vhost two")
-	rig.Eventually(t, "the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
+	rig.Eventually(t, "R3: the offset is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o name"), "c") })
 	w.b.Run("tracking set two c 1 --vhost two --yes")
 	w.b.Expect(7, `"c" has 1 here and 0 there`, "mirror switch dr --dry-run")
 	w.b.Run("mirror switch dr --dry-run --accept offsets")
 
 	w.a.Run("tracking set two c first --vhost two --yes")
-	rig.Eventually(t, "the start is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o json"), `"unstored"`) })
+	rig.Eventually(t, "R3: the start is copied", func() bool { return strings.Contains(w.b.Run("tracking list two --vhost two -o json"), `"unstored"`) })
 	w.b.Run("mirror switch dr --dry-run")
 	w.b.Run("tracking set two c 1 --vhost two --yes")
 	w.b.Expect(7, `"c" has 1 here and the start there`, "mirror switch dr --dry-run")
@@ -329,7 +329,7 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	w.b.Kill()
 	for _, name := range []string{"closed", "one"} {
 		if gap := promoteOne(w.a, "--force --vhost one --stream "+name); gap[1] <= gap[0] {
-			t.Errorf("%s continues at %d, without a hole", name, gap[1])
+			t.Errorf("R3: %s continues at %d, without a hole", name, gap[1])
 		}
 	}
 }
@@ -351,7 +351,7 @@ func TestSwitch_keepsReplicasAndNamesTrimmedMessages(t *testing.T) {
 	a.Run("stream trim s --before 10 --yes")
 
 	b.Expect(0, "offsets 0 to 9, which the source has trimmed", "mirror switch dr")
-	same(t, "the messages", len(messages(b, "s", 20)), 20)
+	same(t, "R3: the messages", len(messages(b, "s", 20)), 20)
 	rig.Eventually(t, "it has three replicas", func() bool { return len(describe(b, "s").Replicas) == 3 })
 	a.Run("mirror create back", from(b))
 	a.Expect(0, "it has 1 replica, and its source 3", "mirror switch back --dry-run")

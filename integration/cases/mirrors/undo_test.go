@@ -45,7 +45,7 @@ func TestReplace_canBeUndone(t *testing.T) {
 				}
 			}
 			harness.Must(t, send(b, "guest", "%2F", "orders", "again"))
-			same(t, "the messages", int(describe(b, "orders").Messages), 2)
+			same(t, "R3: the messages", int(describe(b, "orders").Messages), 2)
 		})
 	}
 }

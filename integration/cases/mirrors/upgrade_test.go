@@ -40,8 +40,8 @@ func TestFeeds_ofRelease03GoOnAfterTheUpgrade(t *testing.T) {
 	b.Run("mirror promote old")
 	b.Run("mirror promote dr")
 	same(t, "the incarnation", describe(b, "r").Incarnation, incarnation)
-	same(t, "the offsets", offsetsOf(messages(b, "r", 3)), []int{0, 2})
-	same(t, "tracking", rig.Tracking(t, b.Connect(), "r", "c", "p"), "c stored 2; p published 102")
+	same(t, "R3: the offsets", offsetsOf(messages(b, "r", 3)), []int{0, 2})
+	same(t, "R3: tracking", rig.Tracking(t, b.Connect(), "r", "c", "p"), "c stored 2; p published 102")
 	rig.SameMessages(t, messages(b, "m", 2), messages(a, "m", 2))
 }
 
@@ -68,7 +68,7 @@ func TestStandby_ofRelease06(t *testing.T) {
 	harness.Must(t, b.TryUpgrade())
 	awaitOffset(b, tracking.StartName("java"), 2)
 	b.Run("mirror switch dr")
-	same(t, "the stand-in for the start", rig.Tracking(t, b.Connect(), "orders", "java"), "")
+	same(t, "R3: the stand-in for the start", rig.Tracking(t, b.Connect(), "orders", "java"), "")
 	for _, user := range []string{"app", "ops", "local"} {
 		_, err := manage(b, user, "GET", "whoami", nil)
 		harness.Must(t, err)

@@ -29,7 +29,7 @@ func TestAddresses(t *testing.T) {
 		t.Errorf("publish: exit %d: %s", code, lines.Err())
 	}
 	if out := harness.Run(t, "MILLRACE_STREAM="+streams, "consume", "orders"); out != "one\ntwo\n" {
-		t.Errorf("consumed %q", out)
+		t.Errorf("M3: consumed %q", out)
 	}
 	harness.Run(t, "bench", "produce", "--messages", "1000", "--stream", streams)
 }

@@ -53,7 +53,7 @@ func TestAdvice_streamDiffers(t *testing.T) {
 			t.Errorf("create %s after %s: %d %s", c.asked, advice, code, out)
 		}
 		if _, out := w.Run("", "consume", stream, "--vhost", "shop", "--offset", "first"); out != "kept\n" {
-			t.Errorf("after %s the stream has %q", advice, out)
+			t.Errorf("V1: after %s the stream has %q", advice, out)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func TestOperators_clients(t *testing.T) {
 		if len(published) != 1 || published[0].Reference != "writer" || published[0].Node != leader.Name || published[0].Confirmed != messages {
 			t.Errorf("%s has the publishers %+v", at.Name, published)
 		}
-		rig.Eventually(o.T, "every reader has read all", func() bool {
+		rig.Eventually(o.T, "M4: every reader has read all", func() bool {
 			read := 0
 			for _, c := range rig.Parsed[[]admin.Consumer](o, at.Run(t, "consumer", "list", "--group", "app", "-o", "json").Want(0)) {
 				if c.Lag != nil && *c.Lag == 0 && c.Consumed == 2*messages && c.Reference == "app" {

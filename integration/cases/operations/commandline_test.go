@@ -21,6 +21,15 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
+// wantMessages is wantOutput for a consumer, which must print exactly the messages. The pattern rest is for its errors.
+func wantMessages(t *testing.T, c *harness.Command, code int, messages, rest string) {
+	t.Helper()
+	if c.Wait(time.Minute) == code && c.Out() != messages {
+		t.Errorf("I9: the consumer has printed %q, want %q", c.Out(), messages)
+	}
+	wantOutput(t, c, code, "^"+messages+rest)
+}
+
 // wantOutput waits for a command, and matches pattern against its output followed by its errors.
 func wantOutput(t *testing.T, c *harness.Command, code int, pattern string) {
 	t.Helper()
@@ -53,7 +62,7 @@ func TestCommandLine_longLines(t *testing.T) {
 		wantOutput(t, n.StartCommand(t, strings.NewReader(fits+strings.Repeat("y", size)), "publish", "s"), 1, `line 2 does not fit.*lines 1 to 1 are confirmed\n.*stream.frame_max`)
 	}
 	if out := harness.Run(t, "consume", "s", "--stream", n.Stream); out != fits+fits {
-		t.Errorf("read %d bytes, want %d", len(out), 2*len(fits))
+		t.Errorf("M3: read %d bytes, want %d", len(out), 2*len(fits))
 	}
 }
 
@@ -78,8 +87,8 @@ func TestCommandLine_malformedSubBatch(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantOutput(t, n.StartCommand(t, strings.NewReader("after"), "publish", "s"), 0, "confirmed")
-	wantOutput(t, n.StartCommand(t, nil, "consume", "s"), 1, "^before\n.*malformed sub-batch.*consume s --offset 3 ")
-	wantOutput(t, n.StartCommand(t, nil, "consume", "s", "--offset", "3"), 0, "^after\n$")
+	wantMessages(t, n.StartCommand(t, nil, "consume", "s"), 1, "before\n", ".*malformed sub-batch.*consume s --offset 3 ")
+	wantMessages(t, n.StartCommand(t, nil, "consume", "s", "--offset", "3"), 0, "after\n", "$")
 }
 
 func TestCommandLine_followFromBeyondTheEnd(t *testing.T) {
@@ -94,7 +103,7 @@ func TestCommandLine_followFromBeyondTheEnd(t *testing.T) {
 	})
 	w.Run("a\n", "publish", "s")
 	w.Run("b\nc\n", "publish", "s")
-	wantOutput(t, byOffset, 0, "^c\nnote: offset 2 is beyond the end")
+	wantMessages(t, byOffset, 0, "c\n", "note: offset 2 is beyond the end")
 	byTime.Signal(syscall.SIGINT)
 	wantOutput(t, byTime, 0, "^$")
 }
@@ -128,10 +137,10 @@ func TestCommandLine_superStreamLosesANode(t *testing.T) {
 	wantOutput(t, n.StartCommand(t, nil, "tracking", "set", "s-b", "app", "0"), 0, "moved")
 	described(`s-b +b +2 .* 3 of 3 +1\n`)
 	reader := n.StartCommand(t, nil, "consume", "s", "--last", "1", "-f", "--count", "2")
-	rig.Eventually(t, "the reader starts", func() bool { return reader.Out() != "" })
+	rig.Eventually(t, "V10: the reader starts", func() bool { return reader.Out() != "" })
 	victim.Kill()
 	wantOutput(t, n.StartCommand(t, strings.NewReader("3\n"), "publish", "s", "--routing-key", "b", "--name", "once"), 0, "confirmed")
-	wantOutput(t, reader, 0, "^2\n3\n")
+	wantMessages(t, reader, 0, "2\n3\n", "")
 	described(`s-b +b +3 .* 2 of 3 +2\n`)
 }
 

@@ -167,7 +167,7 @@ func expectLines(t *testing.T, what, text string, total int) {
 		want = append(want, line(i))
 	}
 	if got := lines(text); !slices.Equal(got, want) {
-		t.Errorf("%s has %d lines, published were %d%s", what, len(got), total, difference(got, want))
+		t.Errorf("M3: %s has %d lines, published were %d%s", what, len(got), total, difference(got, want))
 	}
 }
 
@@ -212,7 +212,7 @@ func TestLines_throughFailures(t *testing.T) {
 	at := "--stream=" + strings.Join(c.Addrs(), ",")
 	expectLines(t, "the stream", harness.Run(t, "consume", "orders", at), total)
 	if out := harness.Run(t, "consume", "orders", "--name", "reader", at); out != "" {
-		t.Errorf("the stored offset is behind the last message shown: %s", out)
+		t.Errorf("V13: the stored offset is behind the last message shown: %s", out)
 	}
 	times, twice := map[string]int{}, 0
 	for _, l := range lines(harness.Run(t, "consume", "plain", at)) {
@@ -222,10 +222,10 @@ func TestLines_throughFailures(t *testing.T) {
 		}
 	}
 	if len(times) != int(plain.lines.Load()) {
-		t.Errorf("without a name %d lines are stored of %d", len(times), plain.lines.Load())
+		t.Errorf("V1: without a name %d lines are stored of %d", len(times), plain.lines.Load())
 	}
 	if told := strings.Contains(beside.Out(), "may be stored twice"); twice > 0 && !told {
-		t.Errorf("%d lines are stored twice, and the output does not say so: %s", twice, beside.Out())
+		t.Errorf("V4: %d lines are stored twice, and the output does not say so: %s", twice, beside.Out())
 	}
 	t.Logf("FIGURE lines through failures: %d under a name, each once; %d without, %d of them twice", total, len(times), twice)
 }
@@ -239,7 +239,7 @@ func awaitLine(t *testing.T, c *harness.Command, n int) {
 	t.Helper()
 	rig.Retry(t, rig.UsableWithin, func() error {
 		if got := strings.Count(c.Out(), "\n"); got < n {
-			return fmt.Errorf("%d lines of %d: %s", got, n, c.Err())
+			return fmt.Errorf("V10: %d lines of %d: %s", got, n, c.Err())
 		}
 		return nil
 	})

@@ -62,7 +62,7 @@ func TestOperators_anyNode(t *testing.T) {
 			list := rig.Parsed[[]admin.Stream](o, at.Run(t, "stream", "list", "-o", "json").Want(0))
 			for _, s := range list {
 				if s.Messages != messages || s.StatsOf != s.Leader {
-					t.Errorf("stream list at %s: %s has %d messages by %q", at.Name, s.Name, s.Messages, s.StatsOf)
+					t.Errorf("M3: stream list at %s: %s has %d messages by %q", at.Name, s.Name, s.Messages, s.StatsOf)
 				}
 			}
 		}
@@ -90,7 +90,7 @@ func readers(o *rig.Operators, stream string, at *harness.Node, i int) {
 	at.Run(o.T, "tracking", "copy", stream, "app", "copied", "--yes").Want(0)
 	for _, reference := range []string{"app", "copied"} {
 		if r := rig.Parsed[admin.TrackingEntry](o, other.Run(o.T, "tracking", "get", stream, reference, "-o", "json").Want(0)); r.Value != value {
-			o.T.Errorf("%s of %s: %d was set at %s, %s says %d", reference, stream, value, at.Name, other.Name, r.Value)
+			o.T.Errorf("V13: %s of %s: %d was set at %s, %s says %d", reference, stream, value, at.Name, other.Name, r.Value)
 		}
 	}
 	other.Run(o.T, "tracking", "delete", stream, "copied", "--yes").Want(0)

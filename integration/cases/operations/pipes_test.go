@@ -77,7 +77,7 @@ func TestPipes_savedFiles(t *testing.T) {
 			t.Errorf("%s: %s", name, publish.Err())
 		}
 		if got := harness.Run(t, strings.Fields("consume "+name+" --stream "+n.Stream+" "+row.flag)...); got != row.want {
-			t.Errorf("%s: read %q, want %q", name, got, row.want)
+			t.Errorf("V2: %s: read %q, want %q", name, got, row.want)
 		}
 	}
 }

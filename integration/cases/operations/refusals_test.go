@@ -69,7 +69,7 @@ func TestOperators_refusals(t *testing.T) {
 	for _, stream := range []string{"all", "one"} {
 		s := rig.Parsed[admin.Stream](o, asked.Run(t, "stream", "describe", stream, "-o", "json").Want(0))
 		if want := map[string]int{"all": 3, "one": 1}[stream]; len(s.Replicas) != want || s.Messages != 10 {
-			t.Errorf("%s has %d messages on %v", stream, s.Messages, s.Replicas)
+			t.Errorf("M3: %s has %d messages on %v", stream, s.Messages, s.Replicas)
 		}
 	}
 }

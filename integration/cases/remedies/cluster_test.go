@@ -34,7 +34,7 @@ func (f filled) wantAll() {
 	conn := rig.Dial(f.T, f.Cluster.Leader("orders"))
 	defer conn.Close()
 	if got := len(rig.Messages(f.T, conn, "orders", 0, end)); got != int(end) {
-		f.T.Errorf("%d of %d messages are left", got, end)
+		f.T.Errorf("V1: %d of %d messages are left", got, end)
 	}
 }
 

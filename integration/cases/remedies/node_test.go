@@ -23,7 +23,7 @@ func TestRemedy_ofAShortDisk(t *testing.T) {
 		remedy.Run(fmt.Sprintf("stream retention logs --set max-bytes=%d --yes", bytes), "")
 		remedy.Ends()
 		if kept := d.Next["logs"] - d.Read("logs", rig.FromFirst); kept*rig.MessageBytes < bytes-500_000 {
-			t.Errorf("a limit of %d bytes keeps only %d messages", bytes, kept)
+			t.Errorf("V21: a limit of %d bytes keeps only %d messages", bytes, kept)
 		}
 	}
 	d.Leave(rig.AlarmBelow - rig.MiB/2)
@@ -32,7 +32,7 @@ func TestRemedy_ofAShortDisk(t *testing.T) {
 	shorten(rig.AwaitProblem(t, d.Node, "disk_low"), 1_000_000)
 	d.Publish("orders", 1)
 	if first := d.Read("orders", rig.FromFirst); first != 0 {
-		t.Errorf("the other stream begins at %d", first)
+		t.Errorf("V1: the other stream begins at %d", first)
 	}
 }
 

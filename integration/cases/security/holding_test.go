@@ -269,7 +269,7 @@ func (s *steady) await(messages int64) {
 	s.t.Helper()
 	for late := time.Now().Add(steadyWithin); s.read.Load() < messages; time.Sleep(time.Millisecond) {
 		if time.Now().After(late) {
-			s.t.Fatalf("%d of %d messages were read", s.read.Load(), messages)
+			s.t.Fatalf("V10: %d of %d messages were read", s.read.Load(), messages)
 		}
 	}
 }

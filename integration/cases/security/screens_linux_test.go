@@ -128,7 +128,7 @@ func TestScreens_pipesGetBytes(t *testing.T) {
 	n := harness.Start(t)
 	hostileClient(t, n)
 	if out := n.Run(t, "consume", "orders").Want(0); out != hostile+"\xff\n" {
-		t.Errorf("a pipe gets %q", out)
+		t.Errorf("V2: a pipe gets %q", out)
 	}
 }
 

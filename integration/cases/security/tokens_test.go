@@ -215,9 +215,9 @@ func TestTokens_commands(t *testing.T) {
 	save(issuer.Token("bob", "read:*/*", tokentest.Until(time.Now().Add(5*time.Second))))
 	follower := harness.StartCommand(t, nil, "consume", "orders", "--offset", "first", "-f", "--stream", n.Stream, "--password-file", file)
 	run("early\n", 0, "", ops, "publish", "orders", "--stream", n.Stream)
-	rig.Eventually(t, "the first message arrives", func() bool { return strings.Contains(follower.Out(), "early") })
+	rig.Eventually(t, "V10: the first message arrives", func() bool { return strings.Contains(follower.Out(), "early") })
 	save(issuer.Token("bob", "read:*/*"))
 	wantInLog(t, n, "its token has expired")
 	run("late\n", 0, "", ops, "publish", "orders", "--stream", n.Stream)
-	rig.Eventually(t, "the second message arrives", func() bool { return strings.Contains(follower.Out(), "late") })
+	rig.Eventually(t, "V10: the second message arrives", func() bool { return strings.Contains(follower.Out(), "late") })
 }

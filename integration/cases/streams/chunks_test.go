@@ -65,7 +65,7 @@ func (s *chunkedStream) wantChunks(from wire.OffsetType, properties map[string]s
 		Deliver: func(d *client.Delivery) {
 			for record, err := range d.Records() {
 				if err != nil || string(record.Message) != strconv.Itoa(int(record.Offset)) {
-					s.Errorf("offset %d holds %q: %v", record.Offset, record.Message, err)
+					s.Errorf("V2: offset %d holds %q: %v", record.Offset, record.Message, err)
 					break
 				}
 			}
@@ -78,10 +78,10 @@ func (s *chunkedStream) wantChunks(from wire.OffsetType, properties map[string]s
 		select {
 		case got := <-sizes:
 			if got != want[i] {
-				s.Fatalf("chunk %d has %d records, want chunks of %v", i, got, want)
+				s.Fatalf("M3: chunk %d has %d records, want chunks of %v", i, got, want)
 			}
 		case <-time.After(rig.UsableWithin):
-			s.Fatalf("chunk %d of %v did not arrive", i, want)
+			s.Fatalf("V10: chunk %d of %v did not arrive", i, want)
 		}
 	}
 }

@@ -65,7 +65,7 @@ func (c *clockTest) wantRight(when, stream string) {
 	c.Publish(stream, 1)
 	r := c.retained(stream)
 	if r.FirstOffset != 0 {
-		c.T.Errorf("%s: the first offset is %d: messages went before their time", when, r.FirstOffset)
+		c.T.Errorf("V21: %s: the first offset is %d: messages went before their time", when, r.FirstOffset)
 	}
 	newest := r.Units[len(r.Units)-1].LastTime
 	if newest == nil || time.Since(*newest).Abs() > 5*time.Second {
@@ -127,7 +127,7 @@ func TestClocks_allAreSet(t *testing.T) {
 			published := time.Now()
 			rig.Within(c.T, when+": the message has expired", 5*age, func() bool { return c.retained("short").FirstOffset > offset })
 			if took := time.Since(begun); took < age {
-				c.T.Errorf("%s: a message went after %s, and may stay for %s", when, took, age)
+				c.T.Errorf("V21: %s: a message went after %s, and may stay for %s", when, took, age)
 			}
 			c.T.Logf("FIGURE max-age 4s, %s: %.1f s; goal 6 s", when, time.Since(published).Seconds())
 		}
@@ -142,7 +142,7 @@ func TestClocks_allAreSet(t *testing.T) {
 		c.lead("short", one)
 		each("a node was restarted since")
 		if first := c.retained("long").FirstOffset; first != 0 {
-			c.T.Errorf("messages of some seconds went by a max-age of an hour: the first offset is %d", first)
+			c.T.Errorf("V21: messages of some seconds went by a max-age of an hour: the first offset is %d", first)
 		}
 		for _, n := range c.Cluster.Nodes {
 			n.Kill()
@@ -175,7 +175,7 @@ func TestClocks_timestampsToCome(t *testing.T) {
 	rig.Eventually(t, "the message has gone", func() bool { first, _ := r.Stats("s"); return first == 1 })
 	took := time.Since(begun)
 	if took < age {
-		t.Errorf("it went after %s", took)
+		t.Errorf("V21: it went after %s", took)
 	}
 	t.Logf("FIGURE max-age 3s, timestamps two hours ahead: %.1f s; goal 6 s", took.Seconds())
 }
@@ -205,7 +205,7 @@ func TestClocks_twoDisagree(t *testing.T) {
 	c.Publish("short", 1)
 	rig.Eventually(t, "the short stream's message is too old", func() bool { return c.retained("short").Deletes.Messages == 1 })
 	if r := c.retained("short"); r.FirstOffset != 0 || !r.ClockDoubted {
-		t.Errorf("while the clocks disagree: %+v", r)
+		t.Errorf("V21: while the clocks disagree: %+v", r)
 	}
 	n3.Restart()
 	problem.Ends()
@@ -215,6 +215,6 @@ func TestClocks_twoDisagree(t *testing.T) {
 	rig.Eventually(t, "messages go once the clocks agree", func() bool { return c.retained("short").FirstOffset == 1 })
 	rig.Eventually(t, "the leader knows the time", func() bool { return !c.retained("long").ClockDoubted })
 	if r := c.retained("long"); r.FirstOffset != 0 || r.Deletes.Messages != 0 {
-		t.Errorf("messages of some seconds go by a max-age of an hour: %+v", r)
+		t.Errorf("V21: messages of some seconds go by a max-age of an hour: %+v", r)
 	}
 }

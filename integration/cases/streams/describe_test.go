@@ -87,7 +87,7 @@ func checkDescribed(d *rig.TrackingNode, when string) {
 	for deadline := time.Now().Add(rig.UsableWithin); ; {
 		s := describe(d)
 		if s.NextOffset != d.Id || s.Messages != s.NextOffset-s.FirstOffset {
-			d.T.Fatalf("%s: %d published, told %d messages from %d up to %d", when, d.Id, s.Messages, s.FirstOffset, s.NextOffset)
+			d.T.Fatalf("M3: %s: %d published, told %d messages from %d up to %d", when, d.Id, s.Messages, s.FirstOffset, s.NextOffset)
 		}
 		if s.TrackingBytes > s.TrackingBound || s.TrackingBytes == 0 {
 			d.T.Fatalf("%s: tracking takes %d of %d bytes", when, s.TrackingBytes, s.TrackingBound)
@@ -108,7 +108,7 @@ func mismatch(d *rig.TrackingNode, s *admin.Stream) error {
 	var segments []admin.Segment
 	runCommand(d, &segments, "segment", "list", "orders", "-o", "json")
 	if read := readTracked(d, s.NextOffset); read != s.Messages {
-		return fmt.Errorf("the stream has %d messages, a full read finds %d", s.Messages, read)
+		return fmt.Errorf("V10: the stream has %d messages, a full read finds %d", s.Messages, read)
 	}
 	var sum admin.Bytes
 	var records, droppable, files uint64
@@ -125,7 +125,7 @@ func mismatch(d *rig.TrackingNode, s *admin.Stream) error {
 	}
 	sum.Disk = s.Bytes.Disk // without the footers
 	if sum != s.Bytes || records != s.Messages || len(segments) != s.Segments || droppable != s.Compaction.Droppable {
-		return fmt.Errorf("the stream has %d messages, %d segments, %+v, %+v; its segments %d, %d, %+v, %d droppable",
+		return fmt.Errorf("V20: the stream has %d messages, %d segments, %+v, %+v; its segments %d, %d, %+v, %d droppable",
 			s.Messages, s.Segments, s.Bytes, s.Compaction, records, len(segments), sum, droppable)
 	}
 	found, err := filepath.Glob(filepath.Join(d.Node.DataDir, "streams", "*", "*.seg"))
@@ -154,7 +154,7 @@ func offline(d *rig.TrackingNode) {
 		records += g.Records
 	}
 	if first+records != d.Id {
-		d.T.Errorf("the files hold %d messages from %d on, %d were published", records, first, d.Id)
+		d.T.Errorf("M3: the files hold %d messages from %d on, %d were published", records, first, d.Id)
 	}
 }
 
@@ -164,14 +164,14 @@ func references(d *rig.TrackingNode) {
 	var list []admin.TrackingEntry
 	runCommand(d, &list, "tracking", "list", "orders", "-o", "json")
 	if len(list) != rig.TrackingReferences {
-		d.T.Errorf("%d references, want %d", len(list), rig.TrackingReferences)
+		d.T.Errorf("V13: %d references, want %d", len(list), rig.TrackingReferences)
 	}
 	readable := max(d.Stored+1, uint64(describe(d).FirstOffset))
 	lag := d.Id - readable
 	expired := readable - (d.Stored + 1)
 	for _, r := range list {
 		if r.Value != d.Stored || r.Lag == nil || *r.Lag != lag || r.Expired != expired || r.LagMS == nil {
-			d.T.Errorf("%+v, want value %d, lag %d and %d expired", r, d.Stored, lag, expired)
+			d.T.Errorf("V13: %+v, want value %d, lag %d and %d expired", r, d.Stored, lag, expired)
 		}
 	}
 }

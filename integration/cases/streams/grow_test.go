@@ -36,7 +36,7 @@ func TestGrow_whileALeaderDies(t *testing.T) {
 	rig.Retry(t, time.Minute, func() error {
 		return n.Call("POST", "/api/v1/super-streams/%2F/sales/grow", admin.GrowSuperStream{Partitions: 7}, nil)
 	})
-	n.Run(t, "tracking", "list", "sales-6").Want(0, "billing")
+	n.Run(t, "tracking", "list", "sales-6").WantData("V13", "billing")
 }
 
 // A change that has a dry run stops before any partition if one is unavailable. Another one says how far it came.
@@ -53,7 +53,7 @@ func TestSuperStreamName_withAnUnavailablePartition(t *testing.T) {
 		t.Errorf("%d %s", answer.Status, answer.Body)
 	}
 	for _, p := range slices.DeleteFunc(partitions, func(p admin.Partition) bool { return p.Stream.Leader == "n3" }) {
-		if names := n.Run(t, "tracking", "list", p.Stream.Name).Want(0, "early"); strings.Contains(names, "late") {
+		if names := n.Run(t, "tracking", "list", p.Stream.Name).WantData("V13", "early"); strings.Contains(names, "late") {
 			t.Errorf("%s has %s", p.Stream.Name, names)
 		}
 	}

@@ -91,7 +91,7 @@ func TestLag_graceBeginsWhenRetentionPasses(t *testing.T) {
 		return r.Describe("orders").StoredOffsets == 0
 	})
 	if kept := time.Since(passed); kept < grace {
-		t.Fatalf("the offset was kept for %v", kept)
+		t.Fatalf("V13: the offset was kept for %v", kept)
 	}
 	rig.Eventually(t, "the eviction is counted and logged", func() bool {
 		count, _ := r.Node.Metric("/metrics/streams", `millrace_stream_stale_offsets_evicted_total{vhost="/",stream="orders"}`)
@@ -197,5 +197,5 @@ func TestLag_ofAFilterThatHasEndedWithoutAMatch(t *testing.T) {
 	site.StartCommand(t, strings.NewReader("a\nb\n"), "publish", "orders", "--properties", "region=eu").Finish().Want(0)
 	site.Run("consume orders --name app --where region='us'")
 	rig.Eventually(t, "the skipped messages are no lag", func() bool { return site.Node.Run(t, "check", "lag", "--critical", "1").Code == 0 })
-	site.Expect(0, "a\nb\n", "consume orders --name app --where region='eu'")
+	rig.WantData(t, site.Node, "V10", "consume orders --name app --where region='eu'", "a\nb\n")
 }

@@ -25,7 +25,7 @@ func TestConsume_streamMadeAgain(t *testing.T) {
 	}
 	publish(100)
 	reading := harness.StartCommand(t, nil, "consume", "orders", "-f", "--name", "demo", "--offset", "first", "--stream", n.Stream)
-	rig.Eventually(t, "all lines are read", func() bool { return strings.Count(reading.Out(), "\n") == 100 })
+	rig.Eventually(t, "V10: all lines are read", func() bool { return strings.Count(reading.Out(), "\n") == 100 })
 
 	there := n.Stream
 	n.Stop()
@@ -42,10 +42,10 @@ func TestConsume_streamMadeAgain(t *testing.T) {
 		t.Errorf("exit %d: %s", code, reading.Err())
 	}
 	if got := strings.Count(reading.Out(), "\n"); got != 100 {
-		t.Errorf("%d lines were read", got)
+		t.Errorf("I29: %d lines were read", got)
 	}
 	again := harness.StartCommand(t, nil, "consume", "orders", "--name", "demo", "--stream", n.Stream)
 	if code := again.Wait(rig.UsableWithin); code != 0 || strings.Count(again.Out(), "\n") != 10 {
-		t.Errorf("the next run: exit %d, %d lines: %s", code, strings.Count(again.Out(), "\n"), again.Err())
+		t.Errorf("V10: the next run: exit %d, %d lines: %s", code, strings.Count(again.Out(), "\n"), again.Err())
 	}
 }

@@ -41,7 +41,7 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 				}
 				next = int(record.Offset) + 1
 				if !strings.HasPrefix(string(record.Message), fmt.Sprintf("%d ", record.Offset)) {
-					t.Errorf("the record at offset %d says %.20q", record.Offset, record.Message)
+					t.Errorf("V2: the record at offset %d says %.20q", record.Offset, record.Message)
 				}
 			}
 			chunks <- [2]int{first, next}
@@ -54,13 +54,13 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 		case c := <-chunks:
 			return c
 		case <-r.Context().Done():
-			t.Fatal("no chunk comes")
+			t.Fatal("V10: no chunk comes")
 		}
 		panic("unreachable")
 	}
 	begin := receive()
 	if begin[0] != 0 {
-		t.Fatalf("the first chunk begins at %d", begin[0])
+		t.Fatalf("V10: the first chunk begins at %d", begin[0])
 	}
 	r.Publish("s", 75_000) // more than is kept in memory
 	first := settled(r, "s", limit)
@@ -72,7 +72,7 @@ func TestOvertaken_slowConsumer(t *testing.T) {
 		if c[0] != due {
 			jumps++
 			if jumps > 1 || due != begin[1] || c[0] != first {
-				t.Fatalf("jump from %d to %d, the first offset is %d", due, c[0], first)
+				t.Fatalf("V10: jump from %d to %d, the first offset is %d", due, c[0], first)
 			}
 		}
 		due = c[1]

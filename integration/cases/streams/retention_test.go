@@ -30,17 +30,17 @@ func TestRetention_ageOfAQuietStream(t *testing.T) {
 	rig.Eventually(t, "the newest segment is gone", func() bool { first, _ := r.Stats("s"); return first > 19*rig.UnitMessages })
 	// Timestamps are truncated to milliseconds.
 	if age := time.Since(begin); age+time.Millisecond < time.Second {
-		t.Errorf("the newest segment is gone after %s", age)
+		t.Errorf("V21: the newest segment is gone after %s", age)
 	}
 	if first, _ := r.Stats("young"); first != 0 {
-		t.Errorf("a stream with max-age 1h begins at offset %d", first)
+		t.Errorf("V21: a stream with max-age 1h begins at offset %d", first)
 	}
 	rig.Eventually(t, "each stream has one segment", func() bool { return len(r.Node.Segments()) == 2 })
 	rig.Eventually(t, "all messages are gone", func() bool { return r.Describe("s").Messages == 0 })
 	limit(r, "s", "max-age", "1h") // the next message must outlast the read
 	r.Publish("s", 1)
 	if first := r.Read("s", rig.FromFirst); first != 20*rig.UnitMessages {
-		t.Errorf("the next message has offset %d, want %d", first, 20*rig.UnitMessages)
+		t.Errorf("M3: the next message has offset %d, want %d", first, 20*rig.UnitMessages)
 	}
 }
 
@@ -62,7 +62,7 @@ func TestRetention_takesNothingTooYoung(t *testing.T) {
 		now := time.Now()
 		// Timestamps are truncated to milliseconds.
 		if first > 0 && now.Sub(sent[first-1])+time.Millisecond < limit {
-			t.Fatalf("message %d is gone after %s", first-1, now.Sub(sent[first-1]))
+			t.Fatalf("V21: message %d is gone after %s", first-1, now.Sub(sent[first-1]))
 		}
 	}
 	rig.Eventually(t, "old messages are gone", func() bool { first, _ := r.Stats("s"); return first > 0 })
@@ -84,7 +84,7 @@ func TestRetention_changedLimitStays(t *testing.T) {
 			return next-first <= units*rig.UnitMessages
 		})
 		if first, next := r.Stats("s"); next-first < (units-1)*rig.UnitMessages {
-			t.Errorf("%s: only %d of %d messages are kept", when, next-first, units*rig.UnitMessages)
+			t.Errorf("V21: %s: only %d of %d messages are kept", when, next-first, units*rig.UnitMessages)
 		}
 		first, _ := r.Stats("s")
 		if read := r.Read("s", rig.FromFirst); read < first {
@@ -107,7 +107,7 @@ func TestRetention_changedLimitStays(t *testing.T) {
 	limit(r, "s", "max-length-bytes", "")
 	r.Units("s", 10)
 	if first, next := r.Stats("s"); next-first < 34*rig.UnitMessages {
-		t.Errorf("without a limit %d messages are kept", next-first)
+		t.Errorf("V21: without a limit %d messages are kept", next-first)
 	}
 	// A client can still declare the stream with its first arguments.
 	err := r.Conn.Create(r.Context(), "s", map[string]string{"stream-max-segment-size-bytes": fmt.Sprint(rig.SmallSegment), "max-length-bytes": fmt.Sprint(20 * unit)})
@@ -127,10 +127,10 @@ func TestRetention_killBehindARoll(t *testing.T) {
 		r.Restart(r.Node.Kill)
 		rig.Eventually(t, "the stream has a leader", func() bool { return r.Describe("s").Leader != "" })
 		if _, next := r.Stats("s"); next != r.Next["s"] {
-			t.Fatalf("round %d: the next offset is %d, want %d", round, next, r.Next["s"])
+			t.Fatalf("M3: round %d: the next offset is %d, want %d", round, next, r.Next["s"])
 		}
 		if first := r.Read("s", rig.FromFirst); first >= r.Next["s"] {
-			t.Fatalf("round %d: nothing can be read", round)
+			t.Fatalf("V1: round %d: nothing can be read", round)
 		}
 	}
 	rig.Eventually(t, "retention has removed a unit", func() bool { first, _ := r.Stats("s"); return first > 0 })
@@ -208,7 +208,7 @@ func TestRetention_firstOffsetAfterARestart(t *testing.T) {
 		harness.Must(t, err)
 		described, read := r.Describe("s"), r.Read("s", rig.FromFirst)
 		if first != before || int(metric) != first || int(described.FirstOffset) != first || read != first || next != r.Next["s"] {
-			t.Errorf("after a %s: StreamStats %d, API %d, metrics %v, reader %d; before it was %d", name, first, described.FirstOffset, metric, read, before)
+			t.Errorf("V1: after a %s: StreamStats %d, API %d, metrics %v, reader %d; before it was %d", name, first, described.FirstOffset, metric, read, before)
 		}
 	}
 }
@@ -230,9 +230,11 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 			r.Restart(func() { r.Node.Stop() })
 		}
 		stored, err := r.Conn.QueryOffset(r.Context(), "r", "s")
-		harness.Must(t, err)
+		if err != nil {
+			t.Fatalf("%sthe stored offset: %v", rig.IfAnswered("V13", err), err)
+		}
 		if stored != 3 {
-			t.Errorf("the stored offset is %d", stored)
+			t.Errorf("V13: the stored offset is %d", stored)
 		}
 		first, _ := r.Stats("s")
 		if first <= int(stored) {
@@ -242,7 +244,7 @@ func TestRetention_readersAtAMovingFirstOffset(t *testing.T) {
 		r.Publish("s", 5)
 		for name, from := range map[string]wire.OffsetSpec{"first": rig.FromFirst, "offset 0": fromOffset(0), "the stored offset": fromOffset(int(stored))} {
 			if got := r.Read("s", from); got < first || got > r.Next["s"]-5 {
-				t.Errorf("round %d: a reader at %s begins with %d, the first is %d", round, name, got, first)
+				t.Errorf("V10: round %d: a reader at %s begins with %d, the first is %d", round, name, got, first)
 			}
 		}
 		limit(r, "s", "max-age", "1s")

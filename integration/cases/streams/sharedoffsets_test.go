@@ -32,8 +32,8 @@ func TestConsume_leavesTheOffsetOfARunningGroupAlone(t *testing.T) {
 
 	site.Run("tracking set orders billing 0 --force")
 	site.Expect(terminal.Conflict, "billing", "consume orders --name billing")
-	site.Expect(0, `"value": 0`, "tracking get orders billing -o json")
-	site.Expect(0, "a\nb\nc\n", "consume orders --name audit")
+	rig.WantData(t, site.Node, "V13", "tracking get orders billing -o json", `"value": 0`)
+	rig.WantData(t, site.Node, "V10", "consume orders --name audit", "a\nb\nc\n")
 }
 
 func TestStatus_reportsAGroupWithDifferentFilters(t *testing.T) {
@@ -81,7 +81,9 @@ func TestTrackingSet_noticesASubscriptionWithoutAName(t *testing.T) {
 	site.Expect(0, "without a name", "tracking set orders billing 0")
 
 	_, err = conn.QueryOffset(t.Context(), "billing", "orders")
-	harness.Must(t, err)
+	if err != nil {
+		t.Fatalf("%sthe stored offset: %v", rig.IfAnswered("V13", err), err)
+	}
 	site.Expect(terminal.Conflict, "--accept connected", "tracking set orders billing 1")
 }
 

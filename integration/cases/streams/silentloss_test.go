@@ -24,7 +24,7 @@ func TestStatus_reportsASubscriptionBeyondTheEnd(t *testing.T) {
 	harness.Must(t, err)
 
 	rig.AwaitProblem(t, site.Node, "subscription_ahead").Run("tracking set orders billing first --yes", "billing")
-	site.Expect(0, "a\nb\n", "consume orders --name billing")
+	rig.WantData(t, site.Node, "V10", "consume orders --name billing", "a\nb\n")
 }
 
 func TestStatus_advisesOnASharedNameAndAMisspelledProperty(t *testing.T) {

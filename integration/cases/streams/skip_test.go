@@ -62,7 +62,7 @@ func TestRunbook_skipsOneBadMessage(t *testing.T) {
 
 			saved := slices.Concat(runService(t, n, service, 0), runService(t, n, service, size))
 			if stored := rig.GetJSON[admin.TrackingEntry](t, n, "/api/v1/streams/%2F/orders/tracking/billing"); stored.Value != 3 {
-				t.Errorf("the bad message does not follow the stored offset %d", stored.Value)
+				t.Errorf("V13: the bad message does not follow the stored offset %d", stored.Value)
 			}
 			n.Run(t, strings.Fields(steps[2])...).Want(0, "bad")
 			if moved := n.Run(t, strings.Fields(steps[3])...); moved.Err+moved.Out != steps[4] {
@@ -73,7 +73,7 @@ func TestRunbook_skipsOneBadMessage(t *testing.T) {
 				saved = strings.Fields(n.Run(t, "consume", "invoices", "--offset", "first").Out)
 			}
 			if got := fmt.Sprint(saved); got != "[a b c d e f last]" {
-				t.Errorf("it has saved %s", got)
+				t.Errorf("M4: it has saved %s", got)
 			}
 		})
 	}

@@ -41,12 +41,12 @@ func TestStored_reachTheDiskWithoutPublisher(t *testing.T) {
 	for round := range uint64(6) {
 		last := d.LastOffset()
 		mustStore(d, "reader", 10+round)
-		d.Until("the stored offset is written", func(s *admin.Stream) bool { return s.StoredOffsetsPending == 0 && s.StoredOffsets == 1 })
+		d.Until("V13: the stored offset is written", func(s *admin.Stream) bool { return s.StoredOffsetsPending == 0 && s.StoredOffsets == 1 })
 		killAndRestart(d)
 		wantStored(d, fmt.Sprintf("kill %d", round), "reader", 10+round)
 		rig.PublishOrders(t, d.Conn, harness.NewLedger(), 1, 1)
 		if got := d.LastOffset(); got != last+1 {
-			t.Errorf("the message behind offset %d and a stored offset has offset %d", last, got)
+			t.Errorf("V10: the message behind offset %d and a stored offset has offset %d", last, got)
 		}
 	}
 }
@@ -89,7 +89,7 @@ func TestStored_publisherCap(t *testing.T) {
 			}
 			got, err := d.Conn.QuerySequence(t.Context(), fmt.Sprintf("publisher-%03d", i), "orders")
 			if err != nil || got != want {
-				t.Fatalf("%s: publisher %d is at %d, %v; want %d", when, i, got, err, want)
+				t.Fatalf("%s%s: publisher %d is at %d, %v; want %d", rig.IfAnswered("V15", err), when, i, got, err, want)
 			}
 		}
 	}
@@ -117,7 +117,7 @@ func TestStored_publisherCap(t *testing.T) {
 		send(i) // once more
 	}
 	if got := d.LastOffset(); got != last {
-		t.Errorf("messages sent again were stored: the last offset went from %d to %d", last, got)
+		t.Errorf("V4: messages sent again were stored: the last offset went from %d to %d", last, got)
 	}
 	check("sent again")
 }
@@ -191,7 +191,7 @@ func startsWithDamage(d *rig.TrackingNode, newest int) {
 			}
 			return
 		default:
-			t.Fatalf("reader %d is answered %d, %v; stored was %d", i, got, err, d.Stored)
+			t.Fatalf("%sreader %d is answered %d, %v; stored was %d", rig.IfAnswered("V13", err), i, got, err, d.Stored)
 		}
 	}
 }
@@ -288,16 +288,16 @@ func places(d *rig.TrackingNode) {
 		select {
 		case got = <-first:
 		case <-ctx.Done():
-			d.T.Fatalf("a consumer at %d gets nothing", o)
+			d.T.Fatalf("V10: a consumer at %d gets nothing", o)
 		}
 		if err := consumer.Close(ctx); err != nil {
 			d.T.Fatal(err)
 		}
 		if got[0] > o || o >= got[1] {
-			d.T.Fatalf("a consumer at %d gets the offsets %d up to %d", o, got[0], got[1])
+			d.T.Fatalf("V10: a consumer at %d gets the offsets %d up to %d", o, got[0], got[1])
 		}
 		if base, err := d.Conn.ResolveOffset(ctx, "orders", wire.FromOffset(o)); err != nil || base != got[0] {
-			d.T.Fatalf("offset %d resolves to %d, %v; a consumer there begins at %d", o, base, err, got[0])
+			d.T.Fatalf("%soffset %d resolves to %d, %v; a consumer there begins at %d", rig.IfAnswered("V10", err), o, base, err, got[0])
 		}
 	}
 }
@@ -314,7 +314,7 @@ func filesTouch(d *rig.TrackingNode, when string) {
 	runCommand(d, &list, "segment", "list", "orders", "-o", "json")
 	for i, s := range list {
 		if i > 0 && (s.FirstLSN != list[i-1].LastLSN+1 || s.FirstOffset != list[i-1].NextOffset) {
-			d.T.Errorf("%s: %s begins at LSN %d, offset %d; the one before ends at %d, %d",
+			d.T.Errorf("I24: %s: %s begins at LSN %d, offset %d; the one before ends at %d, %d",
 				when, s.File, s.FirstLSN, s.FirstOffset, list[i-1].LastLSN, list[i-1].NextOffset)
 		}
 	}
@@ -331,7 +331,7 @@ func TestConsume_storesWhileIdle(t *testing.T) {
 	for offset, region := range []string{"eu", "us"} {
 		s.StartCommand(t, strings.NewReader("line\n"), "publish", "orders", "--filter", region).Finish().Want(0)
 		for _, name := range []string{"all", "eu"} {
-			rig.Eventually(t, name+" has stored its position", func() bool {
+			rig.Eventually(t, "V13: "+name+" has stored its position", func() bool {
 				stored, err := conn.QueryOffset(t.Context(), name, "orders")
 				return err == nil && stored == uint64(offset)
 			})

@@ -242,17 +242,17 @@ func TestTakeOver_seeded(t *testing.T) {
 	}
 	for body := range s.confirmed.Range {
 		if !stored[body.(string)] {
-			t.Fatalf("seed %d: message %s is confirmed, and not stored", seed, body)
+			t.Fatalf("V1: seed %d: message %s is confirmed, and not stored", seed, body)
 		}
 	}
 	for _, partition := range partitions {
 		next, _, err := rig.Dial(t, r.Node).QueryPosition(t.Context(), "service", partition)
 		if err != nil || next == 0 {
-			t.Fatalf("seed %d: the position in %s is %d: %v", seed, partition, next, err)
+			t.Fatalf("%sseed %d: the position in %s is %d: %v", rig.IfAnswered("V13", err), seed, partition, next, err)
 		}
 		for offset := range next {
 			if !stored[string(resultOf(partition, offset))] {
-				t.Fatalf("seed %d: the position in %s is %d, but input %d has no result", seed, partition, next, offset)
+				t.Fatalf("W3: seed %d: the position in %s is %d, but input %d has no result", seed, partition, next, offset)
 			}
 		}
 	}

@@ -34,14 +34,14 @@ func killAndRestart(d *rig.TrackingNode) {
 func wantStored(d *rig.TrackingNode, when, reference string, want uint64) {
 	d.T.Helper()
 	if got, err := d.Conn.QueryOffset(d.T.Context(), reference, "orders"); err != nil || got != want {
-		d.T.Errorf("%s: %s has stored %d, %v; want %d", when, reference, got, err, want)
+		d.T.Errorf("%s%s: %s has stored %d, %v; want %d", rig.IfAnswered("V13", err), when, reference, got, err, want)
 	}
 }
 
 func wantNothing(d *rig.TrackingNode, when, reference string) {
 	d.T.Helper()
 	if got, err := d.Conn.QueryOffset(d.T.Context(), reference, "orders"); client.Code(err) != wire.CodeNoOffset {
-		d.T.Errorf("%s: %s is answered %d, %v; want code %d", when, reference, got, err, wire.CodeNoOffset)
+		d.T.Errorf("%s%s: %s is answered %d, %v; want code %d", rig.IfAnswered("V13", err), when, reference, got, err, wire.CodeNoOffset)
 	}
 }
 
@@ -69,7 +69,7 @@ func TestTracking_changesAreForGood(t *testing.T) {
 	runCommand(d, &gone, "tracking", "delete", "orders", "gone", "--yes", "-o", "json")
 	runCommand(d, &moved, "tracking", "set", "orders", "back", "100", "--yes", "-o", "json")
 	if moved.Before == nil || *moved.Before != 310 || moved.Value != 100 {
-		t.Errorf("moved back: %+v", moved)
+		t.Errorf("V13: moved back: %+v", moved)
 	}
 	// The last one before the kill: nothing behind it has it written too.
 	runCommand(d, &moved, "tracking", "set", "orders", "forth", "next", "--yes", "-o", "json")
@@ -113,16 +113,16 @@ func TestTracking_specialValues(t *testing.T) {
 	lags := map[string]uint64{"zero": 499, "middle": 249, "last": 0, "far": 0, "farthest": 0}
 	for _, r := range list {
 		if ahead := r.Value > 499; r.Value != values[r.Name] || *r.Lag != lags[r.Name] || r.Ahead != ahead || r.Stale {
-			t.Errorf("%s is listed as %+v with a lag of %d", r.Name, r, *r.Lag)
+			t.Errorf("V13: %s is listed as %+v with a lag of %d", r.Name, r, *r.Lag)
 		}
 	}
 	if len(list) != len(values) {
-		t.Errorf("%d references are listed, want %d", len(list), len(values))
+		t.Errorf("V13: %d references are listed, want %d", len(list), len(values))
 	}
 	d.Id = 500
 	for _, at := range []uint64{500, 1 << 63, 1<<64 - 1} {
 		if got, want := firstFrom(d, at), d.Id; got != want {
-			t.Errorf("a consumer at %d gets offset %d first, want %d", at, got, want)
+			t.Errorf("V10: a consumer at %d gets offset %d first, want %d", at, got, want)
 		}
 		d.Id++
 	}
@@ -152,7 +152,7 @@ func firstFrom(d *rig.TrackingNode, at uint64) uint64 {
 	case offset := <-came:
 		return offset
 	case <-ctx.Done():
-		d.T.Fatalf("a consumer at %d gets nothing", at)
+		d.T.Fatalf("V10: a consumer at %d gets nothing", at)
 	}
 	panic("unreachable")
 }

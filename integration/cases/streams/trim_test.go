@@ -36,9 +36,9 @@ func trimmable(t *testing.T, n *harness.Node) (*rig.NumberedNode, []admin.Unit) 
 func wantTrimmed(r *rig.NumberedNode, first uint64) {
 	r.T.Helper()
 	if got := r.Read("orders", rig.FromFirst); got != int(first) {
-		r.T.Fatalf("%s: the stream starts at %d, want %d", r.Node.Name, got, first)
+		r.T.Fatalf("V28: %s: the stream starts at %d, want %d", r.Node.Name, got, first)
 	}
-	rig.Eventually(r.T, "the stored offset is 3", func() bool {
+	rig.Eventually(r.T, "V13: the stored offset is 3", func() bool {
 		offset, err := r.Conn.QueryOffset(r.Context(), "billing", "orders")
 		return err == nil && offset == 3
 	})

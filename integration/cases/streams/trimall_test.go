@@ -27,23 +27,23 @@ func TestTrim_all(t *testing.T) {
 
 	rig.WantCommand(t, asked, "stream trim orders --all --before 1 --yes", 2, "only one")
 	rig.WantCommand(t, asked, "stream trim orders --all", 2, "--yes")
-	rig.WantCommand(t, asked, "stream trim orders --all --dry-run", 0, "would delete 3 messages")
+	rig.WantData(t, asked, "V28", "stream trim orders --all --dry-run", "would delete 3 messages")
 	if segments := rig.GetJSON[admin.Stream](t, asked, trimmedPath).Segments; segments != 1 {
 		t.Errorf("a dry run has left %d segments", segments)
 	}
-	rig.WantCommand(t, asked, "stream trim orders --all --yes", 0, "3 messages")
+	rig.WantData(t, asked, "V28", "stream trim orders --all --yes", "3 messages")
 	leader.Publish(t, "orders", client.WrapData(nil, []byte("new")))
 	leader.Kill()
 	c.Leader("orders")
 	leader.Restart()
 	for _, n := range c.Nodes {
-		rig.Eventually(t, n.Name+" has only the new message", func() bool {
+		rig.Eventually(t, "V17: "+n.Name+" has only the new message", func() bool {
 			var s admin.Stream
 			return n.Call("GET", fmt.Sprint(trimmedPath, "?node=", n.Name), nil, &s) == nil && s.FirstOffset == 3 && s.Messages == 1
 		})
 	}
-	rig.WantCommand(t, asked, "tracking get orders app -o json", 0, `"value": 2`)
+	rig.WantData(t, asked, "V13", "tracking get orders app -o json", `"value": 2`)
 	if got := asked.Run(t, "consume", "orders").Want(0); got != "new\n" {
-		t.Errorf("the stream has %q", got)
+		t.Errorf("M3: the stream has %q", got)
 	}
 }

@@ -65,7 +65,7 @@ func TestUpgrade_balancesOnlyOnOrder(t *testing.T) {
 	for i := range streams {
 		conn := rig.Dial(t, c.Leader(fmt.Sprint("s", i)))
 		if got := rig.Messages(t, conn, fmt.Sprint("s", i), 0, 1); len(got) != 1 {
-			t.Errorf("s%d has %d messages", i, len(got))
+			t.Errorf("V1: s%d has %d messages", i, len(got))
 		}
 		conn.Close()
 	}

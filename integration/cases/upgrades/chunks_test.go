@@ -43,7 +43,7 @@ func wantChunks(t *testing.T, n *harness.Node, stream string, want ...int) {
 		_, err := conn.Subscribe(t.Context(), client.ConsumerConfig{Stream: stream, Offset: wire.FromOffset(0), StoredChunks: true, Deliver: func(d *client.Delivery) {
 			for r, err := range d.Records() {
 				if err != nil || string(r.Message) != r.Offset.String() {
-					t.Errorf("offset %d holds %q: %v", r.Offset, r.Message, err)
+					t.Errorf("V2: offset %d holds %q: %v", r.Offset, r.Message, err)
 				}
 			}
 			sizes <- int(d.Header.Records)
@@ -56,11 +56,11 @@ func wantChunks(t *testing.T, n *harness.Node, stream string, want ...int) {
 		case size := <-sizes:
 			got = append(got, size)
 		case <-time.After(rig.UsableWithin):
-			t.Fatalf("%s has chunks of %v, want %v", n.Name, got, want)
+			t.Fatalf("V10: %s has chunks of %v, want %v", n.Name, got, want)
 		}
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		t.Fatalf("%s has chunks of %v, want %v", n.Name, got, want)
+		t.Fatalf("M3: %s has chunks of %v, want %v", n.Name, got, want)
 	}
 }
 
@@ -102,11 +102,11 @@ func TestUpgrade_extendedChunksWaitForTheLastNode(t *testing.T) {
 	rig.Eventually(t, "the leader raises its format", func() bool { return formatOf(t, leader) == journal.Newest.Version })
 	publishSubBatches(t, leader, 8)
 	wantChunks(t, last, "s", 2, 2, 2, 2, 8)
-	rig.WantCommand(t, leader, importGaps, 0, "imported 7 messages")
+	rig.WantData(t, leader, "R3", importGaps, "imported 7 messages")
 
 	now, old := filepath.Join(folder, "now"), filepath.Join(folder, "old")
-	rig.WantCommand(t, leader, "stream export s "+now, 0, "exported 16 messages")
-	rig.WantCommand(t, leader, "stream import "+now+" now", 0, "imported 16 messages")
+	rig.WantData(t, leader, "R3", "stream export s "+now, "exported 16 messages")
+	rig.WantData(t, leader, "R3", "stream import "+now+" now", "imported 16 messages")
 	wantChunks(t, last, "now", 2, 2, 2, 2, 8)
 	byRelease("the format has version 2", "stream", "import", now, "refused")
 	byRelease("the format has version 2", "stream", "export", "holes", old+"-holes")

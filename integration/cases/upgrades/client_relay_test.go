@@ -94,7 +94,7 @@ func (r *mixedRelay) keepBusy(worker string) {
 }
 
 func (r *mixedRelay) expectExact() {
-	rig.Eventually(r.t, "each input has a result", func() bool {
+	rig.Eventually(r.t, "W3: each input has a result", func() bool {
 		done, _ := r.results()
 		return len(done) == r.inputs
 	})
@@ -117,7 +117,7 @@ func (r *mixedRelay) results() (inputs map[string]bool, byWorker map[string]int)
 				cancel()
 			case m.ID != "": // an earlier marker
 			case inputs[string(m.Body)]:
-				return fmt.Errorf("input %s has two results", m.Body)
+				return fmt.Errorf("W3: input %s has two results", m.Body)
 			default:
 				inputs[string(m.Body)] = true
 				byWorker[m.Subject]++

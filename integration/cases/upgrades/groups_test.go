@@ -25,7 +25,7 @@ func TestUpgrade_groupsHaveOneActiveMember(t *testing.T) {
 		g.Join(n.Name)
 		g.AwaitSettled()
 		if g.Overlaps() > overlaps {
-			t.Fatalf("two members had one partition, with %d nodes upgraded", i)
+			t.Fatalf("V25: two members had one partition, with %d nodes upgraded", i)
 		}
 		g.AwaitReplicas()
 		if i == 1 {

@@ -143,5 +143,5 @@ func TestGuards_dryRunsInAMixedCluster(t *testing.T) {
 		t.Errorf("the audit log was\n%s\nand is\n%s", before, after)
 	}
 	old.Run(t, "stream", "describe", "orders").Want(0, "Messages     3 ")
-	old.Run(t, "tracking", "get", "orders", "idle", "-o", "json").Want(0, `"value": 2`)
+	old.Run(t, "tracking", "get", "orders", "idle", "-o", "json").WantData("V13", `"value": 2`)
 }

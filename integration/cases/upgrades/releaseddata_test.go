@@ -46,14 +46,14 @@ func TestUpgrade_releasedData(t *testing.T) {
 			defer d.Conn.Close()
 			for what, now := range d.look() {
 				if then := before[what]; !reflect.DeepEqual(now, then) {
-					t.Errorf("%s: the release had\n%v\nand now there is\n%v", what, then, now)
+					t.Errorf("M3: %s: the release had\n%v\nand now there is\n%v", what, then, now)
 				}
 			}
 			d.joinGroup()
 			next := d.LastOffset()
 			d.publishAs("writer", 100) // once more
 			if now := d.LastOffset(); now != next {
-				t.Errorf("messages sent again were stored: the last offset went from %d to %d", next, now)
+				t.Errorf("V4: messages sent again were stored: the last offset went from %d to %d", next, now)
 			}
 		})
 	}
@@ -125,7 +125,7 @@ func (d *releasedData) joinGroup() {
 	select {
 	case <-reads:
 	case <-ctx.Done():
-		d.T.Fatal("the member of the group reads nothing")
+		d.T.Fatal("V10: the member of the group reads nothing")
 	}
 }
 
