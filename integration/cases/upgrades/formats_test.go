@@ -119,7 +119,7 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 			return key == "stream's incarnation" || key == "stream's created" || key == "created"
 		})
 		if diff := cmp.Diff(want, got, ofCreation); diff != "" {
-			t.Errorf("the backup of %s differs (-release +restored):\n%s", release.Name, diff)
+			t.Errorf("R3: the backup of %s differs (-release +restored):\n%s", release.Name, diff)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func openRecorded(t *testing.T, path string, nodes int) {
 		c.Restart(c.Nodes...)
 		d := ordersOf(t, c)
 		if diff := cmp.Diff(string(want), d.lookAsJSON()); diff != "" {
-			t.Fatalf("the data differs (-release +now):\n%s", diff)
+			t.Fatalf("M3: the data differs (-release +now):\n%s", diff)
 		}
 		return d
 	}
@@ -168,7 +168,7 @@ func openRecorded(t *testing.T, path string, nodes int) {
 	last := d.LastOffset()
 	d.publishAs("writer", 101)
 	if now := d.LastOffset(); now != last+1 {
-		t.Errorf("one new message took the last offset from %d to %d", last, now)
+		t.Errorf("V4: one new message took the last offset from %d to %d", last, now)
 	}
 }
 
@@ -191,7 +191,7 @@ func refusesUnchanged(t *testing.T, n *harness.Node, start func() error, why str
 		t.Fatalf("the start ended with %v, want a refusal with %q:\n%s", err, why, n.LogSinceStart())
 	}
 	if diff := cmp.Diff(before, rig.Fingerprints(t, n.DataDir)); diff != "" {
-		t.Errorf("the refused start has changed the data:\n%s", diff)
+		t.Errorf("V20: the refused start has changed the data:\n%s", diff)
 	}
 }
 
