@@ -28,7 +28,8 @@ var (
 	Release05 = newRelease("0.5", "964005c8")
 	Release06 = newRelease("0.6", "e13fa8ea")
 	Release07 = newRelease("0.7", "32a0f6ec")
-	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07}
+	Release08 = newRelease("0.8", "49786e65")
+	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07, Release08}
 )
 
 // LastRelease is the newest of the releases.

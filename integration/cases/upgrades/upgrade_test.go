@@ -32,7 +32,7 @@ func TestUpgrade_rolling(t *testing.T) {
 }
 
 func upgradeUnderLoad(t *testing.T, release *harness.Release) {
-	if release != harness.LastRelease {
+	if release != harness.LastRelease && !knowsTodaysFormat(release) {
 		harness.LongCase(t)
 	}
 	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
