@@ -18,6 +18,7 @@ summary=$(awk -v most=8 '
   /^ *--- (PASS|SKIP): / { more = 0; next }
   /^ *--- FAIL: / { test = failed[++failures] = $3; more = 0; next }
   /^(ok|FAIL)[ \t]/ { report(); if ($1 == "FAIL") print; more = crash = 0; next }
+  /^rerun\.sh: the failure is final/ { print; next }
   /^(panic: |fatal error: |WARNING: DATA RACE)/ { crash = 24 }
   crash > 0 { crash--; print; next }
   /^[^ ]+\.go:[0-9]+:[0-9]+: / { print; next }
