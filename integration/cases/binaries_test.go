@@ -21,7 +21,7 @@ func TestBinaries(t *testing.T) {
 		paths = append(paths, path)
 	}
 	for _, release := range harness.Releases {
-		paths = append(paths, release.Binary(t))
+		t.Run(release.Name, func(t *testing.T) { paths = append(paths, release.Binary(t)) }) // it may skip
 	}
 	for _, path := range paths {
 		if out, err := exec.Command(path, "version").CombinedOutput(); err != nil {

@@ -59,9 +59,19 @@ func EachRelease(t *testing.T, test func(*testing.T, *Release)) {
 	}
 }
 
-// Binary returns the path of the release's millrace binary.
+// skipUnlessWanted skips a test that needs a release before the last one, if RELEASES=last asks for that.
+func (r *Release) skipUnlessWanted(t testing.TB) {
+	t.Helper()
+	if r != LastRelease && os.Getenv("RELEASES") == "last" {
+		t.Skipf("RELEASES=last leaves release %s out", r.Name)
+	}
+}
+
+// Binary returns the path of the release's millrace binary. It may skip the test, so put a part that
+// needs an older release into a subtest.
 func (r *Release) Binary(t testing.TB) string {
 	t.Helper()
+	r.skipUnlessWanted(t)
 	path, err := r.binary()
 	if err != nil {
 		t.Fatalf("find release %s: %v", r.Name, err)

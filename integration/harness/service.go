@@ -19,6 +19,7 @@ func Service(t testing.TB) string {
 // Service builds today's integration/service with the release's client.
 func (r *Release) Service(t testing.TB) string {
 	t.Helper()
+	r.skipUnlessWanted(t)
 	root, err := moduleRoot()
 	Must(t, err)
 	source := t.TempDir()
