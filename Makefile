@@ -10,7 +10,7 @@ release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=
 	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
 test: ## run the unit tests, and a few tests with real nodes
 	go test ./...
-race: ## run the unit tests of every package with goroutines under the race detector
+race: ## run the unit tests of every package with goroutines under the race detector (CORE=1 or OF=broker,client for fewer)
 	scripts/race.sh
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
@@ -24,10 +24,10 @@ bench: build ## measure this machine: OF=node (the default), or another of those
 	scripts/bench.sh $(OF)
 bench-peers: build ## measure beside RabbitMQ, Kafka and NATS: all rows of docs/performance.md (RECORD=1 writes them there), or ROWS=K1,L4
 	scripts/bench.sh peers
-clients: ## test the official Go client, then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
-	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
-cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern); CASES=all adds the slow ones
-	go test -tags cases ./integration/cases/$(or $(OF),...) -p 1 -parallel 4 -count 1 -timeout 30m -v -run '$(value RUN)'
+clients: ## test the official Go client (SKIP=pattern), then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
+	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_$(if $(value SKIP),|$(value SKIP))' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
+cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern, SKIP=pattern, PARALLEL=4, RELEASES=last); CASES=all adds the slow ones, and RERUN=1 reruns a failed one as CI does
+	$(if $(RERUN),scripts/rerun.sh )go test -tags cases -p 1 -parallel $(or $(PARALLEL),4) -count 1 -timeout 30m -v -run '$(value RUN)' -skip '$(value SKIP)' $(if $(RERUN),-- )./integration/cases/$(or $(OF),...)
 examples: ## test the services in examples/ through kills, pauses and outages
 	go -C examples test -count 1 -v ./...
 pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)

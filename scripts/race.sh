@@ -3,6 +3,7 @@
 # of the product whose code or tests start a goroutine. Arguments go to `go test`.
 # With -short, tests that only compute do fewer rounds; -short=false runs them in full.
 # CORE=1 takes only the packages that messages pass through, and the node that starts all others.
+# OF=broker,client takes only the packages in those folders.
 # `race.sh compile` only fills the build cache, so that a later run starts its tests sooner.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -11,6 +12,11 @@ packages=$(git grep -lE '^\s*go [[:alpha:](]|\.Go\(|\.AfterFunc\(' -- '*.go' ':!
   xargs -n 1 dirname | sort -u | sed 's|^|./|')
 if [ -n "${CORE:-}" ]; then
   packages=$(grep -E '^\./(segstore$|(broker|bucket|client|mirror|node|replication)(/|$))' <<<"$packages")
+fi
+if [ -n "${OF:-}" ]; then
+  packages=$(for folder in ${OF//,/ }; do
+    grep -E "^\./$folder(/|\$)" <<<"$packages" || { echo "race.sh: no package in $folder starts a goroutine" >&2 && exit 2; }
+  done)
 fi
 # The detector's reports need no debug information.
 flags=(-race -gcflags=all=-dwarf=false)
