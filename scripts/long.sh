@@ -65,6 +65,7 @@ debian_mirrors() {
 }
 
 # A step checks something, and fails if it is wrong. What only measures belongs in bench.sh.
+step ci-full .ci/run full
 step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step power-loss env POWER_LOSS=10000 go -C integration/goclient test ./torture/faults -run '^TestPowerLoss_' -count 1 -timeout 30m -v
 step install integration cases/operations '^TestInstall_' INSTALL=1
@@ -110,7 +111,7 @@ step bucket-sim go test ./bucket/saving -run '^Test(Simulation.*|Budget)$' -coun
 step torture-1 make torture SEED=1 TIME=4m # three nodes; make soak runs new seeds
 step torture-2 make torture SEED=2 TIME=4m # five nodes
 step torture-fixed make torture OPERATOR=1 # all fixed faults, on three nodes
-step torture-five make torture OPERATOR=1 NODES=5 OUT=build/torture-five # CI has nine of these rounds
+step torture-five make torture OPERATOR=1 NODES=5 OUT=build/torture-five # ci-full has nine of these rounds
 step torture-11 make torture SEED=11 TIME=4m STREAMS=200 FAULTS=power-loss,power-loss-all
 step torture-12 make torture SEED=12 TIME=4m STREAMS=200 NODES=1 FAULTS=power-loss-all
 step torture-long make torture SEED=13 TIME=40m

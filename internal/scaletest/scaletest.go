@@ -1,5 +1,5 @@
 // Package scaletest sizes the tests that compute much. A plain `go test` runs their quick form, and
-// FULL=1, which CI sets, runs all seeds and the largest inputs.
+// FULL=1, which `.ci/run full` sets, runs all seeds and the largest inputs.
 package scaletest
 
 import (
