@@ -9,6 +9,6 @@
 // Node.Publish publishes messages. Must fails the test on an error.
 //
 // A check of messages, stored offsets or sequences names its invariant from INVARIANTS.md when it
-// fails, as in "V1: ". CI never forgives such a failure. A failure to connect, a missed time goal and
-// a wrong wording name no invariant, and neither does anything that a passing test prints.
+// fails, as in "V1: ". CI never forgives such a failure. A check that can't tell a loss from a delay or
+// from other wording names its invariant too. A passing test must print no such name.
 package harness

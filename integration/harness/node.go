@@ -184,6 +184,8 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	exited := make(chan struct{})
 	process := n.process
 	n.exited = exited
+	ours := n.program == "" // a release's crash can't be fixed, and the torture judges its own binary
+	before := n.before
 	go func() {
 		lines := bufio.NewScanner(out)
 		for lines.Scan() {
@@ -194,6 +196,9 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 		}
 		close(stderr.ended)
 		_ = process.Wait() // how it ended is in ProcessState
+		if ours {
+			n.reportCrash(n.Log()[before:])
+		}
 		close(exited)
 	}()
 	return func() error {
@@ -213,6 +218,16 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 			return fmt.Errorf("not ready within %v", readyWithin)
 		}
 	}, nil
+}
+
+var crashLine = regexp.MustCompile(`(?m)^(panic|fatal error): .*`)
+
+// reportCrash fails the test if the log of an ended process shows a crash. Few tests would notice one
+// during a stop, or on a node that the cluster can spare.
+func (n *Node) reportCrash(log string) {
+	if line := crashLine.FindString(log); line != "" {
+		n.t.Errorf("V24: node %s has crashed: %s", n.Name, line)
+	}
 }
 
 // TryRestart is Restart for a node that may refuse to start: it returns why.
