@@ -132,7 +132,7 @@ func TestRecover_keepsThePartsOfALostReplica(t *testing.T) {
 	resumed := s.Node.Run(t, "bucket", "resume", "--yes")
 	resumed.Want(0, "gives up the saved "+layout.Range{First: chunk.Offset(parted), Next: chunk.Offset(s.Next["orders"])}.String())
 	remedy.Ends()
-	s.Node.Run(t, suggested(t, resumed.Text(), orders.String(), "whole")...).Want(0, fmt.Sprint(s.Next["orders"], " messages"))
+	s.Node.Run(t, suggested(t, resumed.Text(), orders.String(), "whole")...).WantData("R3", fmt.Sprint(s.Next["orders"], " messages"))
 
 	s.Next["orders"] = int(s.Describe("orders").ContinuesAt) + 1
 	s.Node.StartCommand(t, strings.NewReader("after the hole\n"), "publish", "orders").Finish().Want(0)

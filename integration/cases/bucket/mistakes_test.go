@@ -252,7 +252,7 @@ func TestMistake_slowRestoreIntoItself(t *testing.T) {
 	s.run(8, "status", "nothing is deleted there")
 	s.awaitClaims(13)
 	s.restore(server.Config, "", flags+" --dry-run").Want(0, "only sure to last until 2")
-	s.restore(server.Config, "", flags).Want(0, fmt.Sprint(s.Next["orders"], " messages"))
+	s.restore(server.Config, "", flags).WantData("R3", fmt.Sprint(s.Next["orders"], " messages"))
 	s.awaitClaims(10)
 	rig.Eventually(t, "the sweep", func() bool { return len(s.objectsOf(orders).Parts) == 0 })
 }

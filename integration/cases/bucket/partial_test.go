@@ -38,6 +38,6 @@ func TestRestore_namesTheCompleteBackupBesideAPartialOne(t *testing.T) {
 	}
 	target.Node.Run(t, "restore", folder, "--only", "idle", "--dry-run").Want(0)
 	target.Node.Run(t, "restore", backups[2], "--only", "orders", "--as", "partial").Want(8)
-	target.Node.Run(t, "restore", backups[0], "--no-gap").Want(0, fmt.Sprintf("%d messages", complete))
+	target.Node.Run(t, "restore", backups[0], "--no-gap").WantData("R3", fmt.Sprintf("%d messages", complete))
 	harness.Must(t, readWhole(target.Context(), target.Conn, "orders", 0, complete))
 }

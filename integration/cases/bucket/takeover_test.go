@@ -54,7 +54,7 @@ func takesOver(t *testing.T, store testStore) {
 	s.run(0, "stream delete early --now --yes")
 
 	store.intercept(objectstest.FailPercent(5, 1))
-	s.restore(store.Config, "", takeOver+" --no-gap").Want(0, fmt.Sprintf("took over 2 streams, %d messages", saved))
+	s.restore(store.Config, "", takeOver+" --no-gap").WantData("R3", fmt.Sprintf("took over 2 streams, %d messages", saved))
 	s.restore(store.Config, "", takeOver).Want(0, "nothing is left to do")
 	s.run(0, "vhost list", "shop")
 	s.want("orders", 0, saved, 7)
@@ -81,7 +81,7 @@ func takesOver(t *testing.T, store testStore) {
 
 	copied := saverOf(t, harness.Start(t), store.Config)
 	copied.restore(store.Config, folder, takeOver).Want(3, "bucket.url")
-	copied.restore(store.Config, folder, "").Want(0, fmt.Sprintf("restored 2 streams, %d messages", third.Next["orders"]))
+	copied.restore(store.Config, folder, "").WantData("R3", fmt.Sprintf("restored 2 streams, %d messages", third.Next["orders"]))
 }
 
 // The old cluster dies among its uploads. The take-over is killed at each step, and its node once. Sweeps would be

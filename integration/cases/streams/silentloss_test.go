@@ -24,7 +24,9 @@ func TestStatus_reportsASubscriptionBeyondTheEnd(t *testing.T) {
 	harness.Must(t, err)
 
 	rig.AwaitProblem(t, site.Node, "subscription_ahead").Run("tracking set orders billing first --yes", "billing")
-	rig.WantData(t, site.Node, "V10", "consume orders --name billing", "a\nb\n")
+	if got := site.Node.Run(t, "consume", "orders", "--name", "billing").Want(0); got != "a\nb\n" {
+		t.Errorf("M4: the consumer gets %q", got)
+	}
 }
 
 func TestStatus_advisesOnASharedNameAndAMisspelledProperty(t *testing.T) {

@@ -142,6 +142,6 @@ func TestGuards_dryRunsInAMixedCluster(t *testing.T) {
 	if after := changes(); after != before {
 		t.Errorf("the audit log was\n%s\nand is\n%s", before, after)
 	}
-	old.Run(t, "stream", "describe", "orders").Want(0, "Messages     3 ")
+	old.Run(t, "stream", "describe", "orders").WantData("V28", "Messages     3 ")
 	old.Run(t, "tracking", "get", "orders", "idle", "-o", "json").WantData("V13", `"value": 2`)
 }
