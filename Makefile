@@ -27,7 +27,7 @@ bench-peers: build ## measure beside RabbitMQ, Kafka and NATS: all rows of docs/
 clients: ## test the official Go client (SKIP=pattern), then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_$(if $(value SKIP),|$(value SKIP))' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v
 cases: ## run the tests with real nodes: all, or one folder of integration/cases (OF=disks, RUN=pattern, SKIP=pattern, PARALLEL=4, RELEASES=last); CASES=all adds the slow ones, and RERUN=1 reruns a failed one as CI does
-	$(if $(RERUN),scripts/rerun.sh )go test -tags cases -p 1 -parallel $(or $(PARALLEL),4) -count 1 -timeout 30m -v -run '$(value RUN)' -skip '$(value SKIP)' $(if $(RERUN),-- )./integration/cases/$(or $(OF),...)
+	$(if $(filter 1,$(RERUN)),scripts/rerun.sh )go test -tags cases -p 1 -parallel $(or $(PARALLEL),4) -count 1 -timeout 30m -v -run '$(value RUN)' -skip '$(value SKIP)' $(if $(filter 1,$(RERUN)),-- )./integration/cases/$(or $(OF),...)
 examples: ## test the services in examples/ through kills, pauses and outages
 	go -C examples test -count 1 -v ./...
 pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)

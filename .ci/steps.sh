@@ -14,10 +14,19 @@ step() { # name command…
 
 is_step() { [[ -n $1 && -n ${commands[$1]:-} ]]; }
 
+# lock_checkout refuses a second run, which would replace the binary and the results of the first.
+# The steps close the lock's descriptor, so that a process that a test leaves behind blocks no later run.
+lock_checkout() {
+  mkdir -p "$logs"
+  exec 9>"$logs/lock"
+  flock -n 9 && return
+  echo "Another .ci/run is using this checkout. Wait for it, or use a second worktree." >&2
+  exit 2
+}
+
 # choose sets the steps that run, and deletes their earlier results.
 choose() { # name…
   local name
-  mkdir -p "$logs"
   for name; do
     is_chosen "$name" || chosen+=("$name")
     rm -f "$logs/$name".{log,time,passed}
@@ -42,7 +51,7 @@ run() { # name…
     is_chosen "$name" || continue
     echo "=== $name: ${commands[$name]}"
     # The subshell keeps the CPU time of a lane that ends meanwhile out of this step's.
-    if (time (eval "${commands[$name]}") 2>&1 | tee "$logs/$name.log") 2>"$logs/$name.time"; then
+    if (time (eval "${commands[$name]}") 2>&1 9>&- | tee "$logs/$name.log") 2>"$logs/$name.time"; then
       touch "$logs/$name.passed"
     fi
     echo "--- $name: $(result "$name")"
@@ -89,7 +98,7 @@ report() {
   echo "=== results"
   for name in "${chosen[@]}"; do
     printf '%-15s %s\n' "$name" "$(result "$name")"
-    grep -saoE 'UNSTEADY .*' "$logs/$name.log" | sed 's/^/  /' || true
+    sed -n 's/^FIGURE UNSTEADY/  UNSTEADY/p' "$logs/$name.log" 2>/dev/null | tee -a "$logs/unsteady.log" || true
     has_passed "$name" || failed+=("$name")
   done
   for name in "${failed[@]}"; do

@@ -223,7 +223,7 @@ for name in "${chosen[@]}"; do
 done
 echo "=== figures"
 for name in "${ran[@]}"; do
-  grep -oE 'FIGURE .*' "$notes/$name.log" || true
+  grep -oE 'FIGURE .*' "$notes/$name.log" | awk '!seen[$0]++' || true
 done
 echo "=== results"
 list "${chosen[@]}"

@@ -19,7 +19,7 @@ type checkout struct {
 }
 
 func newCheckout(t *testing.T) checkout {
-	for _, program := range []string{"bash", "make"} {
+	for _, program := range []string{"bash", "make", "flock"} {
 		if _, err := exec.LookPath(program); err != nil {
 			t.Skipf("the scripts need %s", program)
 		}

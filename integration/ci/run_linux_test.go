@@ -100,3 +100,18 @@ func TestRun_oneStep(t *testing.T) {
 		t.Errorf("a mistyped name runs steps:\n%s", out)
 	}
 }
+
+func TestRun_refusesASecondRun(t *testing.T) {
+	t.Parallel()
+	c := newMockedCheckout(t)
+	c.mock(`.ci/run sim; echo "the second run ends with $?"`, "scripts/lint.sh")
+	wantParts(t, c.run(".ci/run lint", 0), "the second run ends with 2")
+}
+
+func TestRun_keepsTheListOfUnsteadyTests(t *testing.T) {
+	t.Parallel()
+	c := newCheckout(t)
+	c.run(".ci/run cases", 0, "TestA=late")
+	c.run(".ci/run cases", 0)
+	wantParts(t, c.run("cat build/ci/unsteady.log", 0), "TestA")
+}
