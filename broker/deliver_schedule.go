@@ -169,6 +169,9 @@ func (o *outbox) enqueueLocked(sub *subscription) bool {
 	if sub.phase != idle || sub.credit == 0 || sub.caughtUp || sub.held || sub.closed || !sub.attached || o.dead {
 		return false
 	}
+	if sub.halted || sub.use.reads.active() {
+		return false
+	}
 	sub.phase = queued
 	o.ready = append(o.ready, sub)
 	return true
@@ -264,7 +267,14 @@ func (o *outbox) owesStopNotice(sub *subscription) bool {
 	return sub.stopNotice != nil
 }
 
-// resume queues a member whose deliveries were paused.
+// halt prevents further turns of a subscription that will be removed later. Its reader may be broken.
+func (o *outbox) halt(sub *subscription) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	sub.halted = true
+}
+
+// resume queues a subscription whose deliveries were paused.
 func (o *outbox) resume(sub *subscription) {
 	o.mu.Lock()
 	woken := o.enqueueLocked(sub)

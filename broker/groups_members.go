@@ -141,7 +141,7 @@ func (m *member) entry() (entry catalog.Member, present bool) {
 // keepsTurnLocked reports whether the member is still in the turn that it last began. If another
 // member may have read meanwhile, this one must stop, and name a new position for its next turn.
 func (m *member) keepsTurnLocked(entry catalog.Member) bool {
-	return entry.Role == catalog.Active && entry.Revoked == m.revoked
+	return entry.Role == catalog.Active && entry.Revoked == m.revoked && !m.sub.use.reads.active()
 }
 
 // reconcile takes the next step from the member's stage towards its role.
@@ -155,6 +155,7 @@ func (m *member) reconcile() {
 		return
 	}
 	entry, present := m.entry()
+	paused := m.sub.use.reads.active()
 	if !m.keepsTurnLocked(entry) {
 		m.endAtJoin = route.AtEnd
 	}
@@ -162,15 +163,17 @@ func (m *member) reconcile() {
 	case (m.stage == active || m.stage == activating) && !m.keepsTurnLocked(entry):
 		unused = m.sendUpdateLocked(false)
 	case m.proposing || m.stage != waiting || !present:
+	case paused: // it has stopped, and must not keep the partition from a member that may read
+		proposal = catalog.Leave
 	case entry.Role == catalog.Active:
 		m.revoked = entry.Revoked
 		m.sendUpdateLocked(true)
 	case entry.Role == catalog.Stopping:
 		proposal = catalog.Stopped
 	}
-	// The catalog has removed or replaced a live member, or it joined before all nodes were upgraded.
+	// The catalog has removed or replaced a live member, its pause is over, or it joined before all nodes were upgraded.
 	unidentified := m.identifies() && entry.Instance.ID != m.instance.ID
-	if rejoins := !present || unidentified; rejoins && !m.proposing {
+	if rejoins := !present || unidentified; rejoins && !m.proposing && !paused {
 		proposal = catalog.Join
 	}
 	m.proposing = m.proposing || proposal != ""

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -111,7 +112,8 @@ func (f *displacedPublishers) watch() {
 		before := freeChecks
 		freeChecks = map[*publisher]int{}
 		for _, p := range waiting {
-			if isFree(streams, p) {
+			wouldGiveUp := f.uses.library.givesUp && !streams.access.may(catalog.Write, p.use.stream.Name)
+			if !wouldGiveUp && isFree(streams, p) {
 				freeChecks[p] = before[p] + 1
 			}
 		}
