@@ -228,6 +228,7 @@ func withConsumers(h Health, b *broker.Broker) Health {
 	stuck := b.StuckMembers()
 	h.Resuming = b.Resuming()
 	h.GroupFilters = b.GroupFilters()
+	h.setPaused(b.PausedClients())
 	h.StuckConsumers = len(stuck)
 	h.StuckMembers = stuck[:min(len(stuck), namedMax)]
 	return h

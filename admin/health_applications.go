@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -60,6 +61,27 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 		}
 		h.Notices = append(h.Notices, Notice{Kind: n.Kind.Code, Subject: subject})
 	}
+}
+
+// setPaused adds the clients that wait for a permission.
+func (h *Health) setPaused(clients []broker.PausedClient) {
+	missing := map[string]bool{}
+	subjects := map[Subject]bool{}
+	for _, c := range clients {
+		action := "read"
+		subject := Subject{VHost: c.VHost, Stream: c.Stream, Consumer: c.Name}
+		if c.Publishes {
+			action = "write to"
+			subject = Subject{VHost: c.VHost, Stream: c.Stream, Publisher: c.Name}
+		}
+		missing[fmt.Sprintf("%q may not %s %q in %q", c.User, action, c.Stream, c.VHost)] = true
+		if !subjects[subject] && len(subjects) < subjectsMax {
+			subjects[subject] = true
+			h.Notices = append(h.Notices, Notice{Kind: "permission_missing", Subject: subject})
+		}
+	}
+	h.MissingPermissions = len(missing)
+	h.Paused = slices.Sorted(maps.Keys(missing))[:min(len(missing), namedMax)]
 }
 
 func appendNamed(texts []string, text string) []string {

@@ -71,7 +71,10 @@ type Health struct {
 	// LatePublishers counts the publishers that have lost messages to deduplication. Late has some of them.
 	LatePublishers int      `json:"late_publishers,omitempty"`
 	Late           []string `json:"late,omitempty"`
-	// Notices has the subjects of the four problems above.
+	// MissingPermissions counts the permissions on streams that paused clients wait for. Paused has some of them.
+	MissingPermissions int      `json:"missing_permissions,omitempty"`
+	Paused             []string `json:"paused,omitempty"`
+	// Notices has the subjects of the five problems above.
 	Notices []Notice `json:"notices,omitempty"`
 
 	// ShortStreams counts the streams that keep less than the node's definitions.file asks for. Short has some of them.
@@ -280,6 +283,12 @@ var nodeConditions = []condition[Health]{{
 		return because("within the last 15 minutes, consumers began beyond a stream's end, so they skip messages", strings.Join(h.StartsAhead, ", "))
 	},
 	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
+}, {
+	kind: "permission_missing", level: LevelWarning, subjects: noticed("permission_missing"),
+	text: func(h *Health) string {
+		return because("Java clients are paused, because their users have lost a permission", some(h.Paused, h.MissingPermissions))
+	},
+	remedy: "grant it again with millrace permission set, which replaces all three patterns, or in the token's scopes; if the loss is intended, end the client with millrace connection close",
 }, {
 	kind: "filter_mistaken", level: LevelWarning, subjects: (*Health).mistakenFilters,
 	text: func(h *Health) string {

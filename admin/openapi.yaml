@@ -1840,6 +1840,8 @@ components:
               kind: {type: string}
               subject: {$ref: '#/components/schemas/Subject'}
         starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
+        missing_permissions: {type: integer, description: permissions on streams that paused Java clients wait for}
+        paused: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}

@@ -71,6 +71,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceDuplicatesPersist"}', value: 1}
 
+  - name: a running client has lost a permission
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="permission_missing"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="MillracePermissionMissing"}', value: 1}
+
   - name: a filter lacks its quotes
     interval: 1m
     input_series:
