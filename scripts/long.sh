@@ -86,6 +86,7 @@ step replay-clients integration clients '^TestReplay$' CASES=all CLIENTS="${CLIE
 step replay-go env CASES=all go -C integration/goclient test -run '^TestReplay$' -count 1 -v
 step exceptions integration clients '^TestExceptions$' CASES=all CLIENTS="${CLIENTS:-all}"
 step rebalance-go env CASES=all go -C integration/goclient test -run '^TestRebalance$' -count 1 -v
+step permissions integration clients '^TestPermissions_' CASES=all CLIENTS="${CLIENTS:-all}"
 step resume-pika integration clients '^TestResumeTag$' CLIENTS=pika
 step containers integration clients '^TestContainer$' CASES=all CLIENTS="${CLIENTS:-all}"
 step one-address integration clients '^TestOneAddress$' CASES=all CLIENTS="${CLIENTS:-all}"

@@ -50,27 +50,36 @@ func (p *process) expectAll(lines ...string) {
 	}
 }
 
+// springLines is what the listeners in the folder spring print.
+func springLines() []string {
+	lines := linesOf("amqp-listener", "super-stream-listener")
+	for n := range applicationMessages {
+		lines = append(lines, fmt.Sprint("stream-listener-", []string{"us ", "eu "}[n%2], n))
+	}
+	return lines
+}
+
+func (p program) startSpring(t *testing.T, boot string, n *harness.Node, web string) *process {
+	p.command = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", boot + ":" + boot + "/lib/*", "shop.Application",
+		"--spring.rabbitmq.host=localhost", "--spring.rabbitmq.port=" + portOf(t, n.AMQP), "--spring.rabbitmq.stream.port=" + portOf(t, n.Stream),
+		"--server.address=localhost", "--server.port=" + portOf(t, web)}
+	return p.start(t, p.name)
+}
+
 // The applications are told nothing about the broker but its host and ports.
 func TestSpring(t *testing.T) {
-	plain := linesOf("amqp-listener", "super-stream-listener")
-	for n := range applicationMessages {
-		plain = append(plain, fmt.Sprint("stream-listener-", []string{"us ", "eu "}[n%2], n))
-	}
 	brokers := map[string]func(*testing.T) *harness.Node{"boot3": startWithAMQP, "boot4": func(t *testing.T) *harness.Node {
 		c := harness.StartCluster(t, 3, "--amqp-addr", "localhost:0")
 		return c.Others(c.MetaLeader())[0] // its catalog lags behind each declaration
 	}}
-	for name, lines := range map[string][]string{"spring": plain, "spring-cloud": linesOf("orders", "invoices")} {
+	for name, lines := range map[string][]string{"spring": springLines(), "spring-cloud": linesOf("orders", "invoices")} {
 		t.Run(name, func(t *testing.T) {
 			skipUnlessChosen(t, name)
 			p := language{name: name, build: springBuild}.install(t)
 			for _, boot := range []string{"boot3", "boot4"} {
 				t.Run(boot, func(t *testing.T) {
 					n, web := brokers[boot](t), nettest.FreeAddress(t)
-					p.command = []string{"java", "-XX:TieredStopAtLevel=1", "-cp", boot + ":" + boot + "/lib/*", "shop.Application",
-						"--spring.rabbitmq.host=localhost", "--spring.rabbitmq.port=" + portOf(t, n.AMQP), "--spring.rabbitmq.stream.port=" + portOf(t, n.Stream),
-						"--server.address=localhost", "--server.port=" + portOf(t, web)}
-					p.start(t, name).expectAll(append([]string{"started"}, lines...)...)
+					p.startSpring(t, boot, n, web).expectAll(append([]string{"started"}, lines...)...)
 					expectHealthy(t, "localhost:"+portOf(t, web))
 				})
 			}

@@ -46,6 +46,11 @@
 // In the role consume-failing, the handler throws at one message in 10,000 and the program catches that.
 // Rust lacks this role. In consume-unguarded, the Java and Python programs leave the exception to the client.
 //
+// Only the Java program has these roles:
+//
+//	publish-resending     is publish-named, and resends from the first message that has failed
+//	consume-tracked-group is consume-group with the library's automatic tracking
+//
 // Only the JavaScript program has the role consume-briefly. It prints "ready", and subscribes 100
 // times for each line of its input. Each time it prints "early" if its handler ran before
 // declareConsumer returned, or else "in order".

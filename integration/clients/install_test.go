@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"syscall"
 	"testing"
 
@@ -16,6 +17,13 @@ import (
 func (l language) install(t *testing.T) program {
 	t.Helper()
 	return program{language: l, dir: build(t, l.name, l.build)}
+}
+
+// installNamed installs one of languages, or skips the test if that is not chosen.
+func installNamed(t *testing.T, name string) program {
+	t.Helper()
+	skipUnlessChosen(t, name)
+	return languages[slices.IndexFunc(languages, func(l language) bool { return l.name == name })].install(t)
 }
 
 // build copies a folder to the user's cache, runs a script in the copy, and returns

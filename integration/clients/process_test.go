@@ -44,6 +44,12 @@ type process struct {
 // play starts the program in one of the roles that doc.go lists. It waits until a publisher is ready.
 func (p program) play(t *testing.T, role, addr string) *process {
 	t.Helper()
+	return p.playOn(t, stream, role, addr)
+}
+
+// playOn is play with another stream.
+func (p program) playOn(t *testing.T, stream, role, addr string) *process {
+	t.Helper()
 	_, port, err := net.SplitHostPort(addr)
 	harness.Must(t, err)
 	started := p.start(t, role, "ROLE="+role, "PORT="+port, "STREAM="+stream)

@@ -4,7 +4,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,21 +12,31 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// The Java client fetches its tokens, and renews them on its open connections.
-func TestTokens_javaRenewsThem(t *testing.T) {
-	skipUnlessChosen(t, "java")
-	p := languages[slices.IndexFunc(languages, func(l language) bool { return l.name == "java" })].install(t)
+const allScopes = "configure:*/* write:*/* read:*/*"
+
+// useTokens makes the Java program fetch short-lived tokens with the scopes of the moment. It returns the flags that nodes need.
+func (p *program) useTokens(t *testing.T, scopes func() string) (flags []string) {
 	const lifetime = 15 * time.Second
-	issuer, issued := tokentest.Serve(t), make(chan struct{}, 100)
+	issuer := tokentest.Serve(t)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		token := issuer.Token("app", "configure:*/* write:*/* read:*/*", tokentest.Until(time.Now().Add(lifetime)))
+		token := issuer.Token("app", scopes(), tokentest.Until(time.Now().Add(lifetime)))
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(map[string]any{"access_token": token, "token_type": "Bearer", "expires_in": lifetime.Seconds()})
-		issued <- struct{}{}
 	}))
-	defer endpoint.Close()
-	n := harness.Start(t, "--oauth-issuer", issuer.URL, "--oauth-resource-server-id", tokentest.Audience)
+	t.Cleanup(endpoint.Close)
 	p.env = []string{"TOKEN_URL=" + endpoint.URL}
+	return []string{"--oauth-issuer", issuer.URL, "--oauth-resource-server-id", tokentest.Audience}
+}
+
+// The Java client fetches its tokens, and renews them on its open connections.
+func TestTokens_javaRenewsThem(t *testing.T) {
+	p := installNamed(t, "java")
+	issued := make(chan struct{}, 100)
+	flags := p.useTokens(t, func() string {
+		issued <- struct{}{}
+		return allScopes
+	})
+	n := harness.Start(t, flags...)
 	publisher := p.play(t, "publish", n.Stream)
 	publisher.publish(0, round)
 	connections := func() string {

@@ -2,7 +2,9 @@ import com.rabbitmq.stream.*;
 import com.rabbitmq.stream.compression.Compression;
 import io.netty.handler.ssl.SslContextBuilder;
 import java.io.File;
+import java.util.ArrayList;
 import java.util.Scanner;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.concurrent.atomic.AtomicLong;
 
@@ -46,6 +48,7 @@ public class Program {
         publish(producer.stream(STREAM), false);
       }
       case "publish-named", "publish-reconnecting" -> publish(producer.stream(STREAM).name("writer"), true);
+      case "publish-resending" -> publishResending(producer.stream(STREAM).name("writer").build());
       case "publish-batches" -> publish(producer.stream(STREAM).subEntrySize(100).compression(Compression.GZIP), false);
       case "publish-filtered" -> publish(producer.stream(STREAM).filterValue(Program::colour), false);
       case "publish-partitioned" -> {
@@ -59,6 +62,7 @@ public class Program {
       case "consume-filtered" -> consumer.stream(STREAM).filter().values(System.getenv("FILTER")).postFilter(m -> true).builder().build();
       case "consume-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer()
           .noTrackingStrategy().consumerUpdateListener(context -> OffsetSpecification.first()).build();
+      case "consume-tracked-group" -> consumer.superStream(STREAM).name("reader").singleActiveConsumer().build();
       case "consume-stored" -> consumer.stream(STREAM).name("reader").manualTrackingStrategy().builder()
           .messageHandler(guarded(Program::printAndStore)).build();
       default -> throw new IllegalArgumentException("unknown role " + role);
@@ -81,6 +85,35 @@ public class Program {
         }
       }
     }
+  }
+
+  /** After an error, goes back to the first message that is not confirmed. */
+  static void publishResending(Producer producer) throws InterruptedException {
+    System.out.println("ready");
+    for (var rounds = new Scanner(System.in); rounds.hasNextInt(); ) {
+      int next = rounds.nextInt();
+      for (int end = next + 100; next < end; Thread.sleep(50)) {
+        int confirmed = sendRange(producer, next, end);
+        System.out.print("confirmed\n".repeat(confirmed));
+        next += confirmed;
+      }
+    }
+  }
+
+  /** Waits for all outcomes, and returns how many messages were confirmed before the first failure. */
+  static int sendRange(Producer producer, int first, int end) {
+    var outcomes = new ArrayList<CompletableFuture<Boolean>>();
+    for (int n = first; n < end; n++) {
+      var outcome = new CompletableFuture<Boolean>();
+      outcomes.add(outcome);
+      var message = producer.messageBuilder().publishingId(n + 1).addData(String.valueOf(n).getBytes());
+      producer.send(message.build(), status -> outcome.complete(status.isConfirmed()));
+      if (!outcome.getNow(true)) {
+        break; // A later message must not overtake it.
+      }
+    }
+    outcomes.forEach(CompletableFuture::join);
+    return (int) outcomes.stream().takeWhile(CompletableFuture::join).count();
   }
 
   /** Returns false if the client refused the message at once because it is reconnecting. */
