@@ -313,7 +313,11 @@ func (c *confirmedCall) move(ctx context.Context, method, path string, body func
 	}
 	c.noteSkipped(m.Name, skippedBy(&m))
 	return output.PrintOne(c.Terminal.Out, c.format, m.MovedOffset, func(w io.Writer) error {
-		_, err := fmt.Fprintln(w, moveReport(&m))
+		report := moveReport(&m)
+		if m.isToStart() {
+			report += "; " + output.StartAtFirst
+		}
+		_, err := fmt.Fprintln(w, report)
 		return err
 	})
 }
@@ -325,6 +329,8 @@ type offsetMove struct {
 }
 
 func (m *offsetMove) isNewName() bool { return m.Before == nil && !m.FromStart }
+
+func (m *offsetMove) isToStart() bool { return m.Removed && !m.deleted }
 
 // moveWarning returns what the user must confirm, or "" if the move overwrites nothing.
 func moveWarning(m *offsetMove) string {
@@ -352,7 +358,7 @@ func moveReport(m *offsetMove) string {
 	case !m.Removed:
 		return terminal.Sprintf("%s %s from %s to %s", did(m.DryRun, "moved", "would move"), m.Name, from, output.Count(m.Value))
 	case !m.deleted:
-		return terminal.Sprintf("%s %s from %s to the start; %s", did(m.DryRun, "moved", "would move"), m.Name, from, output.StartAtFirst)
+		return terminal.Sprintf("%s %s from %s to the start", did(m.DryRun, "moved", "would move"), m.Name, from)
 	case m.Before == nil:
 		return terminal.Sprintf("%s has no offset", m.Name)
 	}

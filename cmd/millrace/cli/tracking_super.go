@@ -163,6 +163,9 @@ func (c *confirmedCall) moveSuper(ctx context.Context, super *admin.SuperStream,
 				return err
 			}
 		}
+		if slices.ContainsFunc(moves, func(m partitionMove) bool { return m.isToStart() }) {
+			c.note("%s", output.StartAtFirst)
+		}
 		return nil
 	})
 }
