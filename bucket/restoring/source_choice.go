@@ -20,7 +20,8 @@ type Wanted struct {
 // Choose returns the folders that the user may mean. Unless that is exactly one, the user must name it.
 //
 // After a disaster, a bucket has folders of both the lost cluster and the new one. So the own folder comes last, unless
-// the user asks for a past time. A folder that a take-over has left counts only if it is named.
+// the user asks for a past time, or the cluster has taken that folder over: it may then be a standby's, beside the older
+// one of the dead primary. A folder that a take-over has left counts only if it is named.
 //
 // Messages never decide, because they may be those of a cluster that was abandoned on purpose. But a folder without any
 // is not chosen over one that has some, because releases up to 0.7 don't mark the folder that a take-over leaves.
@@ -38,8 +39,7 @@ func Choose(all []*Source, w Wanted) []*Source {
 	}
 	if w.TookOver { // an unmarked folder without streams may be the one that it has left
 		likely = AtTime(likely, archive.Forever)
-	}
-	if w.Until == archive.Forever {
+	} else if w.Until == archive.Forever {
 		likely = Prefer(likely, func(s *Source) bool { return s.Cluster != w.Own })
 	}
 	likely = AtTime(likely, w.Until)

@@ -49,7 +49,9 @@ func TestChoose(t *testing.T) {
 
 		{"abandoned empty", Wanted{Until: now}, "abandoned empty"},
 		{"abandoned lost left", Wanted{Until: now}, "abandoned lost"},
-		{"lost empty", Wanted{Until: now, Own: "lost", TookOver: true}, "empty lost"},
+		{"lost empty", Wanted{Until: now, Own: "lost", TookOver: true}, "lost empty"},
+		{"abandoned lost left", Wanted{Until: now, Own: "lost", TookOver: true}, "abandoned lost"},
+		{"abandoned lost", Wanted{Until: now, Own: "lost", TookOver: true, Begun: sources("abandoned")}, "abandoned"},
 		{"empty later", Wanted{Until: 25}, "empty later"},
 		{"empty later", Wanted{Until: now, Own: "later", Begun: sources("empty")}, "empty"},
 	} {
