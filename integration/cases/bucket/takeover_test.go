@@ -228,6 +228,30 @@ func TestTakeOver_besideEmptyStreams(t *testing.T) {
 	s.run(0, "bucket verify --read")
 }
 
+// The bucket has more streams than the new cluster's quota allows. The dry run says so, and the refusal deletes no stream.
+// The empty streams don't count, because they go first.
+func TestTakeOver_quotaBesideEmptyStreams(t *testing.T) {
+	t.Parallel()
+	config := folderStore(t)
+	old := startSaver(t, config)
+	for _, name := range []string{"orders", "refunds", "returns"} {
+		old.create(name)
+		old.awaitSaved(name)
+	}
+	lost := old.folderName()
+	old.Node.Kill()
+
+	s := startSaver(t, config)
+	s.create("orders")
+	s.create("extra")
+	s.run(0, "vhost limit set / --max-queues 2")
+	s.restore(config, lost, "--take-over --dry-run").Want(7, "max-queues")
+	s.restore(config, lost, takeOver).Want(7, "max-queues")
+	s.run(0, "stream describe extra")
+	s.run(0, "vhost limit set / --max-queues 3")
+	s.restore(config, lost, takeOver).Want(0, "took over 3 streams")
+}
+
 // A policy of the new cluster would shorten the retention. The dry run says so, and the refusal deletes no stream.
 func TestTakeOver_shorterPolicyBesideEmptyStreams(t *testing.T) {
 	t.Parallel()

@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -50,7 +51,7 @@ func occupiedBy(format, vhost, stream string) error {
 }
 
 // checkBesideEmpties is the first check of a cluster that has empty streams. Their names are still taken, so it
-// can't try the declarations of streams and exchanges.
+// can't try the declarations of exchanges, or of all streams.
 func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 	r, err := t.checkBucket(ctx)
 	if err != nil {
@@ -64,6 +65,11 @@ func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 	if r.report.Definitions, err = r.checkAdmission(ctx, &cluster); err != nil {
 		return nil, err
 	}
+	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: surplus(r.newQueues(nil), t.empties)}, true)
+	if err != nil {
+		return nil, err
+	}
+	r.refuse(refused...)
 	if err := needsAll(r); err != nil {
 		return nil, err
 	}
@@ -75,6 +81,28 @@ func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 		}
 	}
 	return r, nil
+}
+
+// surplus returns as many of the saved streams as the take-over adds to each virtual host, and at most as many as it adds
+// to the cluster. Their names are free. The empty streams stand in for the rest, so a quota that refuses one of these
+// now would also refuse the take-over later.
+func surplus(saved []definitions.Queue, empties []admin.Stream) (list []definitions.Queue) {
+	added := map[string]int{} // by virtual host
+	taken := map[key]bool{}
+	for _, q := range saved {
+		added[q.VHost]++
+	}
+	for _, s := range empties {
+		added[s.VHost]--
+		taken[key{s.VHost, s.Name}] = true
+	}
+	for _, q := range saved {
+		if !taken[key{q.VHost, q.Name}] && added[q.VHost] > 0 && len(list) < len(saved)-len(empties) {
+			added[q.VHost]--
+			list = append(list, q)
+		}
+	}
+	return list
 }
 
 // deleteEmpties deletes the streams that the operator has been told of, if they are still unused.
