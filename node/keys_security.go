@@ -85,6 +85,7 @@ func (s *peerSecurity) refresh() error {
 	if now := s.fingerprint(); now != s.loaded || s.loaded == "" {
 		if err = s.load(); err == nil {
 			s.loaded = now
+			s.warnOfUsage()
 		}
 	}
 	if s.loaded == "" {
@@ -92,6 +93,21 @@ func (s *peerSecurity) refresh() error {
 	}
 	s.report(err)
 	return nil
+}
+
+// warnOfUsage points out a certificate that other nodes will refuse. Open links outlive a renewal, so the cluster would
+// look healthy until a node restarts. The certificate still loads, because a single node works with it.
+func (s *peerSecurity) warnOfUsage() {
+	if s.pair == nil {
+		return
+	}
+	usages := s.pair.Leaf.ExtKeyUsage
+	unrestricted := len(usages)+len(s.pair.Leaf.UnknownExtKeyUsage) == 0 || slices.Contains(usages, x509.ExtKeyUsageAny)
+	hasBoth := slices.Contains(usages, x509.ExtKeyUsageServerAuth) && slices.Contains(usages, x509.ExtKeyUsageClientAuth)
+	if !unrestricted && !hasBoth {
+		s.log.Warn("the node's certificate lacks an extended key usage, so new connections between nodes will fail", "file", s.cert,
+			"remedy", "issue node.tls.cert with both serverAuth and clientAuth before you restart any node")
+	}
 }
 
 // report logs each problem once, and its end once.

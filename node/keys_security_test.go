@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/replication/link"
 )
 
 // TestSecurity_failedRotationIsTold: what was read last holds on, and the log tells
@@ -56,6 +58,32 @@ func TestSecurity_failedRotationIsTold(t *testing.T) {
 			t.Errorf("%s: told %d times, and %d times that it is over; want %d and %d:\n%s", row.name, faults, ends, row.faults, row.ends, text.String())
 		}
 		holds(row.secret)
+	}
+}
+
+// Open links outlive a renewal, so only the log shows in time that other nodes will refuse the certificate.
+func TestSecurity_warnsOfACertificateWithoutClientUsage(t *testing.T) {
+	r := newRotating(t)
+	complete, errComplete := r.authority.Issue("ours", "n1", nil, time.Now(), time.Hour)
+	serverOnly, errServer := r.authority.IssueServer([]string{"n1"}, time.Now(), time.Hour)
+	if errComplete != nil || errServer != nil {
+		t.Fatal(errComplete, errServer)
+	}
+	r.write("ca.crt", r.authority.CertPEM)
+	c := config.Config{NodeCert: filepath.Join(r.dir, "n1.crt"), NodeKey: filepath.Join(r.dir, "n1.key"), NodeCA: filepath.Join(r.dir, "ca.crt")}
+	var text bytes.Buffer
+	s := newPeerSecurity(c, hclog.New(&hclog.LoggerOptions{Output: &text}))
+	for warnings, pair := range []link.Pair{complete, serverOnly} {
+		r.write("n1.crt", pair.CertPEM)
+		r.write("n1.key", pair.KeyPEM)
+		for range 3 {
+			if err := s.rejected(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := strings.Count(text.String(), "[WARN]"); got != warnings {
+			t.Errorf("%d warnings, want %d:\n%s", got, warnings, &text)
+		}
 	}
 }
 
