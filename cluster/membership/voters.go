@@ -167,6 +167,9 @@ func (m *Members) changeVoter(ctx context.Context, lost func(protocol.NodeID) bo
 	if err == nil {
 		err = m.c.Raft.With(ctx, change.apply)
 	}
+	if err != nil && ctx.Err() != nil {
+		return false // the node stops or no longer leads, so the next leader decides
+	}
 	if err != nil {
 		m.c.Log.Warn("a change of the metadata's voters failed; it will be tried again", "change", change.kind.String(), "node", change.node, "error", err)
 		return false
