@@ -5,6 +5,11 @@ import { api, button, open, page, row, see } from "./browser.js";
 import { audit } from "./pages.js";
 
 export async function groupRows() {
+  await open("overview");
+  await row("late consumers", /billing\s*sales-\d.*50/).first().waitFor();
+  assert.equal(await row("late consumers").count(), 1);
+  await see(/Streams\s*1\s*6 counting partitions/);
+
   await open("consumers");
   await row("groups", /billing\s*sales.*3\s*6 of 6\s*300/).waitFor();
   assert.equal(await page.locator("tbody tr").count(), 2);

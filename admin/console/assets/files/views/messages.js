@@ -65,12 +65,12 @@ function Form({ topic, query }) {
     </button>
     <form class="search" onSubmit=${submit}>
       <label class="field">Containing<input type="search" ...${bind("match")} /></label>
-      <label class="field conditions">JSON field<input type="search" placeholder="status=paid total>9" ...${bind("field")} /></label>
-      <label class="field">Property<input type="search" placeholder="region=eu" ...${bind("property")} /></label>
+      <label class="field conditions">JSON field<input type="search" placeholder="e.g. status=paid total>9" ...${bind("field")} /></label>
+      <label class="field">Property<input type="search" placeholder="e.g. region=eu" ...${bind("property")} /></label>
       ${!topic.partitions && html`<label class="field">From offset<input type="number" min="0" ...${bind("offset", { time: "" })} /></label>`}
       <label class="field">From time<input type="datetime-local" step="1" ...${bind("time", { offset: "" })} /></label>
       <label class="field">Count<input type="number" min="1" max="100" placeholder=${defaultCount} ...${bind("count")} /></label>
-      <label class="field expression">SQL expression<input type="search" placeholder="region IN ('eu', 'uk') AND p.subject LIKE 'order.%'" ...${bind("where")} /></label>
+      <label class="field expression">SQL expression<input type="search" placeholder="e.g. region IN ('eu', 'uk') AND p.subject LIKE 'order.%'" ...${bind("where")} /></label>
       <button class="primary">Show</button>
     </form>`;
 }

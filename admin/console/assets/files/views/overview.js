@@ -6,7 +6,7 @@ import { useLive } from "../lib/live.js";
 import { badge, Card, Facts, Heading, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { Grid, number, text } from "../lib/table.js";
-import { paceColumn, readersOf, referenceColumn, streamColumn } from "./consumers.js";
+import { keyOf, paceColumn, readersOf, referenceColumn, streamColumn } from "./consumers.js";
 import { EventList } from "./events.js";
 import { Disk } from "./nodes.js";
 import { folded } from "./streams.js";
@@ -19,6 +19,26 @@ const sizeColumns = [
   number("Messages", (s) => s.messages),
   number("Size", (s) => s.user_bytes, bytes),
 ];
+
+/**
+ * Keeps only the worst partition of each consumer of a super stream, so that one group leaves room for others.
+ * @param {import("./streams.js").Row[]} streams
+ * @returns {object[]}
+ */
+function worstReaders(streams) {
+  const readers = streams.flatMap((s) => readersOf([s]).map((r) => ({ ...r, parent: s.super_streams?.[0] })));
+  const byConsumer = Map.groupBy(readers, (r) => (r.parent ? `${keyOf({ ...r, stream: r.parent })}\0super` : keyOf(r)));
+  return [...byConsumer.values()].map((list) => list.reduce((a, b) => (b.lag_messages > a.lag_messages ? b : a)));
+}
+
+/**
+ * Counts a super stream once, as the list of streams does. The health bar counts partitions, so their total follows.
+ * @param {import("./streams.js").Row[]} streams
+ */
+function streamCount(streams) {
+  const listed = folded(streams).length;
+  return html`${count(listed)}${listed !== streams.length && html`<small>${count(streams.length)} counting partitions</small>`}`;
+}
 
 export function Overview({ user, params }) {
   const streams = useLive("/console/streams");
@@ -35,7 +55,7 @@ export function Overview({ user, params }) {
   return html`
     <${Heading} title="Overview" />
     <${Facts} kind="tiles" list=${[
-      ["Streams", count(streams.data ? folded(streams.data.items).length : undefined)],
+      ["Streams", streams.data ? streamCount(streams.data.items) : "–"],
       ["Messages", total((s) => s.messages, count)],
       ["Size of one copy", total((s) => s.user_bytes, bytes)],
       ["Publish rate", total((s) => s.rate, rate)],
@@ -44,7 +64,7 @@ export function Overview({ user, params }) {
     <div class="columns">
       <${Card} title="Worst lag" from=${streams} tools=${html`<a href=${href("consumers")}>All consumers</a>`}>
         ${({ items }) => html`
-          <${Grid} name="late consumers" rows=${largest(readersOf(items), (r) => r.lag_messages)} columns=${lagColumns}
+          <${Grid} name="late consumers" rows=${largest(worstReaders(items), (r) => r.lag_messages)} columns=${lagColumns}
             empty=${uncounted > 0 ? "The lag on some streams is unknown." : "No stored offset is behind."} />`}
       <//>
       <${Card} title="Largest streams" from=${streams} tools=${html`<a href=${href("streams", { "streams.sort": "-Size" })}>All streams</a>`}>
