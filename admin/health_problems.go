@@ -205,11 +205,11 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "disk_stalled", level: LevelCritical,
 	text:   func(h *Health) string { return when(h.DiskPace == paceStalled, stalledDisk(h.DiskPace)) },
-	remedy: "check the device and the file system of NODE (dmesg); it recovers by itself when its disk answers",
+	remedy: "check the device and the file system of NODE (dmesg), and its CPU limit; it recovers by itself when its disk answers",
 }, {
 	kind: "disk_recovering", level: LevelWarning,
 	text:   func(h *Health) string { return when(h.DiskPace == paceRecovering, stalledDisk(h.DiskPace)) },
-	remedy: "wait until NODE trusts its disk again, and find out why it stalled (dmesg)",
+	remedy: "wait until NODE trusts its disk again, and find out why it stalled (dmesg, or a low CPU limit)",
 }, {
 	kind: "node_withdrawn", level: LevelCritical, unready: true,
 	text: func(h *Health) string {
@@ -221,7 +221,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return when(h.DiskPace == paceSlow, fmt.Sprintf("its disk is slow: every sync takes %d ms or more", disks.SlowSyncMS))
 	},
-	remedy: "check the device of NODE, its limits and what else uses it (iostat -x)",
+	remedy: "check the device of NODE, its limits and what else uses it (iostat -x); a low CPU limit also makes syncs look slow",
 }, {
 	kind: "disk_alarm", level: LevelWarning,
 	text: func(h *Health) string {

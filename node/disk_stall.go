@@ -123,7 +123,7 @@ func (w *stallWatch) logChange(before, now disks.State) {
 	switch {
 	case came.Is(disks.Stalled):
 		w.log.Error("the disk has stalled: a write or sync does not end", "waited", w.stallAfter.String(), "setting", "disk.stall_after",
-			"remedy", "check the device and its file system (dmesg); the node recovers by itself")
+			"remedy", "check the device and its file system (dmesg), and the node's CPU limit; the node recovers by itself")
 	case went.Is(disks.Stalled):
 		w.log.Info("the stalled disk answers again")
 	case came.Is(disks.Slow):

@@ -62,7 +62,7 @@ func trackingList(t *terminal.Terminal) *cobra.Command {
 		Long: `Lists a stream's stored consumer offsets and publisher sequences.
 
 LAG is how many messages a consumer can still read, and BEHIND is how old the first of them is.
-EXPIRED is how many were deleted before it had read them.
+Up to EXPIRED messages were deleted before it had read them; its client may have read ahead.
 A value is pending until it is in the log. It is stale if retention has deleted unread
 messages, and ahead if it is beyond the stream's end.`,
 		Example: command.Examples(

@@ -37,7 +37,7 @@ const consumerCell = (r) => html`${consumerLink(r)}<${ProblemMarks} vhost=${r.vh
 export const referenceColumn = { ...text("Consumer", (r) => r.reference, (_, r) => consumerCell(r)), csv: "Reference" };
 export const paceColumn = text("State", paceOf, stateBadge, "Late: by a minute or by 100,000 messages. Overtaken: retention has passed the offset.");
 export const expiredColumn = number("Expired", (r) => r.expired_messages_total ?? 0, count,
-  "Messages that were deleted before the consumer had read them. A new leader counts only those after the stored offset.");
+  "Up to this many messages were deleted before the consumer had read them; its client may have read ahead. A new leader counts only those after the stored offset.");
 
 /** @param {{elsewhere?: boolean, subscribed?: boolean}} r */
 export const offsetButtons = (r) => [actionButton(setOffset(r)), !r.elsewhere && !r.subscribed && actionButton(deleteOffset(r))];
