@@ -18,7 +18,8 @@ type editor struct {
 	publishers *publishers
 	lookahead  lookahead // of the owners
 
-	uncommitted []uncommittedChange // in order of LSN
+	uncommitted   []uncommittedChange // in order of LSN
+	lastDisowning disowning           // of any name
 }
 
 // Tracked is the leader's snapshot of a stream's stored offsets and sequences.

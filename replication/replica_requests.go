@@ -116,10 +116,13 @@ func (r *requests) querySequence(name string, answer func(uint64, bool, error)) 
 
 // awaitTail calls done when the current tail is committed and a majority has confirmed that
 // this replica still leads.
-func (r *requests) awaitTail(done func(error)) {
+func (r *requests) awaitTail(done func(error)) { r.awaitCommit(r.core.run.log.Tail().LSN, done) }
+
+// awaitCommit is awaitTail for any chunk. It also waits for the epoch's barrier.
+func (r *requests) awaitCommit(lsn chunk.LSN, done func(error)) {
 	r.lastID++
 	r.queries[r.lastID] = sequenceQuery{answer: func(_ uint64, _ bool, err error) { done(err) }}
-	r.core.step(protocol.Input{Kind: protocol.InQuery, ID: r.lastID, LSN: r.core.run.log.Tail().LSN})
+	r.core.step(protocol.Input{Kind: protocol.InQuery, ID: r.lastID, LSN: lsn})
 }
 
 // answer completes a sequence query.
