@@ -225,6 +225,9 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	o := newOutbox(stream)
 	if c.options.StableIDs {
 		o.stable = &stableIDs{stored: c.reported[stream]}
+		if c.cfg.shared != nil {
+			o.claim = noClaim()
+		}
 	} else if c.options.Reference != "" {
 		kept, _ := c.claims.LoadOrStore(stream, newClaim())
 		o.claim = kept.(*claim)

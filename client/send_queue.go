@@ -21,7 +21,7 @@ type outbox struct {
 	stream   string
 	wake     chan struct{} // tells run that unsent has messages
 	stable   *stableIDs    // nil without Options.StableIDs
-	claim    *claim        // nil with Options.StableIDs, whose publishers take the name back
+	claim    *claim        // nil or noClaim with Options.StableIDs, whose publishers take the name back
 	attempt  lastAttempt
 	frameMax atomic.Int64 // of the last publisher; only with Options.StableIDs
 
