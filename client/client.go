@@ -33,6 +33,7 @@ type Client struct {
 	sources  sync.Map // with StableIDs: for each stream or super stream, the partition whose handlers publish to it
 	// streamsOnly means that it never publishes to a super stream, so a name needs no lookup.
 	streamsOnly bool
+	mayBeginOn  timelineCheck // set before the first message, or nil
 
 	mu       sync.Mutex // guards what follows
 	closed   bool

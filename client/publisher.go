@@ -29,8 +29,12 @@ type PublisherConfig struct {
 	// if the Conn was closed.
 	Ended func(error)
 
-	claim *claim // set by ReliablePublisher
+	claim      *claim        // set by ReliablePublisher
+	mayBeginOn timelineCheck // only for ReliablePublisher; may be nil
 }
+
+// timelineCheck reports whether a publisher name that has no id in a stream may store its first one on this timeline.
+type timelineCheck func(stream string, now timeline) bool
 
 func (c PublisherConfig) withDefaults() PublisherConfig {
 	if c.FrameMessages <= 0 {

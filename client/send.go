@@ -223,6 +223,7 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 		return o, nil
 	}
 	o := newOutbox(stream)
+	o.mayBeginOn = c.mayBeginOn
 	if c.options.StableIDs {
 		o.stable = &stableIDs{stored: c.reported[stream]}
 		if c.cfg.shared != nil {

@@ -25,6 +25,8 @@ type outbox struct {
 	attempt  lastAttempt
 	frameMax atomic.Int64 // of the last publisher; only with Options.StableIDs
 
+	mayBeginOn timelineCheck // the Client's
+
 	mu     sync.Mutex // guards what follows
 	unsent []outgoing
 	// waiting begins with the oldest unsettled message, and its ids rise.
@@ -214,7 +216,7 @@ func (o *outbox) run(ctx context.Context, cfg Config, options Options, release f
 	var base atomic.Uint64 // a publishing id less the message's id
 	ended := make(chan error, 1)
 	p, err := o.awaitPublisher(ctx, cfg, options.Patience, PublisherConfig{
-		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax, claim: o.claim,
+		Stream: o.stream, Reference: options.Reference, Window: outboxMessagesMax, claim: o.claim, mayBeginOn: o.mayBeginOn,
 		Confirmed: func(ids []uint64) { o.settle(base.Load(), nil, ids...) },
 		Refused: func(refused []wire.PublishingError) {
 			for _, r := range refused {
