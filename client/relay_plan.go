@@ -125,3 +125,12 @@ func (s *relayState) mayLackResults() bool {
 	}
 	return s.outputForked || s.highest == 0
 }
+
+// outputContinues reports whether a changed output may be a copy of the recorded one, so that checkpoints apply to it.
+// An output that was created again needs every result, whatever they say.
+//
+// A cut-over from RabbitMQ forks nothing. But RabbitMQ has no timelines, so the record then shows 0 for each partition.
+func (s *relayState) outputContinues() bool {
+	movedFromRabbitMQ := s.record.output.matches(make([]int64, len(s.outputs)))
+	return s.outputForked || movedFromRabbitMQ
+}
