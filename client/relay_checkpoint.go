@@ -58,6 +58,11 @@ func (c *relayCheckpoint) compare(last []uint64) (complete uint64, emptied bool)
 	return slices.Min(upTo), emptied
 }
 
+// heldBy reports whether an output with these last ids has every result that the checkpoint knows. c may be nil.
+func (c *relayCheckpoint) heldBy(last []uint64) bool {
+	return c != nil && slices.EqualFunc(c.Last, last, func(had, has uint64) bool { return has >= had })
+}
+
 // reached notes that the results of all inputs below an offset are confirmed.
 func (t *relayTurn) reached(next uint64) {
 	t.checkpoint.Store(&relayCheckpoint{Publisher: t.name, Input: t.fields.input, Next: next, Last: slices.Clone(t.last)})

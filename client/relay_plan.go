@@ -23,6 +23,7 @@ type relayState struct {
 
 	baseline    *relayBaseline // nil if the record has none
 	earlierLoss inputRange     // covers the results that the output has lost since the baseline
+	looksIntact bool           // a redo has a checkpoint, and neither that nor the baseline shows a loss
 }
 
 // relayPlan is how a turn begins.

@@ -195,3 +195,30 @@ func TestRelay_acceptsAQuietLastPartition(t *testing.T) {
 		}
 	})
 }
+
+// The worker is killed before its next checkpoint, so the relay goes back although nothing is lost.
+func TestRelay_warnsOnlyOfALossThatItSees(t *testing.T) {
+	runRelayTest(t, "n1", func(s *relaySite) {
+		s.relayAll(20)
+		s.options.Prefix = "v2"
+		s.relayAll(20)
+		s.publish(600)
+		w := s.startWorker()
+		s.until("the worker is in its third batches", func() bool { return w.calls.Load() > 450 })
+		w.kill()
+		s.restoreAll()
+		s.said.lines.Clear()
+		s.relayAll(10)
+		for _, text := range []string{"goes back", "can check an earlier prefix", "has later results"} {
+			if s.said.has("level=WARN", text) || !s.said.has("level=INFO", text) {
+				s.fail("after a restore that has lost nothing, %q is missing or is a warning", text)
+			}
+		}
+
+		s.command("super delete out --yes", "restore b --only out")
+		s.relayAll(0)
+		if !s.said.has("level=WARN", "goes back") {
+			s.fail("the relay has not warned of lost results")
+		}
+	})
+}
