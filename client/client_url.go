@@ -22,7 +22,6 @@ var ErrURL = errors.New("the URL is not rabbitmq-stream://user:password@host:por
 // the default port from 5552 to 5551.
 func ParseURL(text string) (Config, error) {
 	bad := func(why string) (Config, error) { return Config{}, fmt.Errorf("%w: %s", ErrURL, why) }
-	const escape = "a character needs percent-encoding, such as %2F for / and %40 for @"
 	var cfg Config
 	scheme, rest, _ := strings.Cut(strings.TrimSpace(text), "://")
 	defaultPort := "5552"
@@ -37,12 +36,12 @@ func ParseURL(text string) (Config, error) {
 	hosts, path, _ := strings.Cut(rest, "/")
 	var err error
 	if cfg.VirtualHost, err = url.PathUnescape(path); err != nil || strings.ContainsAny(path, "/@") || strings.ContainsAny(rest, "?#") {
-		return bad(escape)
+		return bad(explainDelimiter(rest, path))
 	}
 	if at := strings.LastIndexByte(hosts, '@'); at >= 0 {
 		login, err := url.Parse("//" + hosts[:at] + "@host")
 		if err != nil {
-			return bad(escape)
+			return bad(needsEscape)
 		}
 		cfg.User = login.User.Username()
 		hosts = hosts[at+1:]
@@ -64,4 +63,22 @@ func ParseURL(text string) (Config, error) {
 	cfg.Addr = cfg.Addrs[0]
 	cfg.Addrs = cfg.Addrs[1:]
 	return cfg, nil
+}
+
+const needsEscape = "a character needs percent-encoding, such as %2F for / and %40 for @"
+
+// explainDelimiter says why a URL has a delimiter where none belongs. rest follows the scheme, and path the first slash in it.
+func explainDelimiter(rest, path string) string {
+	lower := strings.ToLower(rest)
+	afterLogin := rest[strings.LastIndexByte(rest, '@')+1:]
+	vhost, endsWithSlash := strings.CutSuffix(path, "/")
+	switch {
+	case strings.Contains(lower, "rabbitmq-stream://"), strings.Contains(lower, "rabbitmq-stream+tls://"):
+		return "for several brokers, list only the hosts, as in rabbitmq-stream://host1:5552,host2:5552"
+	case strings.Contains(afterLogin, "?"):
+		return "it takes no parameters; remove them, or write %3F if the ? is part of the virtual host"
+	case endsWithSlash && vhost != "" && !strings.ContainsAny(vhost, "/@"):
+		return "remove the slash after the virtual host, or write %2F if it is part of the name"
+	}
+	return needsEscape
 }

@@ -27,6 +27,27 @@ func TestParseURL(t *testing.T) {
 	}
 }
 
+func TestParseURL_namesTheCause(t *testing.T) {
+	for rest, want := range map[string]string{
+		"a:5552,rabbitmq-stream://b:5552":                        "only the hosts",
+		"u:secret@a/shop, RabbitMQ-Stream+TLS://u:secret@b/shop": "only the hosts",
+		"h?heartbeat=30":               "parameters",
+		"u:secret@h/shop?heartbeat=30": "parameters",
+		"u:secret@h/shop/":             "slash after",
+		"u:secret@h/%2F/":              "slash after",
+		"u:secret?@h":                  "percent-encoding",
+		"u:secret://@h":                "percent-encoding",
+		"u:1/secret@h/":                "percent-encoding",
+		"h//":                          "percent-encoding",
+		"h/a/b":                        "percent-encoding",
+	} {
+		_, err := ParseURL("rabbitmq-stream://" + rest)
+		if !errors.Is(err, ErrURL) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%q: got %v, want %q", rest, err, want)
+		}
+	}
+}
+
 func FuzzParseURL(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		cfg, err := ParseURL(text)
