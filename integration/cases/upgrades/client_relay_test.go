@@ -7,6 +7,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os/exec"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -17,13 +18,29 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// A relay of release 0.7 goes on under the new client, beside it and back again. Workers are killed in the middle of their
-// batches, and each client redoes a restored output from the record that the other has written.
+// The relay of each release since 0.7 goes on under the new client, beside it and back again. Workers are killed in the middle
+// of their batches, and each client redoes a restored output from the record that the other has written.
 func TestUpgrade_relayChangesItsClient(t *testing.T) {
 	t.Parallel()
-	released := harness.Release07.Service(t)
-	ours := harness.Service(t)
-	r := &mixedRelay{t: t, node: harness.Start(t)}
+	for _, release := range harness.Releases[slices.Index(harness.Releases, harness.Release07):] {
+		t.Run(release.Name, func(t *testing.T) {
+			t.Parallel()
+			released := release.Service(t)
+			ours := harness.Service(t)
+			t.Run("new node", func(t *testing.T) {
+				t.Parallel()
+				changeRelayClient(t, harness.Start(t), released, ours)
+			})
+			t.Run("released node", func(t *testing.T) {
+				t.Parallel()
+				changeRelayClient(t, release.Start(t), released, ours)
+			})
+		})
+	}
+}
+
+func changeRelayClient(t *testing.T, node *harness.Node, released, ours string) {
+	r := &mixedRelay{t: t, node: node}
 	var err error
 	r.client, err = client.Open(t.Context(), client.Config{Addr: r.node.Stream}, client.Options{})
 	harness.Must(t, err)
