@@ -170,6 +170,9 @@ func (c *Client) prepare(m *Message) (outgoing, error) {
 // LastPublishingID returns the id after which a restarted publisher goes on, or 0 if the stream has none of
 // Options.Reference. For a super stream it is the lowest of the partitions' last ids. RabbitMQ requires the read permission.
 //
+// On a super stream, use it only to resend the same messages under the same ids. Don't number new messages from it:
+// the other partitions have higher ids, so they would confirm some of those messages and drop them as duplicates.
+//
 // With Options.StableIDs the call also acknowledges ErrMessagesLost, so continue right after the id that it returns.
 func (c *Client) LastPublishingID(ctx context.Context, stream string) (uint64, error) {
 	if c.options.Reference == "" {
