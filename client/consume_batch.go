@@ -22,7 +22,8 @@ type BatchOptions struct {
 	Start wire.OffsetSpec
 	// Size is the most messages in a batch; default 1,000. A batch is also full at 8 MiB. While the handler
 	// runs, each partition reads one batch ahead, up to 10,000 messages. Once the call holds 32 MiB, it reads less
-	// ahead, so batches may be smaller unless Linger is long enough to fetch one.
+	// ahead, so batches may be smaller unless Linger is long enough to fetch one. With messages of 8 kB, six
+	// partitions are enough to halve them.
 	Size int
 	// Linger is how long a batch waits to fill up. By default it takes only what has arrived.
 	Linger time.Duration
