@@ -139,6 +139,11 @@ func (n *network) OneShotRPC(ctx context.Context, addr string, question []byte) 
 	return n.mux.OneShotRPC(ctx, addr, question)
 }
 
+// LookupHost lets a newcomer ask each address of a name in its join list.
+func (n *network) LookupHost(ctx context.Context, host string) ([]string, error) {
+	return n.resolver.LookupHost(ctx, host)
+}
+
 func (n *network) Ask(ctx context.Context, node protocol.NodeID, method uint16, body []byte) (uint16, []byte, error) {
 	r, err := n.links.Request(ctx, node, method, body)
 	return r.Status, r.Body, err

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// nameServer gives one answer to every query: an IP address, "unknown" or "failure".
+// nameServer gives one answer to every query: IP addresses, "unknown" or "failure".
 type nameServer struct {
 	answer  string
 	delay   time.Duration
@@ -26,10 +26,11 @@ type nameServer struct {
 func (s *nameServer) LookupHost(ctx context.Context, host string) ([]string, error) {
 	s.queries.Add(1)
 	answer := s.answer
-	if !wait.Sleep(ctx, s.delay) || net.ParseIP(answer) == nil {
+	ips := strings.Fields(answer)
+	if !wait.Sleep(ctx, s.delay) || net.ParseIP(ips[0]) == nil {
 		return nil, &net.DNSError{Name: host, Err: answer, IsNotFound: answer == "unknown"}
 	}
-	return []string{answer}, nil
+	return ips, nil
 }
 
 // Each row is one dial with a timeout of 2 s.
@@ -87,5 +88,17 @@ func TestPeerResolver_boundsItsResults(t *testing.T) {
 	}
 	if len(r.latest) != resolvedHostsMax {
 		t.Errorf("it remembers %d hosts", len(r.latest))
+	}
+}
+
+// The system sorts unreachable addresses last, and one of those can use up a call's timeout.
+func TestPeerResolver_keepsTheOrder(t *testing.T) {
+	const sorted = "127.0.0.2 127.0.0.1 ::1"
+	r := newPeerResolver(&nameServer{answer: sorted}, hclog.NewNullLogger())
+	defer r.close()
+	for range 20 {
+		if got, err := r.LookupHost(t.Context(), "n2"); strings.Join(got, " ") != sorted {
+			t.Fatalf("got %v (%v)", got, err)
+		}
 	}
 }

@@ -60,6 +60,8 @@ type start struct {
 	strangers map[string]bool            // the addresses of another cluster that the log has named
 	// turnSince is when the node began to wait for its turn among old copies, or zero.
 	turnSince time.Time
+	// searched is when the last searchNames ended, or zero.
+	searched time.Time
 	// stored is nil until the raft store was read, which few starts need.
 	stored *storedMembership
 }
@@ -71,6 +73,7 @@ func (s *start) gather(ctx context.Context) (f facts, err error) {
 			return f, err
 		}
 		f.answers = s.peers.askAround(ctx, s.hasEnough)
+		s.widenSearch(ctx, &f.answers)
 		s.logStrangers(f.answers)
 		for node, r := range f.answers.records {
 			s.records[node] = r
@@ -102,6 +105,18 @@ func (s *start) gather(ctx context.Context) (f facts, err error) {
 		f.waitedForTurn = time.Since(s.turnSince)
 	}
 	return f, nil
+}
+
+// widenSearch looks further if a newcomer's round has found no member; see join_names.go.
+func (s *start) widenSearch(ctx context.Context, round *answers) {
+	needsMember := s.Identity.Get().Joining && len(round.members) == 0 && round.twin == nil
+	if !needsMember || time.Since(s.searched) < nameSearchPause {
+		return
+	}
+	if a, found := s.peers.searchNames(ctx); found {
+		round.add(a, s.Node)
+	}
+	s.searched = time.Now()
 }
 
 // hasEnough tells whether a member could decide without the answers that are still to come.

@@ -56,7 +56,11 @@ const (
 	byName   spelling = "name"
 	mistyped spelling = "typo"     // a name that doesn't exist
 	wrongIP  spelling = "wrong-ip" // an IP address at which nothing listens
+	shared   spelling = "shared"   // sharedName, for a join list
 )
+
+// sharedName has an address for each of the first nodesMax machines. A resolver sorts the nearest one first, which is its own.
+const sharedName = "all.test"
 
 // nodeAddress returns the present address of a machine's port for other nodes.
 func (d *directory) nodeAddress(machine int, as spelling) string {
@@ -67,6 +71,8 @@ func (d *directory) nodeAddress(machine int, as spelling) string {
 		return fmt.Sprintf("h%d.test:%d", d.names.of(machine), nodePort)
 	case mistyped:
 		return fmt.Sprintf("h%d.tset:%d", d.names.of(machine), nodePort)
+	case shared:
+		return fmt.Sprint(sharedName, ":", nodePort)
 	case wrongIP:
 		return address(machinesMax, nodePort)
 	}
@@ -77,6 +83,16 @@ func (d *directory) ipOf(machine int) string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return host(d.ips.of(machine))
+}
+
+func (d *directory) sharedIPs(asker int) []string {
+	ips := []string{d.ipOf(asker)}
+	for _, machine := range upTo(nodesMax) {
+		if machine != asker {
+			ips = append(ips, d.ipOf(machine))
+		}
+	}
+	return ips
 }
 
 // swap exchanges the IP addresses of two machines, and their names too if withNames is set.
@@ -142,6 +158,9 @@ func (d *directory) leadsTo(addr string) int {
 // LookupHost implements node.Resolver.
 func (s sockets) LookupHost(ctx context.Context, name string) ([]string, error) {
 	d := &s.network.directory
+	if name == sharedName {
+		return d.sharedIPs(s.machine), nil
+	}
 	d.mu.Lock()
 	ip := d.resolve(name)
 	slow := d.slow

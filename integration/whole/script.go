@@ -8,7 +8,7 @@ import (
 // A Script has one step in each line. A line that starts with # is a comment. Nodes are named n1 to n250.
 //
 //	set NODES KEY=VALUE…    settings for the next start: join=n1,n2 or join=none, expect=3, rack=a, replace-after=10s,
-//	                        advertise=ip, name, typo or wrong-ip, join-by=ip or name
+//	                        advertise=ip, name, typo or wrong-ip, join-by=ip, name or shared
 //	latency SEED            gives each machine a random delay of up to 2 ms
 //	traffic STREAMS PERIOD  starts the application; workload.go has its parts and its other steps
 //	start NODES             starts those that don't run, and does not wait
