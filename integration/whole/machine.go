@@ -34,6 +34,8 @@ type machine struct {
 	stranger bool
 	// namesakeOf is the member whose name the node has by mistake, or 0.
 	namesakeOf int
+	// formerHost has the disk and the address that the node had before the step rehost, or is nil.
+	formerHost *machine
 	// restored means that the disk is a snapshot, and that no process has had the time to learn that.
 	restored bool
 	// lost means that nobody starts the machine again.

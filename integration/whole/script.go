@@ -25,6 +25,8 @@ import (
 //	succeed OLD NEW         kills a node, and starts an empty one at its address; see addresses_reuse.go
 //	strangers               runs two empty nodes of another cluster for a while, on machines that are no members
 //	namesake                runs an empty node with a member's name on such a machine, while the members restart
+//	rehost NODE SPARE       kills the node, and gives it an empty disk and the address of a machine that never starts
+//	unwiped NODE most|all   kills all nodes, and starts most or all beside the host that this node had before rehost
 //	invite NODE via NODE    runs cluster join with that node's address
 //	empty NODE              kills the node and empties its disk
 //	copy NODE               takes a snapshot of its disk

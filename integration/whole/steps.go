@@ -84,6 +84,10 @@ func (w *world) disturb(s step, machines []*machine) {
 		w.startStrangers()
 	case "namesake":
 		w.startNamesake()
+	case "rehost":
+		w.rehost(machines[0], s.nodes[1])
+	case "unwiped":
+		w.bootFormerHost(machines[0], s.words[0] == "all")
 	case "roll":
 		w.restartInTurn()
 	case "invite":
