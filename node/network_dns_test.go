@@ -102,3 +102,26 @@ func TestPeerResolver_keepsTheOrder(t *testing.T) {
 		}
 	}
 }
+
+func TestPeerResolver_logsFailures(t *testing.T) {
+	for answers, want := range map[string]string{
+		"failure failure":           "name lookups fail",
+		"127.0.0.1 failure failure": "name lookups fail",
+		"127.0.0.1 unknown unknown": "no longer know a host",
+		"unknown 127.0.0.1":         "", // a listed host may not exist yet
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			server := &nameServer{}
+			var log strings.Builder
+			r := newPeerResolver(server, hclog.New(&hclog.LoggerOptions{Output: &log}))
+			defer r.close()
+			for server.answer = range strings.FieldsSeq(answers) {
+				_, _ = r.LookupHost(t.Context(), "n2") // TestPeerResolver checks the results
+				synctest.Wait()
+			}
+			if got := log.String(); !strings.Contains(got, want) || strings.Count(got, "host=n2") != min(len(want), 1) {
+				t.Errorf("after %s, the log has %q, want %q once", answers, got, want)
+			}
+		})
+	}
+}
