@@ -25,6 +25,7 @@ type generator struct {
 	copied    []int  // those with a snapshot
 	settings  string // that all nodes share
 	racks     int
+	growth    int    // how many partitions the step grow adds
 	advertise string // how the nodes spell their own addresses
 	// bareFirst means that n1 has no join list, and listAll that the lists name every machine from the beginning.
 	bareFirst, listAll bool
@@ -34,7 +35,7 @@ type generator struct {
 
 // Generate returns the script of a seed.
 func Generate(seed uint64) Script {
-	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0))}
+	g := &generator{Rand: rand.New(rand.NewPCG(seed, 0)), growth: 1 + int(seed%3)}
 	g.say("latency %d", seed)
 	g.spell()
 	g.found()
@@ -53,6 +54,9 @@ func Generate(seed uint64) Script {
 			g.snapshot(g.pick())
 		}
 		g.interlude()
+	}
+	if g.oneIn(6) {
+		g.rehost()
 	}
 	return Script(g.script.String())
 }

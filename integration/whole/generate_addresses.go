@@ -71,3 +71,14 @@ func (g *generator) reuse() {
 	g.say("succeed n%d n%d", old, g.used)
 	g.removeNodes("", []int{old})
 }
+
+// rehost replaces a node under its name at another address. Its former host returns during an outage.
+func (g *generator) rehost() {
+	if !g.prepareForLoss() {
+		return
+	}
+	node := g.pick()
+	g.say("rehost n%d n%d", node, spareMachines+2) // move takes the first two
+	g.say("settle")
+	g.say("unwiped n%d %s", node, oneOf(g.Rand, "most most all"))
+}

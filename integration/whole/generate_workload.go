@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"fmt"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -40,9 +41,10 @@ func (g *generator) interlude() {
 func (g *generator) changeWorkload() {
 	switch {
 	case g.drew("relay=") && g.oneIn(2):
-		g.say("%s", []string{"prefix", "grow out", "grow out\nprefix"}[g.IntN(3)])
+		grow := fmt.Sprint("grow out ", g.growth)
+		g.say("%s", []string{"prefix", grow, grow + "\nprefix"}[g.IntN(3)])
 	case g.drew("relay="), g.drew(" group"):
-		g.say("grow in")
+		g.say("grow in %d", g.growth)
 	}
 }
 

@@ -133,7 +133,8 @@ type process struct {
 	node     atomic.Pointer[node.Node]
 	closed   sync.WaitGroup // its goroutines have let go of the disk
 
-	founding founding
+	founding      founding
+	groupsWatched bool // see watchActivations
 }
 
 var errKilled = errors.New("the operator has ended the process")

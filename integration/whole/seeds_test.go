@@ -33,8 +33,13 @@ var (
 	siteEvents    = []string{"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses"}
 )
 
+// ciSeeds are those of CI's default form. They must have ciEvents, as each long run must.
+const ciSeeds = "1..40"
+
+var ciEvents = []string{"growths by several", "checked activations", "unwiped hosts"}
+
 const (
-	clusterSteps = "start stop kill cut heal close open empty copy restore remove drain undrain define quorum settle roll lookups swap succeed strangers namesake isolate leader grow bind prefix"
+	clusterSteps = "start stop kill cut heal close open empty copy restore remove drain undrain define quorum settle roll lookups swap succeed strangers namesake rehost unwiped isolate leader grow bind prefix"
 	siteSteps    = "follow change create delete publish restart detach rotate part drill switch failover rebuild takeover backup restore grow bind prefix pause rewind skip"
 )
 
@@ -46,7 +51,14 @@ func TestSeeds(t *testing.T) {
 	if len(sum) >= 20 && 2*exempt > len(sum) {
 		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
 	}
-	sum.require(t, clusterSteps, clusterEvents)
+	sum.require(t, clusterSteps, slices.Concat(clusterEvents, ciEvents))
+	if ranAll := *budget == 0 && !t.Failed(); ranAll && *seeds == ciSeeds {
+		for _, event := range ciEvents {
+			if sum.of(func(r Result) int { return r.Events[event] }) == 0 {
+				t.Errorf("none of CI's seeds has tested this: %s", event)
+			}
+		}
+	}
 }
 
 func TestSites(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 //
 //	traffic STREAMS PERIOD [PART…]  starts a named publisher and a consumer on each of so many streams
 //	leader kill|stop|drain          does that to the leader of s0, in a cluster
-//	grow in|out                     adds a partition to that super stream
+//	grow in|out [COUNT]             adds one partition, or so many, to that super stream
 //	bind                            adds one to "in" with exchange bind, if the cluster has settled
 //	prefix                          stops the relay, and starts it with a new prefix
 //	rewind                          stops the relay, and moves its group to the first message
@@ -165,7 +165,11 @@ func (w *world) doForWorkload(s step) (done bool) {
 	case "isolate":
 		w.isolate(w.number(s.words[0]), w.duration(s.words[1]))
 	case "grow":
-		w.grow(s.words[0])
+		count := 1
+		if len(s.words) > 1 {
+			count = w.number(s.words[1])
+		}
+		w.grow(s.words[0], count)
 	case "bind":
 		w.bind()
 	case "prefix":

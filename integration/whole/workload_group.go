@@ -6,15 +6,17 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // group is a consumer group on Millrace's client.
 type group struct {
 	progress
 	size  int
-	turns sync.Map // has each running turn as a key
+	turns sync.Map // has the time at which each running turn began
 }
 
 // turn is the time for which a member has a partition.
@@ -35,7 +37,7 @@ func (g *group) consume(in *instance) error {
 	options := client.BatchOptions{Size: 1 + in.random.IntN(burstMax), Rebalanced: func(partition string, assigned bool) {
 		if assigned {
 			in.events.add("handovers", 1)
-			g.turns.Store(turn{in, partition}, true)
+			g.begin(turn{in, partition})
 		} else {
 			g.turns.Delete(turn{in, partition})
 		}
@@ -48,6 +50,54 @@ func (g *group) consume(in *instance) error {
 		}
 		return nil
 	})
+}
+
+// begin records a turn, and checks that the partition's previous member has stopped. After a fault, the cluster may have
+// given up a member that doesn't know it yet. Only checkActivation can judge that case.
+func (g *group) begin(next turn) {
+	in := next.member
+	for key, began := range g.turns.Range {
+		previous := key.(turn)
+		overlaps := previous.partition == next.partition && previous.member.life.Err() == nil
+		if overlaps && in.calm.since(began.(time.Time)) {
+			in.fail("M4: without any fault, a member of %s gets %s before the previous one has stopped", g.name, next.partition)
+		}
+	}
+	g.turns.Store(next, time.Now())
+}
+
+// watchActivations lets each ready node pass the changes of its groups to checkActivation.
+func (w *world) watchActivations() {
+	l := w.workload
+	if l == nil {
+		return
+	}
+	for _, m := range w.where(func(m *machine) bool { return m.node() != nil && !m.process.groupsWatched }) {
+		m.process.groupsWatched = true
+		m.node().AdminParts().Cluster.Subscribe(func(changes []catalog.Change) {
+			for _, c := range changes {
+				if c.Group != nil && c.GroupBefore != nil {
+					l.checkActivation(c.GroupBefore, c.Group)
+				}
+			}
+		})
+	}
+}
+
+// checkActivation fails if the metadata activates a member while another one has neither stopped nor been given up.
+func (p *platform) checkActivation(before, after *catalog.Group) {
+	mayRead := func(m catalog.Member) bool { return m.Role != catalog.Waiting && m.Reach != catalog.PresumedDown }
+	for _, next := range after.Members {
+		if was, _ := before.Member(next.MemberID); was.Role == catalog.Active || next.Role != catalog.Active || !mayRead(next) {
+			continue
+		}
+		p.events.add("checked activations", 1)
+		for _, other := range after.Members {
+			if other.MemberID != next.MemberID && mayRead(other) {
+				p.fail("M4: the metadata activates a member of %s on %s while another one is %s", after.Name, after.Stream, other.Role)
+			}
+		}
+	}
 }
 
 // imbalance returns "" if each partition has one active member, and no member has more than its share.

@@ -64,7 +64,7 @@ func (w *world) storeAbsent() bool {
 }
 
 // grow may fail, like each call during a fault.
-func (w *world) grow(super string) {
+func (w *world) grow(super string, count int) {
 	via := w.servingNode()
 	if via == nil {
 		return
@@ -79,10 +79,15 @@ func (w *world) grow(super string) {
 	watching, leave := context.WithCancel(context.Background())
 	defer leave()
 	watched := super == inputName && w.workload.calm.since(time.Now()) && w.watchInput(watching, leave) == nil
-	if w.administer(http.MethodPost, "super-streams", super+"/grow?accept=publisher", fmt.Sprintf(`{"partitions":%d}`, len(before.Partitions)+1)) {
-		w.events.add("added partitions", 1)
+	if w.administer(http.MethodPost, "super-streams", super+"/grow?accept=publisher", fmt.Sprintf(`{"partitions":%d}`, len(before.Partitions)+count)) {
+		w.events.add("added partitions", count)
+		if super == inputName && count > 1 {
+			w.events.add("growths by several", 1)
+		}
 		if watched && watching.Err() == nil {
-			w.workload.watched = append(w.workload.watched, partitionName(super, len(before.Partitions)))
+			for i := range count {
+				w.workload.watched = append(w.workload.watched, partitionName(super, len(before.Partitions)+i))
+			}
 		}
 	}
 }

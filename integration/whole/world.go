@@ -181,6 +181,7 @@ func (w *world) observe() {
 	w.watchFounders()
 	w.watchWitnesses()
 	w.watchVotes()
+	w.watchActivations()
 }
 
 // pollEvery is the pause between two looks at a condition.
