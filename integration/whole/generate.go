@@ -58,6 +58,9 @@ func Generate(seed uint64) Script {
 	if g.oneIn(6) {
 		g.rehost()
 	}
+	if g.oneIn(4) {
+		g.revoke()
+	}
 	return Script(g.script.String())
 }
 

@@ -65,6 +65,18 @@ func (g *generator) faultAfterCalm() {
 	g.say("wait 2s")
 }
 
+// revoke takes a permission away, mostly for the length of another move.
+func (g *generator) revoke() {
+	hitLeader := func() { g.say("leader %s %s", oneOf(g.Rand, "drain drain stop kill"), javaStream) }
+	g.say("settle")
+	g.say("revoke %s", oneOf(g.Rand, "read write both"))
+	moves := []func(){g.pause, hitLeader, hitLeader, hitLeader, g.add, g.remove, g.kill, g.cut}
+	moves[g.IntN(len(moves))]()
+	g.say("wait %dms", g.IntN(4000))
+	g.say("settle")
+	g.say("grant")
+}
+
 const deadVoterWait = "wait 14500ms"
 
 // deadVoter keeps a node down for longer than replicas.replace_after.

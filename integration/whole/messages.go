@@ -60,6 +60,9 @@ func (w *world) checkWorkload() {
 		w.demand("M4", func() string { return cmp.Or(g.backlog(), g.imbalance(logs[g.flow])) })
 		w.demand("M4", func() string { return w.lagOf(g.name, logs[g.flow]) })
 	}
+	if l.java != nil {
+		w.demand("P5", l.java.backlog)
+	}
 	if l.relay != nil {
 		w.checkResults(logs[l.input])
 	}

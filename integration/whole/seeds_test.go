@@ -29,17 +29,17 @@ var (
 		"added partitions", "bound partitions", "checked starts", "copied offsets", "parked offsets", "publisher stops", "publisher kills", "consumer stops", "consumer kills",
 		"member stops", "member kills", "relay stops", "relay kills",
 	}
-	clusterEvents = []string{"dropped duplicates", "new disks", "old copies", "demoted dead voters", "namesakes"}
+	clusterEvents = []string{"dropped duplicates", "new disks", "old copies", "demoted dead voters", "namesakes", "revocations of read", "revocations of write", "revocations of both"}
 	siteEvents    = []string{"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses"}
 )
 
 // ciSeeds are those of CI's default form. They must have ciEvents, as each long run must.
 const ciSeeds = "1..40"
 
-var ciEvents = []string{"growths by several", "checked activations", "unwiped hosts"}
+var ciEvents = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
 
 const (
-	clusterSteps = "start stop kill cut heal close open empty copy restore remove drain undrain define quorum settle roll lookups swap succeed strangers namesake rehost unwiped isolate leader grow bind prefix"
+	clusterSteps = "start stop kill cut heal close open empty copy restore remove drain undrain define quorum settle roll lookups swap succeed strangers namesake rehost unwiped isolate leader grow bind prefix revoke grant"
 	siteSteps    = "follow change create delete publish restart detach rotate part drill switch failover rebuild takeover backup restore grow bind prefix pause rewind skip"
 )
 

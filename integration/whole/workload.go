@@ -13,7 +13,9 @@ import (
 // The application runs during all steps of both kinds of script. These steps concern it:
 //
 //	traffic STREAMS PERIOD [PART…]  starts a named publisher and a consumer on each of so many streams
-//	leader kill|stop|drain          does that to the leader of s0, in a cluster
+//	leader kill|stop|drain [STREAM] does that to the leader of s0 or of that stream, in a cluster
+//	revoke read|write|both          takes that permission from the Java clients of j0, which start with the first such step
+//	grant                           gives it back; both steps need a settled cluster
 //	grow in|out [COUNT]             adds one partition, or so many, to that super stream
 //	bind                            adds one to "in" with exchange bind, if the cluster has settled
 //	prefix                          stops the relay, and starts it with a new prefix
@@ -45,7 +47,8 @@ type workload struct {
 	input     *flow // that of the super stream, or nil
 	groups    []*group
 	bookmarks []*bookmark
-	relay     *relay // or nil
+	relay     *relay   // or nil
+	java      *javaApp // or nil
 	parked    []parkedOffset
 	calms     int // so far
 	copies    int // of formerName's offsets, so far
@@ -161,7 +164,15 @@ func (p *platform) declare(f *flow, withOutput bool) {
 func (w *world) doForWorkload(s step) (done bool) {
 	switch s.verb {
 	case "leader":
-		w.hitLeader(s.words[0])
+		if len(s.words) == 1 {
+			w.hitLeader(s.words[0])
+		} else if leader, _ := w.streamLeader(s.words[1]); leader != nil {
+			w.perform(parseStep(s.words[0] + " " + leader.name()))
+		}
+	case "revoke":
+		w.revoke(s.words[0])
+	case "grant":
+		w.grant()
 	case "isolate":
 		w.isolate(w.number(s.words[0]), w.duration(s.words[1]))
 	case "grow":

@@ -62,7 +62,7 @@ func (w *world) announce(s step) {
 	}
 	hitsOne := len(s.nodes) == 1 && w.settled >= 3
 	switch s.verb {
-	case "set", "wait", "await", "copy", "quorum", "settle", "expect", "define", "leader", "grow", "bind", "prefix", "rewind", "check", "pause":
+	case "set", "wait", "await", "copy", "quorum", "settle", "expect", "define", "leader", "grow", "bind", "prefix", "rewind", "check", "pause", "revoke", "grant":
 	case "start", "heal", "drain", "undrain", "remove":
 		l.disturb(0)
 	case "stop", "kill":
@@ -86,7 +86,7 @@ func (w *world) hitLeader(verb string) {
 	for end, pendingFor := time.Now().Add(awaitTimeout), time.Duration(0); pendingFor <= lostWithOneNode+look && time.Now().Before(end); {
 		time.Sleep(look)
 		var pending bool
-		if leader, pending = w.streamLeader(); pending {
+		if leader, pending = w.streamLeader(w.workload.flows[0].name); pending {
 			pendingFor += look
 		} else {
 			pendingFor = 0
@@ -97,10 +97,10 @@ func (w *world) hitLeader(verb string) {
 	}
 }
 
-func (w *world) streamLeader() (leader *machine, hasPendingOffsets bool) {
+func (w *world) streamLeader(stream string) (leader *machine, hasPendingOffsets bool) {
 	for _, m := range w.where(func(m *machine) bool { return m.node() != nil }) {
 		parts := m.node().AdminParts()
-		if s, exists := parts.Cluster.View().Stream(w.workload.vhost, w.workload.flows[0].name); exists {
+		if s, exists := parts.Cluster.View().Stream(w.workload.vhost, stream); exists {
 			if stats, err := parts.Replicas.Stats(s.Incarnation); err == nil && stats.Leads {
 				return m, stats.StoredOffsetsPending > 0
 			}
