@@ -80,6 +80,32 @@ func checkPublish(t *testing.T, payload []byte, p *Publish) {
 	if n != p.Count || p.Accepted > p.Count || records != p.Records {
 		t.Fatalf("%x: %d entries, %d records walked, %+v", payload, n, records, p)
 	}
+	checkDeleteAccepted(t, bytes.Clone(payload), p)
+}
+
+// checkDeleteAccepted deletes every other entry from a copy of the original's payload.
+func checkDeleteAccepted(t *testing.T, payload []byte, original *Publish) {
+	p, _ := DecodePublish(payload)
+	asked := 0
+	payload = p.DeleteAccepted(payload, func(uint64) bool {
+		asked++
+		return asked%2 == 1
+	})
+	decoded, err := DecodePublish(payload)
+	if err != nil || !bytes.Equal(Append(nil, &p)[SizeSize:], payload) || decoded.Count != p.Count || decoded.Accepted != p.Accepted || decoded.Records != p.Records {
+		t.Fatalf("%x is %+v (%v), and not %+v", payload, decoded, err, p)
+	}
+	all := original.Entries()
+	left := p.Entries()
+	for i := range original.Count + 1 { // the last round compares the ends
+		want, _ := all.Next()
+		if deleted := i < original.Accepted && i%2 == 0; deleted {
+			continue
+		}
+		if got, _ := left.Next(); !reflect.DeepEqual(got, want) {
+			t.Fatalf("entry %d has become %+v, want %+v", i, got, want)
+		}
+	}
 }
 
 // checkAllocation runs f a few times, since others may allocate meanwhile.

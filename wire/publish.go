@@ -215,6 +215,28 @@ func (p *Publish) AppendAccepted(ids *[]uint64, ends *[]uint32, data *[]byte) (s
 	return subBatches, filters
 }
 
+// DeleteAccepted removes the accepted entries for which unwanted returns true, and asks in their order. p must be the
+// decoded form of payload. It changes both in place, and returns the shortened payload.
+func (p *Publish) DeleteAccepted(payload []byte, unwanted func(publishingID uint64) bool) []byte {
+	entriesAt := len(payload) - len(p.entries)
+	kept := payload[:entriesAt]
+	entries := p.Entries()
+	for range p.Accepted {
+		before := entries.rest
+		if e, _ := entries.Next(); unwanted(e.PublishingID) {
+			p.Count--
+			p.Accepted--
+			p.Records -= int(e.Records)
+		} else {
+			kept = append(kept, before[:len(before)-len(entries.rest)]...)
+		}
+	}
+	kept = append(kept, entries.rest...)
+	binary.BigEndian.PutUint32(kept[entriesAt-4:], uint32(p.Count))
+	p.entries = kept[entriesAt:]
+	return kept
+}
+
 // Entries iterates over the entries of a Publish.
 type Entries struct {
 	rest     []byte
