@@ -92,9 +92,9 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 	}
 	end := turnEnd{atEnd: true, broken: d.prepare(sub)}
 	reader := sub.reader // sub.reader may be replaced as soon as the turn is over
-	paused := d.isPaused(sub)
+	waits := d.mustWait(sub)
 	switch {
-	case paused || end.broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub):
+	case waits || end.broken != nil || sub.start.Ahead || d.awaitsLastChunk(sub):
 		reader.Rest()
 	case sub.filter.Exact() || sub.start.Trims:
 		end, err = d.sendMatches(sub, &f)
@@ -106,17 +106,17 @@ func (d *deliverer) serve(sub *subscription, credit int, seen uint64) (bytes int
 		reader.Close()
 	case end.broken != nil:
 		d.uses.fail(sub, end.broken)
-	case paused && !d.isPaused(sub):
-		// The pause ended during this turn. A subscription can't be resumed while its turn runs, so resume it now.
+	case waits && !d.mustWait(sub):
+		// The wait ended during this turn. A subscription can't be resumed while its turn runs, so resume it now.
 		d.out.resume(sub)
 	}
 	return end.bytes, err
 }
 
-// isPaused reports whether a subscription waits for its permission, or is a member that the other nodes may have replaced.
-func (d *deliverer) isPaused(sub *subscription) bool {
+// mustWait reports whether a subscription waits for its permission, or is a member that the other nodes may have replaced.
+func (d *deliverer) mustWait(sub *subscription) bool {
 	stale := sub.member != nil && d.groups.isStale()
-	return stale || sub.use.reads.active()
+	return stale || sub.use.reads.inEffect()
 }
 
 // sendChunks is the turn of a subscription without an expression.

@@ -169,7 +169,7 @@ func (o *outbox) enqueueLocked(sub *subscription) bool {
 	if sub.phase != idle || sub.credit == 0 || sub.caughtUp || sub.held || sub.closed || !sub.attached || o.dead {
 		return false
 	}
-	if sub.halted || sub.use.reads.active() {
+	if sub.halted || sub.use.reads.inEffect() {
 		return false
 	}
 	sub.phase = queued

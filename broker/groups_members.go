@@ -141,7 +141,7 @@ func (m *member) entry() (entry catalog.Member, present bool) {
 // keepsTurnLocked reports whether the member is still in the turn that it last began. If another
 // member may have read meanwhile, this one must stop, and name a new position for its next turn.
 func (m *member) keepsTurnLocked(entry catalog.Member) bool {
-	return entry.Role == catalog.Active && entry.Revoked == m.revoked && !m.sub.use.reads.active()
+	return entry.Role == catalog.Active && entry.Revoked == m.revoked && !m.sub.use.reads.inEffect()
 }
 
 // reconcile takes the next step from the member's stage towards its role.
@@ -155,7 +155,7 @@ func (m *member) reconcile() {
 		return
 	}
 	entry, present := m.entry()
-	paused := m.sub.use.reads.active()
+	paused := m.sub.use.reads.inEffect()
 	if !m.keepsTurnLocked(entry) {
 		m.endAtJoin = route.AtEnd
 	}

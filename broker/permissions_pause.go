@@ -30,9 +30,10 @@ import (
 // to return to its refused ids.
 const resumeDelay = 2 * time.Second
 
-// The states of a pause.
+type pauseState uint32
+
 const (
-	permitted uint32 = iota
+	permitted pauseState = iota
 	forbidden
 	resuming
 )
@@ -46,30 +47,32 @@ type pause struct {
 	dropDue  bool      // a drop was postponed
 }
 
-func (s *pause) active() bool  { return s.state.Load() != permitted }
-func (s *pause) forbids() bool { return s.state.Load() == forbidden }
+func (p *pause) current() pauseState    { return pauseState(p.state.Load()) }
+func (p *pause) enter(state pauseState) { p.state.Store(uint32(state)) }
+func (p *pause) inEffect() bool         { return p.current() != permitted }
+func (p *pause) forbids() bool          { return p.current() == forbidden }
 
 // follow takes the present permission, and whether anything needs it. It reports whether resumeDelay has just begun.
-func (s *pause) follow(allowed, needed bool) (resumes bool) {
+func (p *pause) follow(allowed, needed bool) (resumes bool) {
 	switch {
 	case !allowed && needed:
-		s.state.Store(forbidden)
-	case allowed && s.forbids():
-		s.state.Store(resuming)
-		s.resumeAt = time.Now().Add(resumeDelay)
+		p.enter(forbidden)
+	case allowed && p.forbids():
+		p.enter(resuming)
+		p.resumeAt = time.Now().Add(resumeDelay)
 		return true
 	}
 	return false
 }
 
 // end ends the pause if resumeDelay has passed, and then reports whether it had postponed a drop.
-func (s *pause) end() (dropDue bool) {
-	if s.state.Load() != resuming || time.Now().Before(s.resumeAt) {
+func (p *pause) end() (dropDue bool) {
+	if p.current() != resuming || time.Now().Before(p.resumeAt) {
 		return false
 	}
-	s.state.Store(permitted)
-	dropDue = s.dropDue
-	s.dropDue = false
+	p.enter(permitted)
+	dropDue = p.dropDue
+	p.dropDue = false
 	return dropDue
 }
 
@@ -92,7 +95,7 @@ func (us *streamUses) reviewPauses(use *streamUse) {
 	}
 	us.followPermissionsLocked(use)
 	var affected []*subscription
-	if use.reads.active() {
+	if use.reads.inEffect() {
 		affected = us.subscriptionsLocked(use)
 	}
 	var due selection
@@ -126,7 +129,7 @@ func (us *streamUses) followPermissionsLocked(use *streamUse) {
 // postponeLocked notes the part of a drop that must wait for the end of a pause, and returns the rest.
 func (us *streamUses) postponeLocked(use *streamUse, which selection) (rest selection) {
 	us.followPermissionsLocked(use) // the drop may come before RecheckAccess has heard of the loss
-	if use.writes.active() && which.publisher != nil {
+	if use.writes.inEffect() && which.publisher != nil {
 		for _, p := range us.publishers {
 			if p.use == use && which.publisher(p) {
 				p.hasGap.Store(true)
@@ -135,7 +138,7 @@ func (us *streamUses) postponeLocked(use *streamUse, which selection) (rest sele
 		}
 		which.publisher = nil
 	}
-	if use.reads.active() && which.subscription != nil {
+	if use.reads.inEffect() && which.subscription != nil {
 		for _, sub := range us.subscriptionsLocked(use) {
 			if which.subscription(sub) {
 				us.out.halt(sub)

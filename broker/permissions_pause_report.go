@@ -12,7 +12,7 @@ type PausedClient struct {
 	Name                string // of the consumer or publisher, if it has one
 }
 
-// PausedClients lists this node's by user and stream.
+// PausedClients lists this node's paused clients, sorted by user and stream.
 func (b *Broker) PausedClients() (list []PausedClient) {
 	for _, open := range b.openSessions() {
 		if s, isStream := open.(*session); isStream && s.handshake.library.givesUp {

@@ -213,18 +213,37 @@ func TestPause_namedPublisherStoresFromTheRefusedID(t *testing.T) {
 	}
 }
 
-// A publisher that lets the library number its messages never returns to a refused id.
-func TestPause_namedPublisherThatSkipsIsDeclaredAgain(t *testing.T) {
+// A publisher that lets the library number its messages never returns to a refused id. A MetadataUpdate would
+// interrupt it for 5 s, and close it if the permission went again meanwhile.
+func TestPause_namedPublisherMaySkipTheRefusedIDs(t *testing.T) {
 	withJavaUser(t, func(_ *testing.T, r *pauseRig) {
 		r.java.declare(1, "writer", "s")
 		r.grant("r")
 		r.wantRefused(1)
 		r.grant("wr")
 		r.wantSilenceFor(resumeDelay)
-		r.java.publish(1, 2, "unanswered")
-		r.wantRedeclared("writer")
 		r.wantConfirmed(2, "2")
+		r.wantSilenceFor(time.Minute)
 		r.wantStream("0", "2")
+	})
+}
+
+// This publisher retries each failed message by itself, and keeps sending new ones.
+func TestPause_refusedIDIsNeverConfirmedAsADuplicate(t *testing.T) {
+	withJavaUser(t, func(_ *testing.T, r *pauseRig) {
+		r.java.declare(1, "writer", "s")
+		r.grant("r")
+		r.wantRefused(1)
+		r.wantRefused(2)
+		r.grant("wr")
+		r.wantConfirmed(1, "1")
+		r.wantRefused(3) // 2 is still due
+		r.wantSilenceFor(resumeDelay)
+		r.wantConfirmed(3, "3")
+		r.java.publish(1, 2, "too late", "duplicate", "4")
+		r.java.wantErrors(1, wire.CodePreconditionFailed, 2)
+		r.java.wantConfirms(1, 3, 2)
+		r.wantStream("0", "1", "3", "4")
 	})
 }
 

@@ -1,53 +1,59 @@
 package broker
 
-import "github.com/millrace/millrace/wire"
+import (
+	"errors"
 
-// This file turns away Publish frames before they reach the leader.
+	"github.com/millrace/millrace/wire"
+)
 
-// refusedID is the first publishing id that a named publisher has sent without the permission to write.
-type refusedID struct {
-	id      uint64
-	pending bool // the publisher has not returned to it
-}
+// This file refuses messages before they reach the leader.
 
-// turnsAway reports whether a frame must not be stored, and then answers it as far as that is safe.
-//
-// A named publisher can't just go on when its permission is back (permissions_pause.go). Suppose that id 5 was refused,
-// and 6 is already on its way. If 6 were stored, the resent 5 would be confirmed as a duplicate, and lost. So later
-// ids are refused until the publisher returns to 5. One that lets its library number the messages never returns. Once the
-// pause is over, it ends as after any gap, and the library declares it again.
-func (s *session) turnsAway(p *publisher, frame *wire.Publish) bool {
-	state := p.use.writes.state.Load()
-	overtakes := p.refused.pending && firstID(frame) > p.refused.id
-	switch {
-	case state == forbidden:
-		if p.publisherName != "" && !p.refused.pending && frame.Count > 0 {
-			p.refused = refusedID{id: firstID(frame), pending: true}
-		}
-		s.refuseEntries(frame, 0, wire.CodeAccessRefused)
-	case overtakes && state == resuming:
-		s.refuseEntries(frame, 0, wire.CodeAccessRefused)
-	case overtakes:
-		p.hasGap.Store(true)
-		s.uses.drop(p.use.stream.Incarnation, allPublishers) // without an error, so that the library resends this frame
-	default:
-		p.refused.pending = p.refused.pending && frame.Count == 0
-		if !p.hasGap.Load() {
-			return false
-		}
-		// An earlier batch of this publisher was refused, so this frame must not be stored. Send no error, because it
-		// could reach the client before the earlier batch's. The MetadataUpdate that follows that error tells the
-		// client that all later frames have failed too.
+var errResentTooLate = errors.New("a named publisher has resent a refused message after a later one; it must resend in order, or under a new publishing id")
+
+// refusePaused answers the entries that a present or past pause keeps from the leader, and removes them from the frame.
+// It returns the remaining payload.
+func (s *session) refusePaused(p *publisher, payload []byte, frame *wire.Publish) []byte {
+	state := p.use.writes.current()
+	if state != forbidden && p.refused == nil {
+		return payload
 	}
-	p.errored.Add(uint64(frame.Count))
-	return true
+	if p.refused == nil && p.publisherName != "" {
+		s.uses.trackRefusals(p)
+	}
+	var denied, late []uint64
+	payload = frame.DeleteAccepted(payload, func(id uint64) bool {
+		code := wire.CodeAccessRefused
+		if p.refused != nil {
+			code = p.refused.judge(id, state)
+		}
+		switch code {
+		case wire.CodeAccessRefused:
+			denied = append(denied, id)
+		case wire.CodePreconditionFailed:
+			late = append(late, id)
+		}
+		return code != wire.CodeOK
+	})
+	p.errored.Add(uint64(len(denied) + len(late)))
+	if len(denied) > 0 {
+		s.refuseIDs(p.id, denied, wire.CodeAccessRefused)
+	}
+	if len(late) > 0 {
+		s.refuseIDs(p.id, late, wire.CodePreconditionFailed)
+		s.Warn(errResentTooLate, "stream", p.use.stream.Name, "publisher", p.publisherName, "id", late[0])
+	}
+	return payload
 }
 
-// firstID returns 0 for a frame without entries.
-func firstID(frame *wire.Publish) uint64 {
-	entries := frame.Entries()
-	entry, _ := entries.Next()
-	return entry.PublishingID
+// trackRefusals gives a named publisher its refusedIDs, and charges the connection for them.
+func (us *streamUses) trackRefusals(p *publisher) {
+	us.mu.Lock()
+	defer us.mu.Unlock()
+	p.refused = new(refusedIDs)
+	if p.published.Load() > 0 {
+		p.refused.next = p.sent.highest.Load() + 1
+	}
+	us.chargeLocked()
 }
 
 // refuseEntries sends a PublishError for the frame's entries from the index from on.
@@ -63,9 +69,13 @@ func (s *session) refuseEntries(frame *wire.Publish, from int, code wire.Respons
 			ids = append(ids, entry.PublishingID)
 		}
 	}
+	s.refuseIDs(frame.PublisherID, ids, code)
+}
+
+func (s *session) refuseIDs(publisherID uint8, ids []uint64, code wire.ResponseCode) {
 	s.broker.stats.count(code)
 	s.broker.stats.errored.Add(uint64(len(ids)))
 	s.out.answerRaw(func(frames []byte) []byte {
-		return appendErrors(frames, frame.PublisherID, ids, code, s.handshake.frameMax)
+		return appendErrors(frames, publisherID, ids, code, s.handshake.frameMax)
 	})
 }

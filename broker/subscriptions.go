@@ -38,7 +38,7 @@ type subscription struct {
 	phase  phase
 	credit int
 	closed bool
-	halted bool
+	halted bool // it gets no more turns, because a pause has postponed its removal
 	// creditEnded is when the credit last reached 0, or the deliveries began.
 	creditEnded time.Time
 	// caughtUp means that the reader has passed the commit, so the next advance will queue it.
