@@ -21,9 +21,10 @@ type relayState struct {
 	complete uint64
 	emptied  bool // a partition has no result of this name, and no checkpoint says that it never had one
 
-	baseline    *relayBaseline // nil if the record has none
-	earlierLoss inputRange     // covers the results that the output has lost since the baseline
-	looksIntact bool           // a redo has a checkpoint, and neither that nor the baseline shows a loss
+	baseline     *relayBaseline // nil if the record has none
+	earlierLoss  inputRange     // covers the results that the output has lost since the baseline
+	possibleLoss inputRange     // also covers those of names that seem to be deleted
+	looksIntact  bool           // a redo has a checkpoint, and neither that nor the baseline shows a loss
 }
 
 // relayPlan is how a turn begins.
@@ -64,7 +65,7 @@ func planTurn(s relayState) (relayPlan, error) {
 	if begins := p.record.output != s.record.output; begins {
 		p.record.redo = 0
 		if !s.earlierLoss.empty() && !s.acceptEarlierLoss {
-			return relayPlan{}, fmt.Errorf("%w: the output has lost results of an earlier prefix for offsets %d to %d of %q, and maybe for other input partitions; restore a newer copy of the output, or run once with RelayOptions.AcceptEarlierLoss, which logs the range of each partition, and then replay those with a new prefix",
+			return relayPlan{}, fmt.Errorf("%w: the output has lost results of an earlier prefix for offsets %d to %d of %q, and maybe for other input partitions; restore a newer copy of the output, or run once with RelayOptions.AcceptEarlierLoss, which logs the range of each partition, and then replay those with a new prefix; if you have only deleted that prefix's publisher name, nothing is lost, so skip the replay",
 				ErrRelayUnsafe, s.earlierLoss.first, s.earlierLoss.next-1, s.partition)
 		}
 		if s.emptied && start > 0 && !s.acceptEarlierLoss { // the loss may reach back beyond this prefix

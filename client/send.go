@@ -229,7 +229,7 @@ func (c *Client) outbox(stream string) (*outbox, error) {
 	o.mayBeginOn = c.mayBeginOn
 	if c.options.StableIDs {
 		o.stable = &stableIDs{stored: c.reported[stream]}
-		if c.cfg.shared != nil {
+		if ofRelay := c.cfg.shared != nil; ofRelay {
 			o.claim = noClaim()
 		}
 	} else if c.options.Reference != "" {

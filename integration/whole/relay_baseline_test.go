@@ -17,6 +17,9 @@ func TestRelay_takesADeletedNameForNoLoss(t *testing.T) {
 		if calls := s.relayAll(100); calls != 100 {
 			s.fail("W2: a restore that has lost nothing has made %d calls for 100 inputs", calls)
 		}
+		if !s.said.has("level=WARN", "assumes that the name was deleted") {
+			s.fail("W3: the relay has not named the results that it can't check")
+		}
 	})
 }
 
@@ -56,5 +59,8 @@ func TestRelay_storesItsFirstResultsAfterALosslessRestore(t *testing.T) {
 		s.publish(40)
 		s.expectExact()
 		s.stopWorker(w)
+		if s.said.has("level=WARN", "has lost confirmed messages") {
+			s.fail("the relay has warned of a loss")
+		}
 	})
 }
