@@ -59,7 +59,7 @@ func (p consumerPosition) next() chunk.Offset {
 	return max(tracking.After(p.offset), tracking.After(p.start))
 }
 
-// asMove describes the position to the user. Like a list, it shows a start without an offset as if it were one.
+// asMove describes the position to the user. It shows a start without an offset as if it were one.
 func (p consumerPosition) asMove(name string, dryRun bool) MovedOffset {
 	m := MovedOffset{Name: name, NameBase64: rawBytes(name), DryRun: dryRun}
 	switch {

@@ -85,7 +85,7 @@ func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 
 // surplus returns as many of the saved streams as the take-over adds to each virtual host, and at most as many as it adds
 // to the cluster. Their names are free. The empty streams stand in for the rest, so a quota that refuses one of these
-// now would also refuse the take-over later.
+// now would also refuse the take-over later. For example, with five saved streams and two empty ones, it returns three.
 func surplus(saved []definitions.Queue, empties []admin.Stream) (list []definitions.Queue) {
 	added := map[string]int{} // by virtual host
 	taken := map[key]bool{}
