@@ -247,6 +247,35 @@ func TestPause_refusedIDIsNeverConfirmedAsADuplicate(t *testing.T) {
 	})
 }
 
+// A sub-batch carries only the id of its last message, and a resend may pack the messages differently.
+func TestPause_resendWithOtherSubBatches(t *testing.T) {
+	withJavaUser(t, func(_ *testing.T, r *pauseRig) {
+		send := func(first, last uint64) {
+			emptyMessages := make([]byte, 4*(last-first+1))
+			var frame wire.PublishBuilder
+			frame.Begin(nil, 1, 1)
+			frame.AddSubBatch(last, 0, uint16(last-first+1), uint32(len(emptyMessages)), emptyMessages)
+			r.java.write(frame.End())
+		}
+		r.java.declare(1, "writer", "s")
+		r.grant("r")
+		send(1, 3)
+		r.java.wantErrors(1, wire.CodeAccessRefused, 3)
+		send(4, 20)
+		r.java.wantErrors(1, wire.CodeAccessRefused, 20)
+		r.grant("wr")
+		send(1, 10)
+		r.java.wantConfirms(1, 10, 1)
+		send(15, 20)
+		r.java.wantErrors(1, wire.CodeAccessRefused, 20)
+		r.wantSilenceFor(resumeDelay)
+		send(15, 20)
+		r.java.wantConfirms(1, 20, 1)
+		send(11, 14)
+		r.java.wantErrors(1, wire.CodePreconditionFailed, 14)
+	})
+}
+
 func TestPause_publisherOutlastsItsLeader(t *testing.T) {
 	for _, resends := range []bool{false, true} {
 		withJavaUser(t, func(t *testing.T, r *pauseRig) {

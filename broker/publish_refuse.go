@@ -21,16 +21,16 @@ func (s *session) refusePaused(p *publisher, payload []byte, frame *wire.Publish
 		s.uses.trackRefusals(p)
 	}
 	var denied, late []uint64
-	payload = frame.DeleteAccepted(payload, func(id uint64) bool {
+	payload = frame.DeleteAccepted(payload, func(e wire.Entry) bool {
 		code := wire.CodeAccessRefused
 		if p.refused != nil {
-			code = p.refused.judge(id, state)
+			code = p.refused.judge(idsOf(e), state)
 		}
 		switch code {
 		case wire.CodeAccessRefused:
-			denied = append(denied, id)
+			denied = append(denied, e.PublishingID)
 		case wire.CodePreconditionFailed:
-			late = append(late, id)
+			late = append(late, e.PublishingID)
 		}
 		return code != wire.CodeOK
 	})

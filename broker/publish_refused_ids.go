@@ -28,60 +28,77 @@ type refusedIDs struct {
 
 type idRange struct{ first, last uint64 }
 
-// judge returns CodeOK if an id may pass to the leader, or else its error. It records the outcome.
-func (r *refusedIDs) judge(id uint64, state pauseState) wire.ResponseCode {
-	due, _ := r.find(r.next)
-	overtakes := due < len(r.ranges) && r.ranges[due].first < id
+// idsOf returns the ids of an entry's messages. A sub-batch carries only its last id, and a resend may pack the messages
+// differently. So it stands for the preceding ids too, which is exact if they are consecutive.
+func idsOf(e wire.Entry) idRange {
+	return idRange{first: e.PublishingID - min(e.PublishingID, uint64(e.Records-1)), last: e.PublishingID}
+}
+
+// judge returns CodeOK if an entry may pass to the leader, or else its error. It records the outcome.
+func (r *refusedIDs) judge(ids idRange, state pauseState) wire.ResponseCode {
+	isDuplicate := ids.last < r.next // the leader would confirm it, and store nothing
+	overtakes := ids.first > r.next && r.hasAny(idRange{first: r.next, last: ids.first - 1})
 	tooEarly := state == resuming && overtakes
-	at, refused := r.find(id)
 	switch {
 	case state == forbidden, tooEarly:
-		if !refused && id >= r.next { // a lower one may be stored already
-			r.insert(at, idRange{first: id, last: id})
+		if !isDuplicate {
+			r.add(idRange{first: max(ids.first, r.next), last: ids.last}) // lower ids may be stored already
 		}
 		return wire.CodeAccessRefused
-	case refused && id < r.next:
+	case isDuplicate && r.hasAny(ids):
 		return wire.CodePreconditionFailed
 	}
-	r.next = max(r.next, id+1)
-	if refused {
-		r.remove(at, id)
-	}
+	r.next = max(r.next, ids.last+1)
+	r.remove(ids)
 	return wire.CodeOK
 }
 
-// find returns the index of the first range that does not end before an id, and whether it has that id.
-func (r *refusedIDs) find(id uint64) (at int, found bool) {
-	at = sort.Search(len(r.ranges), func(i int) bool { return r.ranges[i].last >= id })
-	return at, at < len(r.ranges) && r.ranges[at].first <= id
+// overlap returns the bounds of the ranges that have any of the ids. If there are none, the ids belong at from.
+func (r *refusedIDs) overlap(ids idRange) (from, end int) {
+	from = sort.Search(len(r.ranges), func(i int) bool { return r.ranges[i].last >= ids.first })
+	end = sort.Search(len(r.ranges), func(i int) bool { return r.ranges[i].first > ids.last })
+	return from, end
 }
 
-func (r *refusedIDs) insert(at int, ids idRange) {
-	if at > 0 && r.ranges[at-1].last+1 == ids.first {
-		r.ranges[at-1].last = ids.last
+func (r *refusedIDs) hasAny(ids idRange) bool {
+	from, end := r.overlap(ids)
+	return from < end
+}
+
+func (r *refusedIDs) add(ids idRange) {
+	from, end := r.overlap(ids)
+	if adjoins := from > 0 && r.ranges[from-1].last+1 == ids.first; adjoins {
+		from--
+	}
+	if from < end {
+		ids = idRange{first: min(ids.first, r.ranges[from].first), last: max(ids.last, r.ranges[end-1].last)}
+	}
+	r.replace(from, end, ids)
+}
+
+func (r *refusedIDs) remove(ids idRange) {
+	from, end := r.overlap(ids)
+	if from == end {
 		return
 	}
-	r.ranges = slices.Insert(r.ranges, at, ids)
+	rest := make([]idRange, 0, 2)
+	if first := r.ranges[from].first; first < ids.first {
+		rest = append(rest, idRange{first: first, last: ids.first - 1})
+	}
+	if last := r.ranges[end-1].last; last > ids.last {
+		rest = append(rest, idRange{first: ids.last + 1, last: last})
+	}
+	r.replace(from, end, rest...)
+}
+
+// replace adds at most one range, and keeps refusedRangesMax.
+func (r *refusedIDs) replace(from, end int, with ...idRange) {
+	r.ranges = slices.Replace(r.ranges, from, end, with...)
 	switch {
 	case len(r.ranges) <= refusedRangesMax:
 	case r.ranges[0].last < r.next: // the skipped ids of an earlier pause must not crowd out those that are due
 		r.ranges = slices.Delete(r.ranges, 0, 1)
 	default:
 		r.ranges = r.ranges[:refusedRangesMax]
-	}
-}
-
-// remove takes an id out of the range that has it.
-func (r *refusedIDs) remove(at int, id uint64) {
-	switch ids := r.ranges[at]; {
-	case ids.first == ids.last:
-		r.ranges = slices.Delete(r.ranges, at, at+1)
-	case id == ids.first:
-		r.ranges[at].first++
-	case id == ids.last:
-		r.ranges[at].last--
-	default:
-		r.ranges[at].last = id - 1
-		r.insert(at+1, idRange{first: id + 1, last: ids.last})
 	}
 }

@@ -7,38 +7,35 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// A publisher sends new ids and resends old ones at random, while its permission comes and goes.
+// A publisher sends new ids and resends old ones at random, alone or in sub-batches, while its permission comes and goes.
 func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var refused refusedIDs
 		var state pauseState
-		var sent []uint64
 		var newest, sequence uint64
 		stored := map[uint64]bool{}
 		for range 500 {
 			if random.IntN(20) == 0 {
 				state = (state + 1) % 3
 			}
-			newest += 1 + seed%2*random.Uint64N(2)
-			id := newest
-			if len(sent) > 0 && random.IntN(2) == 0 {
-				id = sent[len(sent)-1-random.IntN(min(len(sent), 15))]
-				newest = sent[len(sent)-1]
-			} else {
-				sent = append(sent, id)
+			first := newest + 1 - random.Uint64N(2)*min(newest, random.Uint64N(30))
+			ids := idRange{first: first, last: first + random.Uint64N(1+seed%5)}
+			newest = max(newest, ids.last)
+			isNew := ids.last > sequence
+			allStored := true
+			for id := ids.first; id <= ids.last; id++ {
+				allStored = allStored && stored[id]
 			}
-			code := refused.judge(id, state)
-			isNew := id > sequence
-			isLost := !isNew && !stored[id]
-			mustFail := state == forbidden || isLost
-			mayWait := state == resuming && isNew
-			if failed := code != wire.CodeOK; failed != mustFail && !mayWait {
-				t.Fatalf("seed %d: id %d after %d gets code %d in state %d", seed, id, sequence, code, state)
+			tooLate := !isNew && !allStored
+			tooEarly := state == resuming && ids.first > sequence+1
+			passes := refused.judge(ids, state) == wire.CodeOK
+			if mustFail := state == forbidden || tooLate || tooEarly; passes == mustFail {
+				t.Fatalf("seed %d: in state %d, the ids %v after %d pass: %t", seed, state, ids, sequence, passes)
 			}
-			if code == wire.CodeOK && isNew {
-				sequence = id
+			for id := ids.first; id <= ids.last && passes && isNew; id++ {
 				stored[id] = true
+				sequence = id
 			}
 		}
 	}
@@ -46,17 +43,20 @@ func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 
 func TestRefusedIDs_areBounded(t *testing.T) {
 	var refused refusedIDs
+	judge := func(id uint64, state pauseState) wire.ResponseCode {
+		return refused.judge(idRange{first: id, last: id}, state)
+	}
 	var id uint64
 	for pause := range 3 {
 		first := id
 		for range 3 * refusedRangesMax {
-			refused.judge(id, forbidden)
+			judge(id, forbidden)
 			id += 2
 		}
 		if len(refused.ranges) != refusedRangesMax {
 			t.Fatalf("pause %d leaves %d ranges", pause, len(refused.ranges))
 		}
-		got := [...]wire.ResponseCode{refused.judge(id, resuming), refused.judge(id, permitted), refused.judge(first, permitted)}
+		got := [...]wire.ResponseCode{judge(id, resuming), judge(id, permitted), judge(first, permitted)}
 		if got != [...]wire.ResponseCode{wire.CodeAccessRefused, wire.CodeOK, wire.CodePreconditionFailed} {
 			t.Errorf("pause %d gives the codes %d", pause, got)
 		}

@@ -87,7 +87,7 @@ func checkPublish(t *testing.T, payload []byte, p *Publish) {
 func checkDeleteAccepted(t *testing.T, payload []byte, original *Publish) {
 	p, _ := DecodePublish(payload)
 	asked := 0
-	payload = p.DeleteAccepted(payload, func(uint64) bool {
+	payload = p.DeleteAccepted(payload, func(Entry) bool {
 		asked++
 		return asked%2 == 1
 	})

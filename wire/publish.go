@@ -217,13 +217,13 @@ func (p *Publish) AppendAccepted(ids *[]uint64, ends *[]uint32, data *[]byte) (s
 
 // DeleteAccepted removes the accepted entries for which unwanted returns true, and asks in their order. p must be the
 // decoded form of payload. It changes both in place, and returns the shortened payload.
-func (p *Publish) DeleteAccepted(payload []byte, unwanted func(publishingID uint64) bool) []byte {
+func (p *Publish) DeleteAccepted(payload []byte, unwanted func(Entry) bool) []byte {
 	entriesAt := len(payload) - len(p.entries)
 	kept := payload[:entriesAt]
 	entries := p.Entries()
 	for range p.Accepted {
 		before := entries.rest
-		if e, _ := entries.Next(); unwanted(e.PublishingID) {
+		if e, _ := entries.Next(); unwanted(e) {
 			p.Count--
 			p.Accepted--
 			p.Records -= int(e.Records)
