@@ -29,6 +29,7 @@ type Reader struct {
 	conn   net.Conn
 	raw    syscall.RawConn // nil unless conn is a plain socket
 	socket socketReader
+	pause  readPause
 
 	reservation readerReservation // see reader_reservation.go
 	splitter    wire.Splitter
@@ -46,6 +47,7 @@ func NewReader(conn net.Conn, limit uint32) *Reader {
 	r := &Reader{conn: conn}
 	r.SetLimit(limit)
 	r.raw, _ = rawConn(conn)
+	r.pause.attach(conn)
 	return r
 }
 
@@ -60,6 +62,7 @@ func (r *Reader) Next() ([]byte, error) {
 		payload, err := r.splitter.Next()
 		if payload != nil || err != nil {
 			r.begun = time.Time{}
+			r.pause.next = 0
 			if r.reservation.inBuffer {
 				r.reservation.claim.Excuse()
 			}

@@ -24,6 +24,7 @@ func (r *Reader) read() (int, error) {
 	if s.poll == nil {
 		s.poll = r.poll
 	}
+	r.pause.beforeRead()
 	err := r.raw.Read(s.poll)
 	switch {
 	case err != nil:
@@ -40,7 +41,8 @@ func (r *Reader) read() (int, error) {
 // poll reads what the socket has. It returns false if nothing has arrived.
 func (r *Reader) poll(descriptor uintptr) bool {
 	for {
-		n, err := unix.Read(int(descriptor), r.space())
+		space := r.space()
+		n, err := unix.Read(int(descriptor), space)
 		switch err {
 		case unix.EINTR:
 			continue
@@ -49,6 +51,7 @@ func (r *Reader) poll(descriptor uintptr) bool {
 			r.charge()
 			return false
 		}
+		r.pause.afterRead(n, len(space))
 		r.socket.n = n
 		r.socket.failure = err
 		return true

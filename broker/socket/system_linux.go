@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -14,6 +15,23 @@ func (c *Conn) Acknowledge() {
 	if raw, ok := rawConn(c.raw); ok { // a failure costs only that delay
 		_ = raw.Control(func(fd uintptr) { _ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) })
 	}
+}
+
+// pauseSocket sleeps for d, and keeps the socket's arriving segments from waking the process meanwhile.
+//
+// Sleeping alone would save little. Go's poller watches every socket all the time, so the kernel wakes it for each
+// segment, even if no goroutine waits for that socket. A low-water mark stops those wake-ups. But a read that
+// waited under the mark would never notice a small frame, so the mark must not outlive this function.
+func pauseSocket(socket syscall.RawConn, d time.Duration) {
+	// Control fails only for a closed socket, which the next read reports.
+	_ = socket.Control(func(fd uintptr) { setLowWaterMark(fd, pauseBytes) })
+	time.Sleep(d)
+	_ = socket.Control(func(fd uintptr) { setLowWaterMark(fd, 1) })
+}
+
+// setLowWaterMark ignores errors, because a socket that has accepted one mark accepts any other.
+func setLowWaterMark(fd uintptr, bytes int) {
+	_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes)
 }
 
 // SendFile sends a section of a file without copying it through memory. Call Flush first.

@@ -2,7 +2,11 @@
 
 package socket
 
-import "io"
+import (
+	"io"
+	"syscall"
+	"time"
+)
 
 // SendFile sends a section of a file. Call Flush first.
 func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
@@ -11,3 +15,6 @@ func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
 
 // Acknowledge does nothing, because only Linux has TCP_QUICKACK.
 func (c *Conn) Acknowledge() {}
+
+// pauseSocket does nothing, because a pause is known to save wake-ups only on Linux.
+func pauseSocket(syscall.RawConn, time.Duration) {}

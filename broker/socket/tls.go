@@ -10,6 +10,8 @@ import (
 // TLS also writes from within a read, to reply to a key update. Such replies leave with the next flush.
 type cork struct {
 	net.Conn
+	pause *readPause // nil until the connection has a Reader
+
 	mu      sync.Mutex // guards the fields below
 	on      bool
 	records []byte
@@ -54,7 +56,13 @@ func (c *cork) Read(p []byte) (int, error) {
 	if failed != nil {
 		return 0, failed
 	}
-	return c.Conn.Read(p)
+	if c.pause == nil {
+		return c.Conn.Read(p)
+	}
+	c.pause.beforeRead()
+	n, err := c.Conn.Read(p)
+	c.pause.afterRead(n, len(p))
+	return n, err
 }
 
 func (c *cork) set(on bool) {
