@@ -146,6 +146,7 @@ func (s *session) handle(payload []byte) error {
 	if key, _ := wire.Header(payload); key != s.lastKey {
 		s.lastKey = key
 		s.lastEntry = dispatch[key]
+		s.flood.end()
 	}
 	to := s.lastEntry
 	switch {
