@@ -27,4 +27,6 @@ for module in "${modules[@]}"; do
     GOFLAGS="$(go env GOFLAGS) -tags=cases" "$errorlint" ./...
   )
 done
+# Sockets and files need other code on macOS. The long step "release" builds the whole program for it.
+GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go build ./broker/... ./segstore/...
 echo "lint: clean"
