@@ -82,31 +82,40 @@ func quietStreams(r *round) {
 	r.measure(func() (bench.Result, error) { return sendFor(r.span) })
 }
 
-// spread sends 10,000 messages a second to many streams in turn, and measures their confirms. If
-// writesMax is not 0, it caps the nodes' disk writes a second. Millrace's round with many streams
-// then lasts until the shared log has filled a file, so that the checkpoint's writes count too.
-func spread(writesMax int) load {
+// spread sends single messages to many streams in turn, and measures their confirms.
+type spread struct {
+	perSecond int
+	writesMax int // caps the nodes' disk writes a second, unless it is 0
+	span      time.Duration
+}
+
+const (
+	// checkpointSpan lets the shared log fill a file, so that the checkpoint's writes count too.
+	checkpointSpan = 20 * time.Second
+	// holdsSpan includes the ends of two holds of the slow spacing; see stallSeries in package vfs.
+	holdsSpan = 3 * time.Minute
+)
+
+func (s spread) load() load {
 	l := load{latency: true, cold: true, many: true}
-	if writesMax > 0 {
+	if s.writesMax > 0 {
 		l.needs = canCapDisk
 	}
 	l.round = func(r *round) {
-		traffic, span := single, r.span
+		traffic := single
+		span := scaled(s.span)
 		var streams []string
 		switch {
 		case r.subject == disk:
-			r.measure(r.driver.(latencyDriver).endToEnd(r, paced(traffic, 10_000, span)))
+			r.measure(r.driver.(latencyDriver).endToEnd(r, paced(traffic, s.perSecond, span)))
 			return
 		case r.subject.oneStream:
 			streams = r.newRunner(1, nil).Streams
-		case writesMax > 0 && !r.subject.isOtherBroker():
-			streams = r.manyStreams()
-			span = 2 * r.span
 		default:
 			streams = r.manyStreams()
 		}
 		traffic.Streams = len(streams)
-		warmUp, measured := paced(traffic, 10_000, r.span/warmUpShare), paced(traffic, r.rate(10_000), span)
+		warmUp, measured := paced(traffic, s.perSecond, r.span/warmUpShare), paced(traffic, r.rate(s.perSecond), span)
 		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
 		confirms := newArrivals(len(due))
 		send, drain := streamDriver{}.sendersInTurn(r, streams, func(i int) {
@@ -116,8 +125,8 @@ func spread(writesMax int) load {
 		})
 		check(r.t, pace(r.ctx, warmUp, func(i int, body []byte) error { return send(i%traffic.Streams, body) }))
 		check(r.t, drain())
-		if writesMax > 0 {
-			capDisk(r.t, writesMax, r.pids)
+		if s.writesMax > 0 {
+			capDisk(r.t, s.writesMax, r.pids)
 			defer r.countWrites()()
 		}
 		r.measure(func() (bench.Result, error) {

@@ -67,7 +67,7 @@ func (r *round) limitTime(expected time.Duration) (done func()) {
 func (r *round) play(l load) {
 	expected := 5 * r.span
 	if l.many {
-		expected += 2 * time.Minute // RabbitMQ creates streams slowly
+		expected += 2*time.Minute + scaled(holdsSpan) // RabbitMQ creates streams slowly, and some rounds are long
 	}
 	defer r.limitTime(expected)()
 	if !l.cold {

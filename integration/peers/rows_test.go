@@ -58,7 +58,8 @@ var (
 )
 
 // pageRows make the default run. The letter of an id names its group: S for stored offsets, K for bulk work,
-// D for delivery, L for live traffic and many streams, T for the latency tail, and N or X for the rest.
+// D for delivery, L for live traffic and many streams, T for the latency tail, F for floods of small frames,
+// R for other comparisons with a release, and N or X for the rest.
 //
 // L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
 // about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
@@ -77,7 +78,7 @@ var pageRows = []row{
 	{"N1", "publish 100 B, one message a frame", millrace1, publish(single), []line{
 		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
-		{rate, rabbit1, withinNoise}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
+		{rate, rabbit1, ratioAtLeast(1)}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
 		{rate, rabbit1, noGoal}, {rate, kafka1, noGoal}, {cpu, rabbit1, noGoal}, {cpu, kafka1, noGoal}, {clientCPU, kafka1, noGoal}}},
 	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
@@ -87,7 +88,7 @@ var pageRows = []row{
 	{"N3", "read 100 B", millrace1, read(small), []line{
 		{rate, rabbit1, withinNoise}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{
-		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}}},
+		{p50, rabbit1, noGoal}, {p50, nats1, noGoal}, {p50, natsSync1, noGoal}}},
 	{"L6", "1,000 streams, a message a second each", millrace1, load{round: quietStreams, cold: true, many: true}, []line{
 		{cpu, nats1, ratioAtMost(1.5)}}},
 	{"T0", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), []line{
@@ -114,16 +115,33 @@ var releaseRows = []row{
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
 }
 
+// 0.8 is the last release that runs into a disk's cap again and again.
+var (
+	shortTail  = []line{{confirmP50, stalling1, noGoal}, {confirmP99, stalling1, ratioAtMost(0.25)}}
+	sameMedian = []line{{confirmP50, stalling1, ratioAtMost(1.15)}, {confirmP99, stalling1, noGoal}}
+)
+
+var sameRate = []line{{rate, released1, ratioAtLeast(0.9)}, {cpu, released1, noGoal}}
+
 // extraRows are not on the page. ROWS=extra picks them.
 var extraRows = []row{
 	{"S4", "200/s while 500 consumers store each offset, 3 nodes", millrace3, load{round: besideStorers, cold: true}, costOfStores},
-	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
+	{"K5", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread{perSecond: 10_000, writesMax: 3000, span: checkpointSpan}.load(), []line{
 		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(3)}, {confirmP99, oneStream1, ratioAtMost(10)},
 		{deviceWrites, oneStream1, noGoal}, {deviceFlushes, oneStream1, noGoal}, {sharedSyncs, oneStream1, noGoal}, {ownSyncs, nil, noGoal}}},
-	{"R3", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1, spread(3000), []line{
-		{confirmP50, released1, noGoal}, {confirmP99, released1, noGoal}}},
-	{"R4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
-		{confirmP50, released1, noGoal}, {confirmP99, released1, noGoal}}},
+	{"R3", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1,
+		once(spread{perSecond: 10_000, writesMax: 3000, span: holdsSpan}.load()), shortTail},
+	{"R4", "10,000/s over 1,000 streams", millrace1, once(spread{perSecond: 10_000, span: holdsSpan}.load()), sameMedian},
+	// R3 and R4 can saturate two slow cores, and their tails then measure the CPU.
+	{"R5", "5,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1,
+		once(spread{perSecond: 5000, writesMax: 3000, span: holdsSpan}.load()), shortTail},
+	{"R6", "5,000/s over 1,000 streams", millrace1, once(spread{perSecond: 5000, span: holdsSpan}.load()), sameMedian},
+	{"F1", "one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, sameRate},
+	{"F2", "one message a frame, a window of 1", millrace1, publish(traffic(1, 100, 1, 1)), sameRate},
+	{"F3", "one message a frame, a window of 100", millrace1, publish(traffic(1, 100, 1, 100)), sameRate},
+	{"F4", "frames of 100", millrace1, publish(small), sameRate},
+	{"F5", "publisher to consumer, 30,000/s", millrace1, endToEnd(single, 30_000), []line{
+		{p50, released1, noGoal}, {p99, released1, noGoal}, {cpu, released1, noGoal}}},
 	{"L8", "5,000/s over 200 streams", millrace1, load{round: medianOverStreams, cold: true, many: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {lessSyncs, rabbit1, ratioAtMost(1)}}},
 	{"T1", "3 MB/s of single messages for a minute", millrace1, aMinute(1, nil), flatTail(calm1)},
@@ -143,9 +161,9 @@ var extraRows = []row{
 	{"L3", "1,000/s beside a publisher at full speed", millrace1, load{round: besideFullSpeed, cold: true}, []line{
 		{confirmP50, rabbit1, noGoal}, {confirmP99, rabbit1, noGoal},
 		{plainP50, nil, noGoal}, {plainP99, nil, noGoal}, {againstPlain, nil, atMost(1.5)}}},
-	{"L4", "10,000/s over 1,000 streams", millrace1, spread(0), []line{
+	{"L4", "10,000/s over 1,000 streams", millrace1, spread{perSecond: 10_000, span: defaultSpan}.load(), []line{
 		{confirmP50, nil, noGoal}, {confirmP99, disk, noGoal}, {cpu, rabbit1, noGoal}}},
-	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread(0), []line{
+	{"L5", "10,000/s over 1,000 streams, 3 nodes", millrace3, spread{perSecond: 10_000, span: defaultSpan}.load(), []line{
 		{cpu, rabbit3, ratioAtMost(0.3)}, {rate, rabbit3, noGoal}}},
 	{"L7", "start with 10,000 streams after a regular stop", millrace1, load{whole: restart}, []line{
 		{startTime, released1, noGoal}, {startCPU, released1, noGoal}}},
