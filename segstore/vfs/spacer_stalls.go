@@ -3,15 +3,16 @@ package vfs
 import "time"
 
 const (
-	// stallMin is the shortest sync that counts as a stall.
-	stallMin = 20 * time.Millisecond
-	// stallsMin stalls, each within stallGapMax of the one before, show that the disk has a limit.
-	stallsMin   = 3
-	stallGapMax = 4 * time.Second
+	// stallTimeMin is the shortest sync that counts as a stall.
+	stallTimeMin = 20 * time.Millisecond
+	// seriesLengthMin stalls, each within stallGapMax of the one before, show that the disk has a limit.
+	seriesLengthMin = 3
+	stallGapMax     = 4 * time.Second
 	// stallSpacingMax is the longest spacing at which a stall counts. A disk that is busy for a moment delays
 	// several syncs in a row. The first two raise the spacing beyond this, so the rest make no series.
 	stallSpacingMax = 1300 * time.Microsecond
-	// holdTime is how long the spacing stays slow. Each hold ends with a stall, which must take well below 1 % of this.
+	// holdTime is how long the spacing stays slow. While the limit lasts, each hold ends with a stall,
+	// which must take well below 1 % of this.
 	holdTime = time.Minute
 	// releaseTime is the last part of a hold, in which the spacing shrinks. After a jump to spacingFast, the
 	// syncs would use up a slice's writes early, and stall for most of it.
@@ -42,7 +43,7 @@ func (s *stallSeries) add(began, ended time.Duration) {
 		s.length = 0
 	}
 	s.length++
-	if s.length >= stallsMin {
+	if s.length >= seriesLengthMin {
 		s.holdEnd = ended + holdTime
 	}
 	s.expires = max(ended, s.holdEnd) + stallGapMax

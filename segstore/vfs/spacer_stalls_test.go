@@ -136,3 +136,14 @@ func TestSpacer_delaysNoLonePublisherDuringAHold(t *testing.T) {
 		t.Errorf("%d of %d chunks waited", r.waits, r.syncs)
 	}
 }
+
+func TestSpacer_ignoresStallsOfRareSyncs(t *testing.T) {
+	var s Spacer
+	for now := time.Second; now < 10*time.Second; now += 1500 * time.Millisecond {
+		s.Synced(now, 30*time.Millisecond)
+		s.Synced(now+calmAfter, fastSync)
+		if s.spacing() != spacingFast {
+			t.Fatalf("at %v, the spacing is %v", now+calmAfter, s.spacing())
+		}
+	}
+}
