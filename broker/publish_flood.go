@@ -11,13 +11,15 @@ const (
 	floodFrameBytesMax = 2 << 10
 	// floodWindowMin is how many messages the publisher must once have had unconfirmed. A pause would fill a smaller window.
 	floodWindowMin = 128
-	// floodPause precedes each read of a flood. Each read leads to a write, a sync and a confirm, so a longer pause
+	// floodPause separates the reads of a flood. Each read leads to a write, a sync and a confirm, so a longer pause
 	// saves more CPU time, and adds more latency. Go's timers end it up to a millisecond late.
 	floodPause = 1500 * time.Microsecond
 	// floodSampleTime is the time between two decisions.
 	floodSampleTime = 10 * time.Millisecond
 	// After floodSamplesMax samples with pauses comes one without, because the publisher's own rate may have changed.
 	floodSamplesMax = 100
+	// With pauses, a publisher must reach floodRatePercentMin of the rate that it had without them.
+	floodRatePercentMin = 95
 	// floodLeadMax lets a publisher that keeps up stop for a moment, such as for its garbage collector.
 	floodLeadMax = 10 * time.Millisecond
 	// floodBackoffMax lets the retries cost a publisher that can't keep up about 1 % of its time.
@@ -43,10 +45,11 @@ type flood struct {
 	unpausedGap time.Duration
 
 	samplesLeft int           // reads pause unless this is 0
-	lead        time.Duration // by how much the publisher is ahead of 95 % of its rate without pauses
+	lead        time.Duration // by how much the publisher is ahead of floodRatePercentMin
 
-	backoff    time.Duration // grows each time that the publisher falls behind, and shrinks while it keeps up
-	backoffEnd time.Duration
+	// The backoff belongs to the connection, or publishers that take turns would pay for a retry in each turn.
+	backoff     time.Duration // grows each time that pauses have made the client wait, and shrinks while they don't
+	backoffLeft time.Duration
 }
 
 // floodSample describes the frames of about floodSampleTime.
@@ -56,12 +59,14 @@ type floodSample struct {
 	isMixed  bool // another frame was among them
 }
 
-// add records messages that p has just published in a small frame each, and reports whether to pause.
+// add records a small frame of one message, with the messages that were joined to it, and reports whether to pause.
 func (f *flood) add(p *publisher, messages int, now time.Duration) (pause bool) {
 	if p != f.publisher {
-		*f = flood{publisher: p, sample: floodSample{began: now}, backoffEnd: now}
+		f.end()
+		*f = flood{publisher: p, sample: floodSample{began: now}, backoff: f.backoff, backoffLeft: f.backoffLeft}
 	}
-	f.hasWindow = f.hasWindow || p.published.Load()-p.confirmed.Load() >= floodWindowMin
+	unconfirmed := int64(p.published.Load() - p.confirmed.Load() - p.errored.Load()) // refusals can make it negative
+	f.hasWindow = f.hasWindow || unconfirmed >= floodWindowMin
 	f.sample.messages += messages
 	if now-f.sample.began >= floodSampleTime {
 		if f.samplesLeft > 0 {
@@ -76,8 +81,17 @@ func (f *flood) add(p *publisher, messages int, now time.Duration) (pause bool) 
 
 // end records a frame that is no part of a flood.
 func (f *flood) end() {
-	f.samplesLeft = 0
+	if f.samplesLeft > 0 {
+		f.backOff()
+	}
 	f.sample.isMixed = true
+}
+
+// backOff ends pauses that have made the client wait.
+func (f *flood) backOff() {
+	f.samplesLeft = 0
+	f.backoffLeft = f.backoff
+	f.backoff = min(2*f.backoff+floodSampleTime, floodBackoffMax)
 }
 
 // gap returns the average time between two messages.
@@ -87,12 +101,13 @@ func (s *floodSample) gap(now time.Duration) time.Duration {
 
 // judgeUnpaused begins the pauses after a fast sample.
 func (f *flood) judgeUnpaused(now time.Duration) {
+	f.backoffLeft = max(f.backoffLeft-(now-f.sample.began), 0)
 	gap := f.sample.gap(now)
 	if gap >= floodGap || f.sample.isMixed {
 		return
 	}
 	f.unpausedGap = (3*cmp.Or(f.unpausedGap, gap) + gap) / 4
-	if f.hasWindow && now >= f.backoffEnd {
+	if f.hasWindow && f.backoffLeft == 0 {
 		f.samplesLeft = floodSamplesMax
 		f.lead = floodPause // the sample may end before the messages of its last pause are counted
 	}
@@ -100,13 +115,11 @@ func (f *flood) judgeUnpaused(now time.Duration) {
 
 // judgePaused ends the pauses if the publisher has fallen behind or become slow.
 func (f *flood) judgePaused(now time.Duration) {
-	allowed := time.Duration(f.sample.messages) * f.unpausedGap * 100 / 95
+	allowed := time.Duration(f.sample.messages) * f.unpausedGap * 100 / floodRatePercentMin
 	f.lead = min(f.lead+allowed-(now-f.sample.began), floodLeadMax)
 	switch {
 	case f.lead < 0:
-		f.samplesLeft = 0
-		f.backoffEnd = now + f.backoff
-		f.backoff = min(2*f.backoff+floodSampleTime, floodBackoffMax)
+		f.backOff()
 	case f.sample.gap(now) >= floodGap:
 		f.samplesLeft = 0
 	default:

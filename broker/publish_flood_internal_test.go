@@ -82,3 +82,34 @@ func TestFlood_neverBeginsBesideAConsumer(t *testing.T) {
 		}
 	}
 }
+
+func TestFlood_backsOffAcrossInterruptions(t *testing.T) {
+	for name, interrupt := range map[string]func(*floodClient){
+		"another publisher": func(c *floodClient) { c.flood.add(new(publisher), 1, c.now) },
+		"a request":         func(c *floodClient) { c.flood.end() },
+	} {
+		for turn := 12 * time.Millisecond; turn < 60*time.Millisecond; turn += 7 * time.Millisecond {
+			c := floodClient{gap: 10 * time.Microsecond, window: 1000, perPauseMax: 17}
+			const turns = 300
+			var rates float64
+			for range turns {
+				interrupt(&c)
+				c.isPaused = false
+				rate, _ := c.run(turn)
+				rates += rate
+			}
+			if rates/turns < 0.95 {
+				t.Errorf("%s every %v: the publisher has %.2f of its rate", name, turn, rates/turns)
+			}
+		}
+	}
+}
+
+func TestFlood_takesFailuresForNoWindow(t *testing.T) {
+	c := floodClient{gap: 20 * time.Microsecond, window: 1100, perPauseMax: 100}
+	c.publisher.published.Store(1000)
+	c.publisher.errored.Store(1000) // these are never confirmed
+	if _, paused := c.run(time.Second); paused > 0 {
+		t.Error("reads paused for a window of 100")
+	}
+}

@@ -146,7 +146,7 @@ func (s *session) handle(payload []byte) error {
 	if key, _ := wire.Header(payload); key != s.lastKey {
 		s.lastKey = key
 		s.lastEntry = dispatch[key]
-		s.flood.end()
+		s.flood.end() // a flood has only Publish frames, so any other frame changes the key
 	}
 	to := s.lastEntry
 	switch {

@@ -7,18 +7,19 @@ import (
 	"time"
 )
 
-// pauseBytes is what a pause is meant to gather at most. After so large a read, a pause would save nothing.
+// pauseBytes is a read so large that its wake-up costs little. So it is the low-water mark during a pause,
+// and no pause follows such a read.
 const pauseBytes = 128 << 10
 
 // PauseNextRead lets input gather for d before the Reader reads from its socket again. It has no effect if
-// Next returns another frame first, or on other systems than Linux. Nothing interrupts a pause, so d must be short.
+// Next returns another frame first, or on systems other than Linux. Nothing interrupts a pause, so d must be short.
 func (r *Reader) PauseNextRead(d time.Duration) { r.pause.next = d }
 
 // readPause delays single reads of a socket. Only the Reader's goroutine uses it.
 type readPause struct {
-	socket  syscall.RawConn // nil if the connection has none
-	next    time.Duration   // precedes the next read
-	drained bool            // the last read was small, and left nothing in the socket
+	socket     syscall.RawConn // nil if the connection has none
+	next       time.Duration   // precedes the next read
+	readLittle bool            // the last read was small, and left nothing in the socket
 }
 
 // attach finds the socket of conn. Under TLS, the cork makes the reads, and so has to pause.
@@ -33,11 +34,11 @@ func (p *readPause) attach(conn net.Conn) {
 }
 
 func (p *readPause) beforeRead() {
-	if p.next > 0 && p.drained && p.socket != nil {
+	if p.next > 0 && p.readLittle && p.socket != nil {
 		pauseSocket(p.socket, p.next)
 	}
 	p.next = 0
 }
 
 // afterRead records a read of n bytes into a buffer of the given size.
-func (p *readPause) afterRead(n, size int) { p.drained = n < min(size, pauseBytes) }
+func (p *readPause) afterRead(n, size int) { p.readLittle = n < min(size, pauseBytes) }
