@@ -6,6 +6,7 @@ package vfs_test
 
 import (
 	"path"
+	"runtime"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/vfs"
@@ -26,5 +27,15 @@ func TestOS_writingAndSyncingAllocateNothing(t *testing.T) {
 	must(t, s.Close())
 	if allocs > 1 { // a pool may be emptied now and then
 		t.Fatalf("%v allocations for a write and its sync", allocs)
+	}
+}
+
+func TestOS_findingAFileAllocatesNothing(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("other systems copy the name to the heap")
+	}
+	f := create(t, vfs.OS{}, path.Join(t.TempDir(), "a"), "")
+	if allocs := testing.AllocsPerRun(200, func() { must(t, f.Found()) }); allocs > 0 {
+		t.Fatalf("%v allocations", allocs)
 	}
 }

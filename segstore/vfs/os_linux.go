@@ -35,6 +35,6 @@ func blockSize(st *unix.Statfs_t) uint64 {
 // exact time. Every write would then change the inode, and every sync would write it.
 func leadsTo(name string, at fileID) bool {
 	var st unix.Statx_t
-	err := unix.Statx(unix.AT_FDCWD, name, unix.AT_SYMLINK_NOFOLLOW|unix.AT_NO_AUTOMOUNT, unix.STATX_INO, &st)
+	err := statInode(name, &st)
 	return err == nil && st.Mask&unix.STATX_INO != 0 && at == fileID{unix.Mkdev(st.Dev_major, st.Dev_minor), st.Ino}
 }
