@@ -7,6 +7,7 @@ import (
 	"iter"
 	"os"
 	"path"
+	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -50,10 +51,18 @@ type writeBack struct {
 // writeBackBytes is the size up to which adjacent records share a write.
 const writeBackBytes = 256 << 10
 
+// writeBackBuffers keeps a checkpoint from allocating a buffer for each stream. That garbage would start a
+// collection every few seconds, and on a busy node each collection delays confirms.
+var writeBackBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // writeBack is the wal.WriteBack of a running store.
 func (s *Store) writeBack(inc chunk.Incarnation, records iter.Seq2[*wal.Record, error]) error {
-	w := writeBack{store: s, inc: inc}
-	if err := w.run(records); err != nil || !w.created || w.dir == "" {
+	buffer := writeBackBuffers.Get().(*[]byte)
+	w := writeBack{store: s, inc: inc, buffer: *buffer}
+	err := w.run(records)
+	*buffer = w.buffer[:0]
+	writeBackBuffers.Put(buffer)
+	if err != nil || !w.created || w.dir == "" {
 		return err
 	}
 	return s.recordFolder(inc, w.proven.Promise)

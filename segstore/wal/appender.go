@@ -18,9 +18,12 @@ type appender struct {
 
 	// Log.mu guards these.
 	waiting []batch
-	spare   []byte
+	spares  [][]byte // empty buffers of earlier batches
 	err     error
 }
+
+// sparesMax suits a steady flow, in which one batch fills while another is written.
+const sparesMax = 2
 
 // batch is the bytes of one write.
 type batch struct {
@@ -40,8 +43,7 @@ func (a *appender) add(r *Record) (at int64, err error) {
 	last := len(a.waiting) - 1
 	if last < 0 || a.waiting[last].file != l.current || len(a.waiting[last].bytes)+r.length() > batchBytesMax {
 		l.batches++
-		a.waiting = append(a.waiting, batch{l.current, f.end, l.batches, append(a.spare, zeros[:batchHeadLength]...)})
-		a.spare = nil
+		a.waiting = append(a.waiting, batch{l.current, f.end, l.batches, append(a.takeSpare(), zeros[:batchHeadLength]...)})
 		last++
 		f.end += batchHeadLength
 	}
@@ -50,6 +52,15 @@ func (a *appender) add(r *Record) (at int64, err error) {
 	f.end += int64(r.length())
 	l.countBytes()
 	return at, nil
+}
+
+// takeSpare returns an empty buffer, or nil. The caller holds mu.
+func (a *appender) takeSpare() (spare []byte) {
+	if last := len(a.spares) - 1; last >= 0 {
+		spare = a.spares[last]
+		a.spares = a.spares[:last]
+	}
+	return spare
 }
 
 // Datasync writes and syncs the batches that wait now, one after the other.
@@ -70,7 +81,9 @@ func (a *appender) Datasync() error {
 			break
 		}
 		l.files[b.file].synced = b.at + int64(len(b.bytes))
-		a.spare = b.bytes[:0]
+		if len(a.spares) < sparesMax {
+			a.spares = append(a.spares, b.bytes[:0])
+		}
 		l.syncs.Add(1)
 	}
 	return a.err
