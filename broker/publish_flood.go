@@ -65,7 +65,8 @@ func (f *flood) add(p *publisher, messages int, now time.Duration) (pause bool) 
 		f.end()
 		*f = flood{publisher: p, sample: floodSample{began: now}, backoff: f.backoff, backoffLeft: f.backoffLeft}
 	}
-	unconfirmed := int64(p.published.Load() - p.confirmed.Load() - p.errored.Load()) // refusals can make it negative
+	// A refused message counts as errored but not as published. That lowers the result, which can only prevent pauses.
+	unconfirmed := int64(p.published.Load() - p.confirmed.Load() - p.errored.Load())
 	f.hasWindow = f.hasWindow || unconfirmed >= floodWindowMin
 	f.sample.messages += messages
 	if now-f.sample.began >= floodSampleTime {

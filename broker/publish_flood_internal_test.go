@@ -105,7 +105,7 @@ func TestFlood_backsOffAcrossInterruptions(t *testing.T) {
 	}
 }
 
-func TestFlood_takesFailuresForNoWindow(t *testing.T) {
+func TestFlood_countsNoFailedMessageAsUnconfirmed(t *testing.T) {
 	c := floodClient{gap: 20 * time.Microsecond, window: 1100, perPauseMax: 100}
 	c.publisher.published.Store(1000)
 	c.publisher.errored.Store(1000) // these are never confirmed

@@ -5,7 +5,7 @@ import "time"
 const (
 	// stallTimeMin is the shortest sync that counts as a stall.
 	stallTimeMin = 20 * time.Millisecond
-	// seriesLengthMin stalls, each within stallGapMax of the one before, show that the disk has a limit.
+	// A series of seriesLengthMin stalls, each within stallGapMax of the one before, shows that the disk has a limit.
 	seriesLengthMin = 3
 	stallGapMax     = 4 * time.Second
 	// stallSpacingMax is the longest spacing at which a stall counts. A disk that is busy for a moment delays
