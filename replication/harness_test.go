@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -55,6 +56,9 @@ func (f *fixture) start(isNew bool) {
 	f.must(err)
 	f.config.Store = f.store
 	f.config.Lost = func(_ chunk.Incarnation, err error) { f.lost <- err }
+	if f.config.Workers == 0 {
+		f.config.Workers = max(2, runtime.GOMAXPROCS(0)) // a race between workers needs two, even on one core
+	}
 	f.node = NewNode(f.config)
 	f.replica, err = f.node.Open(f.stream, isNew)
 	f.must(err)
