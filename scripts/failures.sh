@@ -19,7 +19,7 @@ summary=$(awk -v most=8 '
   /^ *--- FAIL: / { test = failed[++failures] = $3; more = 0; next }
   /^(ok|FAIL)[ \t]/ { report(); if ($1 == "FAIL") print; more = crash = 0; next }
   /^rerun\.sh: the failure is final/ { print; next }
-  /^(panic: |fatal error: |WARNING: DATA RACE)/ { crash = 24 }
+  /^(panic: |fatal error: |SIG[A-Z]+: |ThreadSanitizer: |WARNING: DATA RACE)/ { crash = 24 }
   crash > 0 { crash--; print; next }
   /^[^ ]+\.go:[0-9]+:[0-9]+: / { print; next }
   /^ +FAIL: [^ ]+\.txtar:/ { said[test, ++count[test]] = substr($0, 1, 400); next }

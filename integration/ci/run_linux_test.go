@@ -115,3 +115,13 @@ func TestRun_keepsTheListOfUnsteadyTests(t *testing.T) {
 	c.run(".ci/run cases", 0)
 	wantParts(t, c.run("cat build/ci/unsteady.log", 0), "TestA")
 }
+
+func TestRun_reportsHowACrashBegan(t *testing.T) {
+	t.Parallel()
+	c := newMockedCheckout(t)
+	c.mock(`echo "$CRASH"; seq 500; printf 'FAIL\texample\t1s\n'; exit 1`, "scripts/race.sh")
+	for _, crash := range []string{"panic: on purpose", "SIGSEGV: segmentation violation", "ThreadSanitizer: CHECK failed"} {
+		_, report, _ := strings.Cut(c.run(".ci/run race", 1, "CRASH="+crash), "=== results")
+		wantParts(t, report, crash)
+	}
+}
