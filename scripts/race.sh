@@ -6,6 +6,7 @@
 # OF=broker,client takes only the packages in those folders.
 # `race.sh compile` only fills the build cache, so that a later run starts its tests sooner.
 set -euo pipefail
+trap 'exit 130' INT
 cd "$(dirname "$0")/.."
 
 packages=$(git grep -lE '^\s*go [[:alpha:](]|\.Go\(|\.AfterFunc\(' -- '*.go' ':!integration' ':!packaging' |
@@ -25,23 +26,23 @@ if [ "${1:-}" = compile ]; then
   exec go list "${flags[@]}" -test -deps -export -f '{{""}}' $packages
 fi
 
-output=$(mktemp)
-trap 'rm -f "$output"' EXIT
 run() { GORACE="atexit_sleep_ms=0 ${GORACE:-}" go test "${flags[@]}" -short -vet=off -timeout 30m "$@"; }
 
-# The detector itself can crash under testing/synctest (golang/go#78156): all timers of a bubble share one
-# of its contexts, and two threads may fire timers at once. With -cpu 1 they can't.
-# only_crashed prints the failed packages, and fails unless each one had that crash and no other failure.
-only_crashed() {
-  awk '/ThreadSanitizer: CHECK failed/ { crashed = 1 }
-    /^ *--- FAIL|DATA RACE/ { other = 1 }
-    /^FAIL\t/ { print $2; count++; if (!crashed) other = 1; crashed = 0 }
-    END { exit other || !count }' "$output"
-}
+# All timers of a testing/synctest bubble share one context of the detector (golang/go#78156). Two threads
+# that fire timers at once corrupt it, and the test crashes later with one of several messages. With -cpu 1
+# only one thread runs Go code at a time, so every package whose tests link synctest gets that flag.
+virtual_time=()
+real_time=()
+for package in $packages; do
+  dependencies=$(go list -race -test -deps "$package")
+  if grep -qx testing/synctest <<<"$dependencies"; then
+    virtual_time+=("$package")
+  else
+    real_time+=("$package")
+  fi
+done
 
-# shellcheck disable=SC2086 # one word for each package
-if ! run $packages "$@" | tee "$output"; then
-  crashed=$(only_crashed)
-  echo "The race detector crashed. These packages run again with -cpu 1:" $crashed
-  run -cpu 1 $crashed "$@"
-fi
+status=0
+[ ${#virtual_time[@]} = 0 ] || run -cpu 1 "${virtual_time[@]}" "$@" || status=$?
+[ ${#real_time[@]} = 0 ] || run "${real_time[@]}" "$@" || status=$?
+exit $status

@@ -28,7 +28,7 @@ func newCheckout(t *testing.T) checkout {
 	module, err := txtar.ParseFile("testdata/module.txtar")
 	harness.Must(t, err)
 	harness.Must(t, txtar.Write(module, c.dir))
-	for _, name := range []string{".ci/run", ".ci/steps.sh", "Makefile", "scripts/rerun.sh", "scripts/failures.sh", "integration/INVARIANTS.md"} {
+	for _, name := range []string{".ci/run", ".ci/steps.sh", "Makefile", "scripts/race.sh", "scripts/rerun.sh", "scripts/failures.sh", "integration/INVARIANTS.md"} {
 		text, err := os.ReadFile(filepath.Join("../..", name))
 		harness.Must(t, err)
 		c.write(name, string(text))
