@@ -19,6 +19,7 @@ if [ -n "${OF:-}" ]; then
     grep -E "^\./$folder(/|\$)" <<<"$packages" || { echo "race.sh: no package in $folder starts a goroutine" >&2 && exit 2; }
   done)
 fi
+[ -n "$packages" ] || { echo "race.sh: OF names no folder" >&2 && exit 2; }
 # The detector's reports need no debug information.
 flags=(-race -gcflags=all=-dwarf=false)
 if [ "${1:-}" = compile ]; then

@@ -39,6 +39,7 @@ func TestRace_limitsOnlyVirtualTimeToOneCore(t *testing.T) {
 		{"FAILS=virtual scripts/race.sh", 1, []string{virtual, plain}},
 		{"FAILS=plain scripts/race.sh", 1, []string{virtual, plain}},
 		{"OF=plain scripts/race.sh", 0, []string{plain}},
+		{"OF=, scripts/race.sh", 2, nil},
 		{"OF=virtual scripts/race.sh -cpu 2", 0, []string{"virtual has GOMAXPROCS 2"}},
 	} {
 		out := c.run(row.line+" -v -count 1", row.code, "GOMAXPROCS=3", "OF=", "CORE=")
