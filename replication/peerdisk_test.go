@@ -5,6 +5,7 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/internal/disks"
@@ -56,46 +57,50 @@ func (s *shortDisks) leave(id protocol.NodeID, bytes int64) {
 // A follower with a full disk stores nothing. The others continue, and the leader knows its
 // lag. When it has space, it catches up in the same session.
 func TestShort_followerOnAFullDisk(t *testing.T) {
-	s := newShortDisks(t)
-	leader := s.lead(1, "n1", "n2", "n3")
-	s.agree(leader, "n1", "n2", "n3")
-	full := protocol.NodeID("n3")
-	if leader == s.nodes[full] {
-		full = "n2"
-	}
-	s.leave(full, 1<<20-1)
-	p := leader.declare("")
-	for i := range uint64(20) {
-		leader.publish(p, numbered(10*i+1, 10, 1000)...)
-	}
-	free, _ := s.disks[full].FreeSpace("/")
-	if free != 1<<20-1 {
-		t.Errorf("%d bytes of its disk are free, it was to take nothing of %d", free, 1<<20-1)
-	}
-	until(t, "the leader knows how far it is behind", func() bool {
-		for _, f := range leader.replica.Stats().Followers {
-			if f.Node == full && f.Linked && f.Behind >= 20 {
-				return true
-			}
+	synctest.Test(t, func(t *testing.T) {
+		s := newShortDisks(t)
+		leader := s.lead(1, "n1", "n2", "n3")
+		s.agree(leader, "n1", "n2", "n3")
+		full := protocol.NodeID("n3")
+		if leader == s.nodes[full] {
+			full = "n2"
 		}
-		return false
-	})
-	s.leave(full, 4<<20)
-	s.agree(leader, "n1", "n2", "n3")
-	until(t, "nobody is behind", func() bool {
-		for _, f := range leader.replica.Stats().Followers {
-			if !f.Linked || f.Behind > 0 {
-				return false
-			}
+		synctest.Wait() // the follower may still be syncing the barrier, and then writes its durable mark
+		s.leave(full, 1<<20-1)
+		p := leader.declare("")
+		for i := range uint64(20) {
+			leader.publish(p, numbered(10*i+1, 10, 1000)...)
 		}
-		return true
+		synctest.Wait()
+		free, _ := s.disks[full].FreeSpace("/")
+		if free != 1<<20-1 {
+			t.Errorf("%d bytes of its disk are free, it was to take nothing of %d", free, 1<<20-1)
+		}
+		until(t, "the leader knows how far it is behind", func() bool {
+			for _, f := range leader.replica.Stats().Followers {
+				if f.Node == full && f.Linked && f.Behind >= 20 {
+					return true
+				}
+			}
+			return false
+		})
+		s.leave(full, 4<<20)
+		s.agree(leader, "n1", "n2", "n3")
+		until(t, "nobody is behind", func() bool {
+			for _, f := range leader.replica.Stats().Followers {
+				if !f.Linked || f.Behind > 0 {
+					return false
+				}
+			}
+			return true
+		})
+		if n := s.nodes[full].node.parked.Load(); n != 0 {
+			t.Errorf("%d bytes are parked still", n)
+		}
+		if runs := s.nodes[full].replica.Stats().Runs; runs != 1 {
+			t.Errorf("the follower began %d runs, want one", runs)
+		}
 	})
-	if n := s.nodes[full].node.parked.Load(); n != 0 {
-		t.Errorf("%d bytes are parked still", n)
-	}
-	if runs := s.nodes[full].replica.Stats().Runs; runs != 1 {
-		t.Errorf("the follower began %d runs, want one", runs)
-	}
 }
 
 // A follower with a full disk that has all committed chunks can still commit a new leader's
