@@ -1,0 +1,42 @@
+package tracking
+
+import (
+	"fmt"
+	"hash/crc32"
+)
+
+// kafkaProducerForm has a # for each hexadecimal digit of a Kafka producer's name.
+const kafkaProducerForm = "kafka-################-####-########"
+
+// KafkaProducerName returns the publisher name under which an idempotent Kafka producer writes to one partition.
+//
+// Kafka counts sequences for each id, epoch and partition. The last part is a hash of the topic and the partition,
+// because two topics can lead to one stream. Logs hold these names, so the form must never change.
+func KafkaProducerName(id int64, epoch int16, topic string, partition int32) string {
+	hash := crc32.ChecksumIEEE(fmt.Appendf(nil, "%s/%d", topic, partition))
+	return fmt.Sprintf("kafka-%016x-%04x-%08x", uint64(id), uint16(epoch), hash)
+}
+
+// IsKafkaProducer reports whether a publisher name has the exact form of KafkaProducerName.
+// A prefix is not enough, because a stream publisher may well be called kafka-bridge.
+func IsKafkaProducer(name string) bool {
+	if len(name) != len(kafkaProducerForm) {
+		return false
+	}
+	for i := range len(name) {
+		fits := name[i] == kafkaProducerForm[i]
+		if kafkaProducerForm[i] == '#' {
+			fits = isLowerHex(name[i])
+		}
+		if !fits {
+			return false
+		}
+	}
+	return true
+}
+
+func isLowerHex(c byte) bool {
+	digit := '0' <= c && c <= '9'
+	letter := 'a' <= c && c <= 'f'
+	return digit || letter
+}
