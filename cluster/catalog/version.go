@@ -21,9 +21,10 @@ const (
 	Release05 = 6
 	Release06 = 7
 	Release07 = 8
+	Release09 = 9
 
 	// Version is the newest version that this program knows.
-	Version = Release07
+	Version = Release09
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -39,6 +40,7 @@ var releases = []struct {
 	{Release05, "0.5.0"},
 	{Release06, "0.6.0"},
 	{Release07, "0.7.0"},
+	{Release09, "0.9.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

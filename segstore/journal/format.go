@@ -35,9 +35,11 @@ var (
 	Format6 = Format{6, [3]uint8{0, 6, 0}}
 	// Format7 may hold metadata that release 0.6 can't read.
 	Format7 = Format{7, [3]uint8{0, 7, 0}}
+	// Format8 may hold metadata that releases 0.7 and 0.8 can't read.
+	Format8 = Format{8, [3]uint8{0, 9, 0}}
 
 	// Newest is the last format that this program reads.
-	Newest = Format7
+	Newest = Format8
 )
 
 func (f Format) check() error {
