@@ -228,11 +228,11 @@ func FuzzAppend(f *testing.F) {
 			t.Fatal(err)
 		}
 		message := Append([]byte("before"), key, key, &p, body)[len("before"):]
-		var s sections
-		if !s.split(message) {
+		var s amqp10.Sections
+		if !s.Split(message) {
 			t.Fatalf("%x is not AMQP 1.0", message)
 		}
-		for _, v := range []amqp10.Value{s.header, s.annotations, s.properties, s.application} {
+		for _, v := range []amqp10.Value{s.Header, s.Annotations, s.Properties, s.Application} {
 			checkTexts(t, v)
 		}
 		var d Delivery

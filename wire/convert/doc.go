@@ -23,10 +23,12 @@
 //   - Read takes any bytes, and its work and output are bounded by a multiple of their length.
 package convert
 
+import "github.com/millrace/millrace/wire/internal/amqp10"
+
 // The annotations that hold what AMQP 1.0 has no place for. They are no headers.
 const (
-	keyExchange     = "x-exchange"
-	keyRoutingKey   = "x-routing-key"
+	keyExchange     = amqp10.ExchangeAnnotation
+	keyRoutingKey   = amqp10.KeyAnnotation
 	keyCopies       = "x-cc"
 	basicPrefix     = "x-basic-"
 	keyType         = basicPrefix + "type"

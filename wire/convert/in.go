@@ -36,8 +36,8 @@ func FilterValue(headers amqp091.Table) []byte {
 
 // isEncodedBody reports whether a body is what Read delivers with the type typeEncoded.
 func isEncodedBody(body []byte) bool {
-	var s sections
-	return s.split(body) && len(s.encodedBody) == len(body) && len(body) > 0
+	var s amqp10.Sections
+	return s.Split(body) && len(s.EncodedBody) == len(body) && len(body) > 0
 }
 
 func appendDescriptor(dst []byte, section byte) []byte {

@@ -34,9 +34,9 @@ type Delivery struct {
 // memory, and are valid until the next call. Bytes that are not AMQP 1.0 become the body.
 // So does a message whose headers fit no frame, with the type amqp-1.0.
 func (d *Delivery) Read(message []byte, stream string, offset uint64) {
-	var s sections
+	var s amqp10.Sections
 	d.reset(len(message), stream, offset)
-	if !s.split(message) || !d.convert(&s) {
+	if !s.Split(message) || !d.convert(&s) {
 		tooLarge := len(d.headers) > headersBytesMax
 		d.reset(0, stream, offset)
 		d.Body = message
@@ -50,11 +50,11 @@ func (d *Delivery) Read(message []byte, stream string, offset uint64) {
 // CopiesBody reports whether Read may copy the body of a message, because that has several parts.
 // Otherwise the Body is a part of the message.
 func CopiesBody(message []byte) bool {
-	var s sections
-	return s.split(message) && hasData(s.moreData)
+	var s amqp10.Sections
+	return s.Split(message) && hasData(s.MoreData)
 }
 
-// hasData reports whether there is a data section among sections that split has checked.
+// hasData reports whether there is a data section among sections that Split has checked.
 func hasData(rest []byte) bool {
 	for len(rest) > 0 {
 		section, encoded, _ := amqp10.SplitDescriptor(rest)
@@ -96,18 +96,18 @@ func (d *Delivery) done(it *amqp10.Items) {
 	}
 }
 
-func (d *Delivery) convert(s *sections) (ok bool) {
-	pairs := s.annotations.Items()
+func (d *Delivery) convert(s *amqp10.Sections) (ok bool) {
+	pairs := s.Annotations.Items()
 	for pairs.More() {
 		d.readAnnotation(pairs.Next().Text(), pairs.Next())
 	}
 	d.done(&pairs)
-	for pairs = s.application.Items(); pairs.More(); {
+	for pairs = s.Application.Items(); pairs.More(); {
 		d.putHeader(pairs.Next().Text(), pairs.Next())
 	}
 	d.done(&pairs)
-	d.readHeader(s.header.Items())
-	d.readProperties(s.properties.Items())
+	d.readHeader(s.Header.Items())
+	d.readProperties(s.Properties.Items())
 	d.readBody(s)
 	return d.goesOn()
 }
@@ -254,20 +254,20 @@ func (d *Delivery) readAddress(address []byte) []byte {
 	return d.keep(name)
 }
 
-func (d *Delivery) readBody(s *sections) {
-	if s.encodedBody != nil {
-		d.Body = s.encodedBody
+func (d *Delivery) readBody(s *amqp10.Sections) {
+	if s.EncodedBody != nil {
+		d.Body = s.EncodedBody
 		d.Properties.Type = d.keep(append(d.texts, typeEncoded...))
 		return
 	}
-	d.Body = s.data
-	if !hasData(s.moreData) {
+	d.Body = s.Data
+	if !hasData(s.MoreData) {
 		return
 	}
-	joined := append(d.texts, s.data...)
-	for rest := s.moreData; len(rest) > 0; {
+	joined := append(d.texts, s.Data...)
+	for rest := s.MoreData; len(rest) > 0; {
 		var v amqp10.Value
-		section, encoded, _ := amqp10.SplitDescriptor(rest) // split has checked them
+		section, encoded, _ := amqp10.SplitDescriptor(rest) // Split has checked them
 		if v, rest, _ = amqp10.SplitValue(encoded); section == amqp10.SectionData {
 			joined = append(joined, v.Content...)
 		}

@@ -1,6 +1,6 @@
 // Package amqp10 has the type codes of AMQP 1.0, and splits encoded values without decoding them.
 //
-// Packages amqp, convert and sqlfilter share it. The first shows the layout of a message.
+// Packages amqp, convert, kafka and sqlfilter share it. The first shows the layout of a message.
 package amqp10
 
 import (
