@@ -43,8 +43,8 @@ var layers = []layer{
 	{path: "broker/declare", may: []string{"cluster/catalog", "broker/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
 		reason: "the AMQP port and the management API share these rules, so they know neither"},
 	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "replication", "cluster/actor", "cluster/catalog", "broker/admission/...", "broker/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait", "internal/notices"},
-		testsMay: []string{"client", "segstore/vfs", "segstore/segfile"},
-		reason:   "a session speaks to the catalog and to replicas, never to raft or files"},
+		testsMay: []string{"client", "segstore/vfs", "segstore/segfile"}, libraries: []string{"broker/kafka"},
+		reason: "a session speaks to the catalog and to replicas, never to raft or files"},
 	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "broker/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},
 		reason: "settings are checked without a running node"},
 	{path: "node/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config", "internal/wait"}, libraries: []string{"node/hosting"},
@@ -77,7 +77,7 @@ var layers = []layer{
 // They have no clock, I/O, goroutine, lock or global randomness, and walk no map in random order.
 // They import only the standard library and each other.
 var pure = []string{
-	"wire", "wire/amqp", "wire/amqp091", "wire/convert", "wire/internal/amqp10", "wire/osiris", "wire/routing", "wire/sqlfilter",
+	"wire", "wire/amqp", "wire/amqp091", "wire/convert", "wire/internal/amqp10", "wire/kafka", "wire/osiris", "wire/routing", "wire/sqlfilter",
 	"client/position",
 	"tracking",
 	"segstore/chunk", "segstore/manifest", "segstore/plan", "segstore/retention",
