@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 const (
@@ -35,13 +36,15 @@ type PublisherBudget struct {
 type forgetRequest struct {
 	Stream chunk.Incarnation `json:"stream"`
 	Keep   int               `json:"keep"`
+	Kafka  bool              `json:"kafka,omitempty"` // forget Kafka's producers, and not stream publishers
 }
 
-// publisherTable describes the publishers that one replica remembers.
+// publisherTable describes the stream publishers, or the Kafka producers, that one replica remembers.
 type publisherTable struct {
 	stream chunk.Incarnation
 	names  int
 	bytes  int64
+	kafka  bool
 }
 
 // route makes this node's replicas forget idle publishers. It is for peers only.
@@ -52,7 +55,11 @@ func (b *PublisherBudget) route() Route {
 			return nil, err
 		}
 		for _, q := range requests {
-			if replica, ok := b.local.Running.Replica(q.Stream); ok {
+			switch replica, ok := b.local.Running.Replica(q.Stream); {
+			case !ok:
+			case q.Kafka:
+				replica.ForgetIdleKafkaProducers(max(q.Keep, publishersKeptMin))
+			default:
 				replica.ForgetIdlePublishers(max(q.Keep, publishersKeptMin))
 			}
 		}
@@ -69,22 +76,35 @@ func (b *PublisherBudget) Enforce(ctx context.Context, budget func() int64) {
 		if most == 0 || growth-freed <= most {
 			continue
 		}
-		tables, total := b.tables()
-		freed = growth - total
-		b.send(ctx, halveLargest(tables, total-most))
+		var usage publisherUsage
+		b.local.Running.EachReplica(func(r *replication.Replica) { usage.add(r.Incarnation(), r.TrackingStats()) })
+		freed = growth - usage.bytes
+		b.send(ctx, usage.shrinkTo(most))
 	}
 }
 
-// tables returns the tables that may shrink, and the memory of all.
-func (b *PublisherBudget) tables() (tables []publisherTable, total int64) {
-	b.local.Running.EachReplica(func(r *replication.Replica) {
-		stats := r.TrackingStats()
-		total += stats.PublisherMemory
-		if names := max(stats.Publishers, stats.Owners); names >= 2*publishersKeptMin {
-			tables = append(tables, publisherTable{stream: r.Incarnation(), names: names, bytes: stats.PublisherMemory})
-		}
-	})
-	return tables, total
+// publisherUsage has the tables that may shrink, and the memory of all.
+type publisherUsage struct {
+	tables, kafkaTables []publisherTable
+	bytes               int64
+	kafkaBytes          int64 // a part of bytes
+}
+
+func (u *publisherUsage) add(stream chunk.Incarnation, stats tracking.Stats) {
+	u.bytes += stats.PublisherMemory
+	u.kafkaBytes += stats.KafkaMemory
+	if names := max(stats.Publishers, stats.Owners); names >= 2*publishersKeptMin {
+		u.tables = append(u.tables, publisherTable{stream: stream, names: names, bytes: stats.PublisherMemory - stats.KafkaMemory})
+	}
+	if stats.KafkaProducers >= 2*publishersKeptMin {
+		u.kafkaTables = append(u.kafkaTables, publisherTable{stream: stream, names: stats.KafkaProducers, bytes: stats.KafkaMemory, kafka: true})
+	}
+}
+
+// shrinkTo lets Kafka's producers have what the stream publishers leave of a budget. Stream publishers are forgotten
+// only if they exceed it by themselves, so no number of Kafka's producers can cost them a sequence.
+func (u *publisherUsage) shrinkTo(budget int64) []forgetRequest {
+	return slices.Concat(halveLargest(u.kafkaTables, u.bytes-budget), halveLargest(u.tables, u.bytes-u.kafkaBytes-budget))
 }
 
 // halveLargest chooses tables until their older halves make up for the excess.
@@ -94,7 +114,7 @@ func halveLargest(tables []publisherTable, excess int64) (requests []forgetReque
 		if excess <= 0 || len(requests) == forgetAtOnce {
 			break
 		}
-		requests = append(requests, forgetRequest{Stream: table.stream, Keep: table.names / 2})
+		requests = append(requests, forgetRequest{Stream: table.stream, Keep: table.names / 2, Kafka: table.kafka})
 		excess -= table.bytes / 2
 	}
 	return requests

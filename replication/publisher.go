@@ -85,6 +85,7 @@ func (p *Publisher) Close() {
 // how far it has published.
 type sequenceState struct {
 	name     string
+	kafka    bool          // the name is that of a Kafka producer
 	sessions []*Publisher  // guarded by publishers.mu
 	declared atomic.Uint64 // declarations so far; counted under publishers.mu
 
@@ -130,6 +131,7 @@ type publishers struct {
 	mu    sync.Mutex  // guards the fields below and the sessions of references
 	epoch chunk.Epoch // the epoch that the replica leads, or 0
 	named map[string]*sequenceState
+	kafka int // how many of named are Kafka's producers
 }
 
 // begin starts accepting declarations for an epoch.
@@ -138,6 +140,7 @@ func (ps *publishers) begin(epoch chunk.Epoch) {
 	defer ps.mu.Unlock()
 	ps.epoch = epoch
 	ps.named = nil
+	ps.kafka = 0
 }
 
 // end stops accepting declarations. Existing publishers expire with their epoch.
@@ -158,16 +161,19 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 	}
 	ref := ps.named[name]
 	if ref == nil {
-		ref = &sequenceState{name: name}
+		ref = &sequenceState{name: name, kafka: tracking.IsKafkaProducer(name)}
 		if ps.named == nil {
 			ps.named = make(map[string]*sequenceState)
 		}
 		ps.named[name] = ref
+		if ref.kafka {
+			ps.kafka++
+		}
 	}
 	if ps.isTaken(ref) {
 		return nil, fmt.Errorf("declare %q: %w", name, ErrReferenceInUse)
 	}
-	if ps.duplicates == Takeover {
+	if ps.duplicatesOf(ref) == Takeover {
 		for _, older := range ref.sessions {
 			older.state.Store(publisherDisplaced)
 		}
@@ -187,7 +193,16 @@ func (ps *publishers) refusesNewcomer(name string) bool {
 }
 
 func (ps *publishers) isTaken(ref *sequenceState) bool {
-	return ps.duplicates == Refuse && ref != nil && len(ref.sessions) > 0
+	return ref != nil && ps.duplicatesOf(ref) == Refuse && len(ref.sessions) > 0
+}
+
+// duplicatesOf returns the rule for a name. A Kafka producer always takes over: the older session is its own
+// earlier connection, which has no heartbeat and may look alive for minutes.
+func (ps *publishers) duplicatesOf(ref *sequenceState) Duplicates {
+	if ref.kafka {
+		return Takeover
+	}
+	return ps.duplicates
 }
 
 // closed removes a session from its reference.
@@ -207,6 +222,9 @@ func (ps *publishers) forget(ref *sequenceState) {
 	defer ps.mu.Unlock()
 	if len(ref.sessions) == 0 && ps.named[ref.name] == ref {
 		delete(ps.named, ref.name)
+		if ref.kafka {
+			ps.kafka--
+		}
 	}
 }
 
@@ -219,11 +237,11 @@ func (ps *publishers) find(name string) *sequenceState {
 
 func (ps *publishers) connected(name string) bool { return ps.find(name) != nil }
 
-// names returns how many names are connected.
-func (ps *publishers) names() int {
+// names returns how many names of stream publishers and of Kafka's producers are connected.
+func (ps *publishers) names() (stream, kafka int) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return len(ps.named)
+	return len(ps.named) - ps.kafka, ps.kafka
 }
 
 // sessions returns how many sessions each reference has.

@@ -2,13 +2,14 @@ package replication
 
 import (
 	"cmp"
+	"iter"
 	"slices"
 
 	"github.com/millrace/millrace/tracking"
 )
 
 // Every replica evicts the least recently written publisher name, because it knows only the log. So the leader
-// writes the names of connected publishers again before the cap reaches them.
+// writes the names of connected publishers again before the cap reaches them. Kafka's producers have a cap of their own.
 
 // lookahead counts the names that were added since the leader last searched a table's older half.
 type lookahead int
@@ -27,20 +28,33 @@ func (l *lookahead) room(added, namesMax int) int {
 // repeatSequences adds the sequences of idle publishers to the open chunk, as far as they fit.
 func (a *assembly) repeatSequences() {
 	state := a.core.run.log.Tracking()
-	added := 0
+	var added, addedKafka int
 	for _, ref := range a.draft.references {
-		if !state.HasSequence(ref.name) {
+		switch {
+		case state.HasSequence(ref.name):
+		case ref.kafka:
+			addedKafka++
+		default:
 			added++
 		}
 	}
-	if added == 0 {
+	if added+addedKafka == 0 {
 		return
 	}
-	namesMax := state.Stats().PublishersMax
-	if a.publishers.names() > namesMax {
-		return // they would only evict each other
+	// If more names are connected than their cap holds, they would only evict each other.
+	stats := state.Stats()
+	connected, connectedKafka := a.publishers.names()
+	if added > 0 && connected <= stats.PublishersMax {
+		a.repeat(state.SequencesAtRisk(a.lookahead.stream.room(added, stats.PublishersMax), a.publishers.connected))
 	}
-	for name := range state.SequencesAtRisk(a.lookahead.room(added, namesMax), a.publishers.connected) {
+	if addedKafka > 0 && connectedKafka <= stats.KafkaProducersMax {
+		a.repeat(state.KafkaSequencesAtRisk(a.lookahead.kafka.room(addedKafka, stats.KafkaProducersMax), a.publishers.connected))
+	}
+}
+
+func (a *assembly) repeat(names iter.Seq[string]) {
+	state := a.core.run.log.Tracking()
+	for name := range names {
 		length := a.draft.trailerLength + tracking.SequenceLengthMax(len(name))
 		if length > sequencesLengthMax {
 			return
@@ -57,7 +71,8 @@ func (a *assembly) repeatSequences() {
 func (e *editor) encodeOwners(name string, owner tracking.Instance) (delta []byte) {
 	state := e.core.run.log.Tracking()
 	namesMax := state.Stats().PublishersMax
-	if state.Owner(name) != tracking.NoInstance || e.publishers.names() >= namesMax {
+	connected, _ := e.publishers.names()
+	if state.Owner(name) != tracking.NoInstance || connected >= namesMax {
 		return tracking.EncodeOwner(name, owner)
 	}
 	names := []string{name}

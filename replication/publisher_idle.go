@@ -9,7 +9,7 @@ import (
 // then it can't tell which of them are connected.
 const redeclareWait = 5000
 
-// ForgetIdlePublishers frees memory on all replicas: the leader forgets the sequences of unconnected publishers,
+// ForgetIdlePublishers frees memory on all replicas: the leader forgets the sequences of unconnected stream publishers,
 // except for the newest keep. It does not wait, and does nothing on a follower.
 //
 // The leader leaves them out of a snapshot. A delta that deletes them would free much less, because
@@ -17,7 +17,7 @@ const redeclareWait = 5000
 func (r *Replica) ForgetIdlePublishers(keep int) {
 	r.inbox.call(func(err error) {
 		c := &r.core
-		if err != nil || !r.editor.accepts() || !r.stores.open() || c.monotonic < r.pacing.ledSince+redeclareWait {
+		if err != nil || !r.mayForget() {
 			return
 		}
 		idle := c.run.log.Tracking().IdlePublishers(keep, r.publishers.connected)
@@ -28,6 +28,29 @@ func (r *Replica) ForgetIdlePublishers(keep int) {
 			c.counters.publishersForgotten.Add(uint64(len(idle)))
 		}
 	})
+}
+
+// rewrittenPerForgottenMax bounds the names that a snapshot repeats for each Kafka producer that it omits. Otherwise
+// a stream with many publishers would write them all again after every few starts of producers.
+const rewrittenPerForgottenMax = 16
+
+// ForgetIdleKafkaProducers is ForgetIdlePublishers for Kafka's producers. That is routine, so Stats does not count them.
+func (r *Replica) ForgetIdleKafkaProducers(keep int) {
+	r.inbox.call(func(err error) {
+		if err != nil || !r.mayForget() {
+			return
+		}
+		state := r.core.run.log.Tracking()
+		idle := state.IdleKafkaProducers(keep, r.publishers.connected)
+		if stats := state.Stats(); len(idle)*rewrittenPerForgottenMax > stats.Publishers+stats.KafkaProducers {
+			r.pacing.writeSnapshot(plan.RollControl, tracking.SnapshotOptions{ForgottenPublishers: idle})
+		}
+	})
+}
+
+// mayForget reports whether the replica leads, can write a snapshot, and knows who is connected.
+func (r *Replica) mayForget() bool {
+	return r.editor.accepts() && r.stores.open() && r.core.monotonic >= r.pacing.ledSince+redeclareWait
 }
 
 // TrackingStats returns Stats.Tracking. It never waits for the disk.

@@ -45,6 +45,9 @@ func (r *sequenceState) noteGaps(b *Batch, i, j int) {
 
 // isLate reports whether an id that counts as a duplicate belongs to a message that was never stored.
 func (r *sequenceState) isLate(id uint64) bool {
+	if r.kafka {
+		return false // the Kafka port lets no batch overtake another
+	}
 	if r.last == 0 {
 		return true // a query answers 0 for "none" too, so the Java client gives that id to a second message
 	}

@@ -33,7 +33,7 @@ func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 	} {
 		dst = binary.AppendUvarint(dst, v)
 	}
-	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
+	for e := range s.publishers.all() {
 		dst = appendRef(dst, e.ref)
 		dst = binary.AppendUvarint(dst, e.major)
 		dst = binary.AppendUvarint(dst, e.value.sequence)
@@ -97,7 +97,7 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 		}
 	}
 	for ; shorts > 0 && !r.failed; shorts-- {
-		s.shorts.refs = append(s.shorts.refs, string(r.ref()))
+		s.shorts.define(string(r.ref()))
 	}
 	for more := flags&4 != 0; more; more = !r.done() {
 		ref := r.ref()
@@ -113,7 +113,7 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	if r.failed || len(r.b) != 0 {
 		return nil, malformed("checkpoint cut short, or %d bytes too long", len(r.b))
 	}
-	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
+	for e := range s.publishers.all() {
 		if id, ok := s.shorts.of(e); ok && s.shorts.refs[id] != e.ref {
 			return nil, malformed("checkpoint's short id %d is not that of %q", id, e.ref)
 		}
@@ -134,7 +134,7 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 	if s.publishers.find(ref) != nil || short > shorts || lsn > uint64(s.last.LSN) {
 		return malformed("checkpoint's publisher %q", ref)
 	}
-	e := s.publishers.add(string(ref), lsn, 0)
+	e := tableOf(s.publishers, ref).add(string(ref), lsn, 0)
 	e.value.sequence = sequence
 	if short > 0 {
 		if !s.shorts.valid {
@@ -142,7 +142,7 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 		}
 		e.value.short = shortID{segment: s.shorts.segment, id: uint16(short - 1)}
 	}
-	return ordered(s.publishers, e)
+	return s.publishers.ordered(e)
 }
 
 func (s *State) loadStored(r *reader) error {

@@ -8,6 +8,14 @@ import (
 // kafkaProducerForm has a # for each hexadecimal digit of a Kafka producer's name.
 const kafkaProducerForm = "kafka-################-####-########"
 
+// kafkaProducersMin is the lowest cap for Kafka's producers. A producer's name must outlast the starts of others while
+// it reconnects, however few publishers a stream is meant to remember.
+const kafkaProducersMin = 1024
+
+// kafkaProducers returns the cap for Kafka's producers. It is lower than that for publishers, because departed
+// producers fill it sooner or later, and each snapshot then repeats their names.
+func (c Caps) kafkaProducers() int { return max(c.Publishers/4, kafkaProducersMin) }
+
 // KafkaProducerName returns the publisher name under which an idempotent Kafka producer writes to one partition.
 //
 // Kafka counts sequences for each id, epoch and partition. The last part is a hash of the topic and the partition,
@@ -19,7 +27,9 @@ func KafkaProducerName(id int64, epoch int16, topic string, partition int32) str
 
 // IsKafkaProducer reports whether a publisher name has the exact form of KafkaProducerName.
 // A prefix is not enough, because a stream publisher may well be called kafka-bridge.
-func IsKafkaProducer(name string) bool {
+func IsKafkaProducer(name string) bool { return hasKafkaForm(name) }
+
+func hasKafkaForm[Name string | []byte](name Name) bool {
 	if len(name) != len(kafkaProducerForm) {
 		return false
 	}

@@ -12,21 +12,38 @@ const (
 	shortIDOverhead   = 32
 )
 
-// publisherMemory estimates the bytes that publisher names take. A short id keeps its name until the
+// publisherMemory estimates the bytes that stream publishers' names take. A short id keeps its name until the
 // segment ends, even if the cap has evicted the publisher.
 func (s *State) publisherMemory() int64 {
-	names := s.publishers.refBytes
-	if s.publishers.len() >= s.caps.Publishers {
-		names += len(s.shorts.refs) * (names / s.publishers.len())
+	t := s.publishers.stream
+	shorts := len(s.shorts.refs) - s.shorts.kafka
+	names := t.refBytes
+	if t.len() >= s.caps.Publishers {
+		names += shorts * (names / t.len())
 	}
-	return int64(names+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherOverhead + int64(len(s.shorts.refs))*shortIDOverhead
+	return int64(names+s.owners.refBytes) + int64(t.len()+s.owners.len())*publisherOverhead + int64(shorts)*shortIDOverhead
 }
 
-// IdlePublishers returns the publishers that are neither connected nor among the last keep to write or to claim a name.
+// kafkaMemory is publisherMemory for Kafka's producers.
+func (s *State) kafkaMemory() int64 {
+	producers := int64(s.publishers.kafka.len())
+	shorts := int64(s.shorts.kafka)
+	return max(producers, shorts)*int64(len(kafkaProducerForm)) + producers*publisherOverhead + shorts*shortIDOverhead
+}
+
+// IdlePublishers returns the stream publishers that are neither connected nor among the last keep to write or to claim a name.
 func (s *State) IdlePublishers(keep int, connected func(name string) bool) map[string]bool {
 	idle := map[string]bool{}
-	markOlder(idle, s.publishers, keep)
+	markOlder(idle, s.publishers.stream, keep)
 	markOlder(idle, s.owners, keep)
+	maps.DeleteFunc(idle, func(name string, older bool) bool { return !older || connected(name) })
+	return idle
+}
+
+// IdleKafkaProducers is IdlePublishers for Kafka's producers.
+func (s *State) IdleKafkaProducers(keep int, connected func(name string) bool) map[string]bool {
+	idle := map[string]bool{}
+	markOlder(idle, s.publishers.kafka, keep)
 	maps.DeleteFunc(idle, func(name string, older bool) bool { return !older || connected(name) })
 	return idle
 }
@@ -44,7 +61,12 @@ func markOlder[V any](older map[string]bool, t *table[V], keep int) {
 
 // SequencesAtRisk yields the connected publishers whose sequences the cap would evict to admit a number of new names.
 func (s *State) SequencesAtRisk(names int, connected func(name string) bool) iter.Seq[string] {
-	return atRisk(s.publishers, s.caps.Publishers-names, connected)
+	return atRisk(s.publishers.stream, s.caps.Publishers-names, connected)
+}
+
+// KafkaSequencesAtRisk is SequencesAtRisk for Kafka's producers, which have a cap of their own.
+func (s *State) KafkaSequencesAtRisk(names int, connected func(name string) bool) iter.Seq[string] {
+	return atRisk(s.publishers.kafka, s.caps.kafkaProducers()-names, connected)
 }
 
 // OwnersAtRisk is SequencesAtRisk for the owners of publisher names.

@@ -15,7 +15,8 @@ const (
 // the next number when its first sequence in the segment is written. Numbers
 // start anew at each segment start, so a reader that starts there has them all.
 type shortIDs struct {
-	refs []string // by id
+	refs  []string // by id
+	kafka int      // how many of them name Kafka's producers
 	// valid is false if compaction has dropped chunks of the segment, because definitions may be
 	// missing.
 	valid bool
@@ -37,9 +38,18 @@ func (t shortIDs) at(h *chunk.Header, gap bool) shortIDs {
 	}
 	if gap {
 		t.refs = t.refs[:0]
+		t.kafka = 0
 		t.valid = false
 	}
 	return t
+}
+
+// define gives a name the next short id.
+func (t *shortIDs) define(ref string) {
+	t.refs = append(t.refs, ref)
+	if IsKafkaProducer(ref) {
+		t.kafka++
+	}
 }
 
 // of returns a publisher's short id, if it has one in this segment.

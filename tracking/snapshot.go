@@ -54,7 +54,7 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 			w.owner(e)
 		}
 	}
-	for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
+	for e := range s.publishers.all() {
 		if !o.ForgottenPublishers[e.ref] {
 			w.publisher(e)
 		}
@@ -62,7 +62,7 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	restored := slices.Clone(o.Restored)
 	slices.SortFunc(restored, func(a, b SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })
 	for _, u := range slices.CompactFunc(restored, func(a, b SequenceUpdate) bool { return a.Ref == b.Ref }) {
-		if s.publishers.byRef[u.Ref] == nil {
+		if s.publishers.named(u.Ref) == nil {
 			w.publisher(&entry[publisher]{ref: u.Ref, major: uint64(s.last.LSN), value: publisher{sequence: u.Sequence}})
 		}
 	}
@@ -312,7 +312,7 @@ type staging struct {
 	epoch      chunk.Epoch
 	next       partHeader
 	offsets    *table[stored]
-	publishers *table[publisher]
+	publishers sequences
 	owners     *table[Instance]
 	forgotten  int
 }
@@ -320,7 +320,7 @@ type staging struct {
 func (g *staging) complete() bool { return g != nil && g.next.part == g.next.parts }
 
 func newStaging(h *chunk.Header, p partHeader) *staging {
-	return &staging{epoch: h.Epoch, next: p, offsets: newTable[stored](), publishers: newTable[publisher](), owners: newTable[Instance]()}
+	return &staging{epoch: h.Epoch, next: p, offsets: newTable[stored](), publishers: newSequences(), owners: newTable[Instance]()}
 }
 
 // stage adds a part and returns the snapshot that it belongs to, or nil if earlier parts are
@@ -362,9 +362,9 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 			if g.offsets.len() > 0 || g.publishers.find(i.Ref) != nil {
 				return malformed("snapshot's publisher %q twice or out of order", i.Ref)
 			}
-			e := g.publishers.add(string(i.Ref), uint64(i.LSN), 0)
+			e := tableOf(g.publishers, i.Ref).add(string(i.Ref), uint64(i.LSN), 0)
 			e.value.sequence = i.Sequence
-			if err := ordered(g.publishers, e); err != nil {
+			if err := g.publishers.ordered(e); err != nil {
 				return err
 			}
 			continue

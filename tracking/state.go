@@ -11,7 +11,7 @@ import (
 // (epoch, version). A zero field takes the default.
 type Caps struct {
 	Offsets    int // stored offsets, 10,000 by default
-	Publishers int // publishers with a sequence, 65,536 by default
+	Publishers int // publishers with a sequence, 65,536 by default; Kafka's producers get a quarter as many besides
 }
 
 // The default caps.
@@ -54,7 +54,7 @@ type Sequence struct {
 type State struct {
 	caps       Caps
 	offsets    *table[stored]
-	publishers *table[publisher]
+	publishers sequences
 	owners     *table[Instance] // keyed by the LSN of the claim
 	shorts     shortIDs
 	// staging collects a snapshot whose last part is still to come.
@@ -91,7 +91,7 @@ type publisher struct {
 func New(caps Caps, first chunk.LSN) *State {
 	s := &State{
 		caps: caps.orDefault(), known: first <= 1,
-		offsets: newTable[stored](), publishers: newTable[publisher](), owners: newTable[Instance](),
+		offsets: newTable[stored](), publishers: newSequences(), owners: newTable[Instance](),
 	}
 	// LSN 1 opens the first segment, whatever its flags.
 	s.shorts = shortIDs{valid: s.known, segment: 1}
@@ -134,7 +134,7 @@ func (s *State) Sequence(ref []byte) (Sequence, bool) {
 }
 
 // HasSequence reports whether a publisher has a sequence.
-func (s *State) HasSequence(name string) bool { return s.publishers.byRef[name] != nil }
+func (s *State) HasSequence(name string) bool { return s.publishers.named(name) != nil }
 
 // Offsets yields every stored offset, the least recently updated first.
 func (s *State) Offsets() iter.Seq2[string, Stored] {
@@ -150,7 +150,7 @@ func (s *State) Offsets() iter.Seq2[string, Stored] {
 // Publishers yields every publisher, the least recently seen first.
 func (s *State) Publishers() iter.Seq2[string, Sequence] {
 	return func(yield func(string, Sequence) bool) {
-		for e := s.publishers.front(); e != nil; e = s.publishers.after(e) {
+		for e := range s.publishers.all() {
 			if !yield(e.ref, Sequence{Last: e.value.sequence, LSN: chunk.LSN(e.major)}) {
 				return
 			}
@@ -162,15 +162,18 @@ func (s *State) Publishers() iter.Seq2[string, Sequence] {
 type Stats struct {
 	Known                     bool
 	Offsets, OffsetsMax       int
-	Publishers, PublishersMax int
+	Publishers, PublishersMax int // without Kafka's producers
 	Owners                    int // publisher names with an Instance
 	ShortIDs                  int // in the present segment
-	// These count evictions since New or DecodeCheckpoint.
+	// These count evictions since New or DecodeCheckpoint. Those of Kafka's producers are routine, and don't count.
 	OffsetsEvicted, PublishersEvicted uint64
 	// SnapshotBytesMax is an upper bound for the total payload of a snapshot.
 	SnapshotBytesMax int64
 	// PublisherMemory estimates the bytes that the publishers take in memory.
 	PublisherMemory int64
+	// KafkaMemory is the part of PublisherMemory that Kafka's producers take.
+	KafkaMemory                       int64
+	KafkaProducers, KafkaProducersMax int
 }
 
 // Stats returns the current figures.
@@ -179,15 +182,18 @@ func (s *State) Stats() Stats {
 		Known:             s.known,
 		Offsets:           s.offsets.len() - s.forgotten,
 		OffsetsMax:        s.caps.Offsets,
-		Publishers:        s.publishers.len(),
+		Publishers:        s.publishers.stream.len(),
 		PublishersMax:     s.caps.Publishers,
 		Owners:            s.owners.len(),
 		ShortIDs:          len(s.shorts.refs),
 		OffsetsEvicted:    s.offsetsEvicted,
 		PublishersEvicted: s.publishersEvicted,
-		PublisherMemory:   s.publisherMemory(),
+		PublisherMemory:   s.publisherMemory() + s.kafkaMemory(),
+		KafkaMemory:       s.kafkaMemory(),
+		KafkaProducers:    s.publishers.kafka.len(),
+		KafkaProducersMax: s.caps.kafkaProducers(),
 		SnapshotBytesMax: int64(s.offsets.refBytes) + int64(s.offsets.len())*storedLengthMax +
-			int64(s.publishers.refBytes+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax + partHeaderLength,
+			int64(s.publishers.refBytes()+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax + partHeaderLength,
 	}
 }
 
@@ -307,21 +313,23 @@ func (s *State) trimOffsets() {
 
 func (s *State) forgetSequence(ref []byte) {
 	if e := s.publishers.find(ref); e != nil {
-		s.publishers.remove(e)
+		tableOf(s.publishers, ref).remove(e)
 	}
 }
 
 // sequenceEntry finds or makes a publisher's entry with the chunk's LSN.
 func (s *State) sequenceEntry(ref []byte, lsn chunk.LSN) *entry[publisher] {
-	e := s.publishers.find(ref)
+	t := tableOf(s.publishers, ref)
+	e := t.find(ref)
 	if e == nil {
-		return s.publishers.add(string(ref), uint64(lsn), 0)
+		return t.add(string(ref), uint64(lsn), 0)
 	}
-	s.publishers.move(e, uint64(lsn), 0)
+	t.move(e, uint64(lsn), 0)
 	return e
 }
 
 func (s *State) trimPublishers() {
-	s.publishersEvicted += s.publishers.trim(s.caps.Publishers)
+	s.publishersEvicted += s.publishers.stream.trim(s.caps.Publishers)
+	s.publishers.kafka.trim(s.caps.kafkaProducers())
 	s.owners.trim(s.caps.Publishers)
 }

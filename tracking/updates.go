@@ -74,7 +74,7 @@ func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *Sequen
 		return appendRef(append(dst, tagSequenceForget), u.Ref), false
 	}
 	defines := false
-	if id, ok := shorts.of(s.publishers.byRef[u.Ref]); ok {
+	if id, ok := shorts.of(s.publishers.named(u.Ref)); ok {
 		dst = binary.AppendUvarint(append(dst, tagSequenceShort), id)
 	} else if len(u.Ref) >= shortRefLengthMin && shorts.valid && next < shortIDsMax {
 		dst = binary.AppendUvarint(append(dst, tagSequenceDefine), uint64(next))
@@ -378,11 +378,12 @@ func (s *State) applySequence(h *chunk.Header, i *Item) {
 		e = s.sequenceEntry(i.Ref, h.LSN)
 	case s.shorts.valid:
 		ref := s.shorts.refs[i.Short]
-		e = s.publishers.byRef[ref]
+		t := tableOf(s.publishers, ref)
+		e = t.byRef[ref]
 		if e == nil {
-			e = s.publishers.add(ref, uint64(h.LSN), 0)
+			e = t.add(ref, uint64(h.LSN), 0)
 		} else {
-			s.publishers.move(e, uint64(h.LSN), 0)
+			t.move(e, uint64(h.LSN), 0)
 		}
 	default:
 		// Compaction has dropped the chunk that defined this short id, so the state can't be
@@ -395,7 +396,7 @@ func (s *State) applySequence(h *chunk.Header, i *Item) {
 		e.value.short = shortID{segment: s.shorts.segment, id: uint16(i.Short)}
 	}
 	if i.Defines && s.shorts.valid {
-		s.shorts.refs = append(s.shorts.refs, e.ref)
+		s.shorts.define(e.ref)
 	}
 	s.trimPublishers()
 }

@@ -58,7 +58,7 @@ func (n *streamNeeds) complete(c *archive.Contents) {
 	n.hasStarts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
 	n.copies = cmp.Or(c.Replicas, inForce.Copies())
 	n.offsets = len(liveOffsets(c))
-	n.sequences = len(c.Sequences)
+	n.sequences = streamPublishers(c.Sequences)
 }
 
 // bytesPerNode returns the bytes that each node would get. It gives a stream that has no replicas yet

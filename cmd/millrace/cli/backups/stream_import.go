@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // ImportCommand returns "millrace stream import".
@@ -470,7 +471,18 @@ func (s *session) verifyTracking(ctx context.Context, stream *backup.Stream, wan
 	for _, o := range held.Offsets {
 		delete(offsets, o)
 	}
-	return tooManyReferences(len(offsets), len(want.Sequences)-len(held.Sequences))
+	return tooManyReferences(len(offsets), streamPublishers(want.Sequences)-streamPublishers(held.Sequences))
+}
+
+// streamPublishers counts the sequences that must fit into tracking.publishers. Kafka's producers have a cap of their
+// own, and most of them have left for good, so an import may drop some.
+func streamPublishers(sequences []archive.Sequence) (count int) {
+	for _, s := range sequences {
+		if !tracking.IsKafkaProducer(s.PublisherName) {
+			count++
+		}
+	}
+	return count
 }
 
 // liveOffsets returns the stored offsets that point at messages which the stream still has. A cluster may drop the
