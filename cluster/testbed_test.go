@@ -36,6 +36,7 @@ type testbed struct {
 	network      nettest.Network
 	faults       linkFaults
 	secret       byte
+	kafka        string // the Kafka endpoint of the nodes that start next
 	// groupTimeout is its nodes'; 0 is the default.
 	groupTimeout time.Duration
 	// Without usage, its nodes report no sizes.
@@ -130,7 +131,7 @@ func (s *site) open(ctx context.Context, l net.Listener, joins Joins) error {
 		usage = func() (planner.Usage, error) { return of(s.name) }
 	}
 	c, err := Open(ctx, Config{
-		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String()},
+		Dir: s.dir, Node: s.name, Endpoints: catalog.Endpoints{Stream: "stream-of-" + string(s.name), Node: l.Addr().String(), Kafka: s.testbed.kafka},
 		Users:  []catalog.User{{Name: "guest", Hash: guestHash}},
 		Fencer: testbedFencer{s.testbed}, Network: n, Joins: joins, Log: s.log, Gossip: s.gossipConfig, LowChanged: s.lowChanged,
 		GroupTimeout: s.testbed.groupTimeout, Balancing: s.testbed.balancing, Usage: usage, ReplaceAfter: s.testbed.replaceAfter,

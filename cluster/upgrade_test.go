@@ -55,3 +55,29 @@ func TestPropose_waitsForTheOldestMember(t *testing.T) {
 		}
 	})
 }
+
+// A starting node may not know the cluster's version yet, so it registers without its Kafka endpoints at first.
+func TestRegister_kafkaEndpointsFollowTheSettings(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, func(t *testing.T) {
+		w := newTestbed(t)
+		w.kafka = "first:9092"
+		sites := w.gather("n1", "n2", "n3")
+		voting(t, sites, 3, 0)
+		wantListed := func(s *site) {
+			t.Helper()
+			until(t, string(s.name)+" is listed with "+w.kafka, func() bool {
+				n, _ := sites[0].View().Node(s.name)
+				return n.Kafka == w.kafka
+			})
+		}
+		for _, s := range sites {
+			wantListed(s)
+		}
+		for _, w.kafka = range []string{"first:9092", "second:9092", "", "third:9092"} {
+			sites[2].stop()
+			sites[2].start(Joins{})
+			wantListed(sites[2])
+		}
+	})
+}

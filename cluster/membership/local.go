@@ -100,8 +100,21 @@ func CheckCertified(id identity.Identity, cluster string) error {
 }
 
 // self is this node as the catalog should list it.
+//
+// Older members can't read the Kafka endpoints, so the node withholds them until it sees that none is left.
+// A starting node may see that only once it has caught up. WatchRegistration then adds them.
 func (l *Local) self() *catalog.PutNode {
-	return &catalog.PutNode{ID: l.Node, Disk: l.Identity.Get().Disk, Endpoints: l.Endpoints, Rack: l.Rack, Version: l.Version}
+	endpoints := l.Endpoints
+	if l.Raft.View().Agreed() < catalog.Release09 {
+		endpoints = withoutKafka(endpoints)
+	}
+	return &catalog.PutNode{ID: l.Node, Disk: l.Identity.Get().Disk, Endpoints: endpoints, Rack: l.Rack, Version: l.Version}
+}
+
+func withoutKafka(e catalog.Endpoints) catalog.Endpoints {
+	e.Kafka = ""
+	e.KafkaTLS = ""
+	return e
 }
 
 // nodesChanged keeps addresses and links in step with the catalog. It runs on raft's goroutine.
