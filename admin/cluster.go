@@ -87,7 +87,7 @@ type Member struct {
 	Rack      string            `json:"rack,omitempty"`
 	Version   string            `json:"version,omitempty"`
 	Joined    time.Time         `json:"joined"`
-	Addresses map[string]string `json:"addresses"` // stream, stream_tls, http, node, gossip
+	Addresses map[string]string `json:"addresses"` // stream, stream_tls, kafka, kafka_tls, http, node, gossip
 }
 
 // Values of Member.State.
@@ -163,7 +163,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	}
 	for _, m := range o.Members {
 		addresses := map[string]string{
-			"stream": m.Endpoints.Stream, "stream_tls": m.Endpoints.StreamTLS,
+			"stream": m.Endpoints.Stream, "stream_tls": m.Endpoints.StreamTLS, "kafka": m.Endpoints.Kafka, "kafka_tls": m.Endpoints.KafkaTLS,
 			"http": httpAddress(m.Endpoints), "node": m.Endpoints.Node, "gossip": m.Endpoints.Gossip,
 		}
 		maps.DeleteFunc(addresses, func(_, address string) bool { return address == "" })

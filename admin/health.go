@@ -102,6 +102,11 @@ type Addresses struct {
 	HTTPTLS       string `json:"http_tls,omitempty"`
 	Management    string `json:"management,omitempty"`
 	ManagementTLS string `json:"management_tls,omitempty"`
+
+	Kafka              string `json:"kafka,omitempty"`
+	KafkaAdvertised    string `json:"kafka_advertised,omitempty"`
+	KafkaTLS           string `json:"kafka_tls,omitempty"`
+	KafkaTLSAdvertised string `json:"kafka_tls_advertised,omitempty"`
 }
 
 const (

@@ -1934,6 +1934,10 @@ components:
             management_tls: {type: string}
             amqp: {type: string}
             amqp_tls: {type: string}
+            kafka: {type: string}
+            kafka_advertised: {type: string, description: what Kafka clients are told to connect to}
+            kafka_tls: {type: string}
+            kafka_tls_advertised: {type: string, description: what Kafka clients over TLS are told to connect to}
             management: {type: string}
         vhosts: {type: integer}
         streams: {type: integer}

@@ -23,7 +23,10 @@ type hosts []string
 // addresses, and the setting http.hosts.
 func hostNames(c *config.Config) []string {
 	names := append([]string{c.NodeName, c.AdvertisedHost, c.AdvertisedTLSHost}, c.HTTPHosts...)
-	for _, addr := range []string{c.HTTPAddr, c.HTTPTLSAddr, c.ManagementAddr, c.ManagementTLSAddr, c.StreamAddr, c.StreamTLSAddr, c.AMQPAddr, c.AMQPTLSAddr, c.NodeAddr, c.NodeAdvertised} {
+	for _, addr := range []string{
+		c.HTTPAddr, c.HTTPTLSAddr, c.ManagementAddr, c.ManagementTLSAddr, c.StreamAddr, c.StreamTLSAddr, c.AMQPAddr, c.AMQPTLSAddr,
+		c.KafkaAddr, c.KafkaTLSAddr, c.KafkaAdvertised, c.KafkaTLSAdvertised, c.NodeAddr, c.NodeAdvertised,
+	} {
 		if host, _, err := net.SplitHostPort(addr); err == nil {
 			names = append(names, host)
 		}

@@ -192,11 +192,11 @@ func trafficOf(nodes []nodeStats) object {
 	}
 }
 
-// listeners lists the stream ports of all nodes, and the AMQP ports of those that have answered.
+// listeners lists the stream and Kafka ports of all nodes, and the AMQP ports of those that have answered.
 func listeners(view *catalog.State, answers []nodeStats) []object {
 	list := []object{}
 	for node := range view.Nodes() {
-		ports := [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}}
+		ports := [][2]string{{"stream", node.Stream}, {"stream/ssl", node.StreamTLS}, {"kafka", node.Kafka}, {"kafka/ssl", node.KafkaTLS}}
 		for _, f := range answers {
 			if f.Health.Node == string(node.ID) {
 				ports = append(ports, [2]string{"amqp", f.AMQP}, [2]string{"amqp/ssl", f.AMQPTLS})

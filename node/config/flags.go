@@ -11,7 +11,7 @@ import (
 
 // usualInDev are the settings that the help of `millrace dev` lists.
 var usualInDev = []string{
-	"data.dir", "stream.addr", "amqp.addr", "http.addr", "management.addr", "advertised.host", "advertised.port", "definitions.file", "bucket.url", "log.level",
+	"data.dir", "stream.addr", "amqp.addr", "kafka.addr", "http.addr", "management.addr", "advertised.host", "advertised.port", "definitions.file", "bucket.url", "log.level",
 }
 
 // AddFlags declares a flag for every setting, except for passwords. With the defaults of Dev, the

@@ -194,6 +194,14 @@ func checkAdvertised(addr string, bad complain) {
 	}
 }
 
+// checkAdvertisedToClients also refuses 0.0.0.0, which would send each client to its own machine.
+func checkAdvertisedToClients(addr string, bad complain) {
+	checkAdvertised(addr, bad)
+	if host, _, _ := net.SplitHostPort(addr); net.ParseIP(host).IsUnspecified() {
+		bad("%q stands for all interfaces; name a host that clients can reach", addr)
+	}
+}
+
 func checkPort(n int, bad complain) {
 	if n < 0 || n > 65535 {
 		bad("%d is not a port (0 to 65535; 0 = the port that is listened on)", n)

@@ -20,13 +20,18 @@ all addresses, and clients on the host need the user admin: set MILLRACE_BOOTSTR
 Every setting is a flag. This help has the common ones, and millrace server --help has all.`,
 		Example: command.Examples(
 			"millrace dev", "streams on 5552, AMQP on 5672 if it is free, console on 7080",
+			"millrace dev --kafka", "also for Kafka clients, on 9092",
 			"millrace dev --definitions-file definitions.json", "with users and streams",
 			"millrace dev --data-dir /tmp/try --stream-addr localhost:0", "elsewhere, on a free port"),
 	}
 	defaults := config.Dev()
 	defaults.AMQPAddr = "localhost:5672"
 	config.AddFlags(cmd.Flags(), defaults)
+	kafka := cmd.Flags().Bool("kafka", false, "serve Kafka clients on localhost:9092; they need no login, and topics are created on first use")
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
+		if *kafka { // only on request, because a developer may want to start Kafka itself on that port
+			defaults.KafkaAddr = "localhost:9092"
+		}
 		c, err := config.Load(defaults, "", os.Environ(), cmd.Flags())
 		if err != nil {
 			return forGood(configProblem(err))

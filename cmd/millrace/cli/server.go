@@ -190,6 +190,12 @@ func readyLine(n *node.Node, c config.Config, after time.Duration) string {
 	if a.AMQPTLS != "" {
 		parts = append(parts, "AMQP over TLS "+a.AMQPTLS)
 	}
+	if a.Kafka != "" {
+		parts = append(parts, "Kafka "+a.Kafka)
+	}
+	if a.KafkaTLS != "" {
+		parts = append(parts, "Kafka over TLS "+a.KafkaTLS)
+	}
 	try := "try: " + invocation() + " stream create orders" + addrFlag(c, n.Addresses().HTTP)
 	if c.Dev {
 		parts = append(parts, loginHints(n.AdminParts().Cluster.View(), c)...)
@@ -204,6 +210,7 @@ func inImage() bool { return os.Getenv(config.ImageVariable) != "" }
 func showWildcards(a admin.Addresses, c config.Config) admin.Addresses {
 	for shown, setting := range map[*string]string{
 		&a.Stream: c.StreamAddr, &a.StreamTLS: c.StreamTLSAddr, &a.AMQP: c.AMQPAddr, &a.AMQPTLS: c.AMQPTLSAddr,
+		&a.Kafka: c.KafkaAddr, &a.KafkaTLS: c.KafkaTLSAddr,
 		&a.HTTP: c.HTTPAddr, &a.HTTPTLS: c.HTTPTLSAddr, &a.Management: c.ManagementAddr, &a.ManagementTLS: c.ManagementTLSAddr,
 	} {
 		if strings.HasPrefix(setting, ":") {
@@ -261,6 +268,9 @@ func freePort(c config.Config, taken net.Addr) string {
 	}
 	if c.AMQPAddr != "" && !c.AMQPIfFree {
 		free += " --amqp-addr localhost:0"
+	}
+	if c.KafkaAddr != "" {
+		free += " --kafka-addr localhost:0"
 	}
 	return free + "    take free ports"
 }
