@@ -44,6 +44,8 @@ type Node struct {
 	Stream, HTTP, Management string
 	// AMQP is host:port of AMQP 0-9-1, if the test has given the node one.
 	AMQP string
+	// Kafka is host:port of the Kafka port, if the node was started WithKafka.
+	Kafka string
 	// Peers and Gossip are a cluster node's host:port for other nodes.
 	Peers, Gossip string
 	// Ready is how long the last start took, from the process's start to its
@@ -160,9 +162,16 @@ func (n *Node) launch(stream, http, management string) (awaitReady func() error,
 	}
 	line = append(line, n.where...)
 	for _, arg := range n.args {
-		if strings.HasPrefix(arg, "MILLRACE_") || strings.HasPrefix(arg, "GOMEMLIMIT=") {
+		switch {
+		case arg == WithKafka:
+			flags, err := n.kafkaFlags(stream)
+			if err != nil {
+				return nil, err
+			}
+			line = append(line, flags...)
+		case strings.HasPrefix(arg, "MILLRACE_") || strings.HasPrefix(arg, "GOMEMLIMIT="):
 			environment = append(environment, arg)
-		} else {
+		default:
 			line = append(line, arg)
 		}
 	}
