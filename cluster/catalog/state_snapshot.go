@@ -36,8 +36,9 @@ type snapshot struct {
 	CopiedFrom string     `json:"copied-from,omitempty" since:"8"`
 	Baselines  []Baseline `json:"baselines,omitempty" since:"8"`
 
-	Balancing Balancing `json:"balancing,omitzero" since:"5"`
-	Founded   int       `json:"founded,omitempty" since:"6"`
+	Balancing Balancing       `json:"balancing,omitzero" since:"5"`
+	Founded   int             `json:"founded,omitempty" since:"6"`
+	IDSalt    chunk.Timestamp `json:"id-salt,omitempty" since:"9"`
 
 	Events      []*Event                           `json:"events,omitempty" since:"5"`
 	EventsSince [len(EventClasses)]chunk.Timestamp `json:"events-since,omitzero" since:"5"`
@@ -72,6 +73,7 @@ func (s *State) snapshot() *snapshot {
 		GossipKey:   s.gossipKey,
 		Balancing:   s.balancing,
 		Founded:     s.founded,
+		IDSalt:      s.idSalt,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
@@ -119,7 +121,10 @@ func Restore(b []byte) (*State, error) {
 }
 
 func (shot *snapshot) state() (*State, error) {
-	e := &edit{State: State{agreed: shot.Format, founded: shot.Founded, version: shot.Version, gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing}}
+	e := &edit{State: State{
+		agreed: shot.Format, founded: shot.Founded, idSalt: shot.IDSalt, version: shot.Version,
+		gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing,
+	}}
 	if shot.Bucket != nil && shot.Bucket.compile() != nil {
 		return nil, fmt.Errorf("%w: snapshot: the bucket has a bad pattern", ErrMalformed)
 	}

@@ -215,6 +215,9 @@ func (c *RaiseVersion) apply(e *edit) []Outcome {
 	if !e.KeepsEvents() && c.To >= Release04 {
 		e.record.begin(e.at)
 	}
+	if e.Agreed() < Release09 && c.To >= Release09 {
+		e.idSalt = e.at
+	}
 	e.agreed = max(e.agreed, c.To)
 	if e.nodes.len() == 0 && c.To >= Release04 { // a new cluster's first node raises the version before it is listed
 		e.balancing.ByDefault = true
