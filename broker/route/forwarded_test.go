@@ -75,3 +75,26 @@ func TestAlarmQueue_givesUpWhatIsBehind(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishAnswer(t *testing.T) {
+	whole := &replication.Batch{Whole: true, BaseOffset: 258}
+	for name, c := range map[string]struct {
+		body            []byte
+		whole, unstored bool
+	}{
+		"confirmed":        {body: publishAnswer(whole, nil), whole: true},
+		"its bytes":        {body: []byte{0, 0, 0, 0, 0, 0, 1, 2}, whole: true},
+		"with a duplicate": {body: publishAnswer(&replication.Batch{BaseOffset: 258}, nil)},
+		"failed":           {body: publishAnswer(whole, ErrUnavailable)},
+		"unstored":         {body: publishAnswer(&replication.Batch{Unstored: true}, ErrUnavailable), unstored: true},
+		"too short":        {body: make([]byte, 7)},
+		"too long":         {body: make([]byte, 9)},
+	} {
+		var b replication.Batch
+		readPublishAnswer(&b, c.body)
+		misplaced := b.Whole && b.BaseOffset != 258
+		if misplaced || b.Whole != c.whole || b.Unstored != c.unstored {
+			t.Errorf("%s: %+v", name, b)
+		}
+	}
+}
