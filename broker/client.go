@@ -107,6 +107,9 @@ func (c *Client) attend(s Session) {
 // Config returns the broker's settings, with their defaults filled in.
 func (c *Client) Config() *Config { return c.config }
 
+// Broker returns the broker that serves the client.
+func (c *Client) Broker() *Broker { return c.broker }
+
 // Log returns a logger that names the connection.
 func (c *Client) Log() Logger { return &c.log }
 

@@ -27,6 +27,22 @@ func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Iden
 	})
 }
 
+// CertifiedUser returns the name in the client's verified certificate, or "".
+func (c *Client) CertifiedUser(port logins.Port) string {
+	return c.broker.logins.CertifiedUser(c.origin(port))
+}
+
+// AuthenticateAs asks for no proof, so the name must come from CertifiedUser or from a setting. It checks only that
+// the user exists, and may log in from the client's address.
+func (c *Client) AuthenticateAs(port logins.Port, user string) (logins.Identity, error) {
+	return c.check(func() (logins.Identity, error) {
+		if err := c.broker.logins.Certified(c.origin(port).Origin, user); err != nil {
+			return logins.Identity{}, err
+		}
+		return logins.Identity{Name: user}, nil
+	})
+}
+
 // check runs login, and counts a failure in the node's stats. It extends the handshake's deadline by the time that
 // login took, because that delay is not the client's fault.
 func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, error) {
@@ -121,6 +137,11 @@ func (c *Client) MayStay() bool { return c.access.mayStay() }
 
 // May reports whether the user has a permission on a stream or an exchange. Any goroutine may call it.
 func (c *Client) May(action catalog.Action, name string) bool { return c.access.may(action, name) }
+
+// MayOwn reports whether the user may create or delete a super stream. Any goroutine may call it.
+func (c *Client) MayOwn(name string, partitions []string) bool {
+	return c.access.mayOwn(name, partitions)
+}
 
 // ServerProperties returns what the broker says about itself.
 func (c *Client) ServerProperties() wire.Properties { return c.broker.properties }

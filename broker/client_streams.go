@@ -100,7 +100,7 @@ func (c *Client) Messages(stream string) (uint64, error) {
 func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.Listeners(stream) }
 
 // OpenRelay returns the Relay through which this node reads a stream, from its own replica or
-// another node's. The caller must release it.
+// another node's. The caller must release it. Any goroutine may call it.
 func (c *Client) OpenRelay(stream string) (*route.Relay, error) { return c.streams.openRelay(stream) }
 
 // FindStart resolves the position that a consumer asks for, with the help of other nodes if necessary. While the
@@ -114,16 +114,21 @@ func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error
 	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
 }
 
+// Leader finds a stream's leader. It does not wait for an election. Any goroutine may call it, and use the result.
+func (c *Client) Leader(stream *catalog.Stream) (route.Target, error) {
+	leader, err := c.streams.inBackground().leader(stream.Name)
+	if err == nil && leader.Stream.Incarnation != stream.Incarnation {
+		return route.Target{}, route.ErrStreamMissing
+	}
+	return leader, err
+}
+
 // FirstOffset asks a stream's leader where the stream begins, including tiered storage. Any goroutine may call it.
 func (c *Client) FirstOffset(stream *catalog.Stream) (chunk.Offset, error) {
-	streams := c.streams.inBackground()
-	return awaitLeader(streams, func() (chunk.Offset, error) {
-		leader, err := streams.leader(stream.Name)
+	return awaitLeader(c.streams.inBackground(), func() (chunk.Offset, error) {
+		leader, err := c.Leader(stream)
 		if err != nil {
 			return 0, err
-		}
-		if leader.Stream.Incarnation != stream.Incarnation {
-			return 0, route.ErrStreamMissing
 		}
 		return leader.Resolve(segstore.Spec{Kind: segstore.First})
 	})

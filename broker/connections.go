@@ -15,12 +15,13 @@ import (
 const (
 	ProtocolStream = "stream"
 	ProtocolAMQP   = "amqp"
+	ProtocolKafka  = "kafka"
 )
 
 // Connection is an open connection, as operators see it.
 type Connection struct {
 	Name       string // peer -> local
-	Protocol   string // ProtocolStream or ProtocolAMQP
+	Protocol   string // ProtocolStream, ProtocolAMQP or ProtocolKafka
 	PeerHost   string
 	PeerPort   int
 	Host       string

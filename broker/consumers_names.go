@@ -92,10 +92,18 @@ func (us *streamUses) impliedNamesLocked() map[chunk.Incarnation]string {
 	return implied
 }
 
-func (us *streamUses) accessedNames() []accessedName {
-	us.mu.Lock()
-	defer us.mu.Unlock()
-	return slices.Collect(maps.Keys(us.names.lastUse))
+// offsetUser is a Session whose clients store and query offsets apart from their subscriptions.
+type offsetUser interface {
+	EachAccessedName(visit func(stream chunk.Incarnation, name string))
+}
+
+// EachAccessedName implements offsetUser.
+func (s *session) EachAccessedName(visit func(stream chunk.Incarnation, name string)) {
+	s.uses.mu.Lock()
+	defer s.uses.mu.Unlock()
+	for a := range s.uses.names.lastUse {
+		visit(a.stream, a.name)
+	}
 }
 
 // NamesInUse returns the consumer names that this node's connections use in some streams. It never waits for the disk.
@@ -113,10 +121,8 @@ func (b *Broker) NamesInUse(streams []chunk.Incarnation) map[chunk.Incarnation]t
 		add(c.Stream.Incarnation, c.Name, tracking.Subscribed)
 	}
 	for _, open := range b.openSessions() {
-		if s, ok := open.(*session); ok {
-			for _, a := range s.uses.accessedNames() {
-				add(a.stream, a.name, tracking.Accessed)
-			}
+		if s, ok := open.(offsetUser); ok {
+			s.EachAccessedName(func(stream chunk.Incarnation, name string) { add(stream, name, tracking.Accessed) })
 		}
 	}
 	return all

@@ -22,8 +22,8 @@
 //   - library: workarounds for the faults of client libraries.
 //   - connections, stats: what operators see.
 //
-// Client is the part of a connection that knows no protocol. Package amqp builds its
-// sessions on it, so both protocols share logins, limits, alarms and the lists for operators.
+// Client is the part of a connection that knows no protocol. Packages amqp and kafka build their
+// sessions on it, so all protocols share logins, limits, alarms and the lists for operators.
 //
 // The handlers are methods of session. The parts keep the state, and none of them points back to
 // the session. access, locator and flow know no frame of the stream protocol.

@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -32,9 +33,14 @@ func (s *session) checkStartAhead(sub *subscription, requested chunk.Offset) {
 			return
 		}
 		if end, err := leader.Resolve(segstore.Spec{Kind: segstore.Next}); err == nil && requested > end {
-			text := fmt.Sprintf("%s subscribed to %q in %q at offset %d when it ended at %d", s.name, stream.Name, stream.VHost, requested, end)
-			subject := notices.Subject{Stream: uint64(stream.Incarnation), Name: sub.properties[propertyName]}
-			s.config.Notices.Report(StartAhead, subject, func(fmt.Stringer) fmt.Stringer { return notices.Text(text) })
+			s.ReportStartAhead(stream, sub.properties[propertyName], requested, end)
 		}
 	})
+}
+
+// ReportStartAhead gives the notice StartAhead. The consumer's name may be empty. Any goroutine may call it.
+func (c *Client) ReportStartAhead(stream *catalog.Stream, consumerName string, requested, end chunk.Offset) {
+	text := fmt.Sprintf("%s subscribed to %q in %q at offset %d when it ended at %d", c.name, stream.Name, stream.VHost, requested, end)
+	subject := notices.Subject{Stream: uint64(stream.Incarnation), Name: consumerName}
+	c.config.Notices.Report(StartAhead, subject, func(fmt.Stringer) fmt.Stringer { return notices.Text(text) })
 }

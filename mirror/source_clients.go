@@ -88,7 +88,8 @@ func (c *clients) askMillrace(ctx context.Context, from *source) error {
 		c.publishers = append(c.publishers, publisher{p.VHost, p.Stream, p.User, p.Connection})
 	}
 	for _, conn := range connections.Items {
-		c.connections = append(c.connections, connection{conn.VHost, conn.User, conn.Name, conn.Protocol != "amqp"})
+		declaresPublishers := conn.Protocol != "amqp" && conn.Protocol != "kafka"
+		c.connections = append(c.connections, connection{conn.VHost, conn.User, conn.Name, declaresPublishers})
 	}
 	return nil
 }

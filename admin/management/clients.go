@@ -39,8 +39,11 @@ func connection(c *admin.Connection) object {
 	peer, local, _ := strings.Cut(c.Name, " -> ")
 	o["peer_host"], o["peer_port"] = splitAddress(peer)
 	o["host"], o["port"] = splitAddress(local)
-	if c.Protocol == broker.ProtocolAMQP {
+	switch c.Protocol {
+	case broker.ProtocolAMQP:
 		o["protocol"] = "AMQP 0-9-1"
+	case broker.ProtocolKafka:
+		o["protocol"] = "Kafka"
 	}
 	if c.Blocked {
 		o["state"] = "blocked"
@@ -131,9 +134,10 @@ func selectsUse(r *admin.Request, at *admin.AtStream) bool {
 	return selects(r, "vhost", at.VHost) && selects(r, "stream", at.Stream) && selects(r, "name", at.Connection) && selectsProtocol(r, at.Protocol)
 }
 
-// selectsProtocol leaves AMQP clients out of the lists below /api/stream, as RabbitMQ does.
+// selectsProtocol leaves the clients of other protocols out of the lists below /api/stream, as RabbitMQ does.
 func selectsProtocol(r *admin.Request, protocol string) bool {
-	return protocol != broker.ProtocolAMQP || !strings.HasPrefix(r.URL.Path, "/api/stream/")
+	other := protocol == broker.ProtocolAMQP || protocol == broker.ProtocolKafka
+	return !other || !strings.HasPrefix(r.URL.Path, "/api/stream/")
 }
 
 func connectionDetails(at *admin.AtStream) object {

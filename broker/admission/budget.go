@@ -27,7 +27,7 @@ type Budget struct {
 	held        atomic.Int64
 	disconnects atomic.Uint64
 
-	requests, answers, lists *memoryPool
+	requests, conversions, answers, lists *memoryPool
 	// relieving is true while a caller chooses connections to close. Other callers don't wait for
 	// it.
 	relieving atomic.Bool
@@ -56,6 +56,7 @@ const (
 func NewBudget(bytes int64) *Budget {
 	b := &Budget{max: bytes, began: time.Now(), accounts: map[*Account]struct{}{}}
 	b.requests = newMemoryPool(b)
+	b.conversions = newMemoryPool(b)
 	b.answers = newMemoryPool(b)
 	b.lists = newMemoryPool(b)
 	return b
@@ -66,12 +67,12 @@ func (b *Budget) Max() int64 { return b.max }
 
 // Held is how many bytes are in use, including reserved ones.
 func (b *Budget) Held() int64 {
-	return b.held.Load() + b.requests.used.Load() + b.answers.used.Load() + b.lists.used.Load()
+	return b.held.Load() + b.requests.used.Load() + b.conversions.used.Load() + b.answers.used.Load() + b.lists.used.Load()
 }
 
 // Waiting counts the reservations that wait for memory.
 func (b *Budget) Waiting() int64 {
-	return b.requests.waiters.Load() + b.answers.waiters.Load() + b.lists.waiters.Load()
+	return b.requests.waiters.Load() + b.conversions.waiters.Load() + b.answers.waiters.Load() + b.lists.waiters.Load()
 }
 
 // Disconnects counts the connections that were closed to free memory.

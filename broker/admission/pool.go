@@ -35,7 +35,7 @@ const (
 	evictEvery = 250 * time.Millisecond
 )
 
-// memoryPool is the memory for one kind of large allocation: requests, deliveries or HTTP lists.
+// memoryPool is the memory for one kind of large allocation: requests, their conversions, deliveries or HTTP lists.
 type memoryPool struct {
 	budget  *Budget
 	size    int64

@@ -40,6 +40,12 @@ func (a *Account) ClaimForRequests(granted chan struct{}) *Claim {
 	return &Claim{pool: a.budget.requests, account: a, granted: granted}
 }
 
+// ClaimForConversions is like ClaimForRequests, for the bytes that a request is unpacked or converted into. They have
+// a pool of their own, because the connection waits for them while it holds the request's memory.
+func (a *Account) ClaimForConversions(granted chan struct{}) *Claim {
+	return &Claim{pool: a.budget.conversions, account: a, granted: granted}
+}
+
 // ClaimForAnswers is like ClaimForRequests, but draws on the memory for large deliveries. It returns nil for a nil
 // Account, whose memory is not counted.
 func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {

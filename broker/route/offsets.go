@@ -257,8 +257,8 @@ func (sender *offsetSender) await(stream chunk.Incarnation, consumerName string,
 // StoreOffset stores an offset with the stream's leader, or holds it for the next one. It does not
 // keep the reference's memory.
 func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
-	if t.copies(consumerName) && t.isStandby() {
-		return nil // the offset is the source's, whose consumer would skip these messages after a failover
+	if t.DropsStores(consumerName) {
+		return nil
 	}
 	offsets := t.router.offsets
 	if t.replica != nil && !offsets.has(t.Stream.Incarnation, consumerName) {
@@ -267,6 +267,27 @@ func (t *Target) StoreOffset(consumerName string, offset chunk.Offset) error {
 		}
 	}
 	return offsets.put(t.waiter, t.Stream, consumerName, offset)
+}
+
+// StoreNow is StoreOffset for a client that retries by itself. It holds nothing for a later leader, and
+// returns nil only if this one has taken the offset.
+func (t *Target) StoreNow(consumerName string, offset chunk.Offset) error {
+	if err := t.awaitOwnStore(consumerName); err != nil {
+		return err
+	}
+	if t.peer == nil {
+		_, err := t.replica.StoreOffsetFrom(replication.Origin{Epoch: t.Stream.Epoch}, consumerName, offset)
+		return err
+	}
+	one := offsetUpdate{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: offset, consumerName: consumerName}
+	_, err := t.peer.call(t.waiter, methodStore, one.append(nil))
+	return err
+}
+
+// DropsStores reports whether a consumer's offset belongs to the source of a standby. If it moved here, the source's
+// consumer would skip those messages after a failover.
+func (t *Target) DropsStores(consumerName string) bool {
+	return t.copies(consumerName) && t.isStandby()
 }
 
 // copies reports whether a mirror has a consumer's offset or remembered start from its source.

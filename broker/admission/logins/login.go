@@ -1,11 +1,11 @@
 package logins
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/millrace/millrace/broker/admission/tokens"
 )
@@ -30,20 +30,26 @@ func (g *Guard) SASL(ctx context.Context, client Client, mechanism string, data 
 		}
 		return g.Secret(ctx, client.Origin, user, secret)
 	}
-	var names []string
-	if chains := client.TLS.VerifiedChains; len(chains) > 0 { // verified against tls.client_ca
-		names = certifiedUsers(chains[0][0], client.CertificateLogin)
-	}
-	if len(names) == 0 {
+	user := g.CertifiedUser(client)
+	if user == "" {
 		return Identity{}, ErrNoCertificate
 	}
-	user := names[0]
-	for _, name := range slices.Backward(names) { // the first name that exists wins
+	return local(user, g.Certified(client.Origin, user))
+}
+
+// CertifiedUser returns the name in a client's certificate, or "" unless that is verified against tls.client_ca. Of
+// several spellings, the first one that is a user's name wins.
+func (g *Guard) CertifiedUser(client Client) string {
+	if client.TLS == nil || len(client.TLS.VerifiedChains) == 0 {
+		return ""
+	}
+	names := certifiedUsers(client.TLS.VerifiedChains[0][0], client.CertificateLogin)
+	for _, name := range names {
 		if _, exists := g.config.Stored(name); exists {
-			user = name
+			return name
 		}
 	}
-	return local(user, g.Certified(client.Origin, user))
+	return cmp.Or(names...)
 }
 
 // Secret logs a client in by a password, or by a token in its place. With a token, user is ignored.

@@ -17,10 +17,11 @@ const (
 	StreamPort Port = iota
 	HTTPPort
 	AMQPPort
+	KafkaPort
 	ports int = iota
 )
 
-func (p Port) String() string { return [...]string{"stream", "http", "amqp"}[p] }
+func (p Port) String() string { return [...]string{"stream", "http", "amqp", "kafka"}[p] }
 
 // reasons gives each login error its metric label. The first matching row counts.
 var reasons = [...]struct {
