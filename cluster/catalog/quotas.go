@@ -127,9 +127,13 @@ func (e *edit) host(vhost string, more int) {
 }
 
 // checkStreamQuota refuses another stream in a virtual host that has as many as it may have.
-func (e *edit) checkStreamQuota(v *VHost) *Refusal {
+func (e *edit) checkStreamQuota(v *VHost) *Refusal { return e.CheckStreamQuota(v, 1) }
+
+// CheckStreamQuota returns the refusal that so many new streams in a virtual host would get, or nil.
+func (s *State) CheckStreamQuota(v *VHost, more int) *Refusal {
 	most, limited := v.Limits.Most(MaxQueues)
-	if !limited || int64(e.StreamCountIn(v.Name)) < most || int64(e.StreamCountIn(v.Name)-e.replacedIn(v.Name)) < most {
+	count := s.StreamCountIn(v.Name) + more
+	if !limited || int64(count) <= most || int64(count-s.replacedIn(v.Name)) <= most {
 		return nil
 	}
 	return refuse(ErrLimit, "virtual host %q may have %d streams (%s)", v.Name, most, MaxQueues)

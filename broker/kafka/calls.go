@@ -1,0 +1,72 @@
+package kafka
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker"
+)
+
+// call is a kind of request that the port serves.
+type call struct {
+	oldest, newest int16 // versions; the next ones need topic ids, or add nothing that the port has
+	// handle runs in the writer goroutine. It is nil for the calls that session.accept takes itself.
+	handle func(*handlers, kmsg.Request) kmsg.Response
+}
+
+var calls = map[kmsg.Key]call{
+	kmsg.ApiVersions:      {oldest: 0, newest: 3},
+	kmsg.SASLHandshake:    {oldest: 0, newest: 1},
+	kmsg.SASLAuthenticate: {oldest: 0, newest: 2},
+	kmsg.Produce:          {oldest: 0, newest: 9}, // see produceVersionMin
+	kmsg.Fetch:            {oldest: 4, newest: 12},
+
+	kmsg.Metadata:         handled(0, 9, (*handlers).metadata),
+	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
+	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
+	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
+	kmsg.OffsetCommit:     handled(2, 8, (*handlers).offsetCommit),
+	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
+	kmsg.CreateTopics:     handled(0, 4, (*handlers).createTopics),
+	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
+	kmsg.DeleteTopics:     handled(0, 5, (*handlers).deleteTopics),
+	kmsg.DescribeConfigs:  handled(0, 4, (*handlers).describeConfigs),
+}
+
+// handled returns a call whose handler fills in an answer of the request's version.
+func handled[Q kmsg.Request, A kmsg.Response](oldest, newest int16, fill func(*handlers, Q, A)) call {
+	return call{oldest: oldest, newest: newest, handle: func(h *handlers, q kmsg.Request) kmsg.Response {
+		a := q.ResponseKind().(A)
+		fill(h, q.(Q), a)
+		return a
+	}}
+}
+
+// handlers is what those calls need of a connection.
+type handlers struct {
+	config *Config
+	client *broker.Client
+	topics *topics
+	names  *offsetNames
+}
+
+func isServed(key kmsg.Key, version int16) bool {
+	c, known := calls[key]
+	return known && c.oldest <= version && version <= c.newest
+}
+
+// apiVersions lists the calls. A newer client gets the list in version 0 with an error, and then asks again.
+func apiVersions(version int16) kmsg.Response {
+	a := kmsg.NewPtrApiVersionsResponse()
+	if isServed(kmsg.ApiVersions, version) {
+		a.Version = version
+	} else {
+		a.ErrorCode = unsupportedVersion
+	}
+	for _, key := range slices.Sorted(maps.Keys(calls)) {
+		a.ApiKeys = append(a.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: calls[key].oldest, MaxVersion: calls[key].newest})
+	}
+	return a
+}

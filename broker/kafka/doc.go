@@ -1,0 +1,26 @@
+// Package kafka serves Kafka's clients from the streams and stored offsets that the other ports use.
+//
+//	            ┌ reader goroutine: logs in, passes records on, and queues a job for each request
+//	socket ─────┤
+//	            └ writer goroutine: runs the jobs in order, and writes their answers
+//
+// So several Produce requests share a sync, while answers keep the order that Kafka's protocol demands.
+// A file's name begins with its subject. In reading order:
+//
+//   - calls, errors: what the port serves, and the code of each refusal.
+//   - session, request, login: one connection, its bytes and its user.
+//   - topics, nodes: which streams a topic's name means, and Kafka's view of the cluster.
+//   - leaders: how a request asks the streams' leaders.
+//   - produce, producers, unpack: how records come in.
+//   - fetch: how they go out.
+//   - offsets: a partition's ends, and a group's stored offsets.
+//
+// Not here: the bytes of records (wire/kafka), and anything that must outlive a connection.
+//
+// Invariants:
+//   - Every node serves every call, for every stream.
+//   - Each request checks the user's permissions anew.
+//   - A record batch is checked and converted completely before any of it is passed on.
+//   - No batch of an idempotent producer is passed on before its predecessor.
+//   - An end, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
+package kafka

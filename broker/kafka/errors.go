@@ -1,0 +1,123 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/wire/kafka"
+)
+
+// Kafka's error codes, under Kafka's names.
+const (
+	unknownServerError                 = -1
+	offsetOutOfRange                   = 1
+	corruptMessage                     = 2
+	unknownTopicOrPartition            = 3
+	leaderNotAvailable                 = 5
+	notLeaderOrFollower                = 6
+	requestTimedOut                    = 7
+	messageTooLarge                    = 10
+	coordinatorLoadInProgress          = 14
+	coordinatorNotAvailable            = 15
+	invalidTopic                       = 17
+	invalidRequiredAcks                = 21
+	invalidGroupID                     = 24
+	unknownMemberID                    = 25
+	topicAuthorizationFailed           = 29
+	unsupportedSASLMechanism           = 33
+	unsupportedVersion                 = 35
+	topicAlreadyExists                 = 36
+	invalidPartitions                  = 37
+	invalidReplicationFactor           = 38
+	invalidReplicaAssignment           = 39
+	invalidConfig                      = 40
+	invalidRequest                     = 42
+	policyViolation                    = 44
+	outOfOrderSequenceNumber           = 45
+	duplicateSequenceNumber            = 46
+	transactionalIDAuthorizationFailed = 53
+	saslAuthenticationFailed           = 58
+	unknownProducerID                  = 59
+	fetchSessionIDNotFound             = 70
+	invalidRecord                      = 87
+)
+
+// refusal is an error of this package, with the code that the client gets.
+type refusal struct {
+	code int16
+	text string
+}
+
+func (r *refusal) Error() string { return r.text }
+
+func refuse(code int16, format string, values ...any) error {
+	return &refusal{code: code, text: fmt.Sprintf(format, values...)}
+}
+
+var (
+	errAccess       = refuse(topicAuthorizationFailed, "the user lacks a permission for this topic or one of its partitions")
+	errUnknownTopic = refuse(unknownTopicOrPartition, "the topic or partition does not exist")
+	errOutOfRange   = refuse(offsetOutOfRange, "the offset is out of range")
+	errTransactions = refuse(transactionalIDAuthorizationFailed, "Millrace has no transactions: remove transactional.id from the producer")
+
+	errOutOfContact = errors.New("this node is out of contact with the cluster's metadata")
+	// errRequest ends the connection, because Kafka's protocol has no answer to a request that is not understood.
+	errRequest = errors.New("the Kafka port can't serve this request")
+)
+
+// codes has the errors of other packages. The first matching row counts.
+var codes = []struct {
+	err  error
+	code int16
+}{
+	{kafka.ErrCorrupt, corruptMessage},
+	{kafka.ErrInvalid, invalidRecord},
+	{kafka.ErrTooLarge, messageTooLarge},
+	{kafka.ErrTransactional, transactionalIDAuthorizationFailed},
+
+	{catalog.ErrSuperStreamExists, topicAlreadyExists},
+	{catalog.ErrSuperStreamMissing, unknownTopicOrPartition},
+	{catalog.ErrStreamMissing, unknownTopicOrPartition},
+	{catalog.ErrStreamExists, invalidTopic}, // a partition's name is taken
+	{catalog.ErrStreamDiffers, invalidTopic},
+	{catalog.ErrExchangeDiffers, invalidTopic},
+	{catalog.ErrBadArgument, invalidConfig},
+	{catalog.ErrLimit, policyViolation},
+	{admission.ErrQuota, policyViolation},
+	{admission.ErrStreamsFull, policyViolation},
+}
+
+// codeOf returns an error's code, or 0 for nil. All other errors, such as a missing leader, may pass. They
+// get the code retry, because each call has another one at which clients try again.
+func codeOf(err error, retry int16) int16 {
+	if err == nil {
+		return 0
+	}
+	if r, ok := errors.AsType[*refusal](err); ok {
+		return r.code
+	}
+	for _, row := range codes {
+		if errors.Is(err, row.err) {
+			return row.code
+		}
+	}
+	return retry
+}
+
+// messageOf returns the error message of an answer.
+func messageOf(err error) *string {
+	if err == nil {
+		return nil
+	}
+	return new(shorten(err.Error()))
+}
+
+// textBytesMax bounds a text that may repeat what a client has sent. An answer can't hold one above 32 KiB.
+const textBytesMax = 1 << 10
+
+func shorten(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), textBytesMax)], "?")
+}

@@ -1,0 +1,194 @@
+package kafka
+
+import (
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/kafka"
+)
+
+// firstOffsetEvery is how old the log start offset in an answer may get. Clients only show it.
+const firstOffsetEvery = 10 * time.Second
+
+// stop is why a reader's turn has ended.
+type stop int
+
+const (
+	caughtUp stop = iota
+	loading       // it waits for the disk, the bucket or another node
+	atLimit       // it could go on at once
+)
+
+// reader keeps a connection's place in a partition from one Fetch to the next. The writer goroutine uses it, but
+// whatever waits for other nodes runs in the background. So a partition without a leader delays no other.
+type reader struct {
+	client *broker.Client
+	stream *catalog.Stream
+	tasks  *sync.WaitGroup // counts the background goroutines
+	made   time.Time
+	named  time.Time // by the last request
+	served uint64    // orders the readers by when they last had records
+
+	// The goroutine of open owns these until opened is set.
+	relay    *route.Relay
+	unfollow func()
+	cursor   cursor.Cursor
+	next     chunk.Offset // where the client goes on
+	err      error        // ends the reader
+
+	stop       stop
+	jump       *jump // the last one that was checked, or nil
+	firstAsked time.Time
+
+	// Any goroutine may use these.
+	opened   atomic.Bool
+	ready    atomic.Bool // the next turn may find something
+	first    atomic.Uint64
+	position atomic.Uint64 // a copy of next
+	consumed atomic.Uint64
+}
+
+func (r *reader) isOpen() bool { return r.opened.Load() }
+
+// reads reports whether the reader's place, and the check of it, still hold for a stream.
+func (r *reader) reads(stream *catalog.Stream) bool {
+	return stream.Incarnation == r.stream.Incarnation && stream.Timeline() == r.stream.Timeline() && stream.Mirrored() == r.stream.Mirrored()
+}
+
+// open places the cursor at next.
+func (r *reader) open() (err error) {
+	c := r.client
+	if r.relay, err = c.OpenRelay(r.stream.Name); err != nil {
+		return err
+	}
+	if now, ok := c.Directory().View().Stream(r.stream.VHost, r.stream.Name); !ok || !r.reads(now) {
+		r.relay.Release()
+		return route.ErrUnavailable
+	}
+	r.unfollow = c.Follow(r.stream.Incarnation, r.relay, &broker.ConsumerHooks{Advanced: r.cursor.Wake, Changed: r.cursor.Wake})
+	_, committed := r.relay.Committed()
+	if r.next > max(committed, r.stream.Gaps.End()) && !r.stream.Mirrored() { // a mirror may get there yet
+		if err := (&leaders{client: c}).ask(r.stream, r.checkEnd); err != nil {
+			return err
+		}
+	}
+	r.learnFirst()
+	start := route.Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: r.next}, Ahead: r.next >= committed}
+	return r.cursor.Open(r.relay, start, r.next)
+}
+
+// checkEnd tells an offset beyond the stream's end from a replica that lags.
+func (r *reader) checkEnd(leader *route.Target) error {
+	_, end, err := confirmedRange(leader)
+	if err != nil || r.next <= max(end, leader.Stream.Gaps.End()) {
+		return err
+	}
+	r.client.ReportStartAhead(r.stream, "", r.next, end)
+	return errOutOfRange
+}
+
+// learnFirst keeps the old value if the leader does not answer. That is still a lower bound.
+func (r *reader) learnFirst() {
+	_ = askLeader(r.client, r.stream, func(leader *route.Target) error {
+		first, err := leader.Resolve(segstore.Spec{Kind: segstore.First})
+		if err == nil {
+			r.first.Store(uint64(first))
+		}
+		return err
+	})
+}
+
+// bounds returns the log start offset and the high watermark. A client takes a high watermark below its position
+// for a truncated log, so the position counts where this replica lags or an offset gap is still empty.
+func (r *reader) bounds() (first, end int64) {
+	if time.Since(r.firstAsked) >= firstOffsetEvery {
+		r.firstAsked = time.Now()
+		r.tasks.Go(r.learnFirst)
+	}
+	_, committed := r.relay.Committed()
+	end = int64(max(committed, r.next))
+	return min(int64(r.first.Load()), end), end
+}
+
+// read is one turn. It sets stop or err.
+func (r *reader) read(t *cursor.Turn, to *records) {
+	r.stop, r.err = r.convert(t, to)
+	to.Finish()
+	r.position.Store(uint64(r.next))
+	r.consumed.Add(t.Counts.Messages)
+	if r.stop == atLimit {
+		r.ready.Store(true)
+	}
+}
+
+func (r *reader) convert(t *cursor.Turn, to *records) (stop, error) {
+	_, committed := r.relay.Committed()
+	for !t.Over() {
+		m, err := r.cursor.Next(t)
+		if err != nil {
+			return caughtUp, err
+		}
+		if m.Records == 0 {
+			continue
+		}
+		header := r.cursor.Header()
+		if header.Start() > r.next {
+			if checked, err := r.checkJump(header.Start()); err != nil || !checked {
+				r.cursor.Unread(&m)
+				return loading, err
+			}
+		}
+		if m.Unreadable != nil {
+			r.client.Warn(fmt.Errorf("a sub-batch can't be unpacked: %w", m.Unreadable), "stream", r.stream.Name, "offset", m.Offset)
+			return caughtUp, kafka.ErrCorrupt
+		}
+		if !to.admit(m.Body, &r.cursor, t) {
+			r.cursor.Unread(&m)
+			return atLimit, nil
+		}
+		to.Add(uint64(m.Offset), int64(header.Timestamp), m.Body)
+		r.next = m.Offset + 1
+		t.Counts.Messages++
+		if to.full {
+			return atLimit, nil
+		}
+	}
+	switch {
+	case !t.AtEnd:
+		return atLimit, nil
+	case !t.CaughtUp:
+		return loading, r.relay.Err()
+	case r.next < committed: // the stream's last messages are gone, so no later one shows the jump
+		if checked, err := r.checkJump(committed); err != nil || !checked {
+			return loading, err
+		}
+	case t.Counts.Messages == 0 && r.relay.Stuck():
+		return caughtUp, errBehind
+	}
+	return caughtUp, r.relay.Err()
+}
+
+func (r *reader) close() {
+	r.cursor.Drop()
+	if r.unfollow != nil {
+		r.unfollow()
+	}
+}
+
+// describe may be called from any goroutine, once the reader is open and follows its stream.
+func (r *reader) describe() broker.Consumer {
+	at := chunk.Offset(r.position.Load())
+	_, committed := r.relay.Committed()
+	return broker.Consumer{
+		Stream: r.stream.Name, Consumed: r.consumed.Load(), Offset: int64(at) - 1, Lag: int64(r.relay.Count(at, max(at, committed))),
+		Position: &broker.Position{ReadTo: at, Done: at}, Activity: "up", Source: r.relay.Source(),
+	}
+}

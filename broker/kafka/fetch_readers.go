@@ -1,0 +1,127 @@
+package kafka
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// readerIdleTimeout ends a reader that no request names. A client never says that it has given a partition up.
+	readerIdleTimeout = time.Minute
+	// readerBytes is a reader's memory beside its chunk.
+	readerBytes = 4 << 10
+)
+
+// readers are a connection's readers. Only the writer goroutine changes them.
+type readers struct {
+	client    *broker.Client
+	memory    *charge
+	wake      chan struct{}
+	cursors   cursor.Keeper
+	tasks     sync.WaitGroup
+	expiryDue <-chan time.Time // nil without readers
+
+	mu   sync.Mutex // held to change open, and by other goroutines to read it
+	open map[topicPartition]*reader
+}
+
+func newReaders(c *broker.Client, out *output, memory *charge) *readers {
+	return &readers{client: c, memory: memory, wake: out.wake, cursors: c.NewKeeper(&out.socket), open: map[topicPartition]*reader{}}
+}
+
+// at returns a partition's reader at an offset. It may not be open yet.
+func (rs *readers) at(p topicPartition, stream *catalog.Stream, offset chunk.Offset) (*reader, error) {
+	r := rs.open[p]
+	if r == nil || !r.reads(stream) || r.next != offset {
+		if !rs.close(p) {
+			return nil, errOpening
+		}
+		r = rs.add(p, stream, offset)
+	}
+	r.named = time.Now()
+	r.ready.Store(true)
+	return r, nil
+}
+
+func (rs *readers) add(p topicPartition, stream *catalog.Stream, offset chunk.Offset) *reader {
+	now := time.Now()
+	r := &reader{client: rs.client, stream: stream, tasks: &rs.tasks, made: now, firstAsked: now, next: offset}
+	r.position.Store(uint64(offset))
+	r.cursor.Wake = func() {
+		r.ready.Store(true)
+		wait.Signal(rs.wake)
+	}
+	rs.tasks.Go(func() {
+		r.err = r.open()
+		r.opened.Store(true)
+		r.cursor.Wake()
+	})
+	rs.memory.add(readerBytes)
+	if rs.expiryDue == nil {
+		rs.expiryDue = time.After(readerIdleTimeout)
+	}
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	rs.open[p] = r
+	return r
+}
+
+// close reports whether a partition is without a reader now. One that is being opened stays, which bounds the
+// background goroutines.
+func (rs *readers) close(p topicPartition) bool {
+	r := rs.open[p]
+	if r == nil || !r.isOpen() {
+		return r == nil
+	}
+	r.close()
+	rs.memory.add(-readerBytes)
+	rs.mu.Lock()
+	defer rs.mu.Unlock()
+	delete(rs.open, p)
+	return true
+}
+
+func (rs *readers) expire() {
+	for p, r := range rs.open {
+		if time.Since(r.named) >= readerIdleTimeout {
+			rs.close(p)
+		}
+	}
+	rs.expiryDue = nil
+	if len(rs.open) > 0 {
+		rs.expiryDue = time.After(readerIdleTimeout / 4)
+	}
+}
+
+// closeAll is called when the connection and its writer goroutine have ended.
+func (rs *readers) closeAll() {
+	rs.tasks.Wait()
+	rs.cursors.Close()
+	for p := range rs.open {
+		rs.close(p)
+	}
+}
+
+func (rs *readers) describe() (list []broker.Consumer) {
+	rs.mu.Lock()
+	all := slices.Collect(maps.Values(rs.open))
+	rs.mu.Unlock()
+	slices.SortFunc(all, func(x, y *reader) int { return cmp.Compare(x.stream.Name, y.stream.Name) })
+	for _, r := range all { // without the lock, because counting may wait for the disk
+		if r.isOpen() && r.unfollow != nil {
+			c := r.describe()
+			c.SubscriptionID = len(list)
+			list = append(list, c)
+		}
+	}
+	return list
+}

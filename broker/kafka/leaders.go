@@ -1,0 +1,115 @@
+package kafka
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+const (
+	// electionPause is the time between two attempts while a stream has no leader.
+	electionPause = 10 * time.Millisecond
+	// partitionsAtOnce bounds the partitions for which one request waits at the same time.
+	partitionsAtOnce = 32
+	// probeName is the publisher whose sequence confirm asks for. Any name will do.
+	probeName = "kafka"
+)
+
+// leaders asks the leaders of streams for one request. It waits a moment for an election, because some clients retry
+// only a few times. All partitions share that wait, or a dead node's 16 partitions would take 16 times as long.
+// It is safe for concurrent use.
+type leaders struct {
+	client   *broker.Client
+	failedAt atomic.Pointer[time.Time] // when the request's first failed attempt began
+}
+
+// ask calls query, perhaps several times.
+func (l *leaders) ask(stream *catalog.Stream, query func(*route.Target) error) error {
+	config := l.client.Config()
+	for !l.hasFailedFor(config.RequestTimeout) {
+		began := time.Now()
+		err := askLeader(l.client, stream, query)
+		if !route.IsRetriable(err) {
+			return err
+		}
+		l.failedAt.CompareAndSwap(nil, new(began))
+		if l.hasFailedFor(config.MetadataWait) {
+			return err
+		}
+		if _, ended := wait.For(l.client.Waiter(), time.After(electionPause), nil); ended != nil {
+			return err
+		}
+	}
+	return route.ErrUnavailable
+}
+
+func (l *leaders) hasFailedFor(d time.Duration) bool {
+	at := l.failedAt.Load()
+	return at != nil && time.Since(*at) >= d
+}
+
+// askLeader makes one attempt.
+func askLeader(c *broker.Client, stream *catalog.Stream, query func(*route.Target) error) error {
+	if _, service := c.Service(stream.Incarnation); service.Refuses {
+		return route.ErrUnavailable // the query would only time out
+	}
+	leader, err := c.Leader(stream)
+	if err != nil {
+		return err
+	}
+	return query(&leader)
+}
+
+// confirm waits until a quorum has confirmed that the leader still leads, and knows all commits.
+//
+// A deposed leader, or a new one before its first commit, would report an end that is too low, or "no offset" for a
+// group that has one. Most clients then reset to the latest offset, and skip records in silence. A query for a
+// sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror refuses it, but lags by its nature.
+func confirm(leader *route.Target) error {
+	if leader.Stream.Mirrored() {
+		return nil
+	}
+	_, err := leader.Sequence(probeName)
+	return err
+}
+
+// confirmedRange returns a stream's first offset, and the offset after its last committed record.
+func confirmedRange(leader *route.Target) (first, end chunk.Offset, err error) {
+	if err := confirm(leader); err != nil {
+		return 0, 0, err
+	}
+	bounds, err := leader.Bounds()
+	if bounds.First < 0 {
+		bounds.First = bounds.Next
+	}
+	return chunk.Offset(bounds.First), chunk.Offset(bounds.Next), err
+}
+
+// runAll runs the tasks of a request's partitions side by side, because each may wait for a round trip or a sync.
+func runAll(tasks []func()) {
+	var next atomic.Int64
+	work := func() {
+		for i := int(next.Add(1)); i <= len(tasks); i = int(next.Add(1)) {
+			tasks[i-1]()
+		}
+	}
+	var others sync.WaitGroup
+	for range min(len(tasks), partitionsAtOnce) - 1 {
+		others.Go(work)
+	}
+	work()
+	others.Wait()
+}
+
+// isServedElsewhere reports whether only another node can reach a stream's leader. Behind one address, a client gets
+// there only if it reconnects.
+func isServedElsewhere(c *broker.Client, stream *catalog.Stream) bool {
+	_, service := c.Service(stream.Incarnation)
+	return service.PublishersMove
+}

@@ -1,0 +1,208 @@
+package kafka
+
+import (
+	"cmp"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"maps"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/internal/wait"
+)
+
+// loginStep is how far a connection's login has come.
+type loginStep int
+
+const (
+	connected       loginStep = iota
+	greeted                   // a request has come, but no SaslHandshake
+	awaitsToken               // SaslAuthenticate is next
+	awaitsBareToken           // the same after version 0 of SaslHandshake
+	loggedIn
+)
+
+const (
+	plainMechanism = "PLAIN"
+	defaultVHost   = "/"
+)
+
+var (
+	errNoLogin      = fmt.Errorf("%w: the client has not logged in: give it security.protocol=SASL_PLAINTEXT or SASL_SSL and sasl.mechanism=PLAIN, or set kafka.anonymous_user", errRequest)
+	errLoginOrder   = fmt.Errorf("%w: a login is one SaslHandshake and then one SaslAuthenticate, before all other calls", errRequest)
+	errLoginRefused = errors.New("login was refused; the node's log has the reason")
+)
+
+// login takes a connection into a virtual host.
+type login struct {
+	client        *broker.Client
+	anonymousUser string
+	step          loginStep
+	mechanism     string // never changes once the connection is open
+
+	mu         sync.Mutex
+	properties map[string]string // what the client says about itself
+}
+
+// awaitRequest waits for the size and call of the next request. Kafka has no call for "no SASL", so any call that
+// needs a user logs the client in without it. That must happen before the rest is read, because the request may
+// be a Produce far above the limit for strangers.
+//
+// Clients also open connections ahead of need, and send only ApiVersions. When the handshake timeout is over, such a
+// connection is logged in rather than closed, if it could be.
+func (l *login) awaitRequest() error {
+	const sizeAndCall = 6
+	l.client.Ticket().Listening()
+	if l.step == awaitsBareToken {
+		return nil
+	}
+	head, err := l.client.Reader().Peek(sizeAndCall)
+	if socket.TimedOut(err) && l.step == greeted && l.withoutSASL() == nil {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	switch key := kmsg.Key(binary.BigEndian.Uint16(head[4:])); {
+	case key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
+		l.step = max(l.step, greeted)
+		return nil
+	case l.step == awaitsToken:
+		return errLoginOrder
+	}
+	return l.withoutSASL()
+}
+
+// withoutSASL logs the client in by its certificate, or else as the anonymous user.
+func (l *login) withoutSASL() error {
+	c := l.client
+	c.Ticket().Answering()
+	name := c.CertifiedUser(logins.KafkaPort)
+	l.mechanism = "EXTERNAL"
+	if name == "" {
+		name = l.anonymousUser
+		l.mechanism = "ANONYMOUS"
+	}
+	if name == "" {
+		return errNoLogin
+	}
+	vhost, user := l.split(name)
+	id, err := c.AuthenticateAs(logins.KafkaPort, user)
+	if err != nil {
+		return err
+	}
+	return l.enter(id, vhost)
+}
+
+// split reads "user" or "vhost:user". The name of an existing user may contain a colon, as a URI does.
+func (l *login) split(name string) (vhost, user string) {
+	vhost, user, found := strings.Cut(name, ":")
+	if _, exists := l.client.Directory().View().User(name); exists || !found {
+		return defaultVHost, name
+	}
+	return vhost, user
+}
+
+// handshake may return both an answer and the error that ends the connection after it. So may authenticate.
+func (l *login) handshake(q *kmsg.SASLHandshakeRequest) (kmsg.Response, error) {
+	a := &kmsg.SASLHandshakeResponse{Version: q.Version, SupportedMechanisms: []string{plainMechanism}}
+	switch {
+	case l.step != greeted:
+		return nil, errLoginOrder
+	case q.Mechanism != plainMechanism:
+		a.ErrorCode = unsupportedSASLMechanism
+		return a, fmt.Errorf("%w: the SASL mechanism is %.40q: use PLAIN", errRequest, q.Mechanism)
+	case q.Version == 0:
+		l.step = awaitsBareToken
+	default:
+		l.step = awaitsToken
+	}
+	return a, nil
+}
+
+func (l *login) authenticate(q *kmsg.SASLAuthenticateRequest) (kmsg.Response, error) {
+	if l.step != awaitsToken {
+		return nil, errLoginOrder
+	}
+	a := &kmsg.SASLAuthenticateResponse{Version: q.Version}
+	err := l.plain(q.SASLAuthBytes)
+	if errors.Is(err, errLoginRefused) {
+		a.ErrorCode = saslAuthenticationFailed
+		a.ErrorMessage = messageOf(err)
+	} else if err != nil {
+		return nil, err
+	}
+	return a, err
+}
+
+// plain logs the client in by a token of PLAIN. Clients give up at errLoginRefused, so a cause that may pass, such as a
+// quota or a busy node, only closes the connection.
+func (l *login) plain(token []byte) error {
+	l.client.Ticket().Answering()
+	l.mechanism = plainMechanism
+	arrived := time.Now()
+	err := l.tryPlain(token)
+	if err == nil || errors.Is(err, logins.ErrLate) || errors.Is(err, admission.ErrQuota) {
+		return err
+	}
+	l.client.DelayRefusal(arrived)
+	return errLoginRefused
+}
+
+// tryPlain reads "authorization id, 00, user, 00, password". Some clients repeat the user as the authorization id.
+func (l *login) tryPlain(token []byte) error {
+	parts := strings.SplitN(string(token), "\x00", 4)
+	if len(parts) != 3 || cmp.Or(parts[0], parts[1]) != parts[1] {
+		l.client.Warn(logins.ErrMalformed)
+		return logins.ErrMalformed
+	}
+	vhost, user := l.split(parts[1])
+	id, err := l.client.Authenticate(logins.KafkaPort, plainMechanism, []byte("\x00"+user+"\x00"+parts[2]))
+	if err != nil {
+		return err
+	}
+	return l.enter(id, vhost)
+}
+
+func (l *login) enter(id logins.Identity, vhost string) error {
+	c := l.client
+	c.Login().Begin(id, func() {
+		c.Log().Info("connection closed, because its token has expired", "user", id.Name)
+		c.Kill()
+	})
+	if err := c.Enter(vhost); err != nil {
+		c.Warn(err)
+		return err
+	}
+	c.Open(requestBytesMax, 0)
+	l.step = loggedIn
+	if !c.MayStay() {
+		c.Kill()
+		return wait.ErrClosed
+	}
+	return nil
+}
+
+// note keeps the first value that the client gives for a property.
+func (l *login) note(property, value string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if value != "" && l.properties[property] == "" {
+		l.properties[property] = strings.Clone(shorten(value))
+	}
+}
+
+func (l *login) describe(c *broker.Connection) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c.Mechanism = l.mechanism
+	c.Properties = maps.Clone(l.properties)
+}

@@ -1,0 +1,112 @@
+package kafka
+
+import (
+	"errors"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+var (
+	errGroupID       = refuse(invalidGroupID, "a group's id has 1 to 255 bytes of UTF-8, and is not the name of a remembered start")
+	errUnknownMember = refuse(unknownMemberID, "the client is not a member of the group")
+	errStandby       = refuse(topicAuthorizationFailed, "the group's offset belongs to the cluster that this stream mirrors")
+)
+
+// checkGroupID accepts the ids that can be consumer names.
+func checkGroupID(id string) error {
+	if _, isStart := tracking.ConsumerOf(id); isStart || id == "" || catalog.GroupName(id) != nil {
+		return errGroupID
+	}
+	return nil
+}
+
+// offsetCommit stores offsets under the group's id. It drops their metadata, for which the log has no place.
+func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
+	leaders := &leaders{client: h.client}
+	catchUp := sync.OnceValue(h.client.CatchUp)
+	var tasks []func()
+	for _, t := range q.Topics {
+		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
+		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
+		for i, p := range t.Partitions {
+			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: p.Partition}, catchUp)
+			if err == nil {
+				err = h.checkCommitter(q, stream, catchUp)
+			}
+			tasks = append(tasks, func() {
+				if err == nil {
+					err = leaders.ask(stream, func(leader *route.Target) error { return h.commit(leader, q.Group, p.Offset) })
+				}
+				answers[i] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(err, coordinatorLoadInProgress)}
+			})
+		}
+	}
+	runAll(tasks)
+}
+
+// surelyToRead catches up with the metadata before it calls a partition unknown, because clients take that as final here.
+func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catalog.Stream, error) {
+	if stream, err := h.topics.toRead(at); !errors.Is(err, errUnknownTopic) {
+		return stream, err
+	}
+	if err := catchUp(); err != nil {
+		return nil, err
+	}
+	return h.topics.toRead(at)
+}
+
+// checkCommitter keeps a client from moving the offset of a running group, whose members use the stream port.
+func (h *handlers) checkCommitter(q *kmsg.OffsetCommitRequest, stream *catalog.Stream, catchUp func() error) error {
+	if err := checkGroupID(q.Group); err != nil {
+		return err
+	}
+	runs := func() bool {
+		group, exists := h.client.Directory().View().Group(stream.VHost, stream.Name, q.Group)
+		return exists && len(group.Members) > 0
+	}
+	if runs() { // its last member may just have left
+		if err := catchUp(); err != nil {
+			return err
+		}
+	}
+	if q.MemberID != "" || runs() {
+		return errUnknownMember
+	}
+	return nil
+}
+
+// commit makes a group go on at an offset.
+//
+// Stores are paced, so a crash can lose the last ones, and the group then repeats records. But if it lost a group's
+// first store, the group would have no offset, and skip to the end. So a connection's first commit waits until
+// the name has a durable value.
+func (h *handlers) commit(leader *route.Target, group string, offset int64) (err error) {
+	next := chunk.Offset(offset)
+	switch {
+	case leader.Stream.Mirror.Switched, leader.DropsStores(group):
+		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
+		return errStandby
+	case offset == earliest:
+		next = 0
+	case offset == latest:
+		if _, next, err = confirmedRange(leader); err != nil {
+			return err
+		}
+	case offset < 0:
+		return errOutOfRange
+	}
+	name := offsetName{stream: leader.Stream.Incarnation, timeline: leader.Stream.Timeline().ID, group: group}
+	if !h.names.has(name) {
+		if err := leader.StoreIfAbsent(group, tracking.Before(next)); err != nil {
+			return err
+		}
+		h.names.add(name)
+	}
+	return leader.StoreNow(group, tracking.Before(next))
+}

@@ -1,0 +1,96 @@
+package kafka
+
+import (
+	"cmp"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// These stand for a partition's ends in place of a time. KafkaJS commits them in place of an offset too.
+const (
+	latest   = -1
+	earliest = -2
+)
+
+// noOffset is the answer for a group without a stored offset, and for a time after the last record.
+const noOffset = -1
+
+func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsResponse) {
+	leaders := &leaders{client: h.client}
+	var tasks []func()
+	for _, t := range q.Topics {
+		answers := make([]kmsg.ListOffsetsResponseTopicPartition, len(t.Partitions))
+		a.Topics = append(a.Topics, kmsg.ListOffsetsResponseTopic{Topic: t.Topic, Partitions: answers})
+		for i, asked := range t.Partitions {
+			p := &answers[i]
+			*p = kmsg.ListOffsetsResponseTopicPartition{Partition: asked.Partition, Offset: noOffset, Timestamp: -1, LeaderEpoch: -1}
+			stream, err := h.topics.toRead(topicPartition{topic: t.Topic, partition: asked.Partition})
+			tasks = append(tasks, func() {
+				if err == nil {
+					err = leaders.ask(stream, func(leader *route.Target) error { return h.findOffset(leader, asked.Timestamp, p) })
+				}
+				p.ErrorCode = codeOf(err, notLeaderOrFollower)
+			})
+		}
+	}
+	runAll(tasks)
+}
+
+// findOffset fills in p, unless it fails. It searches by the time of storing, which is the one that the log indexes.
+func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.ListOffsetsResponseTopicPartition) error {
+	first, end, err := confirmedRange(leader)
+	switch {
+	case err != nil:
+		return err
+	case timestamp == earliest:
+		p.Offset = int64(first)
+		return nil
+	case timestamp == latest:
+		p.Offset = int64(end)
+		return nil
+	case timestamp < 0:
+		return refuse(unsupportedVersion, "the time %d needs a later version of ListOffsets", timestamp)
+	}
+	offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(timestamp)})
+	if err != nil || offset >= end {
+		return err
+	}
+	header, err := h.chunkAt(leader.Stream, offset)
+	if err == nil {
+		p.Offset = int64(max(offset, header.BaseOffset))
+		p.Timestamp = int64(header.Timestamp)
+	}
+	return err
+}
+
+// chunkAt returns the header of the first chunk with records from an offset on.
+func (h *handlers) chunkAt(stream *catalog.Stream, offset chunk.Offset) (none chunk.Header, _ error) {
+	relay, err := h.client.OpenRelay(stream.Name)
+	if err != nil {
+		return none, err
+	}
+	defer relay.Release()
+	commit, end := relay.Committed()
+	if offset >= end {
+		return none, route.ErrUnavailable // this node's replica lags
+	}
+	chunks, err := relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
+	if err != nil {
+		return none, err
+	}
+	defer chunks.Close()
+	ctx, cancel := h.client.RequestContext()
+	defer cancel()
+	chunks.Done = ctx.Done()
+	view, ok, err := chunks.Next(commit)
+	if !ok {
+		return none, cmp.Or(err, route.ErrUnavailable)
+	}
+	defer view.Release()
+	return view.Header, nil
+}

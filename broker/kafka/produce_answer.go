@@ -1,0 +1,113 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+const (
+	// unknownBase is the base offset of a batch that was stored before. The log does not say where. Clients count on
+	// from the base even if it is -1, so it lies far enough below zero that no record gets an offset that exists.
+	unknownBase = -1 << 40
+	// produceTimeoutMin lets a batch commit although the client has set no timeout.
+	produceTimeoutMin = time.Second
+)
+
+var (
+	errDuplicate = refuse(duplicateSequenceNumber, "the batch is stored already")
+	errTimedOut  = refuse(requestTimedOut, "the batch was not committed in time, and may still be stored")
+)
+
+// outcome is the result of one batch.
+type outcome struct {
+	producer producerKey
+	sequence int32
+	stream   *catalog.Stream // nil if it was not found
+
+	done chan struct{} // closed once the fields below are set
+	base int64
+	err  error
+}
+
+func newOutcome(at topicPartition) *outcome {
+	return &outcome{producer: producerKey{topicPartition: at, id: noProducer}, done: make(chan struct{})}
+}
+
+func (o *outcome) finish(err error) {
+	o.err = err
+	close(o.done)
+}
+
+func (o *outcome) await(timeout, closed <-chan struct{}) error {
+	select {
+	case <-o.done:
+	case <-timeout:
+	case <-closed:
+	}
+	select {
+	case <-o.done:
+		return o.err
+	default:
+		return errTimedOut
+	}
+}
+
+// answer waits for the batches, in the writer goroutine. acks=1 waits for the quorum too.
+func (p *produce) answer(out *output, correlation int32, owed resends) error {
+	c := out.client
+	if p.acks == 0 {
+		return p.awaitSilently(c)
+	}
+	ctx, cancel := context.WithDeadline(context.Background(), p.arrived.Add(max(p.timeout, produceTimeoutMin)))
+	defer cancel()
+	a := &kmsg.ProduceResponse{Version: p.version}
+	var afterwards error
+	for _, o := range p.outcomes {
+		err := owed.review(o.producer, o.sequence, o.await(ctx.Done(), c.Waiter().Closed))
+		if len(a.Topics) == 0 || a.Topics[len(a.Topics)-1].Topic != o.producer.topic {
+			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.producer.topic})
+		}
+		t := &a.Topics[len(a.Topics)-1]
+		t.Partitions = append(t.Partitions, o.describe(err))
+		unreachable := err != nil && o.stream != nil && isServedElsewhere(c, o.stream)
+		if unreachable || errors.Is(err, errSwitched) {
+			afterwards = errSendAway
+		}
+	}
+	return cmp.Or(out.answer(correlation, a), afterwards)
+}
+
+// awaitSilently serves acks=0, where only a disconnect can tell the client of a failure.
+func (p *produce) awaitSilently(c *broker.Client) error {
+	for _, o := range p.outcomes {
+		if err := o.await(nil, c.Waiter().Closed); err != nil && !errors.Is(err, errDuplicate) {
+			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.producer.topic), "partition", o.producer.partition, "error", err)
+			return errSendAway
+		}
+	}
+	return nil
+}
+
+func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {
+	a := kmsg.NewProduceResponseTopicPartition()
+	a.Partition = o.producer.partition
+	a.ErrorCode = codeOf(err, notLeaderOrFollower)
+	a.ErrorMessage = messageOf(err)
+	a.LogStartOffset = 0 // at -1, Java retries unknownProducerID for ever instead of raising its epoch
+	switch a.ErrorCode {
+	case 0:
+		a.BaseOffset = o.base
+	case duplicateSequenceNumber:
+		a.BaseOffset = unknownBase
+	default:
+		a.BaseOffset = -1
+	}
+	return a
+}

@@ -1,0 +1,137 @@
+package kafka
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/kafka"
+)
+
+const (
+	// A batch may take 1/batchPart of the connections' memory, but at least batchBytesMin. Clients send up to
+	// 1 MB by default, which grows as it is converted.
+	batchPart     = 8
+	batchBytesMin = 8 << 20
+	// idBytes is what a record adds to a batch on its way to another node, and entryBytes what it adds in memory.
+	idBytes, entryBytes = 8, 12
+	// The first attempt to unpack a batch has unpackGrowth times its size, at least unpackBytesMin. Each further
+	// attempt has unpackGrowth times more.
+	unpackGrowth   = 8
+	unpackBytesMin = 16 << 10
+)
+
+func batchTooLarge(bytesMax int) error {
+	return refuse(messageTooLarge, "the batch takes more than %d bytes once it is uncompressed and stored: lower batch.size", bytesMax)
+}
+
+// converter turns record batches into the entries of a stream, within the node's memory budget.
+//
+// A compressed batch does not state its size, and a few bytes can unpack to gigabytes. So the converter reserves a
+// guess, and starts over with more if that was too little. It never waits for memory while it holds some of it, or
+// all connections could wait for each other.
+type converter struct {
+	client        *broker.Client
+	decoders      decoders
+	batchBytesMax int
+	claim         *admission.Claim
+	granted       chan struct{}
+}
+
+func newConverter(c *broker.Client, shared decoders) *converter {
+	most := max(c.Config().Memory.Max()/batchPart, batchBytesMin, int64(c.MessageBytesMax()))
+	granted := make(chan struct{}, 1)
+	return &converter{
+		client: c, decoders: shared, batchBytesMax: int(min(most, wire.FrameMaxCeiling)),
+		claim: c.Account().ClaimForConversions(granted), granted: granted,
+	}
+}
+
+// conversion is what the attempts at one batch have learned about its memory.
+type conversion struct {
+	batch             *kafka.Batch
+	unpacked, entries int
+}
+
+var errMoreMemory = errors.New("the batch needs more memory than is reserved")
+
+// convert returns a batch without ids. Its memory stays reserved until release, which must follow an error too.
+func (c *converter) convert(batch *kafka.Batch) (*replication.Batch, error) {
+	v := conversion{batch: batch}
+	if batch.Compression != chunk.CompressionNone {
+		v.unpacked = c.grow(len(batch.Records))
+	}
+	for {
+		for !c.reserve(&v) {
+			if err := c.client.Waiter().Pause(c.granted, nil); err != nil {
+				return nil, err
+			}
+		}
+		if b, err := c.attempt(&v); !errors.Is(err, errMoreMemory) {
+			return b, err
+		}
+	}
+}
+
+func (c *converter) grow(size int) int {
+	return min(bufferSize(max(unpackGrowth*size, unpackBytesMin)), c.batchBytesMax)
+}
+
+func (c *converter) reserve(v *conversion) bool {
+	size := v.unpacked + v.entries
+	if size <= admission.TightBytes {
+		return true
+	}
+	reserved := c.claim.Reserve(nil, size)
+	c.claim.Excuse() // from here on, only the node can be slow
+	return reserved
+}
+
+func (c *converter) release() { c.claim.Release() }
+
+func (c *converter) attempt(v *conversion) (*replication.Batch, error) {
+	if v.unpacked == 0 {
+		return c.toEntries(v, v.batch.Records)
+	}
+	space := takeBuffer(v.unpacked)
+	defer giveBuffer(space)
+	var records []byte
+	err := c.decoders.run(c.client.Waiter(), func() (err error) {
+		records, err = unpack(*space, v.batch.Compression, v.batch.Records)
+		return err
+	})
+	switch {
+	case err == nil:
+		return c.toEntries(v, records)
+	case !errors.Is(err, kafka.ErrTooLarge):
+		return nil, err
+	case v.unpacked == c.batchBytesMax:
+		return nil, batchTooLarge(c.batchBytesMax)
+	}
+	v.unpacked = c.grow(v.unpacked)
+	return nil, errMoreMemory
+}
+
+func (c *converter) toEntries(v *conversion, records []byte) (b *replication.Batch, err error) {
+	count := min(v.batch.Count, len(records))
+	dataBytes := v.batch.EntriesBytesMax(records)
+	if dataBytes+idBytes*count > c.batchBytesMax {
+		return nil, batchTooLarge(c.batchBytesMax)
+	}
+	v.entries = dataBytes + entryBytes*count
+	if !c.reserve(v) {
+		return nil, errMoreMemory
+	}
+	b = route.EmptyBatch()
+	b.Data, b.Ends, err = v.batch.AppendEntries(slices.Grow(b.Data, dataBytes), slices.Grow(b.Ends, count), records, c.client.MessageBytesMax())
+	if err != nil {
+		route.FreeBatch(b)
+		return nil, err
+	}
+	return b, nil
+}

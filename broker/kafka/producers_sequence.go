@@ -1,0 +1,105 @@
+package kafka
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/millrace/millrace/replication"
+)
+
+// This file keeps an idempotent producer's batches in order.
+//
+// Such a producer is a named publisher whose publishing ids are its sequences plus 1. A leader drops every id up to the
+// highest that it has, but allows gaps. Kafka's clients have five batches in flight, and keep sending after one has
+// failed. If batch 10–19 fails and 20–29 is stored, the resent 10–19 would be acknowledged as a duplicate, and lost. So
+// no batch may pass that begins beyond the next sequence. One that begins below it does pass, because a new leader
+// may hold only its first half.
+
+var (
+	errSequenceGap     = refuse(outOfOrderSequenceNumber, "the batch does not follow the producer's last one")
+	errUnknownProducer = refuse(unknownProducerID, "the partition has no earlier batch of this producer")
+	errPredecessor     = errors.New("an earlier batch must be sent again first")
+)
+
+// distance returns how far a sequence lies after another, or before it if negative. Sequences wrap at 31 bits.
+func distance(from, to int32) int64 { return int64((to - from) << 1 >> 1) }
+
+// widen returns the number nearest to next that ends in the 31 bits of sequence.
+func widen(sequence int32, next uint64) uint64 {
+	if wide := int64(next) + distance(int32(next), sequence); wide >= 0 {
+		return uint64(wide)
+	}
+	return uint64(sequence)
+}
+
+// admit returns a batch's widened sequence, unless the batch would leave a gap.
+func (p *producer) admit(sequence int32) (first uint64, err error) {
+	if p.key.id == noProducer {
+		return p.next, nil
+	}
+	if widen(sequence, p.next) > p.next { // the batches between may have come through another connection
+		stored, err := p.leader.Sequence(p.name)
+		if err != nil {
+			p.failed.Store(true)
+			return 0, err
+		}
+		p.next = max(p.next, stored)
+	}
+	switch first = widen(sequence, p.next); {
+	case first <= p.next:
+		return first, nil
+	case p.next == 0:
+		return 0, errUnknownProducer
+	}
+	return 0, errSequenceGap
+}
+
+// number gives an admitted batch its publishing ids. The batch must then be published or failed.
+func (p *producer) number(b *replication.Batch, first uint64) {
+	count := uint64(len(b.Ends))
+	b.IDs = slices.Grow(b.IDs, len(b.Ends))
+	for i := range count {
+		b.IDs = append(b.IDs, first+i+1)
+	}
+	p.next = max(p.next, first+count)
+	p.published.Add(count)
+}
+
+// resends has, for each producer of a connection, the first sequence that it was told to send again.
+//
+// Clients answer a gap with a new epoch, under which they store their unanswered batches a second time. So the batches
+// behind a failed one must get a retriable error instead. The writer goroutine decides that, because it sees a
+// predecessor's result first.
+type resends map[producerKey]int32
+
+// resendsMax lets every partition of two of the largest topics fail at once.
+const resendsMax = 2 * partitionsMax
+
+// review takes the results of batches in their order, and returns what the client is told.
+func (r resends) review(key producerKey, sequence int32, result error) error {
+	if owed, ok := r[key]; ok && distance(owed, sequence) > 0 && result != nil {
+		if errors.Is(result, errSequenceGap) || errors.Is(result, errUnknownProducer) {
+			return errPredecessor
+		}
+		return result
+	}
+	delete(r, key)
+	switch codeOf(result, notLeaderOrFollower) {
+	case notLeaderOrFollower, requestTimedOut, unknownTopicOrPartition:
+		r.add(key, sequence)
+	}
+	return result
+}
+
+func (r resends) add(key producerKey, sequence int32) {
+	if key.id == noProducer || len(key.topic) > textBytesMax {
+		return
+	}
+	for other := range r {
+		if len(r) < resendsMax {
+			break
+		}
+		delete(r, other)
+	}
+	r[key] = sequence
+}

@@ -1,0 +1,138 @@
+package kafka
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+const (
+	// byDefault as a number of partitions or replicas leaves it to the broker.
+	byDefault = -1
+	// partitionsMax is the catalog's bound. It is checked before any name is generated.
+	partitionsMax = 1000
+)
+
+func (h *handlers) createTopics(q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
+	for _, t := range q.Topics {
+		err := h.createTopic(&t, q.ValidateOnly)
+		a.Topics = append(a.Topics, kmsg.CreateTopicsResponseTopic{Topic: t.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+	}
+}
+
+// changeCode is codeOf for a change of the catalog, whose other refusals would not pass with a retry.
+func changeCode(err error) int16 {
+	if _, refused := errors.AsType[*catalog.Refusal](err); refused {
+		return codeOf(err, unknownServerError)
+	}
+	return codeOf(err, requestTimedOut)
+}
+
+// createTopic creates a super stream even for one partition, so that the topic can grow.
+func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bool) error {
+	c := h.client
+	view := c.Directory().View()
+	x, err := newSuperStream(t)
+	if err != nil {
+		return err
+	}
+	if !c.MayOwn(x.Name, x.Streams()) {
+		return errAccess
+	}
+	if err := checkNamesFree(view, c.VHost(), x); err != nil {
+		return err
+	}
+	arguments, err := topicArguments(view, c.VHost(), x, t)
+	if err != nil {
+		return err
+	}
+	if err := checkQuotas(view, c.VHost(), x, c.Config().Streams); err != nil || validateOnly {
+		return err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	return c.Directory().CreateSuperStream(ctx, broker.CreateSuperStream{
+		VHost: c.VHost(), Name: x.Name, Partitions: x.Partitions, Arguments: arguments, Creator: c.Login().Identity().Name,
+	})
+}
+
+func newSuperStream(t *kmsg.CreateTopicsRequestTopic) (*catalog.SuperStream, error) {
+	count := int(t.NumPartitions)
+	if count == byDefault {
+		count = 1
+	}
+	switch _, err := catalog.StreamName(t.Topic); {
+	case !isLegalTopic(t.Topic):
+		return nil, refuse(invalidTopic, "a topic's name has 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
+	case err != nil:
+		return nil, refuse(invalidTopic, "%v", err)
+	case len(t.ReplicaAssignment) > 0:
+		return nil, refuse(invalidReplicaAssignment, "Millrace places replicas itself: give a number of partitions and a replication factor")
+	case count < 1 || count > partitionsMax:
+		return nil, refuse(invalidPartitions, "a topic has 1 to %d partitions", partitionsMax)
+	}
+	x := &catalog.SuperStream{Name: t.Topic}
+	for i := range count {
+		key := strconv.Itoa(i)
+		x.Partitions = append(x.Partitions, catalog.Partition{Stream: partitionName(t.Topic, key), Key: key})
+	}
+	return x, nil
+}
+
+// checkNamesFree is stricter than the catalog, where a stream and an exchange may share a name.
+func checkNamesFree(view *catalog.State, vhost string, x *catalog.SuperStream) error {
+	if _, err := findTopic(view, vhost, x.Name); !errors.Is(err, errUnknownTopic) {
+		return cmp.Or(err, refuse(topicAlreadyExists, "the topic %q exists already", x.Name))
+	}
+	if _, taken := view.Exchange(vhost, x.Name); taken {
+		return refuse(invalidTopic, "%q is the name of an exchange without partitions", x.Name)
+	}
+	for _, p := range x.Partitions {
+		if _, err := findTopic(view, vhost, p.Stream); !errors.Is(err, errUnknownTopic) {
+			return refuse(invalidTopic, "partition %s needs the name %q, which another topic has", p.Key, p.Stream)
+		}
+	}
+	return nil
+}
+
+func checkQuotas(view *catalog.State, vhost string, x *catalog.SuperStream, perNodeMax int) error {
+	if v, ok := view.VHost(vhost); ok {
+		if refused := view.CheckStreamQuota(v, len(x.Partitions)); refused != nil {
+			return refused
+		}
+	}
+	return admission.CheckSuperStream(view, vhost, x.Name, x.Partitions, perNodeMax)
+}
+
+// createPartitions refuses. Growth has findings that an administrator must accept, and Spring sends this call
+// unasked at each deploy that raises the count.
+func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.CreatePartitionsResponse) {
+	for _, asked := range q.Topics {
+		t, err := h.topics.visible(asked.Topic)
+		switch {
+		case err != nil:
+		case int(asked.Count) <= len(t.streams):
+			err = refuse(invalidPartitions, "the topic has %d partitions already", len(t.streams))
+		case !t.super:
+			err = refuse(policyViolation, "%q is a single stream, and only a super stream can grow", asked.Topic)
+		default:
+			err = refuse(policyViolation, "an administrator adds partitions with: %s", growCommand(h.client.VHost(), asked.Topic, asked.Count))
+		}
+		a.Topics = append(a.Topics, kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+	}
+}
+
+func growCommand(vhost, topic string, partitions int32) string {
+	command := fmt.Sprintf("millrace stream grow %s --partitions %d", topic, partitions)
+	if vhost != defaultVHost {
+		command += " --vhost " + vhost
+	}
+	return command
+}

@@ -1,0 +1,54 @@
+package kafka
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+func (h *handlers) deleteTopics(q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopicsResponse) {
+	catchUp := sync.OnceValue(h.client.CatchUp)
+	for _, name := range q.TopicNames {
+		err := h.deleteTopic(name, catchUp)
+		a.Topics = append(a.Topics, kmsg.DeleteTopicsResponseTopic{Topic: &name, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+	}
+}
+
+// deleteTopic needs the same permissions as the stream port. An operator can undelete the topic.
+func (h *handlers) deleteTopic(name string, catchUp func() error) error {
+	const keepsNothing = false
+	c := h.client
+	if !c.May(catalog.Configure, name) {
+		return errAccess
+	}
+	if err := catchUp(); err != nil { // the checks below need all partitions
+		return err
+	}
+	t, err := h.topics.find(name)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	switch {
+	case t.super && !c.MayOwn(name, t.streams):
+		return errAccess
+	case t.super:
+		return c.Directory().DeleteSuperStream(ctx, c.VHost(), name, keepsNothing)
+	case isPartition(c.Directory().View(), c.VHost(), name):
+		return refuse(invalidTopic, "%q is a partition: delete its whole topic", name)
+	}
+	return c.Directory().DeleteStream(ctx, c.VHost(), name, keepsNothing)
+}
+
+func isPartition(view *catalog.State, vhost, stream string) bool {
+	for x := range view.SuperStreamsOf(vhost) {
+		if slices.ContainsFunc(x.Partitions, func(p catalog.Partition) bool { return p.Stream == stream && isOwnPartition(x, p) }) {
+			return true
+		}
+	}
+	return false
+}

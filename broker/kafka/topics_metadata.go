@@ -1,0 +1,84 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
+	a.ClusterID = new(h.config.ClusterID())
+	a.ControllerID = h.self()
+	a.Brokers = h.brokers()
+	names, all := namedTopics(q)
+	if all {
+		names = h.topics.all()
+	}
+	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // which has no such field
+	for _, name := range names {
+		t, err := h.topics.visible(name)
+		if errors.Is(err, errUnknownTopic) && h.config.AutoCreate && allowsCreation && !all {
+			t, err = h.autoCreate(name)
+		}
+		answer := kmsg.NewMetadataResponseTopic()
+		answer.Topic = &name
+		answer.ErrorCode = codeOf(err, leaderNotAvailable)
+		for i := range t.streams {
+			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), a.Brokers))
+		}
+		a.Topics = append(a.Topics, answer)
+	}
+}
+
+// namedTopics returns each name once, so that a small request can't ask for a huge answer.
+func namedTopics(q *kmsg.MetadataRequest) (names []string, all bool) {
+	named := map[string]bool{}
+	for _, t := range q.Topics {
+		if t.Topic != nil && !named[*t.Topic] {
+			named[*t.Topic] = true
+			names = append(names, *t.Topic)
+		}
+	}
+	if q.Version == 0 { // which has no null list
+		return names, len(q.Topics) == 0
+	}
+	return names, q.Topics == nil
+}
+
+// autoCreate leaves a topic unknown that it can't create, so that the client waits for somebody else to do so.
+func (h *handlers) autoCreate(name string) (topic, error) {
+	err := h.createTopic(&kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: byDefault, ReplicationFactor: byDefault}, false)
+	t, missing := h.topics.find(name)
+	if err == nil || missing == nil {
+		return t, missing
+	}
+	h.client.Warn(fmt.Errorf("kafka.auto_create can't create %.255q: %w", name, err))
+	if codeOf(err, leaderNotAvailable) == invalidTopic {
+		return t, err
+	}
+	return t, missing
+}
+
+// describePartition names this node in place of a leader that is missing or has no Kafka port. Producers would
+// move the records of a leaderless partition to others, or fail.
+func (h *handlers) describePartition(t topic, partition int32, brokers []kmsg.MetadataResponseBroker) kmsg.MetadataResponseTopicPartition {
+	p := kmsg.MetadataResponseTopicPartition{Partition: partition, Leader: h.self(), LeaderEpoch: -1}
+	stream, err := h.topics.stream(t, partition)
+	if err != nil {
+		return p
+	}
+	if leader := nodeNumber(stream.Leader.Node); stream.Led() && hasBroker(brokers, leader) {
+		p.Leader = leader
+	}
+	for _, r := range stream.Replicas {
+		number := nodeNumber(r.Node)
+		p.Replicas = append(p.Replicas, number)
+		if !h.isUp(string(r.Node)) {
+			p.OfflineReplicas = append(p.OfflineReplicas, number)
+		} else if r.Voter {
+			p.ISR = append(p.ISR, number)
+		}
+	}
+	return p
+}
