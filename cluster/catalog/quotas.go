@@ -126,9 +126,6 @@ func (e *edit) host(vhost string, more int) {
 	}
 }
 
-// checkStreamQuota refuses another stream in a virtual host that has as many as it may have.
-func (e *edit) checkStreamQuota(v *VHost) *Refusal { return e.CheckStreamQuota(v, 1) }
-
 // CheckStreamQuota returns the refusal that so many new streams in a virtual host would get, or nil.
 func (s *State) CheckStreamQuota(v *VHost, more int) *Refusal {
 	most, limited := v.Limits.Most(MaxQueues)

@@ -154,7 +154,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if e.streams.len() >= StreamsMax {
 		return nil, refuse(ErrLimit, "the cluster has %d streams, which is the most; delete some", e.streams.len())
 	}
-	if r := e.checkStreamQuota(vhost); r != nil && e.needsQuota(&n) {
+	if r := e.CheckStreamQuota(vhost, 1); r != nil && e.needsQuota(&n) {
 		return nil, r
 	}
 	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {
