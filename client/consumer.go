@@ -76,11 +76,11 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 		return nil, err
 	}
 	cfg.Properties = cfg.properties(&c.Server)
-	exact, err := c.Server.checkExpression(cfg.Properties)
+	expression, err := c.Server.checkExpression(cfg.Properties)
 	switch {
 	case err != nil:
 		return nil, err
-	case cfg.Credit == 0 && exact:
+	case cfg.Credit == 0 && expression != nil:
 		cfg.Credit = expressionCredit
 	case cfg.Credit == 0:
 		cfg.Credit = 10
@@ -109,7 +109,7 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 	default:
 		c.consumers[s.id].CompareAndSwap(s, nil)
 	}
-	return nil, err
+	return nil, explainRefusal(err, expression)
 }
 
 // abandon unsubscribes in the background, because the broker may still have the subscription. Until it

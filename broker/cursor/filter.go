@@ -107,6 +107,9 @@ func (f *Filter) parse(text string, view *catalog.State) (err error) {
 	f.review = new(review)
 	f.bytes = tokenBytes*min(len(text), sqlfilter.TokensMax) + textWeight*len(text)
 	f.expression, err = sqlfilter.ParseValue(strings.Clone(text)) // the text may alias a frame
+	if err == nil && f.expression.ReadsKey() {
+		return view.Requires(catalog.Release09) // or the consumer would work only until it meets an older node
+	}
 	return err
 }
 

@@ -25,7 +25,7 @@ func withProperties(pairs ...any) []byte {
 
 func sample() []byte {
 	m := []byte(priority7)
-	m = amqp.AppendSection(m, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-key"), "k"})
+	m = amqp.AppendSection(m, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-key"), "k", amqp.Symbol("x-routing-key"), "c-17"})
 	standard := amqp.Properties{MessageID: uint64(math.MaxUint64), Subject: "order.paid", ContentType: amqp.Symbol("text/plain"), CreationTime: amqp.Timestamp(4000)}
 	m = amqp.AppendSection(m, amqp.SectionProperties, standard.List())
 	return append(m, withProperties("region", "eu", "total", int64(120), "rate", 2.5, "paid", true, "raw", []byte{0xff, 'a'}, "note", "it's\n100%",
@@ -56,6 +56,7 @@ func truthOf(t *testing.T, text string, message []byte) string {
 var truths = map[string][]string{
 	"TRUE": {
 		`region = 'eu' AND total > 100`, `a.region = "eu"`, `application_properties.rate = 25.0E-1`, `paid`, `paid = TRUE`, `[a[[0]] b] = -7`,
+		`m.routing_key = 'c-17' AND h.priority = 7`, `routing_key IS NULL AND message_annotations.routing_key LIKE 'c-%'`,
 		`h.priority = 7`, `p.content_type = 'text/plain' AND properties.subject > 'order'`, `p.creation_time = UTC() - 1000`,
 		`p.message_id = 18446744073709551615`, `p.message_id % 10 = 5`, `raw = 0xFF61`, `region = 0x6575`, `empty = ''`,
 		`1 + 2 * 3 = 7`, `10 - 3 - 2 = 5`, `7 / 2 = 3.5`, `-7 % 4 = -3`, `total = 120.0`, `total <> '120'`, `total != 1`, `total <= 120`,
