@@ -17,19 +17,23 @@ const reasonCharactersMax = 1000
 // The copy has the further properties dead_letter_stream, dead_letter_offset and dead_letter_reason. No
 // content makes the call fail. If the message's properties can't be published, the copy has Raw as its
 // body, and dead_letter_body is "raw". If it is too large, it has no body, and dead_letter_body is "omitted".
+//
+// In a super stream, the name of the original's stream picks the partition. With Options.StoreKeys, the copy
+// has the original's StoredKey, unless that alone is too large.
 func (c *Client) DeadLetter(ctx context.Context, stream string, m Message, reason error) error {
 	origin := map[string]any{
 		"dead_letter_stream": strings.ToValidUTF8(m.Stream, "?"),
 		"dead_letter_offset": m.Offset,
 		"dead_letter_reason": strings.ToValidUTF8(fmt.Sprintf("%.*v", reasonCharactersMax, reason), "?"),
 	}
+	key, keyed := m.StoredKey()
 	publish := func(letter Message) error {
 		properties := map[string]any{}
 		maps.Copy(properties, letter.Properties)
 		maps.Copy(properties, origin)
 		letter.Properties = properties
 		letter.RoutingKey = m.Stream
-		return c.Publish(ctx, stream, letter)
+		return c.publish(ctx, stream, []Message{letter}, func(Message) (string, bool) { return key, keyed })
 	}
 	err := publish(m)
 	if errors.Is(err, ErrProperty) {
@@ -38,6 +42,10 @@ func (c *Client) DeadLetter(ctx context.Context, stream string, m Message, reaso
 	}
 	if errors.Is(err, ErrTooLarge) {
 		origin["dead_letter_body"] = "omitted"
+		err = publish(Message{})
+	}
+	if errors.Is(err, ErrTooLarge) && keyed && c.options.StoreKeys {
+		keyed = false
 		err = publish(Message{})
 	}
 	return err

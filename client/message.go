@@ -34,7 +34,8 @@ type Message struct {
 	ContentType, ContentEncoding string
 	Created                      time.Time
 
-	// RoutingKey picks the partition of a super stream. It is not stored.
+	// RoutingKey picks the partition of a super stream. It is stored only with Options.StoreKeys.
+	// It is empty in a consumed message; see StoredKey.
 	RoutingKey string
 	// FilterValue lets consumers skip chunks; see BatchOptions.FilterValues. They don't receive it.
 	FilterValue string
@@ -54,9 +55,8 @@ type Message struct {
 	Raw       []byte // the message as it is stored
 }
 
-// encode returns the message as AMQP 1.0, in memory of its own.
-func (m *Message) encode() ([]byte, error) {
-	var sections []byte
+// encode appends the message's properties and body, as AMQP 1.0, to the sections that precede them.
+func (m *Message) encode(sections []byte) ([]byte, error) {
 	var standard amqp.Properties
 	for _, field := range m.texts(&standard) {
 		switch text := *field.ours; {

@@ -15,7 +15,7 @@ func TestMessage_roundTrip(t *testing.T) {
 	sent := Message{Body: []byte{0xff}, ID: "i", CorrelationID: "c", Subject: "s", ReplyTo: "r", ContentType: "t", ContentEncoding: "e", Created: at,
 		Properties: map[string]any{"nil": nil, "bool": true, "big": int64(math.MinInt64), "int": 7, "uint": uint8(8), "inf": math.Inf(1),
 			"float": float32(0.5), "text": "ü", "bytes": []byte("text"), "time": at, "named": time.Second}}
-	raw, err := sent.encode()
+	raw, err := sent.encode(nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +33,7 @@ func TestMessage_roundTrip(t *testing.T) {
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Error(diff)
 	}
-	if raw, _ = new(Message).encode(); len(messageOf("s", Record{Message: raw}).Body) != 0 {
+	if raw, _ = new(Message).encode(nil); len(messageOf("s", Record{Message: raw}).Body) != 0 {
 		t.Error("an empty message has a body")
 	}
 	if got := messageOf("s", Record{Message: []byte("plain")}); string(got.Body) != "plain" {
@@ -46,7 +46,7 @@ func TestMessage_badProperties(t *testing.T) {
 		{ID: "\xff"}, {Properties: map[string]any{"\xff": 1}}, {Properties: map[string]any{"k": "\xff"}},
 		{Properties: map[string]any{"k": []int{1}}}, {Properties: map[string]any{"k": uint64(math.MaxUint64)}},
 	} {
-		if _, err := m.encode(); !errors.Is(err, ErrProperty) {
+		if _, err := m.encode(nil); !errors.Is(err, ErrProperty) {
 			t.Errorf("%+v: %v", m, err)
 		}
 	}
@@ -57,7 +57,7 @@ func FuzzMessage(f *testing.F) {
 		if m := messageOf("s", Record{Message: b}); !bytes.Equal(m.Raw, b) {
 			t.Errorf("%x became %x", b, m.Raw)
 		}
-		raw, err := (&Message{Body: b, Properties: map[string]any{"k": b}}).encode()
+		raw, err := (&Message{Body: b, Properties: map[string]any{"k": b}}).encode(nil)
 		if m := messageOf("s", Record{Message: raw}); err != nil || !bytes.Equal(m.Body, b) || !bytes.Equal(m.Properties["k"].([]byte), b) {
 			t.Errorf("%x came back as %+v, %v", b, m, err)
 		}
