@@ -56,16 +56,22 @@ func fieldOf(line []byte, path string) (_ string, isNumber bool, _ error) {
 }
 
 // encode appends a line's message to dst.
-func (o *publishOptions) encode(dst, line []byte) ([]byte, error) {
+func (o *publishOptions) encode(dst []byte, key string, line []byte) ([]byte, error) {
 	switch {
 	case !o.json && o.raw:
 		return append(dst, line...), nil
 	case !o.json:
+		if o.storeKey {
+			dst = amqp.AppendKey(dst, key)
+		}
 		return amqp.AppendData(append(dst, o.sections...), line), nil
 	}
 	var r record
 	if err := decodeLine(line, &r); err != nil {
 		return nil, err
+	}
+	if o.storeKey {
+		replaceKey(&r.Message, key)
 	}
 	if !o.raw {
 		return amqp.AppendMessage(dst, &r.Message)
@@ -74,6 +80,21 @@ func (o *publishOptions) encode(dst, line []byte) ([]byte, error) {
 		return nil, errors.New("a raw message has body or body_base64, and no properties; give --raw to both consume and publish, or to neither")
 	}
 	return append(dst, r.Bytes()...), nil
+}
+
+// replaceKey gives a message a key, and keeps its other annotations.
+func replaceKey(m *amqp.Message, key string) {
+	if m.Annotations == nil {
+		m.Annotations = map[string]any{}
+	}
+	var value any = key
+	if !utf8.ValidString(key) {
+		value = []byte(key)
+	}
+	m.Annotations["x-routing-key"] = value
+	if m.Annotations["x-exchange"] == "" { // with the default exchange, amqp.Key would take the key for an address
+		delete(m.Annotations, "x-exchange")
+	}
 }
 
 // decodeLine reads one JSON object. It refuses what package json would drop or replace in silence.

@@ -11,7 +11,7 @@ import (
 
 // Other clients check the types of the standard properties, which JSON does not show.
 func TestEncode_StandardTypes(t *testing.T) {
-	got, err := (&publishOptions{json: true}).encode(nil, []byte(`{"annotations":{"x-a":"b"},"message_id":7,"user_id":"u",
+	got, err := (&publishOptions{json: true}).encode(nil, "", []byte(`{"annotations":{"x-a":"b"},"message_id":7,"user_id":"u",
 		"content_type":"a/b","creation_time_ms":5,"group_sequence":2,"body":""}`))
 	p := amqp.Properties{MessageID: uint64(7), UserID: []byte("u"), ContentType: amqp.Symbol("a/b"), CreationTime: amqp.Timestamp(5), GroupSequence: uint32(2)}
 	want := amqp.AppendSection(nil, amqp.SectionAnnotations, amqp.Map{amqp.Symbol("x-a"), "b"})
@@ -26,7 +26,7 @@ func TestEncode_integers(t *testing.T) {
 	for number, want := range map[string]string{
 		"200": "71000000c8", "-2147483648": "7180000000", "2147483648": "810000000080000000",
 	} {
-		got, err := (&publishOptions{json: true}).encode(nil, []byte(`{"application_properties":{"n":`+number+`}}`))
+		got, err := (&publishOptions{json: true}).encode(nil, "", []byte(`{"application_properties":{"n":`+number+`}}`))
 		if err != nil || !bytes.Contains(hex.AppendEncode(nil, got), []byte("a1016e"+want)) {
 			t.Errorf("%s: got %x, %v", number, got, err)
 		}
@@ -39,13 +39,13 @@ func FuzzEncode(f *testing.F) {
 	f.Fuzz(func(t *testing.T, input []byte) {
 		o := &publishOptions{json: true}
 		_, _, _ = fieldOf(input, "a.b")
-		_, _ = (&publishOptions{json: true, raw: true}).encode(nil, input)
-		message, err := o.encode(nil, input)
+		_, _ = (&publishOptions{json: true, raw: true}).encode(nil, "", input)
+		message, err := o.encode(nil, "", input)
 		if err != nil {
 			message = input
 		}
 		printed, _ := json.Marshal(record{Message: amqp.Decode(message)})
-		if _, err := o.encode(nil, printed); err != nil {
+		if _, err := o.encode(nil, "", printed); err != nil {
 			t.Errorf("%s: %v", printed, err)
 		}
 	})

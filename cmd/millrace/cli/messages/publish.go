@@ -31,7 +31,7 @@ type publishOptions struct {
 	access                         remote.StreamPort
 	format, name                   string
 	filter                         string
-	resume, raw, json              bool
+	resume, raw, json, storeKey    bool
 	routingKey, routing            string
 	routingField, routingSeparator string
 	properties                     []string
@@ -59,7 +59,9 @@ application property. With --json, each line is a message as consume -o json pri
 its own properties and any body. With --raw on both sides, the copy is exact to the byte.
 
 With --routing-key, STREAM is a super stream, and all lines go to that key's partition.
---routing-field and --routing-separator take a key from each line instead.
+--routing-field and --routing-separator take a key from each line instead. --store-key also
+stores the key with each message, where Kafka's and AMQP's clients and the filter field
+m.routing_key find it. STREAM may then be a plain stream too.
 
 If its node stops or the stream's leader moves, the command fails over to another node and
 sends the unconfirmed lines again. With --name, publishing is idempotent: each line is stored
@@ -73,6 +75,7 @@ well.`,
 			"millrace publish orders --properties region=eu", "with an application property",
 			"millrace publish sales --routing-key customer-17", "to a super stream",
 			"millrace publish sales --routing-field customer.id", "lines of JSON, each to its own partition",
+			"millrace publish orders --routing-separator : --store-key", "lines of KEY:VALUE, stored with their keys",
 			"millrace consume old -o json | millrace publish new --json", "copy messages with their properties",
 			"tail -f events.log | millrace publish orders", "as they come",
 			"millrace publish orders events.log --name import --resume", "can be interrupted and run again"),
@@ -88,6 +91,7 @@ well.`,
 	cmd.Flags().StringVar(&o.routingKey, "routing-key", "", "publish to the partition of a super stream that this key leads to")
 	cmd.Flags().StringVar(&o.routingField, "routing-field", "", "each line is JSON, and this field is its routing key; dots lead into objects")
 	cmd.Flags().StringVar(&o.routingSeparator, "routing-separator", "", "each line is a routing key, this text, and the message")
+	cmd.Flags().BoolVar(&o.storeKey, "store-key", false, "store the routing key with each message, as its key for all ports")
 	cmd.Flags().BoolVar(&o.json, "json", false, "each line is a message in the JSON of consume -o json")
 	command.AddRouting(cmd.Flags(), &o.routing)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -137,6 +141,10 @@ func (o *publishOptions) check() (err error) {
 		return terminal.Usage("with --json, each line has its own properties").Suggest("without --properties")
 	case o.routing != "" && o.routingKey == "" && !o.keyPerLine():
 		return terminal.Usage("--routing needs a key").Suggest("--routing-key KEY")
+	case o.storeKey && o.routingKey == "" && !o.keyPerLine():
+		return terminal.Usage("--store-key needs a key").Suggest("--routing-key KEY", "--routing-field FIELD", "--routing-separator TEXT")
+	case o.storeKey && o.raw:
+		return terminal.Usage("a raw message is sent as it is, so --store-key can't add a key").Suggest("without --raw")
 	case o.raw && len(o.properties) > 0:
 		return terminal.Usage("a raw message has no properties").Suggest("without --raw")
 	}
@@ -181,7 +189,10 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	if o.routingKey != "" || o.keyPerLine() {
 		p.super, err = findSuperStream(ctx, cfg, stream, o.routing)
 	}
-	if err == nil && o.routingKey != "" {
+	if o.storeKey && o.routing == "" && errors.Is(err, remote.ErrMissing) {
+		err = nil // a stored key is of use in a plain stream too
+	}
+	if p.super != nil && o.routingKey != "" {
 		p.stream, err = p.super.partition(ctx, o.routingKey, nil, 0)
 	}
 	if err != nil {
@@ -218,7 +229,7 @@ type publishRun struct {
 	*publishOptions
 	cfg                      client.Config
 	stream                   string
-	super                    *superStream // nil without a routing key
+	super                    *superStream // nil for a plain stream
 	notes                    io.Writer
 	notedNumber              bool      // splitKey has printed its note
 	begin                    time.Time // written before forwarders
@@ -314,7 +325,7 @@ func (p *publishRun) untilDone(ctx context.Context, in *lineReader) error {
 // publishAll sends everything and waits until it is confirmed or refused.
 func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 	streams := []string{p.stream}
-	if p.keyPerLine() {
+	if p.super != nil && p.keyPerLine() {
 		streams = slices.Compact(slices.Sorted(slices.Values(p.super.Partitions))) // a stream may have several keys
 	}
 	var forwarders []*forwarder
@@ -419,7 +430,7 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 		}
 		key, text, err := p.splitKey(text)
 		if err == nil {
-			message, err = p.encode(message[:0], text)
+			message, err = p.encode(message[:0], cmp.Or(key, p.routingKey), text)
 		}
 		if err != nil {
 			return terminal.Fail(terminal.Failed, "can't publish line %d: %w", n, err)
@@ -459,7 +470,7 @@ func tooLarge(line uint64, err error) error {
 
 func (p *publishRun) forwarderFor(ctx context.Context, key string) (*forwarder, error) {
 	forwarders := p.declared()
-	if key == "" {
+	if key == "" || p.super == nil {
 		return forwarders[0], nil
 	}
 	partition, err := p.super.partition(ctx, key, forwarders, 2*p.access.Timeout) // the watchdog times out first
