@@ -3,6 +3,9 @@ package console
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
+	"unicode"
+	"unicode/utf8"
 
 	"github.com/millrace/millrace/wire/amqp"
 )
@@ -12,13 +15,16 @@ const (
 	shownBytesMax = 16 << 10
 	// encodedBytesMax bounds the texts in the JSON of a downloaded message's properties, and of its AMQP value.
 	encodedBytesMax = 16 << 20
+	// keyCharactersMax bounds the key in a list. The properties have more of it.
+	keyCharactersMax = 128
 )
 
 // Message is a message prepared for display.
 type Message struct {
 	Offset      uint64 `json:"offset"`
 	TimestampMS int64  `json:"timestamp_ms"`
-	Bytes       int    `json:"bytes"` // as published
+	Bytes       int    `json:"bytes"`         // as published
+	Key         string `json:"key,omitempty"` // see shownKey
 	// Properties is indented JSON. It is a string because it may be truncated.
 	Properties string `json:"properties,omitempty"`
 	Body       []byte `json:"body,omitempty"`
@@ -30,7 +36,7 @@ type Message struct {
 
 // messageOf decodes a message. The result shares no memory with raw.
 func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
-	m := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}
+	m := Message{Offset: offset, TimestampMS: at, Bytes: len(raw), Key: shownKey(raw)}
 	decoded := amqp.Decode(raw)
 	shorten := func(content []byte) []byte {
 		m.Truncated = m.Truncated || len(content) > bytesMax
@@ -56,6 +62,21 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 		m.Properties = properties
 	}
 	return m
+}
+
+// shownKey returns the start of a message's key. A key that is no text, such as a number from a Kafka
+// producer, appears as the binary constant that finds it in an expression.
+func shownKey(raw []byte) string {
+	key, _ := amqp.Key(raw)
+	format := "%.*s"
+	if !utf8.Valid(key) || bytes.ContainsFunc(key, unicode.IsControl) {
+		format = "0x%.*X"
+	}
+	start := fmt.Sprintf(format, keyCharactersMax+1, key)
+	if utf8.RuneCountInString(start) > keyCharactersMax {
+		return fmt.Sprintf("%.*s…", keyCharactersMax, start)
+	}
+	return start
 }
 
 func indented(value any) []byte {

@@ -41,8 +41,9 @@ func TestPages_superStream(t *testing.T) {
 	partition := strings.Join(b.do("superPublish", "customer-17"), "")
 	file := filepath.Join(t.TempDir(), "lines")
 	harness.Must(t, os.WriteFile(file, []byte("by the command\n"), 0o600))
-	n.Run(t, "publish", "sales", file, "--routing-key", "customer-17").Want(0)
+	n.Run(t, "publish", "sales", file, "--routing-key", "customer-17", "--store-key").Want(0)
 	n.Run(t, "consume", partition, "--last", "2").Want(0, "by the console\nby the command\n")
+	b.do("superKey", "customer-17")
 	b.do("superRights", "clerk")
 }
 

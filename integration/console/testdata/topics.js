@@ -17,6 +17,14 @@ async function turnTo(name) {
   await page.locator(".messages").waitFor();
 }
 
+/** @param {string} key of the newest message, and of no other */
+export async function superKey(key) {
+  await open("super-messages?name=sales&count=3");
+  await page.getByTitle(`Key ${key}`).waitFor();
+  assert.deepEqual(await page.locator(".message-key").allInnerTexts(), [key, "", ""]);
+  await audit("super-messages-key");
+}
+
 // The super stream "sales" has the orders 0 to 29. Order n is in partition n % 3.
 export async function superMessages() {
   await open("super-stream?name=sales");

@@ -11,6 +11,7 @@ import { go } from "../lib/route.js";
  * @property {number} offset
  * @property {number} timestamp_ms
  * @property {number} bytes
+ * @property {string} [key] shortened, and in hexadecimal unless it is text
  * @property {string} [body] as base64
  * @property {string} [properties] as JSON
  * @property {boolean} [binary]

@@ -63,8 +63,8 @@ function Content({ at, message: m, body, pick }) {
     </div>`;
 }
 
-/** @param {{at: object, message: Message, pick: Pick, named: boolean}} props named shows the message's stream */
-export function MessageRow({ at, message: m, pick, named }) {
+/** @param {{at: object, message: Message, pick: Pick, named: boolean, keyed: boolean}} props named and keyed add columns for the stream and the key */
+export function MessageRow({ at, message: m, pick, named, keyed }) {
   const [open, setOpen] = useState(false);
   const body = useMemo(() => fromBase64(m.body ?? ""), [m.body]);
   const start = body.subarray(0, previewLength);
@@ -74,6 +74,7 @@ export function MessageRow({ at, message: m, pick, named }) {
       <summary>
         ${named && html`<span class="partition" title="Partition ${m.stream}"><bdi dir="ltr">${m.stream}</bdi></span>`}
         <b>${count(m.offset)}</b><time title=${new Date(m.timestamp_ms).toISOString()}>${clock.format(m.timestamp_ms)}</time>
+        ${keyed && html`<span class="message-key" title=${m.key && `Key ${m.key}`}>${m.key}</span>`}
         <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>empty</small>`}</code>
         <small>${bytes(m.bytes)}</small>
       </summary>

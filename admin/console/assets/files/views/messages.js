@@ -178,7 +178,9 @@ function List({ topic, query, result, search }) {
     show(topic, { ...query, ...nowhere, [kind]: [query[kind], condition].filter(Boolean).join(" ") });
   }
   const { read, total } = progressOf(result);
+  const keyLetters = Math.max(...messages.map((m) => m.key?.length ?? 0), 0);
   const widths = {
+    "--key-letters": keyLetters,
     "--digits": Math.max(...messages.map((m) => count(m.offset).length), 0),
     "--letters": Math.max(...messages.map((m) => m.stream.length), 0),
   };
@@ -201,7 +203,7 @@ function List({ topic, query, result, search }) {
     <div class="messages" ref=${list} style=${widths}>
       ${messages.length === 0 && html`<p class="empty">${emptiness(query, result)}</p>`}
       ${messages.toReversed().map((m) => html`
-        <${MessageRow} key=${`${m.offset} ${m.stream}`} at=${{ vhost: at.vhost, stream: m.stream }} message=${m} pick=${pick} named=${Boolean(partitions)} />`)}
+        <${MessageRow} key=${`${m.offset} ${m.stream}`} at=${{ vhost: at.vhost, stream: m.stream }} message=${m} pick=${pick} named=${Boolean(partitions)} keyed=${keyLetters > 0} />`)}
     </div>
     ${messages.length > 0 && html`<${Command} text=${consumeCommand(topic, query, result)} />`}`;
 }

@@ -1,0 +1,23 @@
+package console
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/wire/amqp"
+)
+
+func TestMessageOf_showsTheKey(t *testing.T) {
+	longest := strings.Repeat("ü", keyCharactersMax)
+	for key, want := range map[string]string{
+		"":                          "",
+		longest:                     longest,
+		longest + "x":               longest + "…",
+		"\x00\x00\x00\x2a":          "0x0000002A",
+		strings.Repeat("\xff", 999): "0x" + strings.Repeat("F", keyCharactersMax-2) + "…",
+	} {
+		if got := messageOf(0, 0, amqp.AppendData(amqp.AppendKey(nil, key), nil), shownBytesMax).Key; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
