@@ -83,10 +83,15 @@ func (c checks) hasFreeSpace(*admin.Request) (string, error) {
 
 // ports returns the open ports for clients and operators, by RabbitMQ's names for their protocols.
 func (c checks) ports() map[string][]int {
-	at := c.Server.Health.Own().Addresses
+	status := c.Server.Health.Own()
+	at := status.Addresses
+	if status.Health.KafkaWaiting != "" {
+		at.Kafka = ""
+		at.KafkaTLS = ""
+	}
 	ports := map[string][]int{}
 	for _, l := range [][2]string{
-		{"stream", at.Stream}, {"stream/ssl", at.StreamTLS}, {"amqp", at.AMQP}, {"amqp/ssl", at.AMQPTLS},
+		{"stream", at.Stream}, {"stream/ssl", at.StreamTLS}, {"amqp", at.AMQP}, {"amqp/ssl", at.AMQPTLS}, {"kafka", at.Kafka}, {"kafka/ssl", at.KafkaTLS},
 		{"http", at.Management}, {"http", at.HTTP}, {"https", at.ManagementTLS}, {"https", at.HTTPTLS},
 	} {
 		if _, port := splitAddress(l[1]); port != 0 {
