@@ -3,7 +3,9 @@ package harness
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,4 +81,27 @@ func (n *Node) proc(file string) string {
 		n.t.Fatal(err)
 	}
 	return string(text)
+}
+
+// ListeningPorts returns the numbers of the TCP ports on which the process listens, sorted as text.
+func (n *Node) ListeningPorts() (ports []string) {
+	n.t.Helper()
+	own := map[string]bool{}
+	descriptors, _ := filepath.Glob(fmt.Sprintf("/proc/%d/fd/*", n.PID()))
+	for _, descriptor := range descriptors {
+		target, _ := os.Readlink(descriptor) // it may just have been closed
+		own[target] = true
+	}
+	const local, state, inode = 1, 3, 9 // columns
+	const listening = "0A"
+	six, _ := os.ReadFile(fmt.Sprintf("/proc/%d/net/tcp6", n.PID())) // missing without IPv6
+	for line := range strings.Lines(n.proc("net/tcp") + string(six)) {
+		if f := strings.Fields(line); f[state] == listening && own["socket:["+f[inode]+"]"] {
+			_, hex, _ := strings.Cut(f[local], ":")
+			port, _ := strconv.ParseUint(hex, 16, 16)
+			ports = append(ports, fmt.Sprint(port))
+		}
+	}
+	slices.Sort(ports)
+	return slices.Compact(ports)
 }

@@ -74,3 +74,26 @@ func TestStandby_ofRelease06(t *testing.T) {
 		harness.Must(t, err)
 	}
 }
+
+// Sites are upgraded one after the other, so either one may run the last release during a switch.
+func TestStandby_besideTheLastRelease(t *testing.T) {
+	t.Parallel()
+	for _, pair := range [][2]*harness.Node{
+		{harness.Start(t, harness.WithKafka), harness.LastRelease.Start(t)},
+		{harness.LastRelease.Start(t), harness.Start(t, harness.WithKafka)},
+	} {
+		a := rig.Site{T: t, Node: pair[0]}
+		b := rig.Site{T: t, Node: pair[1]}
+		addUser(a, "mover", rig.SourcePassword, "administrator")
+		a.Run("stream create orders")
+		conn := a.Connect()
+		publish(t, conn, "orders", "p", 1)
+		publish(t, conn, "orders", "p", 2)
+		harness.Must(t, conn.StoreOffset("c", "orders", 1))
+		want := messages(a, "orders", 2)
+		b.Run("mirror create dr --all", from(a))
+		awaitOffset(b, "c", 1)
+		b.Run("mirror switch dr")
+		rig.SameMessages(t, messages(b, "orders", 2), want)
+	}
+}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
@@ -76,5 +77,30 @@ func TestBackup_release03GetsNoWiderPermission(t *testing.T) {
 	rig.WantCommand(t, old, "restore "+folder, 1, "it would allow every routing key")
 	if list := old.Run(t, "permission", "list", "--vhost", "shop").Want(0); strings.Contains(list, "guest") {
 		t.Errorf("the old node has the permission without its limit:\n%s", list)
+	}
+}
+
+// A cluster that can no longer roll back can still return to 0.8 through a backup or its bucket.
+func TestBackup_release08RestoresAnUpgradedCluster(t *testing.T) {
+	t.Parallel()
+	backup := t.TempDir()
+	url := "file://" + t.TempDir()
+	n := harness.Start(t, harness.WithKafka, "--bucket-url", url, "--bucket-interval", "1s")
+	n.Run(t, "stream", "create", "orders").Want(0)
+	n.StartCommand(t, strings.NewReader("one\ntwo\n"), "publish", "orders").Finish().Want(0)
+	n.Run(t, "backup", backup).Want(0)
+	rig.Eventually(t, "the messages are saved", func() bool {
+		var status bucket.Status
+		harness.Must(t, n.Call("GET", bucket.Path, nil, &status))
+		return len(status.Streams) == 1 && status.Streams[0].State == bucket.Saved
+	})
+	n.Stop()
+	for _, source := range []string{backup, url} {
+		old := harness.Release08.Start(t)
+		restore := exec.Command(harness.Release08.Binary(t), "restore", source, "--addr", old.HTTP)
+		restore.Env = []string{"MILLRACE_PROFILE=none"}
+		if out, err := restore.CombinedOutput(); err != nil || !strings.Contains(string(out), "1 stream, 2 messages") {
+			t.Errorf("restore %s: %v: %s", source, err, out)
+		}
 	}
 }
