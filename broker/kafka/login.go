@@ -59,19 +59,25 @@ type login struct {
 // Clients also open connections ahead of need, and send only ApiVersions. When the handshake timeout is over, such a
 // connection is logged in rather than closed, if it could be.
 func (l *login) awaitRequest() error {
-	const sizeAndCall = 6
+	const sizeBytes, callBytes = 4, 2
 	l.client.Ticket().Listening()
 	if l.step == awaitsBareToken {
 		return nil
 	}
-	head, err := l.client.Reader().Peek(sizeAndCall)
+	head, err := l.client.Reader().Peek(sizeBytes)
+	if err == nil && binary.BigEndian.Uint32(head) < callBytes {
+		return fmt.Errorf("%w: it is truncated before its call", errRequest)
+	}
+	if err == nil {
+		head, err = l.client.Reader().Peek(sizeBytes + callBytes)
+	}
 	if socket.TimedOut(err) && l.step == greeted && l.withoutSASL() == nil {
 		return nil
 	}
 	if err != nil {
 		return err
 	}
-	switch key := kmsg.Key(binary.BigEndian.Uint16(head[4:])); {
+	switch key := kmsg.Key(binary.BigEndian.Uint16(head[sizeBytes:])); {
 	case key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
 		l.step = max(l.step, greeted)
 		return nil
