@@ -1,0 +1,149 @@
+//go:build cases
+
+package kafka
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"os"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/internal/scaletest"
+)
+
+const memoryLimit = 256 << 20
+
+// underPressure runs a load on a node with little memory, beside a well-behaved client that must see no error.
+// Afterwards the node must hold nothing.
+func underPressure(t *testing.T, load func(*testing.T, *harness.Node)) {
+	n, c := start(t, fmt.Sprint("--memory-limit=", memoryLimit))
+	c.create("steady", 1)
+	c.create("orders", 1)
+	harness.Must(t, c.Close())
+	done := make(chan struct{})
+	together(t, 2, func(t *testing.T, i int) {
+		if i == 0 {
+			defer close(done)
+			load(t, n)
+		} else {
+			keepSteady(t, n, done)
+		}
+	})
+	for _, gauge := range []string{"connections", "connections_held_bytes", "publishers", "subscriptions"} {
+		awaitMetric(t, n, gauge, 0)
+	}
+}
+
+func keepSteady(t *testing.T, n *harness.Node, done <-chan struct{}) {
+	c := dial(t, n)
+	var resident int64
+	var slowest time.Duration
+	for ticks, running := time.Tick(10*time.Millisecond), true; running; {
+		began := time.Now()
+		offset := produced(c.want(0, produce("steady", compressed(t, "snappy", batch("a")))))[0].BaseOffset
+		c.wantLog("steady", offset, fmt.Sprint(offset, ":a"))
+		slowest = max(slowest, time.Since(began))
+		resident = max(resident, n.Resident())
+		select {
+		case <-ticks:
+		case <-done:
+			running = false
+		}
+	}
+	t.Logf("the node had up to %.0f MB, and a record took up to %v", rig.MB(resident), slowest)
+	const program = 32 << 20 // its code is resident too
+	if resident > memoryLimit+program || slowest > quick {
+		t.Error("that is too much")
+	}
+}
+
+func compressed(t *testing.T, codec string, b kmsg.RecordBatch) kmsg.RecordBatch {
+	compressor, err := kgo.DefaultCompressor(codecs[codec])
+	harness.Must(t, err)
+	records, kind := compressor.Compress(new(bytes.Buffer), b.Records)
+	b.Records = records
+	b.Attributes = int16(kind)
+	return b
+}
+
+func TestMemory_withManyBadRequests(t *testing.T) {
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		huge := batch(filler(32, 1<<20)...)
+		tooLarge := [][]byte{new(conn).frame(produce("orders", batch(filler(1, 9<<20)...)))}
+		for _, codec := range []string{"gzip", "snappy", "lz4", "zstd"} {
+			q := produce("orders", compressed(t, codec, huge))
+			began := time.Now()
+			dial(t, n).want(10, q)
+			same(t, "the refusal is quick", time.Since(began) < quick, true)
+			tooLarge = append(tooLarge, new(conn).frame(q))
+		}
+		half := new(conn).frame(produce("orders", batch(filler(1, 7<<20)...)))[:3<<20]
+		together(t, scaletest.Pick(60, 600), func(t *testing.T, i int) {
+			c := dial(t, n)
+			c.write(tooLarge[i%len(tooLarge)])
+			same(t, "the code", codeOf(c.receive(produce("orders"))), 10)
+			if i%2 == 0 {
+				c.write(c.claiming(math.MaxInt32, produce("orders")))
+			} else {
+				c.write(half)
+				harness.Must(t, c.Conn.(*net.TCPConn).CloseWrite())
+			}
+			c.wantClosed()
+		})
+		dial(t, n).wantLog("orders", 0, "")
+	})
+}
+
+// Each of these requests takes about 40 times its size when it is decoded. The node may answer or disconnect.
+func TestMemory_withManyDenseRequests(t *testing.T) {
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		frames := [][]byte{
+			new(conn).frame(metadata(make([]string, 120_000)...)),
+			new(conn).frame(offsetFetch("app", "missing", make([]int32, 60_000)...)),
+		}
+		together(t, scaletest.Pick(40, 400), func(t *testing.T, i int) {
+			c := dial(t, n)
+			c.write(frames[i%len(frames)])
+			if _, err := c.read(hangs); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Error(err)
+			}
+		})
+	})
+}
+
+func TestMemory_withManyFetchersOfABacklog(t *testing.T)     { manyFetchers(t, 12, filler(100, 10_000)) }
+func TestMemory_withManyFetchersOfLargeRecords(t *testing.T) { manyFetchers(t, 2, filler(1, 6<<20)) }
+
+// manyFetchers asks for more than the node's memory at once. Some fetchers never read, and the others must finish.
+func manyFetchers(t *testing.T, batches int, values []string) {
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		c := dial(t, n)
+		for range batches {
+			c.store("orders", values...)
+		}
+		addUser(t, n, "deaf") // a user's own stalled connections would each delay it by ten seconds, as on the other ports
+		permit(t, n, "/", "deaf", everything)
+		for range scaletest.Pick(10, 50) {
+			login(t, n, "deaf").send(slices.Repeat([]kmsg.Request{fetch("orders", 0)}, 10)...)
+		}
+		together(t, scaletest.Pick(60, 300), func(t *testing.T, _ int) {
+			next := int64(0)
+			dial(t, n).each("orders", 0, func(r *kgo.Record) {
+				if r.Offset != next || string(r.Value) != values[0] {
+					t.Fatalf("V10: %d bytes at offset %d, where %d is due", len(r.Value), r.Offset, next)
+				}
+				next++
+			})
+		})
+	})
+}

@@ -1,0 +1,140 @@
+//go:build cases
+
+package kafka
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/admin/lag"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/internal/scaletest"
+	"github.com/millrace/millrace/tracking"
+	"github.com/millrace/millrace/wire"
+)
+
+func TestOffsets_commits(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	c.store("orders", "a", "b", "c")
+	same(t, "a new group", positions(c.want(0, offsetFetch("app", "orders", 0, 1))), "orders/0=-1 orders/1=-1")
+	for _, row := range [][2]int64{{0, 0}, {latest, 3}, {earliest, 0}, {3, 3}, {2, 2}} {
+		c.want(0, commit("app", "orders", row[0]))
+		c.wantPosition("app", "orders", row[1])
+	}
+	c.want(1, commit("app", "orders", -3))
+	member := commit("app", "orders", 1)
+	member.MemberID = "unknown"
+	c.want(25, member)
+	for _, group := range []string{"", strings.Repeat("g", 256), tracking.StartName("app")} {
+		c.want(24, commit(group, "orders", 1))
+		c.want(24, offsetFetch(group, "orders", 0))
+	}
+	same(t, "K4: all offsets", c.allPositions("app"), "orders/0=2")
+	stored, err := rig.Dial(t, n).QueryOffset(bounded(t), "app", "orders-0")
+	harness.Must(t, err)
+	same(t, "K4: the offset on the stream port", stored, 1)
+
+	harness.Must(t, n.Call("PUT", streamPath("orders-0")+"/tracking/app", admin.SetOffset{Offset: new(uint64(lag.Exempt))}, nil))
+	c.wantPosition("app", "orders", -1)
+
+	c.want(0, commit("replay", "orders", earliest))
+	run(t, n, "stream trim orders-0 --all --yes")
+	c.wantPosition("replay", "orders", 3)
+
+	c.want(0, commit("new", "orders", 3)) // a first commit is durable
+	n.Kill()
+	n.Restart()
+	dial(t, n).wantPosition("new", "orders", 3)
+}
+
+func TestOffsets_ofStreamConsumers(t *testing.T) {
+	n, c := start(t, "--stream-untracked-consumers=^live$")
+	c.create("orders", 2)
+	c.want(0, produce("orders", sequenced(7, 0, "a", "b")))
+	// A node remembers the starts of the Java client's consumers.
+	stream, err := client.Dial(bounded(t), client.Config{Addr: n.Stream, Properties: map[string]string{"product": "RabbitMQ Stream", "platform": "Java"}})
+	harness.Must(t, err)
+	defer stream.Abort()
+	subscribe := func(properties map[string]string) *client.Consumer {
+		consumer, err := stream.Subscribe(bounded(t), client.ConsumerConfig{
+			Stream: "orders-0", Offset: client.Next(), Properties: properties,
+			Deliver: func(*client.Delivery) {}, Update: func(bool) wire.OffsetSpec { return client.Next() },
+		})
+		harness.Must(t, err)
+		return consumer
+	}
+	harness.Must(t, subscribe(map[string]string{"name": "late"}).Close(bounded(t)))
+	harness.Must(t, stream.StoreOffset(tracking.StartName("live"), "orders-0", 1))
+	member := subscribe(map[string]string{"name": "app", "single-active-consumer": "true"})
+	c.store("orders", "c")
+	c.wantPosition("late", "orders", 2) // its remembered start
+	c.wantPosition("live", "orders", -1)
+
+	q := commit("app", "orders", 0)
+	c.want(25, q)
+	q.Topics[0].Partitions[0].Partition = 1
+	c.want(0, q)
+	harness.Must(t, member.Close(bounded(t)))
+	c.await(0, commit("app", "orders", 3))
+}
+
+// A past producer does not block growth, and a group at "latest" gets the first records of the new partition.
+func TestOffsets_afterGrowth(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.want(0, produce("orders", sequenced(7, 0, "a")))
+	c.want(0, commit("app", "orders", 1))
+	const grow = "stream grow orders --partitions 2"
+	says(t, c.want(44, createPartitions("orders", 2)).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorMessage, "millrace "+grow)
+	c.want(37, createPartitions("orders", 1))
+	run(t, n, grow+" --yes")
+	same(t, "the code of the new partition", produced(c.ask(produce("orders", batch("b"), batch("c"))))[1].ErrorCode, 0)
+	same(t, "K4: offsets", c.allPositions("app"), "orders/0=1 orders/1=0")
+}
+
+func TestOffsets_aMillionCommitsPushOutNoMessage(t *testing.T) {
+	const commits, connections, groups = 1_000_000, 4, 100
+	n, c := start(t, slices.Concat(rig.RetainOften, rig.TrackingSettings)...)
+	c.create("orders", 1, "segment.bytes=65536", "retention.bytes=131072")
+	for range 12 {
+		c.store("orders", filler(10, 1000)...)
+	}
+	// A million requests take half a minute, so in the quick form each one commits its partition many times.
+	perRequest := scaletest.Pick(50, 1)
+	rounds := int64(commits / connections / groups / perRequest)
+	together(t, connections, func(t *testing.T, i int) {
+		c := dial(t, n)
+		requests := make([]kmsg.Request, groups)
+		for round := range rounds {
+			for g := range requests {
+				q := commit(fmt.Sprintf("group-%d-%0100d", i, g), "orders", (round+1)%120) // long names fill the log sooner
+				q.Topics[0].Partitions = slices.Repeat(q.Topics[0].Partitions, perRequest)
+				requests[g] = q
+			}
+			c.send(requests...)
+			for _, q := range requests {
+				same(t, "the code", codeOf(c.receive(q)), 0)
+			}
+		}
+	})
+	harness.Must(t, n.Call("POST", streamPath("orders-0")+"/retention/run", nil, nil))
+	stats := describe(t, n, "orders-0")
+	same(t, "the commits alone exceed the retention", int64(stats.TrackingBytes)+int64(stats.Compaction.Dropped) > 131072, true)
+	same(t, "V1: the first offset", c.offset("orders", earliest), 0)
+	same(t, "V10: the end", c.offset("orders", latest), 120)
+	consume(t, n, "orders", 120)
+	c.wantPosition(fmt.Sprintf("group-0-%0100d", 0), "orders", rounds%120)
+
+	for range 12 { // far fewer bytes of messages do push some out
+		c.store("orders", filler(10, 1000)...)
+	}
+	rig.Eventually(t, "retention deletes records", func() bool { return c.offset("orders", earliest) > 0 })
+}
