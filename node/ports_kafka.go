@@ -96,7 +96,7 @@ func (n *Node) openKafka() error {
 		AutoCreate:    n.config.KafkaAutoCreate == "on",
 		AnonymousUser: n.config.KafkaAnonymousUser,
 	})
-	if err := n.serveProtocol("Kafka clients", n.ports.Kafka, n.ports.KafkaTLS, sessions); err != nil {
+	if err := n.serveProtocol("Kafka clients", n.pausedWithoutService(n.ports.Kafka), n.pausedWithoutService(n.ports.KafkaTLS), sessions); err != nil {
 		return err
 	}
 	if n.kafka.waiting.Swap(false) {
