@@ -8,8 +8,18 @@ import (
 	"github.com/millrace/millrace/integration/history"
 )
 
-// noneLost is V1.
-func noneLost(v *resultBuilder, s *stream) { requireStored(v, s, s.sent) }
+// noneLost is V1. A confirm that names an offset promises that place too.
+func noneLost(v *resultBuilder, s *stream) {
+	requireStored(v, s, s.sent)
+	for offset, m := range s.stored() {
+		if m.confirmed == nil || m.confirmed.Value == 0 {
+			continue
+		}
+		if told := m.confirmed.Value - 1 - (m.confirmed.Messages[0].Last() - m.number); told != offset {
+			v.fail(ops{m.confirmed, m.stored}, "%v was confirmed for offset %d, but is at %d", m, told, offset)
+		}
+	}
+}
 
 // duplicatesStored is V5.
 func duplicatesStored(v *resultBuilder, s *stream) {

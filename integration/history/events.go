@@ -13,7 +13,7 @@ type Kind string
 
 // The kinds of operations, with the fields of Op that each one uses.
 const (
-	Publish     Kind = "publish"     // Reference, Filter, and one span in Messages
+	Publish     Kind = "publish"     // Reference, Filter, and one span in Messages; Value is the offset after it, if the client was told
 	Sequence    Kind = "sequence"    // Reference; Value is the last publishing id
 	Subscribe   Kind = "subscribe"   // Session, Offset, Filter; Reference names a group, and each turn is a session
 	Deliver     Kind = "deliver"     // Session, Offset, Messages, Chunk; Value is the committed offset

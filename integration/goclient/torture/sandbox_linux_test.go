@@ -42,6 +42,7 @@ type job struct {
 	Streams  int
 	Bucket   bool
 	Pipeline bool
+	Kafka    bool
 }
 
 // run records a history. A run that ends early is no error here, because its history may say why.
@@ -103,6 +104,10 @@ func runInside(t *testing.T, spec string) {
 		bucket = t.TempDir()
 		args = append(workload.BucketArgs(bucket), args...)
 	}
+	if j.Kafka {
+		workload.AddKafka()
+		args = append([]string{harness.WithKafka}, args...)
+	}
 	front := pipeline.NewBalancer(t)
 	if j.Pipeline {
 		args = append(front.NodeArgs(), args...)
@@ -129,6 +134,9 @@ func runInside(t *testing.T, spec string) {
 		listeners = append(listeners, o.SetNodes)
 	}
 	everywhere, all := workload.Streams()
+	if j.Kafka {
+		everywhere = []string{workload.KafkaStream} // the faults aim at these
+	}
 	if j.Pipeline {
 		listeners = append(listeners, func(members []*harness.Node) { front.Route(members...) })
 		all = append(all, pipeline.Streams...)

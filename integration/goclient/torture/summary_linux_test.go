@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/integration/check"
 	"github.com/millrace/millrace/integration/goclient/torture/faults"
 	"github.com/millrace/millrace/integration/goclient/torture/report"
+	"github.com/millrace/millrace/integration/goclient/torture/workload"
 	"github.com/millrace/millrace/integration/history"
 )
 
@@ -60,6 +61,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if h.Run.Bucket {
 		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h))
 	}
+	if records, withOffset := kafkaRecords(h); records > 0 {
+		fmt.Printf("FIGURE Kafka: seed %d, %d records were acknowledged, %d of them without an offset\n", h.Run.Seed, records, records-withOffset)
+	}
 	if h.Run.Pipeline {
 		fmt.Printf("FIGURE pipeline: seed %d, %s\n", h.Run.Seed, check.Pipeline(h.Steps))
 	}
@@ -102,6 +106,17 @@ func historyMessages(h *history.History) (count uint64) {
 		}
 	}
 	return count
+}
+
+// kafkaRecords counts the acknowledged records of Kafka's producers.
+func kafkaRecords(h *history.History) (all, withOffset uint64) {
+	for _, op := range h.Ops {
+		if op.Stream == workload.KafkaStream && op.Kind == history.Publish && op.Result == history.OK {
+			all++
+			withOffset += min(op.Value, 1)
+		}
+	}
+	return all, withOffset
 }
 
 func printCommands(h *history.History) {

@@ -34,6 +34,7 @@ var (
 	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
 	saved   = flag.Bool("BUCKET", false, "save all streams to a folder, and keep only their newest messages on the disks")
 	piped   = flag.Bool("PIPELINE", false, "run an application behind one address, with a delay on every link")
+	kafka   = flag.Bool("KAFKA", false, "add idempotent Kafka producers, and aim the faults at their stream")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this release, commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")
@@ -106,7 +107,7 @@ func torture(ctx context.Context, builds string) (passed string, err error) {
 	if err != nil {
 		return "", err
 	}
-	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams, Bucket: *saved, Pipeline: *piped}
+	j := job{Plan: plan, Dir: filepath.Join(*out, fmt.Sprint(plan.Seed)), Streams: *streams, Bucket: *saved, Pipeline: *piped, Kafka: *kafka}
 	if err := j.run(ctx); err != nil {
 		return "", err
 	}
@@ -133,6 +134,9 @@ func makePlan(ctx context.Context) (plan faults.Plan, err error) {
 	}
 	if *old != "" && *piped {
 		return plan, errors.New("older releases don't keep the pipeline's rule, so OLD can't be used with PIPELINE")
+	}
+	if *old != "" && *kafka {
+		return plan, errors.New("older releases have no Kafka port, so OLD can't be used with KAFKA")
 	}
 	if *piped {
 		plan.Latency = pipeline.Latency
@@ -227,7 +231,7 @@ func catch(ctx context.Context, plan faults.Plan, d defects.Defect, checkers []s
 		return err
 	}
 	name := fmt.Sprint(plan.Seed, "-", regexp.MustCompile(`\W+`).ReplaceAllString(d.Name, "-"))
-	j := job{Plan: plan, Dir: filepath.Join(*out, name), Defect: d.Name}
+	j := job{Plan: plan, Dir: filepath.Join(*out, name), Defect: d.Name, Kafka: *kafka}
 	if err := j.run(ctx); err != nil {
 		return err
 	}

@@ -126,7 +126,7 @@ type Workload struct {
 }
 
 // node is a copy of a node's addresses, because a restart writes to the harness.Node.
-type node struct{ name, stream, http, amqp string }
+type node struct{ name, stream, http, amqp, kafka string }
 
 // Start creates the streams and starts the clients. The seed sets their pace.
 func Start(t testing.TB, cluster *harness.Cluster, recorder *history.Recorder, seed uint64) *Workload {
@@ -179,6 +179,10 @@ func (w *Workload) startClients(pace time.Duration) {
 		w.start(busy, "patient publisher", 2*pace, waitingPublisher(w.ids.Add(1), declareAt(anyNode)))
 		w.start(steady, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 		w.start(idle, "named publisher", 2*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
+	}
+	if slices.Contains(streams, overKafka) {
+		w.start(overKafka, "Kafka producer", pace, kafkaProducer(theLeader))
+		w.start(overKafka, "forwarded Kafka producer", pace, kafkaProducer(anyNode))
 	}
 	for _, s := range quiet {
 		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
@@ -237,7 +241,7 @@ func (w *Workload) createStreams() error {
 func (w *Workload) SetNodes(nodes []*harness.Node) {
 	var list []node
 	for _, n := range nodes {
-		list = append(list, node{n.Name, n.Stream, n.HTTP, n.AMQP})
+		list = append(list, node{name: n.Name, stream: n.Stream, http: n.HTTP, amqp: n.AMQP, kafka: n.Kafka})
 	}
 	w.nodes.Store(&list)
 }
