@@ -32,14 +32,14 @@ examples: ## test the services in examples/ through kills, pauses and outages
 	go -C examples test -count 1 -v ./...
 pipeline: ## run an application through restores, promotions and broken links, and check that it misses nothing (RUN=pattern)
 	go -C integration/goclient test ./torture/pipeline -parallel 4 -count 1 -timeout 15m -v -run '$(value RUN)'
-torture: ## break a real cluster and check its history; docs/internals/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, BINARY, OLD, BROKEN, CHECK and OUT
-	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
+torture: ## break a real cluster and check its history; docs/internals/reliability.md explains SEED, TIME, NODES, STREAMS, FAULTS, OPERATOR, BUCKET, PIPELINE, KAFKA, BINARY, OLD, BROKEN, CHECK and OUT
+	@go -C integration/goclient test -c -o ../../build/torture.test ./torture && build/torture.test -torture $(foreach option,SEED TIME NODES STREAMS FAULTS OPERATOR BUCKET PIPELINE KAFKA BINARY OLD BROKEN CHECK OUT,$(if $($(option)),-$(option)="$($(option))"))
 sim: ## simulate clusters by seed: SEED=7, or SEEDS=1..1000 [RESULTS=file] [TRACE=1]
 	go test -count=1 -timeout 0 -v -run TestSeeds ./integration/sim -args -seeds $(if $(SEED),$(SEED),$(or $(SEEDS),1..1000)) $(if $(RESULTS),-results $(abspath $(RESULTS))) $(if $(TRACE),-trace)
-whole: ## run whole nodes in virtual time under a random operator: SEED=7, or SEEDS=1..200 [FOR=2m] [FAILFAST=1] [LOGS=folder]; NODES=30 runs a large cluster instead
-	go test ./integration/whole -count 1 -timeout 0 -v $(if $(NODES),-run 'TestIdle|TestRackLoss' -args -nodes $(NODES),-run TestSeeds -args -seeds $(or $(SEED),$(SEEDS),1..200) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure)) $(if $(LOGS),-logs $(abspath $(LOGS)))
+whole: ## run whole nodes in virtual time under a random operator: SEED=7, or SEEDS=1..200 [FOR=2m] [FAILFAST=1] [LOGS=folder]; KAFKA_SEEDS=1..50 runs Kafka's clients, and the default is both; NODES=30 runs a large cluster instead
+	go test -tags synctests ./integration/whole -count 1 -timeout 0 -v $(if $(NODES),-run 'TestIdle|TestRackLoss' -args -nodes $(NODES),-run 'Test(Kafka)?Seeds' -args $(if $(SEED)$(SEEDS)$(KAFKA_SEEDS),-seeds='$(or $(SEED),$(SEEDS))' -kafka-seeds='$(KAFKA_SEEDS)',-seeds 1..200 -kafka-seeds 1..50) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure)) $(if $(LOGS),-logs $(abspath $(LOGS)))
 sites: ## run a primary, a standby and their buckets in virtual time under a random operator: SEED=7, or SEEDS=1..100 [FOR=1m] [FAILFAST=1] [LOGS=folder]
-	go test ./integration/whole -count 1 -timeout 0 -v -run TestSites -args -seeds $(or $(SEED),$(SEEDS),1..100) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure) $(if $(LOGS),-logs $(abspath $(LOGS)))
+	go test -tags synctests ./integration/whole -count 1 -timeout 0 -v -run TestSites -args -seeds $(or $(SEED),$(SEEDS),1..100) -seeds-for $(or $(FOR),0) $(if $(FAILFAST),-first-failure) $(if $(LOGS),-logs $(abspath $(LOGS)))
 defects: ## break the code on purpose, each defect of a list by itself: a test must notice (DEFECT=pattern, QUICK=1, SEEDS=1..10000, RESULTS=file to go on)
 	go test ./integration/defects -count 1 -timeout 0 -v -args -defects '$(or $(DEFECT),.)' $(if $(QUICK),-defect-quick) $(if $(SEEDS),-defect-seeds $(SEEDS)) $(if $(RESULTS),-defect-results $(abspath $(RESULTS)))
 fuzz: ## fuzz every target for FUZZTIME (5s) each, or those that FUZZ matches ("segstore FuzzRecover")

@@ -122,6 +122,7 @@ for run in {1..6}; do # three nodes and five take turns
 done
 step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1
 step torture-bucket-5 make torture SEED=32 TIME=5m OPERATOR=1 BUCKET=1 # five nodes
+step torture-kafka make torture SEED=33 TIME=4m KAFKA=1
 step pipeline-1 make torture SEED=41 TIME=5m OPERATOR=1 PIPELINE=1
 step pipeline-2 make torture SEED=42 TIME=5m OPERATOR=1 PIPELINE=1 # five nodes
 step pipeline-3 make torture SEED=43 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1
@@ -143,6 +144,7 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step whole make whole SEEDS=1..600
+step whole-kafka make whole KAFKA_SEEDS=1..200
 step sites make sites SEEDS=1..300
 step whole-large make whole NODES=30
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"

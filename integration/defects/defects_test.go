@@ -93,10 +93,12 @@ func notice(root, overlay, test string) (string, error) {
 	case "simulator":
 		return failure(`seed \d+: `, "integration/sim", "-run", "^TestSeeds$", ".", "-args", "-once", "-failures", "1", "-seeds", *seeds)
 	case "whole": // the scheduler is not seeded, so one run can miss a narrow window
-		return failure(`script \S+: `, "integration/whole", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
+		return failure(`script \S+: `, "integration/whole", "-tags=synctests", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
 	case "seeds", "sites":
 		function := map[string]string{"seeds": "^TestSeeds$", "sites": "^TestSites$"}[kind]
 		return failure(`seed \d+: `+name, "integration/whole", "-run", function, ".", "-args", "-seeds", "1..150", "-first-failure")
+	case "kafka": // only CI's seeds, so that a change can't bring these defects in
+		return failure(`seed \d+: `+name, "integration/whole", "-tags=synctests", "-run", "^TestKafkaSeeds$", ".", "-args", "-kafka-seeds", "1..6", "-first-failure")
 	case "log": // the full walks take minutes, and most defects don't need them
 		if seen, err := failure(failed, "segstore", "."); err == nil {
 			return seen, nil

@@ -20,6 +20,7 @@ const expectTimeout = time.Minute
 //	expect staying NODES             at least one of them is a member that is not leaving
 //	expect gone NODES                they are no members, as the first staying node sees it
 //	expect unknown NODES             no other ready node counts them as members
+//	expect kafka NODES open|closed   their Kafka ports take connections, or refuse them
 //	expect clusters NUMBER           the ready nodes form so many clusters
 func (w *world) expect(s step) {
 	why := w.eventually(expectTimeout, func() string {
@@ -71,6 +72,13 @@ func (w *world) unmet(m *machine, words []string) string {
 		c := w.request(m, "GET", "/readyz", "")
 		w.await(c)
 		return unless(m.node() == nil && strings.Contains(string(c.body), text), "/readyz says "+string(c.body))
+	case "kafka":
+		c, err := w.network.ports.Dial(address(m.number, kafkaPort))
+		if err != nil {
+			return unless(text == "closed", err.Error())
+		}
+		_ = c.Close()
+		return unless(text == "open", "the port takes connections")
 	case "gone":
 		return unless(!slices.Contains(w.anyMember().membership.members, m.number), "it is still a member")
 	case "unknown":

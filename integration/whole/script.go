@@ -11,6 +11,7 @@ import (
 //	                        advertise=ip, name, typo or wrong-ip, join-by=ip, name or shared
 //	latency SEED            gives each machine a random delay of up to 2 ms
 //	traffic STREAMS PERIOD  starts the application; workload.go has its parts and its other steps
+//	kafka ADDRESSES         turns the Kafka port on; kafka.go has the steps of its clients
 //	start NODES             starts those that don't run, and does not wait
 //	stop NODES              sends SIGTERM, and does not wait
 //	kill NODES              is kill -9

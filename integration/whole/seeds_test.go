@@ -44,14 +44,14 @@ const (
 )
 
 func TestSeeds(t *testing.T) {
-	sum := runSeeds(t, Generate)
+	sum := runSeeds(t, "seed", *seeds, Generate)
 	exempt := sum.of(func(r Result) int { return min(len(r.Exempt), 1) })
 	fmt.Printf("FIGURE whole nodes: %v; %d checked by M1 alone, %d changes of definitions, %d quorums\n",
-		sum, exempt, sum.of(func(r Result) int { return r.Definitions }), sum.of(func(r Result) int { return r.Quorums }))
+		sum.describe(*seeds), exempt, sum.of(func(r Result) int { return r.Definitions }), sum.of(func(r Result) int { return r.Quorums }))
 	if len(sum) >= 20 && 2*exempt > len(sum) {
 		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
 	}
-	sum.require(t, clusterSteps, slices.Concat(clusterEvents, ciEvents))
+	sum.require(t, clusterSteps, slices.Concat(workloadEvents, clusterEvents, ciEvents))
 	if ranAll := *budget == 0 && !t.Failed(); ranAll && *seeds == ciSeeds {
 		for _, event := range ciEvents {
 			if sum.of(func(r Result) int { return r.Events[event] }) == 0 {
@@ -62,19 +62,19 @@ func TestSeeds(t *testing.T) {
 }
 
 func TestSites(t *testing.T) {
-	sum := runSeeds(t, GenerateSites)
-	fmt.Printf("FIGURE two sites: %v\n", sum)
-	sum.require(t, siteSteps, siteEvents)
+	sum := runSeeds(t, "seed", *seeds, GenerateSites)
+	fmt.Printf("FIGURE two sites: %v\n", sum.describe(*seeds))
+	sum.require(t, siteSteps, slices.Concat(workloadEvents, siteEvents))
 }
 
-func runSeeds(t *testing.T, generate func(seed uint64) Script) (sum results) {
-	if *seeds == "" {
+func runSeeds(t *testing.T, kind, seeds string, generate func(seed uint64) Script) (sum results) {
+	if seeds == "" {
 		t.Skip("make whole runs seeds")
 	}
-	from, to, _ := strings.Cut(*seeds, "..")
+	from, to, _ := strings.Cut(seeds, "..")
 	var next, last uint64
 	if _, err := fmt.Sscan(from+" "+cmp.Or(to, from), &next, &last); err != nil || next > last {
-		t.Fatalf("-seeds %s is no range: %v", *seeds, err)
+		t.Fatalf("%s is no range of seeds: %v", seeds, err)
 	}
 	began := time.Now()
 	var mu sync.Mutex // guards next and sum
@@ -90,7 +90,7 @@ func runSeeds(t *testing.T, generate func(seed uint64) Script) (sum results) {
 	for range runtime.GOMAXPROCS(0) {
 		workers.Go(func() {
 			for seed, ok := take(); ok; seed, ok = take() {
-				result := run(t, fmt.Sprint("seed ", seed), generate(seed))
+				result := run(t, fmt.Sprint(kind, " ", seed), generate(seed))
 				mu.Lock()
 				sum = append(sum, result)
 				mu.Unlock()
@@ -119,12 +119,12 @@ func (all results) median(event string) int {
 	return counts[len(counts)/2]
 }
 
-func (all results) String() string {
+func (all results) describe(seeds string) string {
 	mean := func(value func(Result) time.Duration) float64 {
 		return float64(all.of(func(r Result) int { return int(value(r).Milliseconds()) })) / 1000 / float64(len(all))
 	}
 	return fmt.Sprintf("%d seeds of %s, %d failed; the median seed has %d messages, %d stores, %d rolls and %d compactions; the mean seed takes %.1f CPU seconds for %.0f virtual ones",
-		len(all), *seeds, all.of(func(r Result) int { return min(len(r.Violation), 1) }),
+		len(all), seeds, all.of(func(r Result) int { return min(len(r.Violation), 1) }),
 		all.median("messages"), all.median("stores"), all.median("rolls"), all.median("compactions"),
 		mean(func(r Result) time.Duration { return r.CPU }), mean(func(r Result) time.Duration { return r.Took }))
 }
@@ -135,7 +135,7 @@ func (all results) require(t *testing.T, steps string, events []string) {
 	for verb := range strings.FieldsSeq(steps) {
 		counts["step "+verb] = 0
 	}
-	for _, event := range slices.Concat(workloadEvents, events) {
+	for _, event := range events {
 		counts[event] = 0
 	}
 	for _, r := range all {

@@ -63,6 +63,7 @@ func (w *world) announce(s step) {
 	hitsOne := len(s.nodes) == 1 && w.settled >= 3
 	switch s.verb {
 	case "set", "wait", "await", "copy", "quorum", "settle", "expect", "define", "leader", "grow", "bind", "prefix", "rewind", "check", "pause", "revoke", "grant":
+	case "kafka", "produce", "burst", "visit":
 	case "start", "heal", "drain", "undrain", "remove":
 		l.disturb(0)
 	case "stop", "kill":
