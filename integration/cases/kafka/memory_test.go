@@ -4,11 +4,9 @@ package kafka
 
 import (
 	"bytes"
-	"errors"
 	"fmt"
 	"math"
 	"net"
-	"os"
 	"slices"
 	"testing"
 	"time"
@@ -104,19 +102,18 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 	})
 }
 
-// Each of these requests takes about 40 times its size when it is decoded. The node may answer or disconnect.
+// Each of these requests takes about 40 times its size when it is decoded, so they must take turns.
 func TestMemory_withManyDenseRequests(t *testing.T) {
 	underPressure(t, func(t *testing.T, n *harness.Node) {
 		frames := [][]byte{
 			new(conn).frame(metadata(make([]string, 120_000)...)),
 			new(conn).frame(offsetFetch("app", "missing", make([]int32, 60_000)...)),
 		}
-		together(t, scaletest.Pick(40, 400), func(t *testing.T, i int) {
+		together(t, scaletest.Pick(20, 150), func(t *testing.T, i int) {
 			c := dial(t, n)
 			c.write(frames[i%len(frames)])
-			if _, err := c.read(hangs); errors.Is(err, os.ErrDeadlineExceeded) {
-				t.Error(err)
-			}
+			_, err := c.read(hangs)
+			harness.Must(t, err)
 		})
 	})
 }
