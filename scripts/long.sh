@@ -70,7 +70,7 @@ step thousand integration cases/limits '^TestThousand_' THOUSAND=1000 STARVED=20
 step power-loss env POWER_LOSS=10000 go -C integration/goclient test ./torture/faults -run '^TestPowerLoss_' -count 1 -timeout 30m -v
 step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
-step kafka-load integration cases/kafka '^TestMemory_|^TestOffsets_aMillion'
+step kafka-load integration cases/kafka '^TestMemory_|^TestOffsets_aMillion|^TestFetch_closesReaders'
 step pairs integration cases/limits '^TestPairs_' PAIRS=full
 step growth integration cases/cluster '^TestGrowth_' CASES=all
 step two-spellings integration cases/upgrades '^TestUpgrade_twoSpellings$' CASES=all

@@ -29,7 +29,8 @@ func TestCluster(t *testing.T) {
 	t.Run("nodes agree", func(t *testing.T) { nodesAgree(t, cluster) })
 	t.Run("tiered messages and sub-batches", func(t *testing.T) { readsTiered(t, cluster) })
 	t.Run("an offset gap", func(t *testing.T) { readsAcrossAGap(t, cluster) })
-	t.Run("a partition without a leader", func(t *testing.T) { servesBesideALeaderlessPartition(t, cluster) }) // it kills a node
+	t.Run("a partition without a leader", func(t *testing.T) { servesBesideALeaderlessPartition(t, cluster) })
+	t.Run("a batch without a quorum", func(t *testing.T) { resendsWithoutAQuorum(t, cluster) })
 }
 
 // withoutReplica returns a node that knows a stream, but has no replica of it.
@@ -209,4 +210,25 @@ func servesBesideALeaderlessPartition(t *testing.T, cluster *harness.Cluster) {
 	reading.await(0, produce("lost", sequenced(7, 0, "b")))
 	reading.await(0, fetch("lost", 1))
 	reading.wantLog("lost", 0, "0:a 1:b")
+}
+
+// resendsWithoutAQuorum sends with acks=1, which must wait for the quorum too.
+func resendsWithoutAQuorum(t *testing.T, cluster *harness.Cluster) {
+	const topic = "unsure"
+	dial(t, cluster.MetaLeader()).create(topic, 1)
+	leader := cluster.Leader(topic + "-0")
+	c := dial(t, leader)
+	c.await(0, produce(topic, sequenced(7, 0, "a")))
+	for _, n := range cluster.Others(leader) {
+		n.Pause()
+	}
+	q := produce(topic, sequenced(7, 1, "b"))
+	q.Acks = 1
+	q.TimeoutMillis = 1
+	c.want(7, q)
+	for _, n := range cluster.Others(leader) {
+		n.Continue()
+	}
+	rig.Eventually(t, "the batch is acknowledged", func() bool { return slices.Contains([]int16{0, 46}, codeOf(dial(t, leader).ask(q))) })
+	same(t, "K1: records", listed(consume(t, leader, topic, 2)), "0:a 1:b")
 }

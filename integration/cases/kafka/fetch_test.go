@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -159,4 +160,17 @@ func TestFetch_ofATopicThatIsCreatedAgain(t *testing.T) {
 	c.want(59, produce("orders", sequenced(7, 2, "new")))
 	c.want(0, produce("orders", sequenced(7, 0, "new")))
 	c.wantLog("orders", 0, "0:new")
+}
+
+func TestFetch_closesReadersThatNoRequestNames(t *testing.T) {
+	scaletest.FullOnly(t)
+	n, c := start(t)
+	c.create("orders", 2)
+	c.store("orders", "a")
+	c.want(0, fetch("orders", 0, 0))
+	awaitMetric(t, n, "subscriptions", 2)
+	rig.Within(t, "one reader is closed", 90*time.Second, func() bool {
+		c.wantNothing("orders", 1)
+		return metric(t, n, "subscriptions") == 1
+	})
 }

@@ -138,7 +138,12 @@ func (c *conn) await(code int16, q kmsg.Request) {
 // wantClosed fails unless the node soon closes the connection, without a further answer.
 func (c *conn) wantClosed() {
 	c.t.Helper()
-	if body, err := c.read(quick); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
+	c.wantClosedWithin(quick)
+}
+
+func (c *conn) wantClosedWithin(limit time.Duration) {
+	c.t.Helper()
+	if body, err := c.read(limit); err == nil || errors.Is(err, os.ErrDeadlineExceeded) {
 		c.t.Fatalf("the connection is open: %.100q, %v", body, err)
 	}
 }

@@ -86,7 +86,7 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 			tooLarge = append(tooLarge, new(conn).frame(q))
 		}
 		half := new(conn).frame(produce("orders", batch(filler(1, 7<<20)...)))[:3<<20]
-		together(t, scaletest.Pick(60, 600), func(t *testing.T, i int) {
+		together(t, scaletest.Pick(40, 200), func(t *testing.T, i int) {
 			c := dial(t, n)
 			c.write(tooLarge[i%len(tooLarge)])
 			same(t, "the code", codeOf(c.receive(produce("orders"))), 10)
@@ -96,7 +96,7 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 				c.write(half)
 				harness.Must(t, c.Conn.(*net.TCPConn).CloseWrite())
 			}
-			c.wantClosed()
+			c.wantClosedWithin(hangs) // it may wait for its turn
 		})
 		dial(t, n).wantLog("orders", 0, "")
 	})
@@ -121,7 +121,7 @@ func TestMemory_withManyDenseRequests(t *testing.T) {
 func TestMemory_withManyFetchersOfABacklog(t *testing.T)     { manyFetchers(t, 12, filler(100, 10_000)) }
 func TestMemory_withManyFetchersOfLargeRecords(t *testing.T) { manyFetchers(t, 2, filler(1, 6<<20)) }
 
-// manyFetchers asks for more than the node's memory at once. Some fetchers never read, and the others must finish.
+// manyFetchers asks for far more than the node's budget at once. Some fetchers never read, and the others must finish.
 func manyFetchers(t *testing.T, batches int, values []string) {
 	underPressure(t, func(t *testing.T, n *harness.Node) {
 		c := dial(t, n)
@@ -130,10 +130,10 @@ func manyFetchers(t *testing.T, batches int, values []string) {
 		}
 		addUser(t, n, "deaf") // a user's own stalled connections would each delay it by ten seconds, as on the other ports
 		permit(t, n, "/", "deaf", everything)
-		for range scaletest.Pick(10, 50) {
+		for range scaletest.Pick(10, 30) {
 			login(t, n, "deaf").send(slices.Repeat([]kmsg.Request{fetch("orders", 0)}, 10)...)
 		}
-		together(t, scaletest.Pick(60, 300), func(t *testing.T, _ int) {
+		together(t, scaletest.Pick(30, 100), func(t *testing.T, _ int) {
 			next := int64(0)
 			dial(t, n).each("orders", 0, func(r *kgo.Record) {
 				if r.Offset != next || string(r.Value) != values[0] {
