@@ -40,7 +40,7 @@ type Service struct {
 	CutOff bool
 }
 
-// Service is the one rule for what a node does with a stream's clients. Both protocols, Metadata and
+// Service is the one rule for what a node does with a stream's clients. All protocols, Metadata and
 // status follow it.
 func (o *Obstacles) Service(node string, s *catalog.Stream) Service {
 	_, stuck := slices.BinarySearch(o.Stuck, s.Incarnation)
