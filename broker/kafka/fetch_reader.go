@@ -42,6 +42,7 @@ type reader struct {
 	unfollow func()
 	cursor   cursor.Cursor
 	next     chunk.Offset // where the client goes on
+	endMin   chunk.Offset // the confirmed end when it was opened, or 0
 	err      error        // ends the reader
 
 	stop       stop
@@ -79,20 +80,30 @@ func (r *reader) open() (err error) {
 		if err := (&leaders{client: c}).ask(r.stream, r.checkEnd); err != nil {
 			return err
 		}
+	} else {
+		_ = askLeader(c, r.stream, r.learnRange) // without a leader, the client still gets what is here
 	}
-	r.learnFirst()
 	start := route.Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: r.next}, Ahead: r.next >= committed}
 	return r.cursor.Open(r.relay, start, r.next)
 }
 
 // checkEnd tells an offset beyond the stream's end from a replica that lags.
 func (r *reader) checkEnd(leader *route.Target) error {
-	_, end, err := confirmedRange(leader)
-	if err != nil || r.next <= max(end, leader.Stream.Gaps.End()) {
+	if err := r.learnRange(leader); err != nil || r.next <= max(r.endMin, leader.Stream.Gaps.End()) {
 		return err
 	}
-	r.client.ReportStartAhead(r.stream, "", r.next, end)
+	r.client.ReportStartAhead(r.stream, "", r.next, r.endMin)
 	return errOutOfRange
+}
+
+// learnRange keeps a client that reads up to the high watermark from stopping early on a replica that lags.
+func (r *reader) learnRange(leader *route.Target) error {
+	first, end, err := confirmedRange(leader)
+	if err == nil {
+		r.first.Store(uint64(first))
+		r.endMin = end
+	}
+	return err
 }
 
 // learnFirst keeps the old value if the leader does not answer. That is still a lower bound.
@@ -114,13 +125,13 @@ func (r *reader) bounds() (first, end int64) {
 		r.tasks.Go(r.learnFirst)
 	}
 	_, committed := r.relay.Committed()
-	end = int64(max(committed, r.next))
+	end = int64(max(committed, r.endMin, r.next))
 	return min(int64(r.first.Load()), end), end
 }
 
 // read is one turn. It sets stop or err.
 func (r *reader) read(t *cursor.Turn, to *records) {
-	r.stop, r.err = r.convert(t, to)
+	r.stop, r.err = r.addRecords(t, to)
 	to.Finish()
 	r.position.Store(uint64(r.next))
 	r.consumed.Add(t.Counts.Messages)
@@ -129,7 +140,7 @@ func (r *reader) read(t *cursor.Turn, to *records) {
 	}
 }
 
-func (r *reader) convert(t *cursor.Turn, to *records) (stop, error) {
+func (r *reader) addRecords(t *cursor.Turn, to *records) (stop, error) {
 	_, committed := r.relay.Committed()
 	for !t.Over() {
 		m, err := r.cursor.Next(t)
@@ -150,7 +161,7 @@ func (r *reader) convert(t *cursor.Turn, to *records) (stop, error) {
 			r.client.Warn(fmt.Errorf("a sub-batch can't be unpacked: %w", m.Unreadable), "stream", r.stream.Name, "offset", m.Offset)
 			return caughtUp, kafka.ErrCorrupt
 		}
-		if !to.admit(m.Body, &r.cursor, t) {
+		if !to.makeRoom(m.Body, &r.cursor, t) {
 			r.cursor.Unread(&m)
 			return atLimit, nil
 		}
@@ -161,8 +172,13 @@ func (r *reader) convert(t *cursor.Turn, to *records) (stop, error) {
 			return atLimit, nil
 		}
 	}
+	return r.explainEnd(t, committed)
+}
+
+// explainEnd says why a turn has ended by itself. committed is the stream's end from before the turn.
+func (r *reader) explainEnd(t *cursor.Turn, committed chunk.Offset) (stop, error) {
 	switch {
-	case !t.AtEnd:
+	case !t.AtEnd: // it has done a turn's work, or waits for memory
 		return atLimit, nil
 	case !t.CaughtUp:
 		return loading, r.relay.Err()

@@ -44,8 +44,8 @@ func (r *records) limit(answerBytes, partitionBytes int) {
 	r.partitionEnd = len(r.Buf) + partitionBytes
 }
 
-// admit makes room for a message. The client's limits don't hold for the first one, or it could never pass that.
-func (r *records) admit(message []byte, c *cursor.Cursor, t *cursor.Turn) bool {
+// makeRoom reports whether a message may be added. The client's limits don't hold for the first one, or it could never pass that.
+func (r *records) makeRoom(message []byte, c *cursor.Cursor, t *cursor.Turn) bool {
 	size := len(r.Buf) + len(message) + recordBytes
 	switch {
 	case len(r.Buf) == 0 && r.grow(size):
@@ -61,6 +61,7 @@ func (r *records) admit(message []byte, c *cursor.Cursor, t *cursor.Turn) bool {
 	return !r.full
 }
 
+// grow reports whether Buf may reach a size. It moves Buf into reserved memory once that size needs it.
 func (r *records) grow(size int) bool {
 	switch {
 	case r.large != nil, size > fetchBytesMax:

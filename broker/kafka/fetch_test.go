@@ -51,7 +51,7 @@ func TestFetchState_answerAt(t *testing.T) {
 		"nothing wanted":          {waitMax: time.Minute},
 		"enough":                  {state: fetchState{size: 100, loading: true, failed: true}, bytesMin: 100, waitMax: time.Minute},
 		"too little":              {state: fetchState{size: 99}, bytesMin: 100, waitMax: time.Minute, want: time.Minute},
-		"at the cap":              {state: fetchState{size: fetchBytesMax, full: true}, bytesMin: 8 << 20, waitMax: time.Minute},
+		"at the cap":              {state: fetchState{size: fetchBytesMax, hasMore: true}, bytesMin: 8 << 20, waitMax: time.Minute},
 		"refused":                 {state: fetchState{refused: true}, bytesMin: 1, waitMax: time.Minute},
 		"without a leader":        {state: fetchState{failed: true}, bytesMin: 1, waitMax: time.Minute, want: failureWait},
 		"on the disk":             {state: fetchState{loading: true}, want: loadWait},
