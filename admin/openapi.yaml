@@ -2587,7 +2587,7 @@ components:
         subscriptions: {type: integer}
         frame_max: {type: integer, description: The negotiated size limit of a frame in bytes}
         heartbeat_seconds: {type: integer}
-        protocol: {type: string, description: 'stream or amqp; empty from a node of release 0.2'}
+        protocol: {type: string, description: 'stream, amqp or kafka; empty from a node of release 0.2'}
         channels: {type: integer, description: of an AMQP connection}
         blocked: {type: boolean, description: A limit or an alarm keeps the node from reading the connection}
         client_properties: {type: object, additionalProperties: {type: string}}

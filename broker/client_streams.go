@@ -232,21 +232,28 @@ func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch
 	return publisher, leader.Stream.Epoch, err
 }
 
+// Alarm returns why a memory or disk alarm of this node stops a stream's publishers, or "".
+func (c *Client) Alarm(stream string) string {
+	switch node := c.flow.node; {
+	case node.hasAlarm.Load():
+		return node.reason()
+	case node.diskAlarm.Load() && c.streams.ledHere(stream):
+		return "low on disk"
+	}
+	return ""
+}
+
 // AddBatch counts a batch as unconfirmed until FinishBatch. It first waits while the connection or the
 // node has too many unconfirmed bytes, or a memory or disk alarm stops the stream's publishers. It passes
 // the reason of such an alarm to blocked, perhaps several times. It counts the batch even if it fails.
 func (c *Client) AddBatch(b *replication.Batch, stream string, blocked func(reason string)) error {
 	b.Received = uptime()
 	err := c.flow.await(func() bool {
-		switch node := c.flow.node; {
-		case node.hasAlarm.Load():
-			blocked(node.reason())
-		case node.diskAlarm.Load() && c.streams.ledHere(stream):
-			blocked("low on disk")
-		default:
-			return c.flow.belowLimits(len(b.Data))
+		if reason := c.Alarm(stream); reason != "" {
+			blocked(reason)
+			return false
 		}
-		return false
+		return c.flow.belowLimits(len(b.Data))
 	})
 	c.flow.add(b)
 	c.broker.stats.published.Add(uint64(len(b.IDs)))

@@ -90,9 +90,8 @@ func (n *Node) openKafka() error {
 	if n.kafka.stopped {
 		return nil
 	}
-	id := n.cluster.View().UniqueID(n.cluster.ID())
 	sessions := kafka.Protocol(kafka.Config{
-		ClusterID:     func() string { return id },
+		ClusterID:     n.cluster.View().UniqueID(n.cluster.ID()),
 		AutoCreate:    n.config.KafkaAutoCreate == "on",
 		AnonymousUser: n.config.KafkaAnonymousUser,
 	})

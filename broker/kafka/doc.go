@@ -10,6 +10,7 @@
 //   - calls, errors: what the port serves, and the code of each refusal.
 //   - session, request, login: one connection, its bytes and its user.
 //   - topics, nodes: which streams a topic's name means, and Kafka's view of the cluster.
+//   - memory: the buffers, and how the parts count against the node's budget.
 //   - leaders: how a request asks the streams' leaders.
 //   - produce, producers, unpack: how records come in.
 //   - fetch: how they go out.
@@ -22,5 +23,5 @@
 //   - Each request checks the user's permissions anew.
 //   - A record batch is checked and converted completely before any of it is passed on.
 //   - No batch of an idempotent producer is passed on before its predecessor.
-//   - An end, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
+//   - The end in ListOffsets, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
 package kafka

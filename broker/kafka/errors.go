@@ -90,7 +90,7 @@ var codes = []struct {
 	{admission.ErrStreamsFull, policyViolation},
 }
 
-// codeOf returns an error's code, or 0 for nil. All other errors, such as a missing leader, may pass. They
+// codeOf returns an error's code, or 0 for nil. All other errors, such as a missing leader, are temporary. They
 // get the code retry, because each call has another one at which clients try again.
 func codeOf(err error, retry int16) int16 {
 	if err == nil {

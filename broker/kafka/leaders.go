@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -25,21 +26,27 @@ const (
 // only a few times. All partitions share that wait, or a dead node's 16 partitions would take 16 times as long.
 // It is safe for concurrent use.
 type leaders struct {
-	client   *broker.Client
-	failedAt atomic.Pointer[time.Time] // when the request's first failed attempt began
+	client    *broker.Client
+	failsFast bool                      // it waits for no election
+	failedAt  atomic.Pointer[time.Time] // when the request's first failed attempt began
 }
 
 // ask calls query, perhaps several times.
 func (l *leaders) ask(stream *catalog.Stream, query func(*route.Target) error) error {
+	return l.retry(func() error { return askLeader(l.client, stream, query) })
+}
+
+// retry repeats an attempt while its error is retriable. Once a silent node has used up the request's time, it makes none.
+func (l *leaders) retry(attempt func() error) error {
 	config := l.client.Config()
 	for !l.hasFailedFor(config.RequestTimeout) {
 		began := time.Now()
-		err := askLeader(l.client, stream, query)
+		err := attempt()
 		if !route.IsRetriable(err) {
 			return err
 		}
 		l.failedAt.CompareAndSwap(nil, new(began))
-		if l.hasFailedFor(config.MetadataWait) {
+		if l.failsFast || l.hasFailedFor(config.MetadataWait) {
 			return err
 		}
 		if _, ended := wait.For(l.client.Waiter(), time.After(electionPause), nil); ended != nil {
@@ -54,10 +61,13 @@ func (l *leaders) hasFailedFor(d time.Duration) bool {
 	return at != nil && time.Since(*at) >= d
 }
 
+// errNoQuorum has lasted for some seconds, so a request does not wait for its end.
+var errNoQuorum = errors.New("this node reaches no leader of the partition that has a quorum")
+
 // askLeader makes one attempt.
 func askLeader(c *broker.Client, stream *catalog.Stream, query func(*route.Target) error) error {
 	if _, service := c.Service(stream.Incarnation); service.Refuses {
-		return route.ErrUnavailable // the query would only time out
+		return errNoQuorum
 	}
 	leader, err := c.Leader(stream)
 	if err != nil {

@@ -149,7 +149,7 @@ func (l *login) authenticate(q *kmsg.SASLAuthenticateRequest) (kmsg.Response, er
 	return a, err
 }
 
-// plain logs the client in by a token of PLAIN. Clients give up at errLoginRefused, so a cause that may pass, such as a
+// plain logs the client in by a token of PLAIN. Clients give up at errLoginRefused, so a temporary cause, such as a
 // quota or a busy node, only closes the connection.
 func (l *login) plain(token []byte) error {
 	l.client.Ticket().Answering()

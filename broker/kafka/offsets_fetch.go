@@ -37,7 +37,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 			switch err = cmp.Or(invalid, err); {
 			case err == nil:
 				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p) })
-			case !errors.Is(err, errUnknownTopic): // which has no offset, and on Kafka no error either
+			case !errors.Is(err, errUnknownTopic): // as on Kafka, an unknown partition just has no offset
 				p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 			}
 		}
@@ -94,7 +94,7 @@ func (h *handlers) position(leader *route.Target, group string) (int64, error) {
 	return int64(tracking.After(stored)), nil
 }
 
-// failTogether spreads a passing failure to the whole answer. Some clients read only its code, and others only the
+// failTogether spreads a temporary failure to the whole answer. Some clients read only its code, and others only the
 // partitions' codes. Either would take a bare -1 for "no offset".
 func failTogether(a *kmsg.OffsetFetchResponse) {
 	hasFailed := func(t kmsg.OffsetFetchResponseTopic) bool {

@@ -13,8 +13,8 @@ import (
 )
 
 const (
-	// unknownBase is the base offset of a batch that was stored before. The log does not say where. Clients count on
-	// from the base even if it is -1, so it lies far enough below zero that no record gets an offset that exists.
+	// unknownBase is the base offset of a batch that was stored before, if the node does not remember where.
+	// Clients count on from the base even if it is -1, so it lies too far below zero for any record to reach 0.
 	unknownBase = -1 << 40
 	// produceTimeoutMin lets a batch commit although the client has set no timeout.
 	produceTimeoutMin = time.Second
@@ -27,8 +27,9 @@ var (
 
 // outcome is the result of one batch.
 type outcome struct {
-	producer producerKey
+	key      producerKey
 	sequence int32
+	silent   bool            // its request has acks=0
 	stream   *catalog.Stream // nil if it was not found
 
 	done chan struct{} // closed once the fields below are set
@@ -37,7 +38,7 @@ type outcome struct {
 }
 
 func newOutcome(at topicPartition) *outcome {
-	return &outcome{producer: producerKey{topicPartition: at, id: noProducer}, done: make(chan struct{})}
+	return &outcome{key: producerKey{topicPartition: at, id: noProducer}, done: make(chan struct{})}
 }
 
 func (o *outcome) finish(err error) {
@@ -70,9 +71,9 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 	a := &kmsg.ProduceResponse{Version: p.version}
 	var afterwards error
 	for _, o := range p.outcomes {
-		err := owed.review(o.producer, o.sequence, o.await(ctx.Done(), c.Waiter().Closed))
-		if len(a.Topics) == 0 || a.Topics[len(a.Topics)-1].Topic != o.producer.topic {
-			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.producer.topic})
+		err := owed.review(o.key, o.sequence, o.await(ctx.Done(), c.Waiter().Closed))
+		if len(a.Topics) == 0 || a.Topics[len(a.Topics)-1].Topic != o.key.topic {
+			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.key.topic})
 		}
 		t := &a.Topics[len(a.Topics)-1]
 		t.Partitions = append(t.Partitions, o.describe(err))
@@ -88,7 +89,7 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 func (p *produce) awaitSilently(c *broker.Client) error {
 	for _, o := range p.outcomes {
 		if err := o.await(nil, c.Waiter().Closed); err != nil && !errors.Is(err, errDuplicate) {
-			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.producer.topic), "partition", o.producer.partition, "error", err)
+			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.key.topic), "partition", o.key.partition, "error", err)
 			return errSendAway
 		}
 	}
@@ -97,7 +98,7 @@ func (p *produce) awaitSilently(c *broker.Client) error {
 
 func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {
 	a := kmsg.NewProduceResponseTopicPartition()
-	a.Partition = o.producer.partition
+	a.Partition = o.key.partition
 	a.ErrorCode = codeOf(err, notLeaderOrFollower)
 	a.ErrorMessage = messageOf(err)
 	a.LogStartOffset = 0 // at -1, Java retries unknownProducerID for ever instead of raising its epoch

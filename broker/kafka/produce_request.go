@@ -47,7 +47,9 @@ func readProduce(in *input, version int16, batchBytesMax int, publish func(o *ou
 		}
 		for partitions := readCount(in, producedMax-len(p.outcomes)); partitions > 0 && in.err == nil; partitions-- {
 			o := newOutcome(topicPartition{topic: name, partition: in.int32()})
+			o.silent = p.acks == 0
 			p.outcomes = append(p.outcomes, o)
+			in.frames.Assembled += outcomeBytes
 			batch, err := readBatch(in, batchBytesMax, p.refusal)
 			if err == nil {
 				err = publish(o, batch)
@@ -61,6 +63,7 @@ func readProduce(in *input, version int16, batchBytesMax int, publish func(o *ou
 	}
 	in.skipTags()
 	in.skip(in.left)
+	in.frames.PassOn(outcomeBytes * len(p.outcomes))
 	p.bytes += outcomeBytes * len(p.outcomes)
 	p.arrived = time.Now()
 	return p

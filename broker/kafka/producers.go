@@ -36,6 +36,7 @@ type producer struct {
 	name      string // empty for noProducer
 	leader    route.Target
 	publisher route.Publisher
+	recent    *recentBatches // nil for noProducer
 	// next is a lower bound: the leader has all lower sequences, or they are on their way through publisher. If one of
 	// those fails, the leader refuses the later ones too.
 	next uint64
@@ -65,14 +66,15 @@ func (p *producer) isUsable(stream *catalog.Stream) bool {
 type producers struct {
 	client  *broker.Client
 	memory  *charge
+	recent  *recentProducers
 	pruneAt int // the number of streams at which deleted ones are removed
 
 	mu       sync.Mutex                        // held to change byStream, and by other goroutines to read it
 	byStream map[chunk.Incarnation][]*producer // oldest first
 }
 
-func newProducers(c *broker.Client, memory *charge) *producers {
-	return &producers{client: c, memory: memory, byStream: map[chunk.Incarnation][]*producer{}}
+func newProducers(c *broker.Client, memory *charge, recent *recentProducers) *producers {
+	return &producers{client: c, memory: memory, recent: recent, byStream: map[chunk.Incarnation][]*producer{}}
 }
 
 // declared returns a producer that is declared with the stream's present leader.
@@ -90,6 +92,7 @@ func (ps *producers) declared(leaders *leaders, stream *catalog.Stream, key prod
 	p := &producer{key: key}
 	if key.id != noProducer {
 		p.name = tracking.KafkaProducerName(key.id, key.epoch, key.topic, key.partition)
+		p.recent = ps.recent.of(stream, p.name)
 	}
 	if err := leaders.ask(stream, p.declare); err != nil {
 		return nil, err

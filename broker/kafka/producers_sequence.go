@@ -32,8 +32,8 @@ func widen(sequence int32, next uint64) uint64 {
 	return uint64(sequence)
 }
 
-// admit returns a batch's widened sequence, unless the batch would leave a gap.
-func (p *producer) admit(sequence int32) (first uint64, err error) {
+// checkSequence returns a batch's widened sequence, unless the batch would leave a gap or be dropped wrongly.
+func (p *producer) checkSequence(sequence int32, count int) (first uint64, err error) {
 	if p.key.id == noProducer {
 		return p.next, nil
 	}
@@ -46,6 +46,8 @@ func (p *producer) admit(sequence int32) (first uint64, err error) {
 		p.next = max(p.next, stored)
 	}
 	switch first = widen(sequence, p.next); {
+	case first < p.next && p.recent.contradict(sequenceRange{first: first, end: first + uint64(count)}):
+		return 0, errSequenceReused
 	case first <= p.next:
 		return first, nil
 	case p.next == 0:
@@ -54,7 +56,7 @@ func (p *producer) admit(sequence int32) (first uint64, err error) {
 	return 0, errSequenceGap
 }
 
-// number gives an admitted batch its publishing ids. The batch must then be published or failed.
+// number gives a checked batch its publishing ids. The batch must then be published or failed.
 func (p *producer) number(b *replication.Batch, first uint64) {
 	count := uint64(len(b.Ends))
 	b.IDs = slices.Grow(b.IDs, len(b.Ends))
@@ -72,10 +74,15 @@ func (p *producer) number(b *replication.Batch, first uint64) {
 // predecessor's result first.
 type resends map[producerKey]int32
 
-// resendsMax lets every partition of two of the largest topics fail at once.
-const resendsMax = 2 * partitionsMax
+const (
+	// resendsMax lets every partition of two of the largest topics fail at once.
+	resendsMax = 2 * partitionsMax
+	// topicBytesMax is the longest name of a stream. A longer one will never take a batch.
+	topicBytesMax = 255
+)
 
-// review takes the results of batches in their order, and returns what the client is told.
+// review takes the results of batches in their order, and returns what the client is told. The owed batch itself gets
+// its true result, so a producer that the leader has really forgotten does not retry for ever.
 func (r resends) review(key producerKey, sequence int32, result error) error {
 	if owed, ok := r[key]; ok && distance(owed, sequence) > 0 && result != nil {
 		if errors.Is(result, errSequenceGap) || errors.Is(result, errUnknownProducer) {
@@ -92,7 +99,7 @@ func (r resends) review(key producerKey, sequence int32, result error) error {
 }
 
 func (r resends) add(key producerKey, sequence int32) {
-	if key.id == noProducer || len(key.topic) > textBytesMax {
+	if key.id == noProducer || len(key.topic) > topicBytesMax {
 		return
 	}
 	for other := range r {

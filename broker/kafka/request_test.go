@@ -103,8 +103,8 @@ func TestReadProduce_holdsOneBatchAtATime(t *testing.T) {
 	for version := range calls[kmsg.Produce].newest + 1 {
 		in, budget := inputOf(append(frameOf(produceOf(version, batches...)), frameOf(&kmsg.MetadataRequest{})...), 5000)
 		p := readProduce(in, in.header(requestBytesMax).version, bytesMax, func(o *outcome, batch []byte) error {
-			if o.producer.topic != "orders" || !bytes.Equal(batch, batches[o.producer.partition]) {
-				t.Errorf("version %d: %+v has the wrong bytes", version, o.producer)
+			if o.key.topic != "orders" || !bytes.Equal(batch, batches[o.key.partition]) {
+				t.Errorf("version %d: %+v has the wrong bytes", version, o.key)
 			}
 			if held := int(budget.Held()); held < len(batch)-admission.TightBytes || held > bytesMax+admission.LargeBytes {
 				t.Errorf("version %d: a batch of %d bytes counts as %d", version, len(batch), held)
@@ -171,7 +171,7 @@ func FuzzRequest(f *testing.F) {
 		case *kmsg.ProduceRequest:
 			var got, want []string
 			p := readProduce(in, h.version, len(sent), func(o *outcome, batch []byte) error {
-				got = append(got, fmt.Sprint(o.producer.topic, o.producer.partition, batch))
+				got = append(got, fmt.Sprint(o.key.topic, o.key.partition, batch))
 				return nil
 			})
 			for _, topic := range q.Topics {

@@ -12,8 +12,8 @@ import (
 func (s *session) Describe(c *broker.Connection) {
 	c.Protocol = broker.ProtocolKafka
 	s.login.describe(c)
-	c.Publishers = s.producer.producers.describe()
-	c.Consumers = s.fetcher.readers.describe()
+	c.Publishers = s.produces.producers.describe()
+	c.Consumers = s.fetches.readers.describe()
 }
 
 // NamedConsumers implements broker.Session. A Fetch carries no group's name.
@@ -25,7 +25,7 @@ func (s *session) EachAccessedName(visit func(stream chunk.Incarnation, name str
 }
 
 // Publishing implements broker.Session.
-func (s *session) Publishing() []chunk.Incarnation { return s.producer.producers.streams() }
+func (s *session) Publishing() []chunk.Incarnation { return s.produces.producers.streams() }
 
 // Dismiss implements broker.Session. Kafka's protocol has no place for the reason.
 func (s *session) Dismiss(string) {

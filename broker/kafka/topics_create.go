@@ -27,7 +27,7 @@ func (h *handlers) createTopics(q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopic
 	}
 }
 
-// changeCode is codeOf for a change of the catalog, whose other refusals would not pass with a retry.
+// changeCode is codeOf for a change of the catalog, whose other refusals are final.
 func changeCode(err error) int16 {
 	if _, refused := errors.AsType[*catalog.Refusal](err); refused {
 		return codeOf(err, unknownServerError)

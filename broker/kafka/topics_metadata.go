@@ -8,14 +8,14 @@ import (
 )
 
 func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
-	a.ClusterID = new(h.config.ClusterID())
+	a.ClusterID = new(h.config.ClusterID)
 	a.ControllerID = h.self()
 	a.Brokers = h.brokers()
 	names, all := namedTopics(q)
 	if all {
 		names = h.topics.all()
 	}
-	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // which has no such field
+	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // older versions have no such field
 	for _, name := range names {
 		t, err := h.topics.visible(name)
 		if errors.Is(err, errUnknownTopic) && h.config.AutoCreate && allowsCreation && !all {
@@ -40,7 +40,7 @@ func namedTopics(q *kmsg.MetadataRequest) (names []string, all bool) {
 			names = append(names, *t.Topic)
 		}
 	}
-	if q.Version == 0 { // which has no null list
+	if q.Version == 0 { // that version has no null list
 		return names, len(q.Topics) == 0
 	}
 	return names, q.Topics == nil

@@ -104,7 +104,7 @@ func wantEffect(c *conn, topic string, answer kmsg.Response) {
 		same(t, "the port", int(a.Port), c.RemoteAddr().(*net.TCPAddr).Port)
 	case *kmsg.InitProducerIDResponse:
 		c.want(0, produce(topic, sequenced(a.ProducerID, 0, "c")))
-		c.want(46, produce(topic, sequenced(a.ProducerID, 0, "c")))
+		c.want(45, produce(topic, sequenced(a.ProducerID, 0, "c", "d")))
 	case *kmsg.ProduceResponse:
 		c.wantLog(topic, produced(a)[0].BaseOffset, "2:new")
 	case *kmsg.FetchResponse:

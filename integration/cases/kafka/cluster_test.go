@@ -190,10 +190,11 @@ func servesBesideALeaderlessPartition(t *testing.T, cluster *harness.Cluster) {
 	}
 	together(t, len(checks), func(t *testing.T, i int) { checks[i](dial(t, n)) })
 
-	// Even a short wait in each Fetch would add up.
+	// Even a short wait in each request would add up.
 	for _, c := range []*conn{reading, dial(t, n)} {
 		began := time.Now()
 		for range 40 {
+			c.want(6, produce("lost", sequenced(7, 0, "b")))
 			q := fetch("lost", 1)
 			q.Topics = append(q.Topics, fetch("sound", c.store("sound", "b")).Topics...)
 			a := c.ask(q).(*kmsg.FetchResponse)
@@ -202,8 +203,8 @@ func servesBesideALeaderlessPartition(t *testing.T, cluster *harness.Cluster) {
 				same(t, "the code of the other one", code, 6)
 			}
 		}
-		if took := time.Since(began); took > quick {
-			t.Errorf("the fetches took %v", took)
+		if took := time.Since(began); took > 2*quick { // the first Produce may wait for an election
+			t.Errorf("the requests took %v", took)
 		}
 	}
 	doomed.Restart()

@@ -111,8 +111,13 @@ func sequencesAreChecked(t *testing.T, nodes []*harness.Node) {
 		c.want(59, from(2, "early"))
 		c.want(0, from(0, "a", "b"))
 		c.want(45, from(3, "early"))
-		c.want(46, from(0, "a", "b"))
-		other.want(46, from(0, "a", "b", "c", "d")) // as if a new leader had only its first half
+		c.want(0, from(0, "a", "b"))
+		c.want(45, from(1, "reused", "reused"))
+		if len(nodes) > 1 {
+			other.want(46, from(0, "a", "b", "c", "d")) // as if a new leader had only its first half
+		} else {
+			other.want(0, from(2, "c", "d"))
+		}
 		other.want(45, from(5, "early"))
 		c.await(0, from(4, "e")) // the other connection has taken over, which may cost one attempt
 		raised := sequenced(7, 0, "f")
@@ -149,7 +154,11 @@ func TestProduce_aResentBatchGetsNoFalseOffset(t *testing.T) {
 	c.store("orders", filler(20, 1)...)
 	q := produce("orders", sequenced(7, 0, "a", "b", "c", "d", "e"))
 	c.want(0, q)
-	if base := produced(dial(t, n).want(46, q))[0].BaseOffset; base != 20 && base > math.MinInt32 {
+	same(t, "K1: the base offset", produced(dial(t, n).want(0, q))[0].BaseOffset, 20)
+	n.Kill()
+	n.Restart()
+	c = dial(t, n)
+	if base := produced(c.want(46, q))[0].BaseOffset; base > math.MinInt32 {
 		t.Errorf("K1: the base offset is %d", base)
 	}
 
@@ -163,11 +172,23 @@ func TestProduce_aResentBatchGetsNoFalseOffset(t *testing.T) {
 	armed.Store(true)
 	for i, r := range producer.ProduceSync(bounded(t), kgo.StringRecord("g"), kgo.StringRecord("h"), kgo.StringRecord("i")) {
 		harness.Must(t, r.Err)
-		if r.Record.Offset >= 0 {
-			same(t, "K1: the offset", r.Record.Offset, int64(26+i))
-		}
+		same(t, "K1: the offset", r.Record.Offset, int64(26+i))
 	}
 	c.wantLog("orders", 20, "20:a 21:b 22:c 23:d 24:e 25:f 26:g 27:h 28:i")
+}
+
+// franz-go begins at sequence 0 again after a purge, under the same epoch.
+func TestProduce_reusedSequencesLoseNoRecord(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	producer := franz(t, n.Kafka, kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(10*time.Millisecond))
+	for _, value := range "abcdefgh" {
+		if value == 'g' {
+			producer.PurgeTopicsFromProducing("orders")
+		}
+		harness.Must(t, producer.ProduceSync(bounded(t), kgo.StringRecord(string(value))).FirstErr())
+	}
+	c.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e 5:f 6:g 7:h")
 }
 
 // A batch behind a failed one gets a retriable error. After 45 or 59, its client would store a second copy.
