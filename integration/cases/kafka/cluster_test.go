@@ -222,6 +222,7 @@ func resendsWithoutAQuorum(t *testing.T, cluster *harness.Cluster) {
 	c.await(0, produce(topic, sequenced(7, 0, "a")))
 	for _, n := range cluster.Others(leader) {
 		n.Pause()
+		rig.Eventually(t, "the signal has stopped the node", func() bool { return n.Request("GET", "/healthz", nil, harness.Within(300*time.Millisecond)).Err != nil })
 	}
 	q := produce(topic, sequenced(7, 1, "b"))
 	q.Acks = 1

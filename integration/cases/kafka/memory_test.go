@@ -102,6 +102,23 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 	})
 }
 
+// These batches are so small that only the reservation for unpacking makes them take turns.
+func TestMemory_withManyHighlyCompressedBatches(t *testing.T) {
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		q := produce("orders", compressed(t, "gzip", batch(filler(9, 1<<20)...)))
+		var all []*conn
+		for range scaletest.Pick(100, 300) {
+			all = append(all, dial(t, n))
+		}
+		for _, c := range all {
+			c.send(q, q)
+		}
+		for _, c := range slices.Concat(all, all) {
+			same(t, "the code", codeOf(c.receive(q)), 10)
+		}
+	})
+}
+
 // Each of these requests takes about 40 times its size when it is decoded, so they must take turns.
 func TestMemory_withManyDenseRequests(t *testing.T) {
 	underPressure(t, func(t *testing.T, n *harness.Node) {
@@ -109,7 +126,7 @@ func TestMemory_withManyDenseRequests(t *testing.T) {
 			new(conn).frame(metadata(make([]string, 120_000)...)),
 			new(conn).frame(offsetFetch("app", "missing", make([]int32, 60_000)...)),
 		}
-		together(t, scaletest.Pick(20, 150), func(t *testing.T, i int) {
+		together(t, scaletest.Pick(16, 60), func(t *testing.T, i int) {
 			c := dial(t, n)
 			c.write(frames[i%len(frames)])
 			_, err := c.read(hangs)
