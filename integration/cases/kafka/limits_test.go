@@ -51,7 +51,7 @@ func (c *conn) claiming(size uint32, q kmsg.Request) []byte {
 }
 
 func TestLimits_ofRequests(t *testing.T) {
-	n, c := start(t, "--stream-partial-frame-timeout=1s")
+	n, c := start(t)
 	c.create("orders", 1)
 	for limit, q := range map[uint32]kmsg.Request{100 << 20: produce("orders", batch("a")), 256 << 10: metadata("orders")} {
 		c := dial(t, n)
@@ -64,9 +64,13 @@ func TestLimits_ofRequests(t *testing.T) {
 	}
 	awaitLog(t, n, "the limit is")
 	same(t, "partitions of a Fetch", len(fetched(c.want(0, fetch("orders", make([]int64, 7000)...)))), 7000)
+}
 
-	// The requests beyond those in flight wait, and are answered in order.
-	requests := append([]kmsg.Request{fetch("orders", 1)}, slices.Repeat([]kmsg.Request{produce("other", batch("a"))}, 300)...)
+// Further requests wait, and are answered in order. Only a client's own pause counts towards its timeout.
+func TestLimits_ofWaitingRequests(t *testing.T) {
+	n, c := start(t, "--stream-partial-frame-timeout=1s")
+	c.create("orders", 1)
+	requests := append([]kmsg.Request{fetch("orders", 0)}, slices.Repeat([]kmsg.Request{produce("other", batch("a"))}, 300)...)
 	other := dial(t, n)
 	other.create("other", 1)
 	c.send(requests...)

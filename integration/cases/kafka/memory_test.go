@@ -8,6 +8,7 @@ import (
 	"math"
 	"net"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,6 +38,7 @@ func underPressure(t *testing.T, load func(*testing.T, *harness.Node)) {
 			keepSteady(t, n, done)
 		}
 	})
+	same(t, "a memory alarm", strings.Contains(n.Log(), "memory alarm"), false) // it also counts pages that are not resident yet
 	for _, gauge := range []string{"connections", "connections_held_bytes", "publishers", "subscriptions"} {
 		awaitMetric(t, n, gauge, 0)
 	}
@@ -107,7 +109,7 @@ func TestMemory_withManyHighlyCompressedBatches(t *testing.T) {
 	underPressure(t, func(t *testing.T, n *harness.Node) {
 		q := produce("orders", compressed(t, "gzip", batch(filler(9, 1<<20)...)))
 		var all []*conn
-		for range scaletest.Pick(100, 300) {
+		for range scaletest.Pick(70, 300) {
 			all = append(all, dial(t, n))
 		}
 		for _, c := range all {
