@@ -40,6 +40,7 @@ type input struct {
 	account      *admission.Account // nil before the login, when no field is large
 	frameTimeout time.Duration      // for the next bytes of a request that has begun
 
+	size     int     // of the request
 	left     int     // the unread bytes of the request
 	flexible bool    // the request has varint lengths and tagged fields
 	large    *[]byte // holds the last field, if that needed a reservation
@@ -57,14 +58,15 @@ func (in *input) begin() {
 	in.frames.IdleTimeout = idleTimeout
 	in.flexible = false
 	in.left = 4
-	in.left = int(in.int32())
+	in.size = int(in.int32())
+	in.left = in.size
 	in.frames.IdleTimeout = in.frameTimeout
 }
 
-// limit refuses a frame whose rest is larger.
+// limit refuses a frame that is larger.
 func (in *input) limit(bytesMax int) {
-	if in.left < 0 || in.left > bytesMax {
-		in.fail("it has %d bytes, and the limit is %d", uint32(in.left), bytesMax)
+	if in.size < 0 || in.size > bytesMax {
+		in.fail("it has %d bytes, and the limit is %d", uint32(in.size), bytesMax)
 	}
 }
 
