@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // withOrders starts a node with the stream "orders", and returns an unused path too.
@@ -171,6 +172,18 @@ func TestImport_maxAgeCountsFromTheRestore(t *testing.T) {
 	o.run("stream export old --overwrite", file)
 	same(t, "R3: next offset", o.report("stream import", file, "empty").Next, 106)
 	same(t, "V15: sequence", o.sequence("empty"), 1)
+}
+
+func TestImport_kafkaProducersNeedNoRoomAmongPublishers(t *testing.T) {
+	t.Parallel()
+	o := operator{t, harness.StartCluster(t, 1, "--tracking-publishers", "1").Nodes[0]}
+	file := filepath.Join(t.TempDir(), "saved")
+	end := archive.Batch{Sequences: []archive.Sequence{{PublisherName: "billing", Sequence: 1}}}
+	for id := range int64(2000) {
+		end.Sequences = append(end.Sequences, archive.Sequence{PublisherName: tracking.KafkaProducerName(id, 0, "many", 0), Sequence: 1})
+	}
+	writeOld(t, file, 1, "1h", end)
+	o.run("stream import", file, "many") // it fails if the publisher is evicted
 }
 
 func TestImport_manyReferences(t *testing.T) {
