@@ -231,7 +231,7 @@ func catch(ctx context.Context, plan faults.Plan, d defects.Defect, checkers []s
 		return err
 	}
 	name := fmt.Sprint(plan.Seed, "-", regexp.MustCompile(`\W+`).ReplaceAllString(d.Name, "-"))
-	j := job{Plan: plan, Dir: filepath.Join(*out, name), Defect: d.Name, Kafka: *kafka}
+	j := job{Plan: plan, Dir: filepath.Join(*out, name), Defect: d.Name, Kafka: *kafka || strings.Contains(d.Name, "Kafka")}
 	if err := j.run(ctx); err != nil {
 		return err
 	}
