@@ -19,7 +19,7 @@ func (h *handlers) deleteTopics(q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopic
 
 // deleteTopic needs the same permissions as the stream port. An operator can undelete the topic.
 func (h *handlers) deleteTopic(name string, catchUp func() error) error {
-	const keepsNothing = false
+	const forGood = false
 	c := h.client
 	if !c.May(catalog.Configure, name) {
 		return errAccess
@@ -36,17 +36,19 @@ func (h *handlers) deleteTopic(name string, catchUp func() error) error {
 	switch {
 	case t.super && !c.MayOwn(name, t.streams):
 		return errAccess
+	case t.super && slices.ContainsFunc(t.streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
+		return refuse(invalidTopic, "%q binds streams that are topics of their own, and deleting it would delete those too", name)
 	case t.super:
-		return c.Directory().DeleteSuperStream(ctx, c.VHost(), name, keepsNothing)
+		return c.Directory().DeleteSuperStream(ctx, c.VHost(), name, forGood)
 	case isPartition(c.Directory().View(), c.VHost(), name):
 		return refuse(invalidTopic, "%q is a partition: delete its whole topic", name)
 	}
-	return c.Directory().DeleteStream(ctx, c.VHost(), name, keepsNothing)
+	return c.Directory().DeleteStream(ctx, c.VHost(), name, forGood)
 }
 
 func isPartition(view *catalog.State, vhost, stream string) bool {
 	for x := range view.SuperStreamsOf(vhost) {
-		if slices.ContainsFunc(x.Partitions, func(p catalog.Partition) bool { return p.Stream == stream && isOwnPartition(x, p) }) {
+		if isOwnPartition(x.Name, stream) && slices.Contains(x.Streams(), stream) {
 			return true
 		}
 	}

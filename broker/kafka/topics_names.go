@@ -83,8 +83,8 @@ func numberedOwner(view *catalog.State, vhost, stream string) (owner string, ok 
 }
 
 // isOwnPartition reports whether a partition is named after its super stream. Any other is a stream in its own right.
-func isOwnPartition(x *catalog.SuperStream, p catalog.Partition) bool {
-	return strings.HasPrefix(p.Stream, partitionName(x.Name, ""))
+func isOwnPartition(super, stream string) bool {
+	return strings.HasPrefix(stream, partitionName(super, ""))
 }
 
 // listTopics returns the visible topics. It leaves out partitions, and exchanges that only bind other
@@ -103,7 +103,7 @@ func listTopics(view *catalog.State, vhost string, visible func(name string) boo
 		}
 	}
 	for x := range view.SuperStreamsOf(vhost) {
-		if slices.ContainsFunc(x.Partitions, func(p catalog.Partition) bool { return isOwnPartition(x, p) }) {
+		if slices.ContainsFunc(x.Partitions, func(p catalog.Partition) bool { return isOwnPartition(x.Name, p.Stream) }) {
 			list(x.Name, true)
 		}
 	}

@@ -61,6 +61,7 @@ func TestTopics_names(t *testing.T) {
 	c.wantLog("sales", 0, "0:sales-eu")
 	c.want(17, deleteTopic("orders-2"))
 	c.want(17, deleteTopic("sales-eu"))
+	c.want(17, deleteTopic("alias"))
 	harness.Must(t, stream.DeleteSuperStream(bounded(t), "twice"))
 	harness.Must(t, stream.DeleteSuperStream(bounded(t), "holed"))
 	same(t, "topics", c.topics(), "namesake orders orders-7 sales single")
