@@ -1,0 +1,152 @@
+package kafka
+
+import (
+	"errors"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker/admission"
+)
+
+// serve reads requests until the connection ends, and returns the reason.
+func (s *session) serve() error {
+	for {
+		j, err := s.next()
+		if j.run != nil {
+			err = errors.Join(err, s.out.queue(j))
+		}
+		s.decoded.Release()
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// next reads one request. A job may come with an error, and is then the connection's last.
+func (s *session) next() (job, error) {
+	if s.login.step == loggedIn {
+		return s.accept(s.in.header(requestBytesMax))
+	}
+	if err := s.login.awaitRequest(); err != nil || s.login.step == loggedIn {
+		return job{}, err
+	}
+	defer s.client.Ticket().Answering()
+	bytesMax := int(s.client.Config().InitialFrameMax)
+	if s.login.step == awaitsBareToken {
+		return s.acceptBareToken(bytesMax)
+	}
+	return s.accept(s.in.header(bytesMax))
+}
+
+// acceptBareToken reads what follows version 0 of SaslHandshake. That frame has no header, and its answer is empty.
+func (s *session) acceptBareToken(bytesMax int) (job, error) {
+	s.in.begin()
+	s.in.limit(bytesMax)
+	token := s.in.take(s.in.left)
+	if s.in.err != nil {
+		return job{}, s.in.err
+	}
+	if err := s.login.plain(token); err != nil {
+		return job{}, err
+	}
+	return job{run: s.out.answerEmpty}, nil
+}
+
+// accept reads a request's body, and does the part of its work that can't wait for earlier answers.
+func (s *session) accept(h header) (job, error) {
+	if s.in.err != nil {
+		return job{}, s.in.err
+	}
+	if s.client.Broker().Obstacles().Stale {
+		return job{}, errOutOfContact
+	}
+	if s.login.step == loggedIn {
+		s.in.account = s.client.Account()
+	}
+	s.login.note("connection_name", h.clientID)
+	switch {
+	case !isServed(h.key, h.version):
+		s.in.skip(s.in.left)
+		return s.ready(h, apiVersions(h.version)), s.in.err
+	case h.key == kmsg.Produce:
+		p, err := s.produces.handle(&s.in, h.version)
+		if err != nil {
+			return job{}, err
+		}
+		return job{bytes: p.bytes, run: func() error { return p.answer(s.out, h.correlation, s.resends) }}, nil
+	}
+	weight := decodedWeight * s.in.left
+	q, err := s.decode(h)
+	if err != nil {
+		return job{}, err
+	}
+	switch q := q.(type) {
+	case *kmsg.ApiVersionsRequest:
+		s.login.note("product", q.ClientSoftwareName)
+		s.login.note("version", q.ClientSoftwareVersion)
+		return s.ready(h, apiVersions(h.version)), nil
+	case *kmsg.SASLHandshakeRequest:
+		a, err := s.login.handshake(q)
+		return s.ready(h, a), err
+	case *kmsg.SASLAuthenticateRequest:
+		a, err := s.login.authenticate(q)
+		return s.ready(h, a), err
+	case *kmsg.FetchRequest:
+		f := newFetch(q, h.correlation)
+		s.decoded.Release() // a long poll keeps only f
+		return job{bytes: f.bytes(), run: func() error { return s.fetches.handle(f) }}, nil
+	}
+	return job{bytes: weight, run: func() error { return s.out.answer(h.correlation, calls[h.key].handle(&s.handlers, q)) }}, nil
+}
+
+// ready returns the job of an answer that is known already. There is none for nil.
+func (s *session) ready(h header, a kmsg.Response) job {
+	if a == nil {
+		return job{}
+	}
+	correlation := h.correlation
+	return job{run: func() error { return s.out.answer(correlation, a) }}
+}
+
+// decode reads the rest of a request. Its fields of bytes are valid only until the next request.
+func (s *session) decode(h header) (kmsg.Request, error) {
+	q := h.request()
+	body := s.in.take(s.in.left)
+	decode := func() error {
+		if q.ReadFrom(body) != nil {
+			s.in.fail("%s is truncated or malformed", h.key.Name())
+		}
+		return s.in.err
+	}
+	if s.in.err == nil && decodedWeight*len(body) > admission.LargeBytes {
+		if err := s.reserveDecoded(decodedWeight * len(body)); err != nil {
+			return nil, err
+		}
+		return q, s.decoders.run(s.client.Waiter(), decode)
+	}
+	return q, decode()
+}
+
+// reserveDecoded waits for the memory of a large decoded request, which serve keeps until the queue has room again.
+// Without it, many such requests at once would overdraw the budget, and queue for the decoders ahead of every
+// compressed batch. A stranger's requests are small, and it gets no share of the pool.
+func (s *session) reserveDecoded(bytes int) error {
+	for s.login.step == loggedIn && !s.decoded.Reserve(nil, bytes) {
+		if err := s.client.Waiter().Pause(s.granted, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// logRefusal tells the operator what the client can't be told.
+func (s *session) logRefusal(err error) {
+	if !errors.Is(err, errRequest) {
+		return
+	}
+	if guess := guessProtocol(s.client.Reader().First[:]); guess != "" {
+		s.client.Warn(err, "guess", guess)
+	} else {
+		s.client.Warn(err)
+	}
+}
