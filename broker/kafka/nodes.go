@@ -23,8 +23,23 @@ func (h *handlers) isUp(node string) bool {
 	return node == h.client.Config().NodeName || h.client.Directory().Up(node)
 }
 
+func (h *handlers) seesMajority() bool {
+	view := h.client.Directory().View()
+	up := 0
+	for n := range view.Nodes() {
+		if h.isUp(string(n.ID)) {
+			up++
+		}
+	}
+	return 2*up > view.NodeCount()
+}
+
 // brokers lists the live nodes that have the kind of port, plain or TLS, by which the client came.
+//
+// A node that sees no majority lists all, because it may be the one that is cut off. It will soon send its clients
+// away, and many of them then try only the nodes of their last answer.
 func (h *handlers) brokers() (list []kmsg.MetadataResponseBroker) {
+	listsAll := !h.seesMajority()
 	for n := range h.client.Directory().View().Nodes() {
 		address := n.Kafka
 		if h.client.Conn().Secure() {
@@ -32,7 +47,8 @@ func (h *handlers) brokers() (list []kmsg.MetadataResponseBroker) {
 		}
 		host, service, _ := net.SplitHostPort(address)
 		port, err := strconv.ParseUint(service, 10, 16)
-		if err != nil || !h.isUp(string(n.ID)) || hasBroker(list, nodeNumber(n.ID)) {
+		live := listsAll || h.isUp(string(n.ID))
+		if err != nil || !live || hasBroker(list, nodeNumber(n.ID)) {
 			continue
 		}
 		b := kmsg.MetadataResponseBroker{NodeID: nodeNumber(n.ID), Host: host, Port: int32(port)}

@@ -31,6 +31,7 @@ func TestCluster(t *testing.T) {
 	t.Run("an offset gap", func(t *testing.T) { readsAcrossAGap(t, cluster) })
 	t.Run("a partition without a leader", func(t *testing.T) { servesBesideALeaderlessPartition(t, cluster) })
 	t.Run("a batch without a quorum", func(t *testing.T) { resendsWithoutAQuorum(t, cluster) })
+	t.Run("a node alone", func(t *testing.T) { namesTheOthersWhenAlone(t, cluster) })
 }
 
 // withoutReplica returns a node that knows a stream, but has no replica of it.
@@ -233,4 +234,25 @@ func resendsWithoutAQuorum(t *testing.T, cluster *harness.Cluster) {
 	}
 	rig.Eventually(t, "the batch is acknowledged", func() bool { return slices.Contains([]int16{0, 46}, codeOf(dial(t, leader).ask(q))) })
 	same(t, "K1: records", listed(consume(t, leader, topic, 2)), "0:a 1:b")
+}
+
+// namesTheOthersWhenAlone asks until the node sends its clients away. They then need another node's address.
+func namesTheOthersWhenAlone(t *testing.T, cluster *harness.Cluster) {
+	n := cluster.MetaLeader()
+	c := dial(t, n)
+	for _, other := range cluster.Others(n) {
+		other.Kill()
+	}
+	listed := 0
+	rig.Eventually(t, "the node closes the connection", func() bool {
+		_, _ = c.Write(c.frame(&kmsg.MetadataRequest{})) // the read fails too
+		body, err := c.read(hangs)
+		if err == nil {
+			var a kmsg.MetadataResponse
+			harness.Must(t, a.ReadFrom(body[4:]))
+			listed = len(a.Brokers)
+		}
+		return err != nil
+	})
+	same(t, "the nodes in its last answer", listed, len(cluster.Nodes))
 }
