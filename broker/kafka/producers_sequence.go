@@ -67,7 +67,7 @@ func (p *producer) number(b *replication.Batch, first uint64) {
 	p.published.Add(count)
 }
 
-// resends has, for each producer of a connection, the first sequence that it was told to send again.
+// resends has, for each producer of a connection, the last sequence that it was told to send again.
 //
 // Clients answer a gap with a new epoch, under which they store their unanswered batches a second time. So the batches
 // behind a failed one must get a retriable error instead. The writer goroutine decides that, because it sees a
@@ -81,10 +81,12 @@ const (
 	topicBytesMax = 255
 )
 
-// review takes the results of batches in their order, and returns what the client is told. The owed batch itself gets
-// its true result, so a producer that the leader has really forgotten does not retry for ever.
+// review takes the results of batches in their order, and returns what the client is told. When the sequence goes
+// back, the client has begun to resend from its oldest batch, so that one gets its true result. Otherwise a producer
+// that has given a batch up, or that the leader has forgotten, would retry for ever.
 func (r resends) review(key producerKey, sequence int32, result error) error {
-	if owed, ok := r[key]; ok && distance(owed, sequence) > 0 && result != nil {
+	if last, ok := r[key]; ok && distance(last, sequence) > 0 && result != nil {
+		r[key] = sequence
 		if errors.Is(result, errSequenceGap) || errors.Is(result, errUnknownProducer) {
 			return errPredecessor
 		}
