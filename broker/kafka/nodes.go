@@ -13,55 +13,82 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// nodeNumber is a node's id for Kafka's clients: 30 bits of its name's hash. A collision is harmless, because every
+// nodeNumber is an id for Kafka's clients: 30 bits of a name's hash. A collision is harmless, because every
 // node serves every call.
 func nodeNumber[Name ~string](name Name) int32 { return int32(crc32.ChecksumIEEE([]byte(name)) >> 2) }
 
-func (h *handlers) self() int32 { return nodeNumber(h.client.Config().NodeName) }
+// member is a node of the cluster, as this node sees it.
+type member struct {
+	name, rack string
+	address    string // of the kind of port, plain or TLS, by which the client came; empty without one
+	up         bool
+}
+
+// brokers is the cluster as Kafka's clients see it.
+type brokers struct {
+	list    []kmsg.MetadataResponseBroker
+	numbers map[string]int32 // of the broker that stands for each listed node
+	self    int32
+}
+
+// listBrokers lists the live nodes that have the port.
+//
+// Nodes that share an address are one broker. KafkaJS and librdkafka before 2.10 merge brokers by their address, and
+// then leave out the partitions of all but one id, without an error.
+//
+// A node that sees no majority lists all, because it may be the one that is cut off. It will soon send its clients
+// away, and many of them then try only the nodes of their last answer.
+func listBrokers(members []member, self string) brokers {
+	up := 0
+	sharing := map[string]int{}
+	for _, m := range members {
+		sharing[m.address]++
+		if m.up {
+			up++
+		}
+	}
+	all := brokers{numbers: map[string]int32{}, self: nodeNumber(self)}
+	for _, m := range members {
+		host, service, _ := net.SplitHostPort(m.address)
+		port, err := strconv.ParseUint(service, 10, 16)
+		if surelyDown := !m.up && 2*up > len(members); surelyDown || err != nil {
+			continue
+		}
+		b := kmsg.MetadataResponseBroker{NodeID: nodeNumber(m.name), Host: host, Port: int32(port)}
+		if sharing[m.address] > 1 {
+			b.NodeID = nodeNumber(m.address)
+		} else if m.rack != "" {
+			b.Rack = new(m.rack)
+		}
+		if !all.has(b.NodeID) {
+			all.list = append(all.list, b)
+		}
+		all.numbers[m.name] = b.NodeID
+		if m.name == self {
+			all.self = b.NodeID
+		}
+	}
+	return all
+}
+
+func (all brokers) has(number int32) bool {
+	return slices.ContainsFunc(all.list, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == number })
+}
 
 func (h *handlers) isUp(node string) bool {
 	return node == h.client.Config().NodeName || h.client.Directory().Up(node)
 }
 
-func (h *handlers) seesMajority() bool {
-	view := h.client.Directory().View()
-	up := 0
-	for n := range view.Nodes() {
-		if h.isUp(string(n.ID)) {
-			up++
-		}
-	}
-	return 2*up > view.NodeCount()
-}
-
-// brokers lists the live nodes that have the kind of port, plain or TLS, by which the client came.
-//
-// A node that sees no majority lists all, because it may be the one that is cut off. It will soon send its clients
-// away, and many of them then try only the nodes of their last answer.
-func (h *handlers) brokers() (list []kmsg.MetadataResponseBroker) {
-	listsAll := !h.seesMajority()
+func (h *handlers) brokers() brokers {
+	var members []member
 	for n := range h.client.Directory().View().Nodes() {
-		address := n.Kafka
+		m := member{name: string(n.ID), rack: n.Rack, address: n.Kafka, up: h.isUp(string(n.ID))}
 		if h.client.Conn().Secure() {
-			address = n.KafkaTLS
+			m.address = n.KafkaTLS
 		}
-		host, service, _ := net.SplitHostPort(address)
-		port, err := strconv.ParseUint(service, 10, 16)
-		live := listsAll || h.isUp(string(n.ID))
-		if err != nil || !live || hasBroker(list, nodeNumber(n.ID)) {
-			continue
-		}
-		b := kmsg.MetadataResponseBroker{NodeID: nodeNumber(n.ID), Host: host, Port: int32(port)}
-		if n.Rack != "" {
-			b.Rack = new(n.Rack)
-		}
-		list = append(list, b)
+		members = append(members, m)
 	}
-	return list
-}
-
-func hasBroker(list []kmsg.MetadataResponseBroker, number int32) bool {
-	return slices.ContainsFunc(list, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == number })
+	return listBrokers(members, h.client.Config().NodeName)
 }
 
 // findCoordinator spreads groups over the nodes by rendezvous hashing. Any node would do, but all must name the same
@@ -82,7 +109,7 @@ func (h *handlers) coordinator(q *kmsg.FindCoordinatorRequest) (kmsg.MetadataRes
 		h.client.Warn(errTransactions)
 		return none, errTransactions
 	}
-	brokers := h.brokers()
+	brokers := h.brokers().list
 	if len(brokers) == 0 {
 		return none, errOutOfContact
 	}

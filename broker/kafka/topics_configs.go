@@ -80,8 +80,8 @@ func (h *handlers) topicConfigs(name string) ([]topicConfig, error) {
 func (h *handlers) brokerConfigs(number string) ([]topicConfig, error) {
 	view := h.client.Directory().View()
 	known := number == "" // the cluster's defaults
-	for n := range view.Nodes() {
-		known = known || number == fmt.Sprint(nodeNumber(n.ID))
+	for _, b := range h.brokers().list {
+		known = known || number == fmt.Sprint(b.NodeID)
 	}
 	if !known {
 		return nil, errResource

@@ -9,8 +9,9 @@ import (
 
 func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	a.ClusterID = new(h.config.ClusterID)
-	a.ControllerID = h.self()
-	a.Brokers = h.brokers()
+	brokers := h.brokers()
+	a.ControllerID = brokers.self
+	a.Brokers = brokers.list
 	names, all := namedTopics(q)
 	if all {
 		names = h.topics.all()
@@ -25,7 +26,7 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		answer.Topic = &name
 		answer.ErrorCode = codeOf(err, leaderNotAvailable)
 		for i := range t.streams {
-			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), a.Brokers))
+			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers))
 		}
 		a.Topics = append(a.Topics, answer)
 	}
@@ -62,13 +63,13 @@ func (h *handlers) autoCreate(name string) (topic, error) {
 
 // describePartition names this node in place of a leader that is missing or has no Kafka port. Producers would
 // move the records of a leaderless partition to others, or fail.
-func (h *handlers) describePartition(t topic, partition int32, brokers []kmsg.MetadataResponseBroker) kmsg.MetadataResponseTopicPartition {
-	p := kmsg.MetadataResponseTopicPartition{Partition: partition, Leader: h.self(), LeaderEpoch: -1}
+func (h *handlers) describePartition(t topic, partition int32, brokers brokers) kmsg.MetadataResponseTopicPartition {
+	p := kmsg.MetadataResponseTopicPartition{Partition: partition, Leader: brokers.self, LeaderEpoch: -1}
 	stream, err := h.topics.stream(t, partition)
 	if err != nil {
 		return p
 	}
-	if leader := nodeNumber(stream.Leader.Node); stream.Led() && hasBroker(brokers, leader) {
+	if leader, listed := brokers.numbers[string(stream.Leader.Node)]; stream.Led() && listed {
 		p.Leader = leader
 	}
 	for _, r := range stream.Replicas {
