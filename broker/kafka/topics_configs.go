@@ -80,7 +80,10 @@ func (h *handlers) topicConfigs(name string) ([]topicConfig, error) {
 func (h *handlers) brokerConfigs(number string) ([]topicConfig, error) {
 	view := h.client.Directory().View()
 	known := number == "" // the cluster's defaults
-	for _, b := range h.brokers().list {
+	for n := range view.Nodes() {
+		known = known || number == fmt.Sprint(nodeNumber(n.ID))
+	}
+	for _, b := range h.brokers().list { // nodes that share an address have another id
 		known = known || number == fmt.Sprint(b.NodeID)
 	}
 	if !known {

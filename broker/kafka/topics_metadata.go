@@ -74,6 +74,9 @@ func (h *handlers) describePartition(t topic, partition int32, brokers brokers) 
 	}
 	for _, r := range stream.Replicas {
 		number := nodeNumber(r.Node)
+		if shared, listed := brokers.numbers[string(r.Node)]; listed && r.Node == stream.Leader.Node {
+			number = shared // tools expect the leader among the replicas
+		}
 		p.Replicas = append(p.Replicas, number)
 		if !h.isUp(string(r.Node)) {
 			p.OfflineReplicas = append(p.OfflineReplicas, number)
