@@ -62,7 +62,7 @@ var healthMetrics = []metric[Health]{
 }
 
 var loginMetrics = []metric[logins.Guard]{
-	family("failed_logins_total", "Failed logins by port (stream, amqp, http) and reason: wrong (bad credentials), limited (too many guesses), loopback_only (a remote login of a local user), token (refused), no_keys (the issuer's keys are missing) or late (the check timed out).", func(g *logins.Guard, add addSeries) {
+	family("failed_logins_total", "Failed logins by port (stream, amqp, kafka, http) and reason: wrong (bad credentials), limited (too many guesses), loopback_only (a remote login of a local user), token (refused), no_keys (the issuer's keys are missing) or late (the check timed out).", func(g *logins.Guard, add addSeries) {
 		for _, f := range g.Failures() {
 			add(float64(f.Count), f.Port.String(), f.Reason)
 		}
