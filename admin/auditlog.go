@@ -27,7 +27,7 @@ type Event struct {
 	Time    time.Time `json:"time"`
 	User    string    `json:"user"`
 	Address string    `json:"address,omitempty"` // of the client
-	Port    string    `json:"port"`              // stream, amqp, http, management or file
+	Port    string    `json:"port"`              // stream, amqp, kafka, http, management or file
 	Node    string    `json:"node"`              // that has this port
 	Class   string    `json:"class"`
 	Action  string    `json:"action"`

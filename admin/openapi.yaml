@@ -1652,7 +1652,7 @@ components:
         time: {type: string, format: date-time}
         user: {type: string}
         address: {type: string, description: Of the client.}
-        port: {type: string, enum: [stream, amqp, http, management, file]}
+        port: {type: string, enum: [stream, amqp, kafka, http, management, file]}
         node: {type: string, description: The node that has this port.}
         class: {type: string, enum: [deletion, access, setting, routine]}
         action: {type: string, example: deleted stream}
