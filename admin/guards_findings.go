@@ -75,6 +75,7 @@ const (
 	FindingUndelete  FindingKind = "undelete"         // deleted streams would be lost for good
 	FindingFile      FindingKind = "definitions-file" // a start may undo the change
 	FindingFeed      FindingKind = "feed"             // a feed will undo the change
+	FindingKafka     FindingKind = "kafka"            // Kafka's tools will misread an offset gap
 )
 
 // Severity says what a Finding does to a change. Its JSON key is "verdict".

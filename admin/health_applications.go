@@ -58,6 +58,8 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 		case broker.StartAhead:
 			subject.Consumer = n.Subject.Name
 			h.StartsAhead = appendNamed(h.StartsAhead, n.Text.String())
+		case broker.StalledInGap:
+			h.StalledInGap = appendNamed(h.StalledInGap, n.Text.String())
 		}
 		h.Notices = append(h.Notices, Notice{Kind: n.Kind.Code, Subject: subject})
 	}

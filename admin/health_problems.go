@@ -67,6 +67,8 @@ type Health struct {
 	Ahead        []string `json:"ahead,omitempty"`         // some of them
 	// StartsAhead has recent subscriptions that began beyond the end of their stream.
 	StartsAhead []string `json:"starts_ahead,omitempty"`
+	// StalledInGap has the Kafka clients that have recently fetched at rising offsets inside an offset gap.
+	StalledInGap []string `json:"stalled_in_gap,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
@@ -76,7 +78,7 @@ type Health struct {
 	// MissingPermissions counts the permissions on streams that paused clients wait for. Paused has some of them.
 	MissingPermissions int      `json:"missing_permissions,omitempty"`
 	Paused             []string `json:"paused,omitempty"`
-	// Notices has the subjects of the five problems above.
+	// Notices has the subjects of the six problems above.
 	Notices []Notice `json:"notices,omitempty"`
 
 	// ShortStreams counts the streams that keep less than the node's definitions.file asks for. Short has some of them.
@@ -289,6 +291,12 @@ var nodeConditions = []condition[Health]{{
 		return because("within the last 15 minutes, consumers began beyond a stream's end, so they skip messages", strings.Join(h.StartsAhead, ", "))
 	},
 	remedy: "if the stream was created again, stop the consumer, run millrace tracking set STREAM CONSUMER first or reset its own offset, and start it again",
+}, {
+	kind: "stalled_in_gap", level: LevelWarning, subjects: noticed("stalled_in_gap"),
+	text: func(h *Health) string {
+		return because("within the last 15 minutes, Kafka clients fetched at rising offsets inside an offset gap, so they process nothing", strings.Join(h.StalledInGap, ", "))
+	},
+	remedy: "if it is a Spark job, run it once without maxOffsetsPerTrigger; any other client must go on after the last record that it gets",
 }, {
 	kind: "permission_missing", level: LevelWarning, subjects: noticed("permission_missing"),
 	text: func(h *Health) string {

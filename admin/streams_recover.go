@@ -101,6 +101,9 @@ func (a recoveryAPI) recover(r *Request, body Recover) (any, error) {
 	}
 	out.Plan = fingerprint(out.Streams, steps)
 	a.peers.noteRewinds(r, out.Streams)
+	if slices.ContainsFunc(out.Streams, func(s RecoveredStream) bool { return s.ContinuesAt > s.NextOffset }) {
+		r.note(KafkaGapFindings(r.View)...)
+	}
 	switch {
 	case body.DryRun:
 		return out, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -102,6 +103,9 @@ func (p *promotion) carryOut() ([]Outcome, error) {
 		if m.Error == "" && !q.DryRun {
 			r.Log("mirror promoted", "stream", stream.Name, "vhost", stream.VHost, "next_offset", m.Next, "continues_at", o.ContinuesAt, "force", q.Force)
 		}
+	}
+	if slices.ContainsFunc(outcomes, func(o Outcome) bool { return o.ContinuesAt > o.Next }) {
+		_ = r.Report(admin.KafkaGapFindings(r.View)...) // a note never fails
 	}
 	if q.DryRun || p.feed == nil || p.named() {
 		return outcomes, nil

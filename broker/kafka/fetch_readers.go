@@ -28,14 +28,18 @@ type readers struct {
 	wake      chan struct{}
 	cursors   cursor.Keeper
 	tasks     sync.WaitGroup
-	expiryDue <-chan time.Time // nil without readers
+	expiryDue <-chan time.Time           // nil without readers
+	walks     map[topicPartition]gapWalk // they outlast the readers, because a job may pause for minutes
 
 	mu   sync.Mutex // held to change open, and by other goroutines to read it
 	open map[topicPartition]*reader
 }
 
 func newReaders(c *broker.Client, out *output, memory *charge) *readers {
-	return &readers{client: c, memory: memory, wake: out.wake, cursors: c.NewKeeper(&out.socket), open: map[topicPartition]*reader{}}
+	return &readers{
+		client: c, memory: memory, wake: out.wake, cursors: c.NewKeeper(&out.socket),
+		walks: map[topicPartition]gapWalk{}, open: map[topicPartition]*reader{},
+	}
 }
 
 // at returns a partition's reader at an offset. It may not be open yet.
@@ -46,6 +50,7 @@ func (rs *readers) at(p topicPartition, stream *catalog.Stream, offset chunk.Off
 			return nil, errOpening
 		}
 		r = rs.add(p, stream, offset)
+		rs.checkWalk(p, stream, offset)
 	}
 	r.named = time.Now()
 	r.ready.Store(true)

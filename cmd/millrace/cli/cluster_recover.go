@@ -85,7 +85,8 @@ type clusterRecovery struct {
 	Ahead   []output.ConsumerAhead  `json:"consumers_ahead,omitempty"`
 	Warning string                  `json:"warning,omitempty"`
 	// Bucket is the URL of the cluster's folder, which may have more than this node.
-	Bucket string `json:"bucket,omitempty"`
+	Bucket   string          `json:"bucket,omitempty"`
+	Findings []admin.Finding `json:"findings,omitempty"` // only notes
 
 	gaps map[chunk.Incarnation]chunk.Holes
 }
@@ -109,6 +110,9 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 	now := chunk.Timestamp(time.Now().UnixMilli())
 	for i := range survivors {
 		r.add(&survivors[i], noGap, now)
+	}
+	if slices.ContainsFunc(r.Streams, func(s admin.RecoveredStream) bool { return s.ContinuesAt > s.NextOffset }) {
+		r.Findings = admin.KafkaGapFindings(r.Catalog)
 	}
 	mayBeAhead := admin.BesideShortened(r.Streams)
 	for i := range survivors {
@@ -169,6 +173,9 @@ func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
 	}
 	if r.Warning != "" {
 		fmt.Fprintln(w, r.Warning)
+	}
+	for _, f := range r.Findings {
+		fmt.Fprintln(w, "note:", f.Text)
 	}
 	if len(r.GivenUp) > 0 {
 		fmt.Fprintln(w, output.NewerStreams)

@@ -82,13 +82,18 @@ With --dry-run it is a rehearsal, which you can run against any cluster, even th
 			}
 			return (&takeOver{session: s, options: *r, confirmed: *yes}).run(ctx, args[0], bucket)
 		}
-		if err := r.prepare(ctx, args[0], bucket); err != nil || s.dryRun {
+		if err := r.prepare(ctx, args[0], bucket); err != nil {
 			return &r.report, err
+		}
+		if s.dryRun {
+			r.noteKafka(ctx)
+			return &r.report, nil
 		}
 		if err := r.run(ctx); err != nil {
 			return nil, err
 		}
 		r.noteMissingGaps()
+		r.noteKafka(ctx)
 		return &r.report, nil
 	})
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -49,6 +50,18 @@ func (r *restore) noteMissingGaps() {
 	if at >= 0 && !r.noGap {
 		r.note("streams such as %q have no offset gap, which needs version 0.4.0 on all nodes and unused offsets; "+
 			"consumers that have read lost messages will skip new ones", r.report.Streams[at].Name)
+	}
+}
+
+// noteKafka warns of what the new gaps do to Kafka's tools, if the node has that port.
+func (r *restore) noteKafka(ctx context.Context) {
+	if !slices.ContainsFunc(r.report.Streams, func(s *streamReport) bool { return s.isNew() && s.hasGap() }) {
+		return
+	}
+	var status admin.Status
+	_ = r.Call(ctx, "GET", "/api/v1/status", nil, &status) // the restore must not fail for a note
+	if a := status.Addresses; a.Kafka != "" || a.KafkaTLS != "" {
+		_ = r.Report(admin.KafkaGapFindings(nil)...)
 	}
 }
 

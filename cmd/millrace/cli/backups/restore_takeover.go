@@ -377,5 +377,6 @@ func (t *takeOver) adopt(ctx context.Context) (result, error) {
 	}
 	r.report.verb = "took over"
 	r.noteMissingGaps()
+	r.noteKafka(ctx)
 	return &r.report, nil
 }
