@@ -54,7 +54,7 @@ func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
 	for _, name := range h.topics.all() {
 		asked := kmsg.OffsetFetchRequestTopic{Topic: name}
 		t, _ := h.topics.find(name) // one that has just been deleted has no streams
-		for i := range t.streams {
+		for i := range t.Streams {
 			asked.Partitions = append(asked.Partitions, int32(i))
 		}
 		list = append(list, asked)

@@ -118,9 +118,9 @@ func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.Cre
 		t, err := h.topics.visible(asked.Topic)
 		switch {
 		case err != nil:
-		case int(asked.Count) <= len(t.streams):
-			err = refuse(invalidPartitions, "the topic has %d partitions already", len(t.streams))
-		case !t.super:
+		case int(asked.Count) <= len(t.Streams):
+			err = refuse(invalidPartitions, "the topic has %d partitions already", len(t.Streams))
+		case !t.Super:
 			err = refuse(policyViolation, "%q is a single stream, and only a super stream can grow", asked.Topic)
 		default:
 			err = refuse(policyViolation, "an administrator adds partitions with: %s", growCommand(h.client.VHost(), asked.Topic, asked.Count))

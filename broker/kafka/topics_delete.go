@@ -34,11 +34,11 @@ func (h *handlers) deleteTopic(name string, catchUp func() error) error {
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	switch {
-	case t.super && !c.MayOwn(name, t.streams):
+	case t.Super && !c.MayOwn(name, t.Streams):
 		return errAccess
-	case t.super && slices.ContainsFunc(t.streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
+	case t.Super && slices.ContainsFunc(t.Streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
 		return refuse(invalidTopic, "%q binds streams that are topics of their own, and deleting it would delete those too", name)
-	case t.super:
+	case t.Super:
 		return c.Directory().DeleteSuperStream(ctx, c.VHost(), name, forGood)
 	case isPartition(c.Directory().View(), c.VHost(), name):
 		return refuse(invalidTopic, "%q is a partition: delete its whole topic", name)

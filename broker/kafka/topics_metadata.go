@@ -25,7 +25,7 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		answer := kmsg.NewMetadataResponseTopic()
 		answer.Topic = &name
 		answer.ErrorCode = codeOf(err, leaderNotAvailable)
-		for i := range t.streams {
+		for i := range t.Streams {
 			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers))
 		}
 		a.Topics = append(a.Topics, answer)

@@ -1,0 +1,79 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file decides which streams the name of a Kafka topic means. Commands about Kafka's groups depend on the
+// answer, so a change of these rules needs a new version.
+
+// KafkaTopic is a super stream, or any other stream as its partition 0.
+type KafkaTopic struct {
+	Streams []string // by partition; empty if the topic is unknown or invalid
+	Super   bool
+	// Keyed means that the binding keys are not the partitions' numbers, but have a meaning, such as a region.
+	Keyed bool
+	// Invalid says why the name can't be a topic, or is empty.
+	Invalid string
+}
+
+// KafkaTopic looks a topic up.
+func (s *State) KafkaTopic(vhost, name string) KafkaTopic {
+	x, isSuper := s.SuperStream(vhost, name)
+	isSuper = isSuper && slices.ContainsFunc(x.Partitions, func(p Partition) bool { return p.Stream != name })
+	_, isStream := s.Stream(vhost, name)
+	owner, isPartition := s.numberedOwner(vhost, name)
+	switch {
+	case isSuper && isStream && !isPartition:
+		return invalidTopic("%q is the name of both a stream and a super stream", name)
+	case isSuper:
+		return superTopic(x)
+	case isPartition: // or an application's topic orders-2 would silently be a partition of orders
+		return invalidTopic("%q is a partition of the topic %q, and not a topic", name, owner)
+	case isStream:
+		return KafkaTopic{Streams: []string{name}}
+	}
+	return KafkaTopic{}
+}
+
+func invalidTopic(format string, values ...any) KafkaTopic {
+	return KafkaTopic{Invalid: fmt.Sprintf(format, values...)}
+}
+
+func superTopic(x *SuperStream) KafkaTopic {
+	bound := make(map[string]bool, len(x.Partitions))
+	for i, p := range x.Partitions {
+		if bound[p.Stream] {
+			return invalidTopic("the super stream %q binds %q twice", x.Name, p.Stream)
+		}
+		if x.Order(i) != i {
+			return invalidTopic("the partitions of the super stream %q are not in the order 0 to %d", x.Name, len(x.Partitions)-1)
+		}
+		bound[p.Stream] = true
+	}
+	return KafkaTopic{Streams: x.Streams(), Super: true, Keyed: !isNumbered(x)}
+}
+
+// isNumbered reports whether each binding key is its partition's number.
+func isNumbered(x *SuperStream) bool {
+	for i, p := range x.Partitions {
+		if p.Key != strconv.Itoa(i) {
+			return false
+		}
+	}
+	return true
+}
+
+// numberedOwner returns T if the stream is the partition T-N of a numbered super stream.
+func (s *State) numberedOwner(vhost, stream string) (owner string, ok bool) {
+	at := strings.LastIndexByte(stream, '-')
+	n, err := strconv.Atoi(stream[at+1:])
+	if at < 0 || err != nil {
+		return "", false
+	}
+	x, ok := s.SuperStream(vhost, stream[:at])
+	return stream[:at], ok && n < len(x.Partitions) && x.Partitions[n].Stream == stream && isNumbered(x)
+}
