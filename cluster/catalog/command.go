@@ -196,6 +196,9 @@ func init() { // the registration table
 	enterSince[BindPartitions](Release07)
 	enterSince[RecordBaselines](Release07)
 	enterSince[SetFeedPassword](Release07)
+	enterSince[JoinKafkaGroup](Release09)
+	enterSince[AssignKafkaMember](Release09)
+	enterSince[LeaveKafkaGroup](Release09)
 }
 
 // Encode writes the command as JSON.

@@ -66,6 +66,7 @@ func (s *State) Do(c Command) (*State, Result, []Change) {
 		e.by = c.By.bounded()
 	}
 	result := Result{Outcomes: c.Body.apply(e)}
+	e.followKafkaTopics(s)
 	if e.by != (Actor{}) {
 		for _, event := range c.events(s, &e.State) {
 			e.record.add(event)

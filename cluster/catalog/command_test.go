@@ -36,6 +36,10 @@ func golden(t *testing.T, name string, got []byte) {
 
 // story is one command of each kind, in an order in which all are carried out.
 func story() []Body {
+	consumer := KafkaConsumer{
+		ID: "static-1", Nonce: "n", User: "ada", ByToken: true, Topics: []string{"full", "restored"}, Assignor: "range",
+		SessionMS: 45_000, RebalanceMS: 300_000, InstanceID: "pod-1", ClientID: "worker", Host: "10.0.0.7", Node: "n1",
+	}
 	full := newStream("full", "n2", "n1")
 	full.Arguments = Arguments{
 		MaxLengthBytes: Given(1000), MaxAge: "7D", SegmentBytes: Given(500_000_000), InitialClusterSize: Given(2),
@@ -173,6 +177,10 @@ func story() []Body {
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbad, Replicas: full.Replicas, Mirror: true, Replaces: Replacement{0xbac, "kept"}}}},
 		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
 		&BindPartitions{"/", "super", []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
+		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true, Owned: KafkaPartitions{"full": {0}}, UserMax: new(10)},
+		&AssignKafkaMember{Member: KafkaMemberRef{"/", "app", consumer.ID}, Generation: 1, Owned: KafkaPartitions{"full": {0}}},
+		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: KafkaConsumer{ID: "other"}, New: true},
+		&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{"other", 2}}},
 	}
 }
 

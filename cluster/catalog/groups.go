@@ -21,6 +21,9 @@ type Group struct {
 	// Partition is the stream's place in the super stream that the members
 	// consume, or Plain. The first member fixes it.
 	Partition int `json:"partition"`
+	// Slot, unless it is 0, is the stream's place among the partitions of all topics of a KafkaGroup, counted from 1. It
+	// then chooses the active member. Partition can't do that, because stream consumers must name the same one.
+	Slot int `json:"slot,omitempty" since:"9"`
 	// Members are in the order of joining, but see sortMembers. The list is never empty. At most one connected member
 	// is Active, and none is while another is Stopping. A PresumedDown member is never
 	// Stopping.
@@ -36,6 +39,10 @@ type Member struct {
 	// catches up skips states, so it may find the member Active both before and after another one's term.
 	Revoked  uint64   `json:"revoked,omitempty" since:"4"`
 	Instance Instance `json:"instance,omitzero" since:"7"`
+	// Kafka marks the entry of the KafkaMember whose ID is Instance.ID. It has no node, and is always Connected.
+	Kafka bool `json:"kafka,omitempty" since:"9"`
+	// Held means that this KafkaMember may be reading the stream. Without it, the member is never Stopping.
+	Held bool `json:"held,omitempty" since:"9"`
 }
 
 // MemberID names a subscription: connections are named uniquely by their nodes.
@@ -105,7 +112,12 @@ func (g *Group) Member(id MemberID) (Member, bool) {
 }
 
 func (g *Group) member(id MemberID) int {
-	return slices.IndexFunc(g.Members, func(m Member) bool { return m.MemberID == id })
+	for i := range g.Members {
+		if g.Members[i].MemberID == id {
+			return i
+		}
+	}
+	return -1
 }
 
 // awaitsMember reports whether a member may still be consuming, although it was told to stop or
@@ -119,6 +131,25 @@ func (g *Group) awaitsMember() bool {
 // evaluate decides which member should be active, and changes the roles as far as is safe
 // now.
 func (g *Group) evaluate() {
+	g.stopUnheld()
+	g.step()
+	if g.stopUnheld() {
+		g.step()
+	}
+}
+
+// stopUnheld stops the Kafka members that are not reading, and so need not be asked. It reports whether there was one.
+func (g *Group) stopUnheld() (stopped bool) {
+	for i := range g.Members {
+		if m := &g.Members[i]; m.Role == Stopping && m.Kafka && !m.Held {
+			m.Role = Waiting
+			stopped = true
+		}
+	}
+	return stopped
+}
+
+func (g *Group) step() {
 	if g.awaitsMember() {
 		return
 	}
@@ -159,6 +190,8 @@ func (g *Group) elect(active int) int {
 	switch {
 	case len(fit) == 0:
 		return -1
+	case g.Slot > 0:
+		return fit[(g.Slot-1)%len(fit)]
 	case g.Partition != Plain:
 		return fit[g.Partition%len(fit)]
 	case active >= 0:
@@ -241,12 +274,20 @@ func (c *ActivateGroup) apply(e *edit) []Outcome {
 	if g == nil {
 		return singleResult(refuse(ErrGroupMissing, "%q of stream %q", c.Group.Name, c.Group.Stream))
 	}
+	var overruled []string
 	for i := range g.Members {
-		if g.Members[i].Role == Stopping {
-			e.revokeTurn(&g.Members[i])
+		switch m := &g.Members[i]; {
+		case m.Role != Stopping:
+		case m.Kafka:
+			overruled = append(overruled, m.Instance.ID)
+		default:
+			e.revokeTurn(m)
 		}
 	}
 	e.putGroup(g)
+	for _, id := range overruled {
+		e.dropKafkaMember(KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: id})
+	}
 	return singleResult(nil)
 }
 

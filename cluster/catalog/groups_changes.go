@@ -132,6 +132,9 @@ func GroupSteps(s *State, away Away, timeout int64) []Body {
 	left := map[MemberID]bool{}
 	for g := range s.Groups() {
 		for _, m := range g.Members {
+			if m.Kafka { // it belongs to no node
+				continue
+			}
 			if _, is := s.Node(m.Node); !is {
 				if whole := (MemberID{Node: m.Node, Connection: m.Connection}); !left[whole] {
 					left[whole] = true

@@ -67,7 +67,7 @@ func (g *Group) joinInstance(id MemberID, instance Instance) (changed bool, _ *R
 // sortMembers gives all partitions of a super stream the same order of members, so that elect spreads them
 // evenly. Members without an id follow in the order of joining.
 func (g *Group) sortMembers() {
-	if g.Partition == Plain {
+	if g.Partition == Plain && g.Slot == 0 {
 		return
 	}
 	const last = "\xff" // above all UTF-8

@@ -40,6 +40,8 @@ type snapshot struct {
 	Founded   int             `json:"founded,omitempty" since:"6"`
 	IDSalt    chunk.Timestamp `json:"id-salt,omitempty" since:"9"`
 
+	KafkaGroups []*KafkaGroup `json:"kafka-groups,omitempty" since:"9"`
+
 	Events      []*Event                           `json:"events,omitempty" since:"5"`
 	EventsSince [len(EventClasses)]chunk.Timestamp `json:"events-since,omitzero" since:"5"`
 }
@@ -69,6 +71,7 @@ func (s *State) snapshot() *snapshot {
 		Streams:     collect(s.streams),
 		Exchanges:   collect(s.exchanges),
 		Groups:      collect(s.groups),
+		KafkaGroups: slices.Collect(s.KafkaGroups()),
 		Requests:    make([]request, 0, s.requests.order.len()),
 		GossipKey:   s.gossipKey,
 		Balancing:   s.balancing,
@@ -194,6 +197,12 @@ func (shot *snapshot) state() (*State, error) {
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
 	}
+	for _, g := range shot.KafkaGroups {
+		if g == nil || !g.isWellFormed() {
+			return nil, fmt.Errorf("%w: snapshot: a Kafka group is empty, or a member holds a partition outside its topics", ErrMalformed)
+		}
+		e.kafkaGroups = e.kafkaGroups.put(key(g.VHost, g.Name), g)
+	}
 	e.record.since = shot.EventsSince
 	for _, event := range shot.Events {
 		if event == nil || event.Class.index() < 0 || event.Serial <= e.record.last {
@@ -251,7 +260,7 @@ func diffGroups(before, after *State) []Change {
 	}
 	for id, g := range after.groups.all() {
 		old, ok := before.groups.get(id)
-		if !ok || old.Partition != g.Partition || !slices.Equal(old.Members, g.Members) {
+		if !ok || old.Partition != g.Partition || old.Slot != g.Slot || !slices.Equal(old.Members, g.Members) {
 			changes = append(changes, Change{Kind: GroupChanged, GroupBefore: old, Group: g})
 		}
 	}

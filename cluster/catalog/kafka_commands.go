@@ -1,0 +1,228 @@
+package catalog
+
+import (
+	"math"
+	"slices"
+)
+
+const (
+	// kafkaGroupSubscriptionsMax bounds a group's entries, because each of its commands walks them all.
+	kafkaGroupSubscriptionsMax = 25_000
+	// Members outlive their connections, so only these bound the memory that they take on every node.
+	kafkaSubscriptionsMax = 250_000
+	kafkaMembersMax       = 20_000
+)
+
+// JoinKafkaGroup is the first half of a join. It adds or updates a member, which gives up the partitions that it
+// does not list. AssignKafkaMember is the second half.
+type JoinKafkaGroup struct {
+	VHost    string        `json:"vhost"`
+	Group    string        `json:"group"`
+	Consumer KafkaConsumer `json:"consumer"`
+	// New lets the consumer be unknown, or replace an earlier process with its ID.
+	New bool `json:"new,omitempty"`
+	// Owned are the partitions that a cooperative member goes on reading during the join.
+	Owned KafkaPartitions `json:"owned,omitempty"`
+	// UserMax is what the user's limit leaves for State.KafkaSubscriptionsOf, or nil without a limit.
+	UserMax *int `json:"user_max,omitempty"`
+}
+
+func (*JoinKafkaGroup) kind() string { return "kafka.join" }
+
+func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
+	if r := c.check(&e.State); r != nil {
+		return singleResult(r)
+	}
+	g := e.modifyKafkaGroup(c.VHost, c.Group)
+	g.Generation = g.Generation%math.MaxInt32 + 1
+	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: g.Generation, Joining: true}
+	topics := newKafkaTopics(&e.State)
+	joined.Subscriptions = topics.subscriptions(c.VHost, joined.Topics)
+
+	var earlier KafkaMember
+	at := g.member(joined.ID)
+	if at >= 0 {
+		earlier = g.Members[at]
+	}
+	sameUser := earlier.User == joined.User && earlier.ByToken == joined.ByToken
+	switch {
+	case at < 0 && c.New:
+		g.Members = append(g.Members, joined)
+	case at < 0, !sameUser:
+		return singleResult(missingKafkaMember(c.Group))
+	case earlier.Nonce == joined.Nonce:
+		joined.Held = c.kept(earlier.Held, topics)
+		g.Members[at] = joined
+	case c.New: // a static member has restarted, and takes over its roles
+		g.Members[at] = joined
+	default:
+		return singleResult(refuse(ErrMemberReplaced, "%q in group %q", joined.InstanceID, c.Group))
+	}
+	if more := joined.Subscriptions - earlier.Subscriptions; more > 0 {
+		if r := c.checkLimits(&e.State, g, more, at < 0); r != nil {
+			return singleResult(r)
+		}
+	}
+	e.putKafkaGroup(g, topics, topics)
+	return singleResult(nil)
+}
+
+func (c *JoinKafkaGroup) check(s *State) *Refusal {
+	if _, ok := s.VHost(c.VHost); !ok {
+		return refuse(ErrVHostMissing, "%q", c.VHost)
+	}
+	if err := GroupName(c.Group); err != nil {
+		return refusalOf(err)
+	}
+	if err := (Instance{ID: c.Consumer.ID}).Check(); err != nil {
+		return refusalOf(err)
+	}
+	for i, topic := range c.Consumer.Topics {
+		if i > 0 && topic <= c.Consumer.Topics[i-1] || !slices.IsSorted(c.Owned[topic]) {
+			return refuse(ErrBadArgument, "the topics or partitions of a join are out of order")
+		}
+		for _, name := range s.KafkaTopic(c.VHost, topic).Streams {
+			if stream, ok := s.Stream(c.VHost, name); ok && stream.Mirror.Switched {
+				return refuse(ErrUnsafe, "a switch has moved the consumer groups of %q to another site", name)
+			}
+		}
+	}
+	return nil
+}
+
+// kept returns the held partitions that the member goes on reading.
+func (c *JoinKafkaGroup) kept(held KafkaPartitions, topics *kafkaTopics) KafkaPartitions {
+	kept := KafkaPartitions{}
+	for _, topic := range c.Consumer.Topics {
+		for _, partition := range held[topic] {
+			if c.Owned.Has(topic, partition) && topics.stream(c.VHost, topic, partition) != nil {
+				kept[topic] = append(kept[topic], partition)
+			}
+		}
+	}
+	return kept
+}
+
+// checkLimits gets the group as it would be after the join.
+func (c *JoinKafkaGroup) checkLimits(s *State, g *KafkaGroup, more int, isNew bool) *Refusal {
+	members, subscriptions := s.kafkaTotals()
+	switch {
+	case g.subscriptions() > kafkaGroupSubscriptionsMax:
+		return refuse(ErrLimit, "the members of group %q may subscribe to %d partitions together", g.Name, kafkaGroupSubscriptionsMax)
+	case subscriptions+more > kafkaSubscriptionsMax:
+		return refuse(ErrLimit, "the members of all Kafka groups may subscribe to %d partitions together", kafkaSubscriptionsMax)
+	case isNew && members >= kafkaMembersMax:
+		return refuse(ErrLimit, "all Kafka groups may have %d members together", kafkaMembersMax)
+	case c.UserMax != nil && s.KafkaSubscriptionsOf(c.Consumer.User)+more > *c.UserMax:
+		return refuse(ErrLimit, "the member's partitions would exceed the %s of user %q", MaxChannels, c.Consumer.User)
+	}
+	return nil
+}
+
+func (s *State) kafkaTotals() (members, subscriptions int) {
+	for g := range s.KafkaGroups() {
+		members += len(g.Members)
+		subscriptions += g.subscriptions()
+	}
+	return members, subscriptions
+}
+
+func missingKafkaMember(group string) *Refusal {
+	return refuse(ErrGroupMissing, "the Kafka group %q has no such member", group)
+}
+
+// AssignKafkaMember ends a join. From here on, the member holds the partitions in which it is active.
+type AssignKafkaMember struct {
+	Member     KafkaMemberRef `json:"member"`
+	Generation int32          `json:"generation"`
+	// Owned is that of the join.
+	Owned KafkaPartitions `json:"owned,omitempty"`
+}
+
+func (*AssignKafkaMember) kind() string { return "kafka.assign" }
+
+func (c *AssignKafkaMember) apply(e *edit) []Outcome {
+	g := e.modifyKafkaGroup(c.Member.VHost, c.Member.Group)
+	at := g.member(c.Member.ID)
+	if at < 0 {
+		return singleResult(missingKafkaMember(g.Name))
+	}
+	m := &g.Members[at]
+	if !m.Joining || m.Generation != c.Generation {
+		return singleResult(refuse(ErrStaleVersion, "the member has joined again"))
+	}
+	held := KafkaPartitions{}
+	for topic, partitions := range m.Held {
+		held[topic] = slices.Clone(partitions)
+	}
+	for sub := range e.subscriptionsOf(c.Member, m) {
+		// A client may list a partition that it has lost. If it got that one now, it would go on from the position
+		// in its memory. So it gets it only in its next join, and then asks for the stored offset.
+		if sub.role == Active && !m.Held.Has(sub.topic, sub.partition) && !c.Owned.Has(sub.topic, sub.partition) {
+			held[sub.topic] = append(held[sub.topic], sub.partition)
+		}
+	}
+	for _, partitions := range held {
+		slices.Sort(partitions)
+	}
+	m.Held = held
+	m.Joining = false
+	topics := newKafkaTopics(&e.State)
+	e.putKafkaGroup(g, topics, topics)
+	return singleResult(nil)
+}
+
+// LeaveKafkaGroup removes members, and answers for each. They all leave before another becomes active.
+type LeaveKafkaGroup struct {
+	VHost string `json:"vhost"`
+	Group string `json:"group"`
+	// Members have the generations in which they were found. One that has joined again since then stays.
+	Members []KafkaGeneration `json:"members"`
+}
+
+// KafkaGeneration is a member between two of its joins.
+type KafkaGeneration struct {
+	ID         string `json:"id"`
+	Generation int32  `json:"generation"`
+}
+
+func (*LeaveKafkaGroup) kind() string { return "kafka.leave" }
+
+func (c *LeaveKafkaGroup) apply(e *edit) []Outcome {
+	g := e.modifyKafkaGroup(c.VHost, c.Group)
+	count := len(g.Members)
+	outcomes := make([]Outcome, len(c.Members))
+	for i, leaving := range c.Members {
+		switch at := g.member(leaving.ID); {
+		case at < 0:
+			outcomes[i].Refusal = missingKafkaMember(c.Group)
+		case g.Members[at].Generation != leaving.Generation:
+			outcomes[i].Refusal = refuse(ErrStaleVersion, "the member has joined again")
+		default:
+			g.Members = slices.Delete(g.Members, at, at+1)
+		}
+	}
+	if len(g.Members) < count {
+		topics := newKafkaTopics(&e.State)
+		e.putKafkaGroup(g, topics, topics)
+	}
+	return outcomes
+}
+
+// dropKafkaMember removes a member that has lost a partition without its answer. Its client then returns to the
+// stored offsets.
+func (e *edit) dropKafkaMember(ref KafkaMemberRef) {
+	if m, ok := e.KafkaMember(ref); ok {
+		(&LeaveKafkaGroup{VHost: ref.VHost, Group: ref.Group, Members: []KafkaGeneration{{ID: m.ID, Generation: m.Generation}}}).apply(e)
+	}
+}
+
+// modifyKafkaGroup returns a copy of a group to change, or an empty one.
+func (e *edit) modifyKafkaGroup(vhost, name string) *KafkaGroup {
+	g := KafkaGroup{VHost: vhost, Name: name}
+	if old, ok := e.KafkaGroup(vhost, name); ok {
+		g = *old
+		g.Members = slices.Clone(old.Members)
+	}
+	return &g
+}
