@@ -55,6 +55,7 @@ type Cluster struct {
 	proposer     *proposer
 	surveyor     *surveyor
 	groups       *groups
+	heartbeats   *heartbeats
 	deletions    deletions
 	stale        atomic.Bool
 

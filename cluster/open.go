@@ -200,6 +200,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 		raft: c.raft, presence: c.presence, disks: c.Disks, timeout: cmp.Or(config.GroupTimeout, 10*time.Second), log: c.log,
 		wake: metaraft.NewSignal(), presenceChanged: metaraft.NewSignal(),
 	}
+	c.heartbeats = newHeartbeats(c.node, c.raft, c.Up, c.log)
 	c.proposer = &proposer{
 		node: c.node, raft: c.raft, reachable: c.presence.Reachable, lookup: c.surveyor.lookup,
 		wake: metaraft.NewSignal(), queue: planner.NewProposals(c.node),
@@ -212,7 +213,7 @@ func assemble(config Config, id identity.Identity, addresses *identity.AddressBo
 // start finds the cluster, opens raft and waits until the node is admitted. With secrets, gossip
 // starts before raft. Without them it starts last, because its key is in the catalog.
 func (c *Cluster) start(ctx context.Context, config Config) error {
-	leaderTasks := []func(context.Context){c.coordinator.Run}
+	leaderTasks := []func(context.Context){c.coordinator.Run, c.heartbeats.expire}
 	if config.Network != nil {
 		if err := c.local.CheckCertificate(); err != nil {
 			return err
@@ -238,7 +239,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	}
 	c.tasks.Go(func() { c.raft.WhileLeading(leaderTasks...) })
 	for _, task := range []func(context.Context){
-		c.creator.run, c.proposer.run, c.surveyor.run, c.resignations.Run, c.groups.run,
+		c.creator.run, c.proposer.run, c.surveyor.run, c.resignations.Run, c.groups.run, c.heartbeats.forward,
 		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement, c.local.WatchSplit,
 		c.local.WatchGenerations,
 	} {

@@ -26,6 +26,7 @@ const (
 	MethodOnBehalf    uint16 = 0x010d
 	MethodPropagate   uint16 = 0x010e
 	MethodDrain       uint16 = 0x010f
+	MethodHeartbeats  uint16 = 0x0116
 	// Every node answers these itself.
 	MethodWho      uint16 = 0x0110
 	MethodUsage    uint16 = 0x0111
