@@ -53,7 +53,8 @@ type Publisher struct {
 	Refused   uint64 `json:"refused"`
 }
 
-// Consumer is one subscription.
+// Consumer is one subscription. A member of a Kafka group has one for each partition of its topics, apart from the
+// subscriptions without a name that its fetches make. Its Connection is its member id.
 type Consumer struct {
 	AtStream
 	Offset   *uint64 `json:"offset,omitempty"` // of the last message sent; nil before the first
@@ -98,14 +99,15 @@ func (c *Clients) routes() []Route {
 }
 
 // reserve reserves the memory for a list of clients. It assumes that each node has as many clients as this one.
-func (c *Clients) reserve(r *Request) error {
+// more counts further entries.
+func (c *Clients) reserve(r *Request, more int) error {
 	own := c.broker.Stats()
-	return r.Reserve(int(own.Connections+own.Publishers+own.Consumers) * r.View.NodeCount() * ClientBytes)
+	return r.Reserve((int(own.Connections+own.Publishers+own.Consumers)*r.View.NodeCount() + more) * ClientBytes)
 }
 
 // Connections lists the connections that the user may see, by node and name.
 func (c *Clients) Connections(r *Request) (Across[Connection], error) {
-	if err := c.reserve(r); err != nil {
+	if err := c.reserve(r, 0); err != nil {
 		return Across[Connection]{}, err
 	}
 	var own []Connection
@@ -125,7 +127,7 @@ func (c *Clients) Connections(r *Request) (Across[Connection], error) {
 
 // Publishers lists the publishers that the user may see, by stream and publisher name.
 func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
-	if err := c.reserve(r); err != nil {
+	if err := c.reserve(r, 0); err != nil {
 		return Across[Publisher]{}, err
 	}
 	var own []Publisher
@@ -134,12 +136,14 @@ func (c *Clients) Publishers(r *Request) (Across[Publisher], error) {
 			own = append(own, Publisher{c.identify(&conn, p.ID, p.Stream, p.PublisherName), p.Published, p.Confirmed, p.Errored})
 		}
 	}
-	return listAtStreams(c.peers, r, publishersPath, own)
+	all, err := AskAll(c.peers, r, publishersPath, own)
+	all.Items = arrangeAtStreams(r, all.Items)
+	return all, err
 }
 
 // Consumers lists the consumers that the user may see, by stream and reference.
 func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
-	if err := c.reserve(r); err != nil {
+	if err := c.reserve(r, kafkaConsumerCount(r)); err != nil {
 		return Across[Consumer]{}, err
 	}
 	vhost := r.Query("vhost")
@@ -167,7 +171,11 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 			own = append(own, out)
 		}
 	}
-	all, err := listAtStreams(c.peers, r, consumersPath, own)
+	all, err := AskAll(c.peers, r, consumersPath, own)
+	if err == nil && (narrowed || !r.fromPeer) { // the asked node lists them once for the whole cluster
+		all.Items = append(all.Items, kafkaConsumers(r, func(g *catalog.Group) bool { return !narrowed || g.VHost == vhost && g.Stream == stream })...)
+	}
+	all.Items = arrangeAtStreams(r, all.Items)
 	explainActivity(r, all.Items)
 	return all, err
 }
@@ -191,17 +199,16 @@ func (c *Clients) identify(conn *broker.Connection, id int, stream, reference st
 
 func (a AtStream) identity() AtStream { return a }
 
-// listAtStreams collects, filters and sorts the publishers or consumers of all nodes.
-func listAtStreams[T interface{ identity() AtStream }](p *Peers, r *Request, path string, own []T) (Across[T], error) {
-	all, err := AskAll(p, r, path, own)
-	all.Items = slices.DeleteFunc(all.Items, func(x T) bool { return !r.SeesAll && x.identity().User != r.User })
-	slices.SortFunc(all.Items, func(x, y T) int {
+// arrangeAtStreams filters and sorts publishers or consumers.
+func arrangeAtStreams[T interface{ identity() AtStream }](r *Request, list []T) []T {
+	list = slices.DeleteFunc(list, func(x T) bool { return !r.SeesAll && x.identity().User != r.User })
+	slices.SortFunc(list, func(x, y T) int {
 		a := x.identity()
 		b := y.identity()
 		return cmp.Or(cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream), cmp.Compare(a.Reference, b.Reference),
 			cmp.Compare(a.Node, b.Node), cmp.Compare(a.Connection, b.Connection), cmp.Compare(a.ID, b.ID))
 	})
-	return all, err
+	return list
 }
 
 // Close is the Handler that closes the connection {name} on whichever node has it. Clients

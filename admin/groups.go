@@ -30,6 +30,8 @@ type GroupMember struct {
 	// Only members whose client sends an id have these.
 	MemberID       string `json:"member_id,omitempty"`
 	ConnectionName string `json:"connection_name,omitempty"`
+	// Protocol is kafka for a Kafka consumer, whose Node took its last join, and whose Connection is its member id.
+	Protocol string `json:"protocol,omitempty"`
 }
 
 // ActivateGroup is the request to choose a group's active consumer again, without waiting
@@ -69,13 +71,14 @@ func (a groupsAPI) list(r *Request) (any, error) {
 		for _, c := range own.Items {
 			visible[connectionAt{c.Node, c.Name}] = true
 		}
+		visible.addKafkaMembers(r)
 	}
 	list := []Group{}
 	for g := range r.View.Groups() {
 		if vhost != "" && g.VHost != vhost || stream != "" && g.Stream != stream {
 			continue
 		}
-		if out := groupOf(g, visible); len(out.Members) > 0 {
+		if out := groupOf(r.View, g, visible); len(out.Members) > 0 {
 			list = append(list, out)
 		}
 	}
@@ -86,14 +89,15 @@ func (a groupsAPI) activate(r *Request, stream *catalog.Stream, body ActivateGro
 	if err := a.cluster.ActivateGroup(r.Context(), catalog.GroupRef{VHost: stream.VHost, Stream: stream.Name, Name: body.Group}); err != nil {
 		return nil, err
 	}
-	g, ok := a.cluster.View().Group(stream.VHost, stream.Name, body.Group)
+	view := a.cluster.View()
+	g, ok := view.Group(stream.VHost, stream.Name, body.Group)
 	if !ok {
 		return nil, fmt.Errorf("%w: %q of stream %q", catalog.ErrGroupMissing, body.Group, stream.Name)
 	}
-	return groupOf(g, nil), nil
+	return groupOf(view, g, nil), nil
 }
 
-func groupOf(g *catalog.Group, visible connectionSet) Group {
+func groupOf(view *catalog.State, g *catalog.Group, visible connectionSet) Group {
 	out := Group{VHost: g.VHost, Stream: g.Stream, Name: g.Name, Members: []GroupMember{}}
 	if g.Partition != catalog.Plain {
 		out.Partition = &g.Partition
@@ -108,10 +112,16 @@ func groupOf(g *catalog.Group, visible connectionSet) Group {
 		if m.Reach == catalog.Connected {
 			reach = "connected"
 		}
-		out.Members = append(out.Members, GroupMember{
+		member := GroupMember{
 			Node: string(m.Node), Connection: m.Connection, Subscription: int(m.Subscription),
 			Role: string(m.Role), Reach: reach, Why: why[i], MemberID: m.Instance.ID, ConnectionName: m.Instance.ConnectionName,
-		})
+		}
+		if k, ok := kafkaMemberOf(view, g, m); ok {
+			member.Protocol = broker.ProtocolKafka
+			member.Node = string(k.Node)
+			member.ConnectionName = k.ClientID
+		}
+		out.Members = append(out.Members, member)
 	}
 	return out
 }
@@ -125,12 +135,17 @@ func (visible connectionSet) has(m *catalog.Member) bool {
 	return visible == nil || visible[connectionAt{string(m.Node), m.Connection}]
 }
 
-// name returns the name of a member's connection, unless the user may not see it.
+// name says which member it is, as far as the user may see that.
 func (visible connectionSet) name(m *catalog.Member) string {
-	if visible.has(m) {
-		return m.Connection
+	switch {
+	case m.Kafka && visible.has(m):
+		return "the Kafka consumer " + m.Instance.ID
+	case m.Kafka:
+		return "another user's Kafka consumer"
+	case visible.has(m):
+		return fmt.Sprintf("%s on node %s", m.Connection, m.Node)
 	}
-	return "another user's connection"
+	return fmt.Sprintf("another user's connection on node %s", m.Node)
 }
 
 // explainActivity fills in why each single active consumer is active or waiting.
@@ -141,6 +156,7 @@ func explainActivity(r *Request, list []Consumer) {
 		for i := range list {
 			visible[connectionAt{list[i].Node, list[i].Connection}] = true
 		}
+		visible.addKafkaMembers(r)
 	}
 	groups := map[catalog.GroupRef]map[catalog.MemberID]string{}
 	for i := range list {
@@ -159,7 +175,8 @@ func explainActivity(r *Request, list []Consumer) {
 			}
 			groups[ref] = why
 		}
-		c.Why = why[catalog.MemberAt(c.Node, c.Connection, uint8(c.ID))]
+		node := when(c.Protocol != broker.ProtocolKafka, c.Node)
+		c.Why = why[catalog.MemberAt(node, c.Connection, uint8(c.ID))]
 	}
 }
 
@@ -190,6 +207,8 @@ func reason(g *catalog.Group, m *catalog.Member, contact int) string {
 		return fmt.Sprintf("node %s is out of contact", m.Node)
 	case m.Role == catalog.Stopping:
 		return "was told to stop and has not answered; the next one waits for that"
+	case m.Role == catalog.Active && g.Slot > 0:
+		return fmt.Sprintf("among the group's topics, this partition is assigned to reachable member %d, counted from 0", (g.Slot-1)%contact)
 	case m.Role == catalog.Active && g.Partition != catalog.Plain:
 		return fmt.Sprintf("partition %d is assigned to reachable member %d, counted from 0", g.Partition, g.Partition%contact)
 	case m.Role == catalog.Active:
@@ -206,9 +225,9 @@ func waitsFor(g *catalog.Group, visible connectionSet) string {
 		case m.Role != catalog.Waiting && m.Reach == catalog.Disconnected:
 			return fmt.Sprintf("waits for node %s, which is out of contact and may still be reading", m.Node)
 		case m.Role == catalog.Stopping:
-			return fmt.Sprintf("waits for %s on node %s to answer that it has stopped", visible.name(m), m.Node)
+			return fmt.Sprintf("waits for %s to answer that it has stopped", visible.name(m))
 		case m.Role == catalog.Active && m.Reach == catalog.Connected:
-			return fmt.Sprintf("%s on node %s is active", visible.name(m), m.Node)
+			return visible.name(m) + " is active"
 		}
 	}
 	return "nobody is active"

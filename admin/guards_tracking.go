@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin/router"
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
@@ -168,6 +169,10 @@ func ConnectedFindings(consumers []Consumer, vhost, stream, name string) (list [
 		}
 		switch cmp.Or(Exact(c.Reference, c.ReferenceBase64), c.ImpliedReference) {
 		case name:
+			if c.Protocol == broker.ProtocolKafka {
+				return []Finding{blocking(FindingConnected, "stop the group first; a static or killed member stays until its session timeout",
+					"the Kafka group %q has members, so it would not move, and its next commit would undo this change", name).in(vhost, stream)}
+			}
 			return []Finding{blocking(FindingConnected, "stop the consumer first; if it is stuck and stores nothing, accept this and restart it afterwards",
 				"the consumer %q is connected, so it would not move, and its next store would undo this change", name).in(vhost, stream)}
 		case "":

@@ -2448,6 +2448,7 @@ components:
         reach: {type: string, enum: [connected, disconnected, presumed down]}
         member_id: {type: string, description: "the same on all partitions; Millrace's Go client sends it"}
         connection_name: {type: string, description: only for a member with an id}
+        protocol: {type: string, enum: [kafka], description: "only for a Kafka consumer: its node took its last join, and its connection is its member id"}
         why: {type: string}
     ActivateGroup:
       type: object

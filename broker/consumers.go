@@ -11,8 +11,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file is the registry of the named consumers on both ports. It keeps no state: each question walks the open
-// sessions, so no answer can outlive a consumer. No function here waits for the disk.
+// This file is the registry of the named consumers on all ports. It keeps no state: each question walks the open
+// sessions and Kafka's groups, so no answer can outlive a consumer. No function here waits for the disk.
 
 // NamedConsumer is a connected consumer that has a name.
 type NamedConsumer struct {
@@ -36,6 +36,29 @@ func (b *Broker) namedConsumers() iter.Seq[NamedConsumer] {
 		for _, s := range b.openSessions() {
 			for _, c := range s.NamedConsumers() {
 				if !yield(c) {
+					return
+				}
+			}
+		}
+		b.kafkaConsumers(yield)
+	}
+}
+
+// kafkaConsumers yields one consumer for each partition of each Kafka group. Its members belong to no node or
+// connection, so every node counts them as its own.
+func (b *Broker) kafkaConsumers(yield func(NamedConsumer) bool) {
+	view := b.directory.View()
+	for g := range view.KafkaGroups() {
+		untracked := b.Untracked(g.Name)
+		for _, name := range g.Topics() {
+			topic := view.KafkaTopic(g.VHost, name)
+			c := NamedConsumer{Name: g.Name, member: true, untracked: untracked}
+			if topic.Super {
+				c.superStream = name
+			}
+			for _, partition := range topic.Streams {
+				var exists bool
+				if c.Stream, exists = view.Stream(g.VHost, partition); exists && !yield(c) {
 					return
 				}
 			}

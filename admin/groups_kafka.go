@@ -1,0 +1,70 @@
+package admin
+
+import (
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// The members of Kafka's groups outlive their connections, so the lists of clients take them from the catalog.
+
+// kafkaMemberOf returns the member behind an entry of a partition's group, unless that is a stream consumer.
+func kafkaMemberOf(view *catalog.State, g *catalog.Group, entry *catalog.Member) (*catalog.KafkaMember, bool) {
+	if !entry.Kafka {
+		return nil, false
+	}
+	return view.KafkaMember(catalog.KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: entry.Instance.ID})
+}
+
+// kafkaConsumers lists the members in the chosen partitions. ?node= keeps those whose last join came to that node.
+func kafkaConsumers(r *Request, chosen func(*catalog.Group) bool) (list []Consumer) {
+	only := r.Query("node")
+	for g := range r.View.Groups() {
+		if !chosen(g) {
+			continue
+		}
+		for i := range g.Members {
+			entry := &g.Members[i]
+			m, ok := kafkaMemberOf(r.View, g, entry)
+			if !ok || only != "" && only != string(m.Node) {
+				continue
+			}
+			c := Consumer{
+				AtStream: AtStream{
+					Stream: g.Stream, VHost: g.VHost, Reference: g.Name,
+					Node: string(m.Node), Connection: entry.Connection, Protocol: broker.ProtocolKafka, User: m.User,
+				},
+				Activity:   "waiting",
+				Properties: map[string]string{"name": g.Name, "client_id": m.ClientID, "client_host": m.Host},
+			}
+			if entry.Role != catalog.Waiting {
+				c.Activity = "single_active"
+			}
+			list = append(list, c)
+		}
+	}
+	return list
+}
+
+// kafkaConsumerCount is the most that kafkaConsumers adds to a user's list.
+func kafkaConsumerCount(r *Request) (n int) {
+	if r.fromPeer {
+		return 0
+	}
+	for g := range r.View.KafkaGroups() {
+		for i := range g.Members {
+			n += g.Members[i].Subscriptions
+		}
+	}
+	return n
+}
+
+// addKafkaMembers adds the user's own. Their entries have no node.
+func (visible connectionSet) addKafkaMembers(r *Request) {
+	for g := range r.View.KafkaGroups() {
+		for i := range g.Members {
+			if m := &g.Members[i]; m.User == r.User {
+				visible[connectionAt{name: m.ID}] = true
+			}
+		}
+	}
+}
