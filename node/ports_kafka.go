@@ -94,6 +94,8 @@ func (n *Node) openKafka() error {
 		ClusterID:     n.cluster.View().UniqueID(n.cluster.ID()),
 		AutoCreate:    n.config.KafkaAutoCreate == "on",
 		AnonymousUser: n.config.KafkaAnonymousUser,
+		NoteHeartbeat: n.cluster.NoteHeartbeat,
+		ConsumerNames: n.http.api.Peers.ConsumerNames,
 	})
 	if err := n.serveProtocol("Kafka clients", n.pausedWithoutService(n.ports.Kafka), n.pausedWithoutService(n.ports.KafkaTLS), sessions); err != nil {
 		return err

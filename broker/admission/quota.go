@@ -172,11 +172,21 @@ func (c *QuotaUse) ReserveChannel(view *catalog.State) error {
 	c.reserved = true
 	most, limited := limitOfUser(view, c.userName, catalog.MaxChannels)
 	return c.check(here, limited, func(n QuotaCounts) error {
-		if limited && n.Channels > most {
+		if limited && n.Channels+int64(view.KafkaSubscriptionsOf(c.userName)) > most {
 			return fmt.Errorf("%w: user %q may have %d publishers, subscriptions and AMQP channels (%s)", ErrQuota, c.userName, most, catalog.MaxChannels)
 		}
 		return nil
 	})
+}
+
+// ChannelsLeft returns how many partitions the user's members of Kafka groups may subscribe to. The catalog counts
+// those, because they outlive their connections. Any goroutine may call it.
+func (c *QuotaUse) ChannelsLeft(view *catalog.State) (left int64, limited bool) {
+	most, limited := limitOfUser(view, c.userName, catalog.MaxChannels)
+	if !limited {
+		return 0, false
+	}
+	return most - c.user.channels.all.Load() - c.remote().Channels, true
 }
 
 // EndReservation gives the reservation back, unless ChannelOpened has used it.

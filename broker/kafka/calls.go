@@ -3,6 +3,7 @@ package kafka
 import (
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -22,6 +23,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.SASLAuthenticate: {oldest: 0, newest: 2},
 	kmsg.Produce:          {oldest: 0, newest: 9}, // see produceVersionMin
 	kmsg.Fetch:            {oldest: 4, newest: 12},
+	kmsg.JoinGroup:        {oldest: 0, newest: 7},
 
 	kmsg.Metadata:         handled(0, 9, (*handlers).metadata),
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
@@ -29,6 +31,11 @@ var calls = map[kmsg.Key]call{
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
 	kmsg.OffsetCommit:     handled(2, 8, (*handlers).offsetCommit),
 	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
+	kmsg.SyncGroup:        handled(0, 5, (*handlers).syncGroup),
+	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),
+	kmsg.LeaveGroup:       handled(0, 4, (*handlers).leaveGroup),
+	kmsg.ListGroups:       handled(0, 4, (*handlers).listGroups),
+	kmsg.DescribeGroups:   handled(0, 5, (*handlers).describeGroups),
 	kmsg.CreateTopics:     handled(0, 4, (*handlers).createTopics),
 	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
 	kmsg.DeleteTopics:     handled(0, 5, (*handlers).deleteTopics),
@@ -50,6 +57,8 @@ type handlers struct {
 	client *broker.Client
 	topics *topics
 	names  *offsetNames
+
+	renewed time.Time // when a commit last counted as a heartbeat
 }
 
 func isServed(key kmsg.Key, version int16) bool {

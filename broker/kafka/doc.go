@@ -15,13 +15,16 @@
 //   - produce, producers, unpack: how records come in.
 //   - fetch: how they go out.
 //   - offsets: a partition's ends, and a group's stored offsets.
+//   - groups: joins, heartbeats, and what tools see of the members.
 //
-// Not here: the bytes of records (wire/kafka), and anything that must outlive a connection.
+// Not here: the bytes of records (wire/kafka), and anything that must outlive a connection. The catalog
+// keeps the groups and assigns their partitions, and the metadata's leader keeps their timeouts.
 //
 // Invariants:
 //   - Every node serves every call, for every stream.
 //   - Each request checks the user's permissions anew.
 //   - A record batch is checked and converted completely before any of it is passed on.
 //   - No batch of an idempotent producer is passed on before its predecessor.
+//   - A commit for a partition with a group is stored only from the member that holds the partition.
 //   - The end in ListOffsets, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
 package kafka

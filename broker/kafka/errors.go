@@ -22,11 +22,17 @@ const (
 	messageTooLarge                    = 10
 	coordinatorLoadInProgress          = 14
 	coordinatorNotAvailable            = 15
+	notCoordinator                     = 16
 	invalidTopic                       = 17
 	invalidRequiredAcks                = 21
+	illegalGeneration                  = 22
+	inconsistentGroupProtocol          = 23
 	invalidGroupID                     = 24
 	unknownMemberID                    = 25
+	invalidSessionTimeout              = 26
+	rebalanceInProgress                = 27
 	topicAuthorizationFailed           = 29
+	groupAuthorizationFailed           = 30
 	unsupportedSASLMechanism           = 33
 	unsupportedVersion                 = 35
 	topicAlreadyExists                 = 36
@@ -42,6 +48,9 @@ const (
 	saslAuthenticationFailed           = 58
 	unknownProducerID                  = 59
 	fetchSessionIDNotFound             = 70
+	memberIDRequired                   = 79
+	groupMaxSizeReached                = 81
+	fencedInstanceID                   = 82
 	invalidRecord                      = 87
 )
 
@@ -84,6 +93,8 @@ var codes = []struct {
 	{catalog.ErrStreamExists, invalidTopic}, // a partition's name is taken
 	{catalog.ErrStreamDiffers, invalidTopic},
 	{catalog.ErrExchangeDiffers, invalidTopic},
+	{catalog.ErrGroupMissing, unknownMemberID},
+	{catalog.ErrMemberReplaced, fencedInstanceID},
 	{catalog.ErrBadArgument, invalidConfig},
 	{catalog.ErrLimit, policyViolation},
 	{admission.ErrQuota, policyViolation},
@@ -105,6 +116,17 @@ func codeOf(err error, retry int16) int16 {
 		}
 	}
 	return retry
+}
+
+// groupCodeOf is codeOf for a join or a leave. Only at notCoordinator do all clients try those again.
+func groupCodeOf(err error) int16 {
+	switch {
+	case errors.Is(err, catalog.ErrLimit):
+		return groupMaxSizeReached
+	case errors.Is(err, catalog.ErrStaleVersion):
+		return rebalanceInProgress
+	}
+	return codeOf(err, notCoordinator)
 }
 
 // messageOf returns the error message of an answer.

@@ -109,13 +109,24 @@ func (h *handlers) coordinator(q *kmsg.FindCoordinatorRequest) (kmsg.MetadataRes
 		h.client.Warn(errTransactions)
 		return none, errTransactions
 	}
-	brokers := h.brokers().list
-	if len(brokers) == 0 {
+	brokers := h.brokers()
+	if len(brokers.list) == 0 {
 		return none, errOutOfContact
 	}
+	return brokers.coordinator(q.CoordinatorKey), nil
+}
+
+// coordinator needs at least one broker.
+func (all brokers) coordinator(group string) kmsg.MetadataResponseBroker {
 	weight := func(b kmsg.MetadataResponseBroker) uint64 {
-		sum := sha256.Sum256(fmt.Append(nil, b.NodeID, "/", q.CoordinatorKey))
+		sum := sha256.Sum256(fmt.Append(nil, b.NodeID, "/", group))
 		return binary.BigEndian.Uint64(sum[:])
 	}
-	return slices.MaxFunc(brokers, func(x, y kmsg.MetadataResponseBroker) int { return cmp.Compare(weight(x), weight(y)) }), nil
+	return slices.MaxFunc(all.list, func(x, y kmsg.MetadataResponseBroker) int { return cmp.Compare(weight(x), weight(y)) })
+}
+
+// listsGroup reports whether this node's ListGroups has a group. Tools ask every broker and join the answers, often
+// without dropping duplicates. So each group is listed only by its coordinator, as on Kafka.
+func (all brokers) listsGroup(group string) bool {
+	return !all.has(all.self) || all.coordinator(group).NodeID == all.self
 }

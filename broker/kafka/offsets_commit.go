@@ -1,8 +1,8 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
-	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -13,9 +13,8 @@ import (
 )
 
 var (
-	errGroupID       = refuse(invalidGroupID, "a group's id has 1 to 255 bytes of UTF-8, and is not the name of a remembered start")
-	errUnknownMember = refuse(unknownMemberID, "the client is not a member of the group")
-	errStandby       = refuse(topicAuthorizationFailed, "the group's offset belongs to the cluster that this stream mirrors")
+	errGroupID = refuse(invalidGroupID, "a group's id has 1 to 255 bytes of UTF-8, and is not the name of a remembered start")
+	errStandby = refuse(topicAuthorizationFailed, "the group's offset belongs to the cluster that this stream mirrors")
 )
 
 // checkGroupID accepts the ids that can be consumer names.
@@ -29,19 +28,23 @@ func checkGroupID(id string) error {
 // offsetCommit stores offsets under the group's id. It drops their metadata, for which the log has no place.
 func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	leaders := &leaders{client: h.client}
-	catchUp := sync.OnceValue(h.client.CatchUp)
+	committer := h.committer(q)
 	var tasks []func()
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
 		for i, p := range t.Partitions {
-			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: p.Partition}, catchUp)
-			if err == nil {
-				err = h.checkCommitter(q, stream, catchUp)
-			}
+			at := topicPartition{topic: t.Topic, partition: p.Partition}
+			stream, err := h.surelyToRead(at, committer.catchUp)
+			err = cmp.Or(err, committer.err)
 			tasks = append(tasks, func() {
 				if err == nil {
-					err = leaders.ask(stream, func(leader *route.Target) error { return h.commit(leader, q.Group, p.Offset) })
+					err = leaders.ask(stream, func(leader *route.Target) error {
+						if stores, err := committer.mayStore(at, leader.Stream); !stores {
+							return err
+						}
+						return h.commit(leader, q.Group, p.Offset)
+					})
 				}
 				answers[i] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(err, coordinatorLoadInProgress)}
 			})
@@ -59,26 +62,6 @@ func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catal
 		return nil, err
 	}
 	return h.topics.toRead(at)
-}
-
-// checkCommitter keeps a client from moving the offset of a running group, whose members use the stream port.
-func (h *handlers) checkCommitter(q *kmsg.OffsetCommitRequest, stream *catalog.Stream, catchUp func() error) error {
-	if err := checkGroupID(q.Group); err != nil {
-		return err
-	}
-	runs := func() bool {
-		group, exists := h.client.Directory().View().Group(stream.VHost, stream.Name, q.Group)
-		return exists && len(group.Members) > 0
-	}
-	if runs() { // its last member may just have left
-		if err := catchUp(); err != nil {
-			return err
-		}
-	}
-	if q.MemberID != "" || runs() {
-		return errUnknownMember
-	}
-	return nil
 }
 
 // commit makes a group go on at an offset.

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -91,6 +92,13 @@ func (s *session) accept(h header) (job, error) {
 	case *kmsg.SASLAuthenticateRequest:
 		a, err := s.login.authenticate(q)
 		return s.ready(h, a), err
+	case *kmsg.JoinGroupRequest:
+		j := newJoining(q, h.clientID)
+		a := q.ResponseKind().(*kmsg.JoinGroupResponse)
+		return job{bytes: weight, run: func() error {
+			afterwards := s.handlers.joinGroup(j, a)
+			return cmp.Or(s.out.answer(h.correlation, a), afterwards)
+		}}, nil
 	case *kmsg.FetchRequest:
 		f := newFetch(q, h.correlation)
 		s.decoded.Release() // a long poll keeps only f

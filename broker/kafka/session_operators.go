@@ -16,7 +16,7 @@ func (s *session) Describe(c *broker.Connection) {
 	c.Consumers = s.fetches.readers.describe()
 }
 
-// NamedConsumers implements broker.Session. A Fetch carries no group's name.
+// NamedConsumers implements broker.Session. A Fetch carries no group's name, and the broker finds the members in the catalog.
 func (s *session) NamedConsumers() []broker.NamedConsumer { return nil }
 
 // EachAccessedName tells Broker.NamesInUse of the offsets that this connection commits, so that they are not evicted.

@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"slices"
@@ -47,8 +48,8 @@ func TestPermissions_ofEachCall(t *testing.T) {
 	c := login(t, n, "app")
 	for key, x := range calls {
 		if topic := key.Name(); len(x.needs) > 0 {
-			c.want(29, x.request("missing")) // a stranger does not learn what exists
-			c.want(29, x.request(topic))
+			c.want(cmp.Or(x.denied, 29), x.request("missing")) // a stranger does not learn what exists
+			c.want(cmp.Or(x.denied, 29), x.request(topic))
 			owner.wantLog(topic, 0, "0:a")
 			owner.wantPosition("app", topic, -1)
 		}
@@ -63,7 +64,7 @@ func TestPermissions_ofEachCall(t *testing.T) {
 		permit(t, n, "/", "app", rights(set))
 		isInSet := func(needed string) bool { return strings.Trim(needed, set) == "" }
 		for key, x := range calls {
-			want := int16(29)
+			want := cmp.Or(x.denied, 29)
 			if len(x.needs) == 0 || slices.ContainsFunc(x.needs, isInSet) {
 				want = x.done
 			}

@@ -21,6 +21,8 @@ type call struct {
 	done, missing int16
 	// needs lists the least sets of rights that suffice; see rights. It is empty if the call names no topic.
 	needs []string
+	// denied is the code without those rights, unless it is 29.
+	denied int16
 }
 
 // calls must have every call that ApiVersions lists, apart from loginCalls. So a new one can't escape the tests of
@@ -34,6 +36,12 @@ var calls = map[kmsg.Key]call{
 	kmsg.ListOffsets:      {request: func(t string) kmsg.Request { return listOffsets(t, latest) }, missing: 3, needs: []string{"r"}},
 	kmsg.OffsetCommit:     {request: func(t string) kmsg.Request { return commit("app", t, 1) }, missing: 3, needs: []string{"r"}},
 	kmsg.OffsetFetch:      {request: func(t string) kmsg.Request { return offsetFetch("app", t, 0) }, needs: []string{"r"}},
+	kmsg.JoinGroup:        {request: func(t string) kmsg.Request { return joinGroup("of-"+t, firstJoin, "range", t) }, needs: []string{"r"}, denied: 30},
+	kmsg.SyncGroup:        {request: func(string) kmsg.Request { return &kmsg.SyncGroupRequest{Version: 5, Group: "app", MemberID: stranger} }, done: 25, missing: 25},
+	kmsg.Heartbeat:        {request: func(string) kmsg.Request { return &kmsg.HeartbeatRequest{Version: 4, Group: "app", MemberID: stranger} }, done: 25, missing: 25},
+	kmsg.LeaveGroup:       {request: func(string) kmsg.Request { return leaveGroup("app", stranger) }, done: 25, missing: 25},
+	kmsg.ListGroups:       {request: func(string) kmsg.Request { return &kmsg.ListGroupsRequest{Version: 4} }},
+	kmsg.DescribeGroups:   {request: func(string) kmsg.Request { return describeGroup("app") }},
 	kmsg.DescribeConfigs:  {request: func(t string) kmsg.Request { return describeConfigs(t) }, missing: 3, needs: []string{"R", "W"}},
 	kmsg.CreatePartitions: {request: func(t string) kmsg.Request { return createPartitions(t, 9) }, done: 44, missing: 3, needs: []string{"R", "W"}},
 	kmsg.CreateTopics:     {request: func(t string) kmsg.Request { return createTopic(t, 1) }, done: 36, needs: []string{"CRcw"}},
@@ -118,6 +126,13 @@ func wantEffect(c *conn, topic string, answer kmsg.Response) {
 		c.wantPosition("app", topic, 1)
 	case *kmsg.OffsetFetchResponse:
 		same(t, "K4: the offset", positions(a), topic+"/0=2")
+	case *kmsg.JoinGroupResponse:
+		m := &member{conn: c, group: "of-" + topic, id: a.MemberID, generation: a.Generation}
+		same(t, "the assignment", m.sync(), topic+"/0")
+	case *kmsg.ListGroupsResponse:
+		same(t, "app is listed", slices.ContainsFunc(a.Groups, func(g kmsg.ListGroupsResponseGroup) bool { return g.Group == "app" }), true)
+	case *kmsg.DescribeGroupsResponse:
+		same(t, "the state", a.Groups[0].State, "Empty")
 	case *kmsg.DescribeConfigsResponse:
 		same(t, "cleanup.policy", *a.Resources[0].Configs[0].Value, "delete")
 	case *kmsg.DeleteTopicsResponse:

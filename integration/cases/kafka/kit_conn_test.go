@@ -173,6 +173,21 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.Topics[0].Partitions[0].ErrorCode
 	case *kmsg.OffsetFetchResponse:
 		return cmp.Or(a.ErrorCode, a.Topics[0].Partitions[0].ErrorCode)
+	case *kmsg.JoinGroupResponse:
+		return a.ErrorCode
+	case *kmsg.SyncGroupResponse:
+		return a.ErrorCode
+	case *kmsg.HeartbeatResponse:
+		return a.ErrorCode
+	case *kmsg.LeaveGroupResponse:
+		if len(a.Members) > 0 {
+			return a.Members[0].ErrorCode
+		}
+		return a.ErrorCode
+	case *kmsg.ListGroupsResponse:
+		return a.ErrorCode
+	case *kmsg.DescribeGroupsResponse:
+		return a.Groups[0].ErrorCode
 	case *kmsg.CreateTopicsResponse:
 		return a.Topics[0].ErrorCode
 	case *kmsg.CreatePartitionsResponse:

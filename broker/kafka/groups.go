@@ -1,0 +1,139 @@
+package kafka
+
+import (
+	"crypto/rand"
+	"crypto/sha256"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// The catalog keeps the groups and assigns their partitions (catalog.KafkaGroup). This port only translates, and
+// keeps no state about a member. So any node can take any of a member's requests.
+
+var (
+	errUnknownMember = refuse(unknownMemberID, "the client is not a member of the group")
+	errFenced        = refuse(fencedInstanceID, "another process has joined with this group.instance.id")
+	errGeneration    = refuse(illegalGeneration, "the member has joined again since this generation")
+	errRebalancing   = refuse(rebalanceInProgress, "the member must join again")
+)
+
+// memberID is what a client knows itself by. Operators see only the first part.
+//
+//	id ":" nonce             from the answer to a join
+//	id ":" nonce ":new"      for a first join; see newMemberID
+type memberID struct {
+	id, nonce string // see catalog.KafkaConsumer
+	isNew     bool
+}
+
+const (
+	staticPrefix = "static-" // sorts after every time
+	newSuffix    = "new"
+	nonceLength  = 8
+)
+
+// newMemberID returns the id for a first join. A dynamic member's id begins with the time, as a stream consumer's
+// does, so that the newest member sorts last in every partition.
+//
+// No node remembers the ids that it has handed out. So they are marked as new, and the answer to the join removes the
+// mark. That tells a newcomer from a member that was removed, whose client must be told.
+func newMemberID(user string, instanceID *string) memberID {
+	m := memberID{nonce: rand.Text()[:nonceLength], isNew: true}
+	if instanceID != nil {
+		m.id = staticID(user, *instanceID)
+	} else {
+		m.id = time.Now().UTC().Format("20060102T150405.000000Z-") + rand.Text()[:nonceLength]
+	}
+	return m
+}
+
+// staticID covers the user, so that nobody can displace another user's member.
+func staticID(user, instanceID string) string {
+	return fmt.Sprintf("%s%.12x", staticPrefix, sha256.Sum256([]byte(user+"\x00"+instanceID)))
+}
+
+// parseMemberID returns the zero value, which names no member, for a text that this port has not made.
+func parseMemberID(text string) memberID {
+	id, rest, _ := strings.Cut(text, ":")
+	nonce, suffix, _ := strings.Cut(rest, ":")
+	m := memberID{id: id, nonce: nonce, isNew: suffix == newSuffix}
+	isASCII := !strings.ContainsFunc(text, func(r rune) bool { return r <= ' ' || r > '~' })
+	if !isASCII || len(nonce) != nonceLength || (catalog.Instance{ID: id}).Check() != nil || m.String() != text {
+		return memberID{}
+	}
+	return m
+}
+
+func (m memberID) String() string {
+	if m.isNew {
+		return m.id + ":" + m.nonce + ":" + newSuffix
+	}
+	return m.id + ":" + m.nonce
+}
+
+// caller is the member that a request names.
+type caller struct {
+	client   *broker.Client
+	ref      catalog.KafkaMemberRef
+	nonce    string
+	anyNonce bool
+	catchUp  func() error // does so once for the request
+}
+
+func (h *handlers) caller(group string, id memberID) *caller {
+	ref := catalog.KafkaMemberRef{VHost: h.client.VHost(), Group: group, ID: id.id}
+	return &caller{client: h.client, ref: ref, nonce: id.nonce, catchUp: sync.OnceValue(h.client.CatchUp)}
+}
+
+// in finds the member, if it belongs to the connection's user.
+func (c *caller) in(view *catalog.State) (*catalog.KafkaMember, error) {
+	m, known := view.KafkaMember(c.ref)
+	switch user := c.client.Login().Identity(); {
+	case !known, m.User != user.Name, m.ByToken != user.ByToken():
+		return nil, errUnknownMember
+	case m.Nonce != c.nonce && !c.anyNonce: // after errUnknownMember it would join anew, and the two would replace each other for ever
+		return nil, errFenced
+	}
+	return m, nil
+}
+
+// at finds the member in a view that knows all that its client knows. The client may have joined through another
+// node, so this one catches up unless it shows the end of that join.
+func (c *caller) at(generation int32) (*catalog.State, *catalog.KafkaMember, error) {
+	view := c.client.Directory().View()
+	if m, err := c.in(view); err == nil && m.Generation == generation && !m.Joining {
+		return view, m, nil
+	}
+	return c.current()
+}
+
+// current finds the member as it is now.
+func (c *caller) current() (*catalog.State, *catalog.KafkaMember, error) {
+	if err := checkGroupID(c.ref.Group); err != nil {
+		return nil, nil, err
+	}
+	if err := c.catchUp(); err != nil {
+		return nil, nil, err
+	}
+	view := c.client.Directory().View()
+	m, err := c.in(view)
+	return view, m, err
+}
+
+// propose returns once the view shows a command, or it has failed.
+func (c *caller) propose(command catalog.Body) error {
+	ctx, cancel := c.client.RequestContext()
+	defer cancel()
+	return c.client.Directory().Change(ctx, command)
+}
+
+// leave removes the member, unless it has joined again.
+func (c *caller) leave(m *catalog.KafkaMember) error {
+	members := []catalog.KafkaGeneration{{ID: m.ID, Generation: m.Generation}}
+	return c.propose(&catalog.LeaveKafkaGroup{VHost: c.ref.VHost, Group: c.ref.Group, Members: members})
+}

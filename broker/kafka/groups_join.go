@@ -1,0 +1,212 @@
+package kafka
+
+import (
+	"cmp"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+const (
+	// These are Kafka's defaults for group.min.session.timeout.ms and group.max.session.timeout.ms.
+	sessionTimeoutMin = 6 * time.Second
+	sessionTimeoutMax = 30 * time.Minute
+	// joinWaitMax is longer than the clients' heartbeat intervals, so the other members usually stop within it.
+	joinWaitMax = 5 * time.Second
+	// memberTextBytesMax bounds how much of a client's names the catalog keeps.
+	memberTextBytesMax = 100
+	// groupLeader is no member's id, so no client computes an assignment.
+	groupLeader = "millrace"
+)
+
+var errSessionTimeout = refuse(invalidSessionTimeout, "session.timeout.ms must be between %d and %d", sessionTimeoutMin.Milliseconds(), sessionTimeoutMax.Milliseconds())
+
+// joining is a JoinGroup request. It keeps no pointer into the request's bytes.
+type joining struct {
+	group, memberID string
+	instanceID      *string
+	asksForID       bool // the client can take memberIDRequired
+	clientID        string
+
+	sessionMS, rebalanceMS int32
+	subscription           subscription
+	invalid                error
+}
+
+func newJoining(q *kmsg.JoinGroupRequest, clientID string) *joining {
+	j := &joining{
+		group: q.Group, memberID: q.MemberID, instanceID: q.InstanceID, asksForID: q.Version >= 4, clientID: clientID,
+		sessionMS:   q.SessionTimeoutMillis,
+		rebalanceMS: max(q.RebalanceTimeoutMillis, q.SessionTimeoutMillis), // a member hears of a rebalance only in a heartbeat
+	}
+	j.subscription, j.invalid = readSubscription(q.ProtocolType, q.Protocols)
+	if session := j.session(); session < sessionTimeoutMin || session > sessionTimeoutMax {
+		j.invalid = errSessionTimeout
+	}
+	j.invalid = cmp.Or(checkGroupID(q.Group), j.invalid)
+	return j
+}
+
+func (j *joining) session() time.Duration { return time.Duration(j.sessionMS) * time.Millisecond }
+
+// joinGroup fills in the answer. It returns errSendAway if the connection must end after that.
+func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards error) {
+	a.Generation = -1
+	a.Protocol = new("")
+	a.MemberID = j.memberID
+	id := parseMemberID(j.memberID)
+	if j.memberID == "" {
+		id = newMemberID(h.client.Login().Identity().Name, j.instanceID)
+	}
+	if j.invalid == nil && j.memberID == "" && j.instanceID == nil && j.asksForID {
+		// A client that abandons a join repeats it with this id, so it leaves no member behind that holds partitions.
+		a.ErrorCode = memberIDRequired
+		a.MemberID = id.String()
+		return nil
+	}
+	m, err := h.join(j, id)
+	switch {
+	case err == nil:
+		a.Generation = m.Generation
+		a.ProtocolType = new(consumerProtocol)
+		a.Protocol = new(m.Assignor)
+		a.LeaderID = groupLeader
+		a.MemberID = memberID{id: m.ID, nonce: m.Nonce}.String()
+	case errors.Is(err, catalog.ErrUnsafe): // a switch; only a new connection can lead to the other site
+		afterwards = errSendAway
+	}
+	a.ErrorCode = groupCodeOf(err)
+	if afterwards != nil || isWorthLogging(a.ErrorCode) {
+		h.client.Warn(err, "group", shorten(j.group), "client", shorten(j.clientID)) // the answer has only a code
+	}
+	return afterwards
+}
+
+func isWorthLogging(code int16) bool {
+	switch code {
+	case 0, unknownMemberID, rebalanceInProgress, notCoordinator:
+		return false
+	}
+	return true
+}
+
+// join takes three steps. The member gives up partitions, waits a moment for others to do so, and gets its own.
+func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
+	c := h.caller(j.group, id)
+	switch {
+	case j.invalid != nil:
+		return nil, j.invalid
+	case id == memberID{}:
+		return nil, errUnknownMember
+	}
+	if err := c.catchUp(); err != nil { // for a topic or a permission that was just made
+		return nil, err
+	}
+	if err := h.enter(c, j, id); err != nil {
+		if m, missing := c.in(h.client.Directory().View()); missing == nil && groupCodeOf(err) != notCoordinator {
+			_ = c.leave(m) // it must not keep partitions from the others; failing this, its session ends
+		}
+		return nil, err
+	}
+	m, err := c.in(h.client.Directory().View())
+	if err != nil {
+		return nil, err
+	}
+	if err := h.awaitOthers(c.ref, min(joinWaitMax, j.session()/2)); err != nil {
+		if j.memberID == "" && j.instanceID == nil { // the client does not know the id, and will join under another
+			_ = c.leave(m)
+		}
+		return nil, err
+	}
+	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Owned: j.subscription.owned})
+}
+
+// enter checks the member's permissions, and proposes the first half of the join.
+func (h *handlers) enter(c *caller, j *joining, id memberID) error {
+	view := h.client.Directory().View()
+	if name := h.firstUnreadable(view, j.subscription.topics); name != "" {
+		return refuse(groupAuthorizationFailed, "the user lacks the read permission for %q, to which the consumer subscribes", name)
+	}
+	user := h.client.Login().Identity()
+	command := &catalog.JoinKafkaGroup{
+		VHost: c.ref.VHost, Group: j.group, New: id.isNew, Owned: j.subscription.owned,
+		Consumer: catalog.KafkaConsumer{
+			ID: id.id, Nonce: id.nonce, User: user.Name, ByToken: user.ByToken(),
+			Topics: j.subscription.topics, Assignor: j.subscription.assignor, SessionMS: j.sessionMS, RebalanceMS: j.rebalanceMS,
+			InstanceID: memberText(*cmp.Or(j.instanceID, new(""))), ClientID: memberText(j.clientID),
+			Host: h.client.Conn().Peer.Addr().String(), Node: protocol.NodeID(h.client.Config().NodeName),
+		},
+	}
+	if left, limited := h.client.Quota().ChannelsLeft(view); limited {
+		command.UserMax = new(int(left))
+	}
+	select {
+	case <-h.client.Waiter().Stopping: // the client has given this join up, and its next one must not be undone
+		return wait.ErrClosed
+	default:
+		return c.propose(command)
+	}
+}
+
+func memberText(text string) string {
+	return strings.ToValidUTF8(text[:min(len(text), memberTextBytesMax)], "")
+}
+
+// firstUnreadable returns a partition of the topics that the user may not read, or "". A missing topic counts if the
+// user could not see it, so that the answer does not tell whether it exists.
+func (h *handlers) firstUnreadable(view *catalog.State, topics []string) string {
+	for _, topic := range topics {
+		streams := view.KafkaTopic(h.client.VHost(), topic).Streams
+		if len(streams) == 0 && !h.topics.maySee(topic) {
+			return topic
+		}
+		for _, stream := range streams {
+			if !h.client.May(catalog.Read, stream) {
+				return stream
+			}
+		}
+	}
+	return ""
+}
+
+// awaitOthers spares a member a second join, which an eager client pays for with a pause of all its partitions.
+func (h *handlers) awaitOthers(member catalog.KafkaMemberRef, limit time.Duration) error {
+	directory := h.client.Directory()
+	changed := make(chan struct{}, 1)
+	defer directory.Subscribe(func([]catalog.Change) { wait.Signal(changed) })()
+	timeout := time.After(limit)
+	for directory.View().KafkaJoinMayWait(member) {
+		select {
+		case <-changed:
+		case <-timeout:
+			return nil
+		case <-h.client.Waiter().Stopping:
+			return wait.ErrClosed
+		}
+	}
+	return nil
+}
+
+// syncGroup returns the catalog's assignment.
+func (h *handlers) syncGroup(q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
+	a.MemberAssignment = []byte{}
+	c := h.caller(q.Group, parseMemberID(q.MemberID))
+	view, m, err := c.at(q.Generation)
+	if err == nil && (m.Joining || m.Generation != q.Generation) {
+		err = errRebalancing
+	}
+	if a.ErrorCode = groupCodeOf(err); err != nil {
+		return
+	}
+	assigned, _ := view.KafkaAssignment(c.ref)
+	a.ProtocolType = new(consumerProtocol)
+	a.Protocol = new(m.Assignor)
+	a.MemberAssignment = encodeAssignment(assigned)
+	h.config.NoteHeartbeat(c.ref, false)
+}
