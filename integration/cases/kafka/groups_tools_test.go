@@ -83,7 +83,7 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 	same(t, "consumer groups names the client", strings.Count(n.Run(t, "consumer", "groups").Want(0), "test"), 2)
 
 	for _, stream := range []string{"orders", "orders-0"} {
-		refused := n.Run(t, "tracking", "set", stream, "app", "first")
+		refused := n.Run(t, "tracking", "set", stream, "app", "first", "--yes")
 		same(t, "tracking set is refused", refused.Code != 0 && strings.Contains(refused.Err, `Kafka group "app"`), true)
 	}
 	a.wantPosition("app", "orders", 1)
@@ -91,7 +91,7 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 	a.leave()
 	b.leave()
 	wantLag(2)
-	run(t, n, "tracking set orders app first")
+	run(t, n, "tracking set orders app first --yes")
 	a.wantPosition("app", "orders", 0)
 	wantLag(3)
 	same(t, "consumers", len(rig.GetJSON[admin.Across[admin.Consumer]](t, n, "/api/v1/consumers").Items), 0)
