@@ -51,19 +51,20 @@ func TestHostile_oneShotsAndRequests(t *testing.T) {
 			method uint16
 			body   []byte
 		}{
-			"an index that is no number": {metaraft.MethodApplied, []byte(`"x"`)},
-			"a warning that is a number": {metaraft.MethodLacks, []byte("7")},
-			"a stop without a name":      {metaraft.MethodStopping, []byte("7")},
-			"a negative index":           {metaraft.MethodPropagate, []byte("-1")},
-			"no method":                  {0x01ff, nil},
-			"no JSON":                    {metaraft.MethodPropose, []byte{0xff, 0}},
-			"truncated":                  {metaraft.MethodCreate, []byte(`{"VHost":"/","Na`)},
-			"an unknown command":         {metaraft.MethodPropose, unknown},
-			"a later version":            {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":99,"type":"vhost.create","at":1,"body":{}}`)}})},
-			"an unknown field":           {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"vhost.create","at":1,"body":{"name":"v","colour":1}}`)}})},
-			"a stream of no name":        {metaraft.MethodCreate, metaraft.Encode(CreateStream{VHost: "/", Incarnation: 7})},
-			"a partition without a key":  {metaraft.MethodCreateSuper, metaraft.Encode(superCreation{VHost: "/", Name: "s", Streams: []CreateStream{{VHost: "/", Name: "p", Incarnation: 7}}})},
-			"a node that is none":        {metaraft.MethodRemove, metaraft.Encode("n9")},
+			"an index that is no number":  {metaraft.MethodApplied, []byte(`"x"`)},
+			"a warning that is a number":  {metaraft.MethodLacks, []byte("7")},
+			"a stop without a name":       {metaraft.MethodStopping, []byte("7")},
+			"heartbeats that are no list": {metaraft.MethodHeartbeats, []byte(`{"member":7}`)},
+			"a negative index":            {metaraft.MethodPropagate, []byte("-1")},
+			"no method":                   {0x01ff, nil},
+			"no JSON":                     {metaraft.MethodPropose, []byte{0xff, 0}},
+			"truncated":                   {metaraft.MethodCreate, []byte(`{"VHost":"/","Na`)},
+			"an unknown command":          {metaraft.MethodPropose, unknown},
+			"a later version":             {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":99,"type":"vhost.create","at":1,"body":{}}`)}})},
+			"an unknown field":            {metaraft.MethodPropose, metaraft.Encode(proposal{Commands: [][]byte{[]byte(`{"v":1,"type":"vhost.create","at":1,"body":{"name":"v","colour":1}}`)}})},
+			"a stream of no name":         {metaraft.MethodCreate, metaraft.Encode(CreateStream{VHost: "/", Incarnation: 7})},
+			"a partition without a key":   {metaraft.MethodCreateSuper, metaraft.Encode(superCreation{VHost: "/", Name: "s", Streams: []CreateStream{{VHost: "/", Name: "p", Incarnation: 7}}})},
+			"a node that is none":         {metaraft.MethodRemove, metaraft.Encode("n9")},
 		} {
 			if status, body := leader.local.Asked(ctx, "n2", r.method, r.body); status != metaraft.StatusFailed {
 				t.Errorf("%s: status %d, %s", name, status, body)

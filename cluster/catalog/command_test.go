@@ -275,6 +275,8 @@ func TestRestore_refuses(t *testing.T) {
 		{"newer format", `"format":1`, `"format":99`, ErrNewerVersion},
 		{"unknown field", `"format":1`, `"format":1,"color":"red"`, ErrMalformed},
 		{"stream without replicas", `"replicas":[{"node":"n1","voter":true}]`, `"replicas":[]`, ErrMalformed},
+		{"null Kafka group", `"format":1`, `"format":1,"kafka-groups":[null]`, ErrMalformed},
+		{"a partition outside the topics", `"format":1`, `"format":1,"kafka-groups":[{"members":[{"held":{"s":[0]}}]}]`, ErrMalformed},
 		{"null event", `"format":1`, `"format":1,"events":[null]`, ErrMalformed},
 		{"event of no class", `"format":1`, `"format":1,"events":[{"serial":1}]`, ErrMalformed},
 		{"events out of order", `"format":1`, `"format":1,"events":[{"serial":1,"class":"access"},{"serial":1,"class":"access"}]`, ErrMalformed},

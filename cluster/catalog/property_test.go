@@ -324,6 +324,7 @@ func checkState(t *testing.T, s *State) {
 	for _, g := range s.groups.all() {
 		checkGroup(t, s, g)
 	}
+	checkKafkaGroups(t, s)
 	for i := range 5 {
 		id := protocol.NodeID(fmt.Sprintf("n%d", i))
 		if s.Load(id) != loads[id] {

@@ -112,7 +112,9 @@ func fieldsByPath(t *testing.T) map[string]int {
 		case reflect.Pointer, reflect.Slice, reflect.Array:
 			walk(in.Elem(), path, version)
 		case reflect.Map, reflect.Interface:
-			t.Errorf("%s is a %s, in which new fields are not found; take a list", path, in.Kind())
+			if !in.ConvertibleTo(reflect.TypeFor[map[string][]int32]()) { // that one can't have fields
+				t.Errorf("%s is a %s, in which new fields are not found; take a list", path, in.Kind())
+			}
 		case reflect.Struct:
 			for i := range in.NumField() {
 				f := in.Field(i)

@@ -1,0 +1,271 @@
+package catalog
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// kafkaWorld drives the group "app".
+type kafkaWorld struct {
+	*world
+	streams chunk.Incarnation // counts them
+}
+
+func newKafkaWorld(t *testing.T) *kafkaWorld {
+	w := &kafkaWorld{world: newWorld(t)}
+	w.ok(&PutNode{ID: "n1", Disk: "disk", Version: ReleaseOf(Version)})
+	w.ok(w.state.Raise())
+	return w
+}
+
+func (w *kafkaWorld) newStream(name string) NewStream {
+	w.streams++
+	return NewStream{VHost: "/", Name: name, Incarnation: w.streams, Replicas: []protocol.NodeID{"n1"}}
+}
+
+func (w *kafkaWorld) createTopic(name string, partitions int) Body {
+	c := &CreateSuperStream{VHost: "/", Name: name}
+	for i := range partitions {
+		c.Partitions = append(c.Partitions, NewPartition{NewStream: w.newStream(fmt.Sprint(name, "-", i)), Key: strconv.Itoa(i)})
+	}
+	return c
+}
+
+func (w *kafkaWorld) grow(topic string) {
+	key := strconv.Itoa(len(w.state.KafkaTopic("/", topic).Streams))
+	w.do(&CreateStreams{Streams: []NewStream{w.newStream(topic + "-" + key)}})
+	w.do(&BindPartitions{"/", topic, []Partition{{Stream: topic + "-" + key, Key: key}}})
+}
+
+func recoveryOf(s *Stream) Body {
+	return &RecoverStreams{Streams: []Recovery{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: s.Replicas[0].Node}}}
+}
+
+func appMember(id string) KafkaMemberRef { return KafkaMemberRef{VHost: "/", Group: "app", ID: id} }
+
+func kafkaJoin(id, assignor string, topics ...string) *JoinKafkaGroup {
+	return &JoinKafkaGroup{VHost: "/", Group: "app", New: true, Consumer: KafkaConsumer{ID: id, User: "ada", Assignor: assignor, Topics: topics}}
+}
+
+func (w *kafkaWorld) assign(id string, owned KafkaPartitions) {
+	m, _ := w.state.KafkaMember(appMember(id))
+	w.ok(&AssignKafkaMember{Member: appMember(id), Generation: m.Generation, Owned: owned})
+}
+
+func (w *kafkaWorld) leave(id string) {
+	if m, ok := w.state.KafkaMember(appMember(id)); ok {
+		w.ok(&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{ID: id, Generation: m.Generation}}})
+	}
+}
+
+// settle lets eager members join together, and shows what each one gets.
+func (w *kafkaWorld) settle(joins ...*JoinKafkaGroup) string {
+	w.t.Helper()
+	for _, join := range joins {
+		w.ok(join)
+	}
+	var all []string
+	for _, join := range joins {
+		w.assign(join.Consumer.ID, nil)
+		assigned, settled := w.state.KafkaAssignment(appMember(join.Consumer.ID))
+		if !settled {
+			w.t.Errorf("%s must join again", join.Consumer.ID)
+		}
+		all = append(all, strings.TrimPrefix(fmt.Sprint(assigned), "map"))
+	}
+	checkState(w.t, w.state)
+	return strings.Join(all, " ")
+}
+
+func (w *kafkaWorld) want(what string, got, want any) {
+	w.t.Helper()
+	if got != want {
+		w.t.Errorf("%s: %v, want %v", what, got, want)
+	}
+}
+
+func (w *kafkaWorld) has(id string) bool {
+	_, ok := w.state.KafkaMember(appMember(id))
+	return ok
+}
+
+func TestKafkaGroup_spreadsTopicsUnlessAMemberNeedsRanges(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 1))
+	w.ok(w.createTopic("y", 3))
+	w.ok(&CreateStreams{Streams: []NewStream{w.newStream("z")}})
+	with := func(first, second string) string {
+		return w.settle(kafkaJoin("a", first, "x", "y", "z"), kafkaJoin("b", second, "x", "y", "z"))
+	}
+	const spread, ranges = "[x:[0] y:[1] z:[0]] [y:[0 2]]", "[x:[0] y:[0 2] z:[0]] [y:[1]]"
+	w.want("roundrobin", with("roundrobin", "roundrobin"), spread)
+	w.want("during a deploy", with("roundrobin", "range"), ranges)
+	w.want("range", with("range", "range"), ranges)
+	w.want("sticky", with("sticky", "sticky"), spread)
+
+	// Stream consumers name a partition's own number, and have the group as it was once Kafka's have left.
+	w.ok(&JoinGroup{GroupRef{"/", "y-1", "app"}, 1, member("s")})
+	w.leave("a")
+	w.leave("b")
+	g, _ := w.state.Group("/", "y-1", "app")
+	w.want("the group", fmt.Sprint(g.Slot, g.Partition, len(g.Members), g.Members[0].Role), fmt.Sprint(0, 1, 1, Active))
+}
+
+func TestKafkaGroup_handsOverBetweenProtocols(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 2))
+	first, second := GroupRef{"/", "x-0", "app"}, GroupRef{"/", "x-1", "app"}
+	role := func(ref GroupRef) Role {
+		g, _ := w.state.Group("/", ref.Stream, "app")
+		m, _ := g.Member(member("s"))
+		return m.Role
+	}
+	w.ok(&JoinGroup{first, 0, member("s")})
+	w.ok(kafkaJoin("a", "range", "x"))
+	w.want("the stream consumer's role", role(first), Stopping)
+	w.want("the join may wait", w.state.KafkaJoinMayWait(appMember("a")), true)
+	w.ok(&StoppedMember{first, member("s")})
+	w.want("the join may wait", w.state.KafkaJoinMayWait(appMember("a")), false)
+	w.assign("a", nil)
+
+	w.ok(&JoinGroup{second, 1, member("s")})
+	w.want("its role while the Kafka member holds the partition", role(second), Waiting)
+	w.want("steps for a node that is away", len(GroupSteps(w.state, Away{"": 1 << 40}, 1)), 0)
+	w.want("the assignment", w.settle(kafkaJoin("a", "range", "x")), "[x:[0]]")
+	w.want("its role afterwards", role(second), Active)
+}
+
+func TestKafkaGroup_removesMembersWhosePositionsAreVoid(t *testing.T) {
+	for name, row := range map[string]struct {
+		change func(w *kafkaWorld)
+		left   string
+	}{
+		"growth":         {func(w *kafkaWorld) { w.grow("x") }, "ab"},
+		"a deletion":     {func(w *kafkaWorld) { w.ok(&DeleteSuperStream{VHost: "/", Name: "x"}) }, "ab"},
+		"a new timeline": {func(w *kafkaWorld) { w.ok(recoveryOf(w.get("x-1"))) }, "a"},
+		"a new topic of the name": {func(w *kafkaWorld) {
+			w.ok(&DeleteSuperStream{VHost: "/", Name: "x"})
+			w.ok(w.createTopic("x", 1))
+		}, "b"},
+		"a switch": {func(w *kafkaWorld) {
+			demote := w.step("x-0", MirrorDemote)
+			demote.Switched = true
+			w.ok(demote)
+			w.refused(kafkaJoin("c", "range", "x"), ErrUnsafe)
+		}, ""},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newKafkaWorld(t)
+			w.ok(w.createTopic("x", 2))
+			w.settle(kafkaJoin("a", "range", "x"), kafkaJoin("b", "range", "x"))
+			row.change(w)
+			checkState(t, w.state)
+			for _, id := range []string{"a", "b"} {
+				w.want(id+" is a member", w.has(id), strings.Contains(row.left, id))
+			}
+		})
+	}
+}
+
+func TestKafkaGroup_refuses(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 2))
+	w.settle(kafkaJoin("a", "range", "x"))
+	for _, row := range []struct {
+		change func(*JoinKafkaGroup)
+		want   error
+	}{
+		{func(c *JoinKafkaGroup) { c.VHost = "none" }, ErrVHostMissing},
+		{func(c *JoinKafkaGroup) { c.Consumer.ID = "" }, ErrBadArgument},
+		{func(c *JoinKafkaGroup) { c.Consumer.Topics = []string{"x", "x"} }, ErrBadArgument},
+		{func(c *JoinKafkaGroup) { c.Owned = KafkaPartitions{"x": {1, 0}} }, ErrBadArgument},
+		{func(c *JoinKafkaGroup) { c.Consumer.User = "bob" }, ErrGroupMissing},
+		{func(c *JoinKafkaGroup) { c.Consumer.ByToken = true }, ErrGroupMissing},
+		{func(c *JoinKafkaGroup) { c.Consumer.ID = "b"; c.New = false }, ErrGroupMissing},
+		{func(c *JoinKafkaGroup) { c.Consumer.Nonce = "old"; c.New = false }, ErrMemberReplaced},
+		{func(c *JoinKafkaGroup) { c.Consumer.ID = "b"; c.UserMax = new(3) }, ErrLimit},
+	} {
+		join := kafkaJoin("a", "range", "x")
+		row.change(join)
+		w.refused(join, row.want)
+	}
+	w.refused(&AssignKafkaMember{Member: appMember("a"), Generation: 1}, ErrStaleVersion)
+	rejoin := kafkaJoin("a", "range", "x")
+	rejoin.UserMax = new(0) // a lowered limit stops nobody
+	w.ok(rejoin)
+	w.refused(&AssignKafkaMember{Member: appMember("a"), Generation: 1}, ErrStaleVersion)
+	w.refused(&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{"a", 1}}}, ErrStaleVersion)
+}
+
+func TestKafkaGroup_limits(t *testing.T) {
+	const partitions = 500
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", partitions))
+	members := kafkaGroupSubscriptionsMax / partitions
+	for i := range members {
+		w.ok(kafkaJoin(fmt.Sprintf("m%02d", i), "range", "x"))
+	}
+	w.refused(kafkaJoin("late", "range", "x"), ErrLimit)
+	w.grow("x")
+	w.want("the newest member stays", w.has(fmt.Sprint("m", members-1)), false)
+	w.want("the one before stays", w.has(fmt.Sprint("m", members-2)), true)
+	checkState(t, w.state)
+
+	// Topics that don't exist count too, or they would take memory without a bound.
+	var missing []string
+	for i := range kafkaGroupSubscriptionsMax {
+		missing = append(missing, fmt.Sprintf("t%05d", i))
+	}
+	for i := range kafkaSubscriptionsMax / len(missing) {
+		join := kafkaJoin("a", "range", missing...)
+		join.Group = fmt.Sprint("g", i)
+		w.want("the join is refused", w.do(join).Err() != nil, i == kafkaSubscriptionsMax/len(missing)-1)
+	}
+
+	full := &KafkaGroup{VHost: "/", Name: "full", Members: make([]KafkaMember, kafkaMembersMax)}
+	w = newKafkaWorld(t)
+	w.state.kafkaGroups = w.state.kafkaGroups.put(key("/", "full"), full)
+	w.refused(kafkaJoin("a", "range"), ErrLimit)
+}
+
+// checkKafkaGroups holds the invariant of kafka_entries.go, and that a member is active or stopping where it holds.
+func checkKafkaGroups(t *testing.T, s *State) {
+	t.Helper()
+	type entry struct {
+		group GroupRef
+		id    string
+	}
+	want := map[entry]bool{} // whether it is held
+	for g := range s.KafkaGroups() {
+		for _, m := range g.Members {
+			for _, topic := range m.Topics {
+				for i, stream := range s.KafkaTopic(g.VHost, topic).Streams {
+					e := entry{GroupRef{g.VHost, stream, g.Name}, m.ID}
+					want[e] = want[e] || slices.Contains(m.Held[topic], int32(i))
+				}
+			}
+		}
+	}
+	got := map[entry]bool{}
+	for g := range s.Groups() {
+		for _, m := range g.Members {
+			if !m.Kafka {
+				continue
+			}
+			got[entry{GroupRef{g.VHost, g.Stream, g.Name}, m.Instance.ID}] = m.Held
+			if m.Held && m.Role == Waiting || !m.Held && m.Role == Stopping {
+				t.Fatalf("the role of %+v in %+v", m, g)
+			}
+		}
+	}
+	if !maps.Equal(got, want) {
+		t.Fatalf("the entries are %v, want %v", got, want)
+	}
+}

@@ -1,0 +1,67 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
+)
+
+// The member's session timeout is 6 s, and its rebalance timeout 20 s. It joins through n2.
+func TestSessionTimers(t *testing.T) {
+	type moment struct {
+		beat, rebalancing, joins, nodeGone bool
+		suspended                          time.Duration
+	}
+	const never = 0
+	for name, row := range map[string]struct {
+		at      func(second int) moment
+		timeout string
+		second  int
+	}{
+		"a silent member":          {func(int) moment { return moment{} }, "session", 7},
+		"heartbeats":               {func(s int) moment { return moment{beat: s%6 == 0} }, "", never},
+		"heartbeats that end":      {func(s int) moment { return moment{beat: s <= 10} }, "session", 17},
+		"joins alone":              {func(s int) moment { return moment{joins: s%6 == 0} }, "", never},
+		"an ignored rebalance":     {func(s int) moment { return moment{beat: true, rebalancing: s >= 5} }, "rebalance", 26},
+		"a rebalance that ends":    {func(s int) moment { return moment{beat: true, rebalancing: s%20 != 0} }, "", never},
+		"one rebalance after each": {func(s int) moment { return moment{beat: true, rebalancing: true, joins: s%20 == 0} }, "", never},
+		"its node goes away":       {func(s int) moment { return moment{nodeGone: s >= 5} }, "session", 12},
+		"the leader is suspended":  {func(s int) moment { return moment{beat: s%3 == 0, suspended: time.Duration(s%2) * time.Hour} }, "", never},
+	} {
+		t.Run(name, func(t *testing.T) {
+			view := catalog.New()
+			do := func(body catalog.Body) {
+				var result catalog.Result
+				if view, result, _ = view.Do(catalog.Command{Body: body}); result.Err() != nil {
+					t.Fatal(result.Err())
+				}
+			}
+			consumer := catalog.KafkaConsumer{ID: "a", SessionMS: 6_000, RebalanceMS: 20_000, Node: "n2"}
+			join := &catalog.JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true}
+			do(&catalog.CreateVHost{Name: "/"})
+			do(join)
+			var timers sessionTimers
+			var timeout string
+			var second int
+			for s := 0; s < 100 && timeout == ""; s++ {
+				m := row.at(s)
+				var beats []heartbeat
+				if m.beat {
+					beats = append(beats, heartbeat{Member: catalog.KafkaMemberRef{VHost: "/", Group: "app", ID: "a"}, Rebalancing: m.rebalancing, Node: "n2"})
+				}
+				if m.joins {
+					do(join)
+				}
+				for _, expired := range timers.tick(view, time.Second+m.suspended, beats, func(protocol.NodeID) bool { return !m.nodeGone }) {
+					timeout = expired.members[0].timeout
+					second = s
+				}
+			}
+			if timeout != row.timeout || second != row.second {
+				t.Errorf("the timeout %q is over after %d s, want %q after %d s", timeout, second, row.timeout, row.second)
+			}
+		})
+	}
+}
