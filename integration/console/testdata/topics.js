@@ -155,6 +155,7 @@ export async function causes() {
     [{ own: [{ activity: "waiting", credit: 0 }, reading] }, "on their way"],
     [{ own: [{ ...reading, lag_messages: 0, credit: 0 }] }, "has not stored"],
     [{ own: [{ ...reading, protocol: "amqp", credit: 0, prefetch: 20 }] }, "an ack, because the prefetch is 20"],
+    [{ own: [{ protocol: "kafka", node: "n1", credit: 0, consumed: 0, activity: "single_active" }] }, "member of the Kafka group"],
     [{ own: [{ ...reading, offset: 6 }], onDiskFrom: 8 }, "only in the bucket"],
     [{ own: [{ ...reading, source: undefined }] }, "no replica"],
     [{ own: [{ ...reading, lag_messages: undefined }] }, "received nothing yet"],

@@ -39,6 +39,10 @@ function absence({ others, seesAll, silent }) {
  * @returns {Cause}
  */
 function delay(s, storedAgoMs) {
+  if (s.protocol === "kafka") {
+    const committed = storedAgoMs === undefined ? "" : ` It last committed ${period(storedAgoMs)} ago.`;
+    return ["A member of the Kafka group has this partition.", `Its fetches carry no name, so the nodes can't tell how far it has read.${committed}`];
+  }
   /** @type {Cause} */
   const nothingYet = ["The subscription has received nothing yet.", "It may have started after these messages, or filter them out."];
   if (s.lag_messages === 0 && s.consumed === 0) return nothingYet;

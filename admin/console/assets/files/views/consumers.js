@@ -15,8 +15,9 @@ export const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
 /** @param {{state?: string, value: number, position?: number}} r @returns {number} the offset that the consumer reads next */
 export const nextOf = (r) => r.position ?? (storedOf(r) ?? -1) + 1;
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
+// A member of a Kafka group has its id in place of a connection.
 export const connectionColumn = text("Connection", (c) => c.connection,
-  (name) => html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>`);
+  (name) => (name.includes(" -> ") ? html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>` : name));
 
 export const keyOf = (r) => [r.vhost, r.stream, r.reference, r.reference_base64].join("\0");
 const levels = { connected: "good", active: "good", deactivating: "warning", level: "good", late: "warning", "beyond the end": "warning", overtaken: "critical" };
