@@ -33,7 +33,8 @@ sent yet. To see how far consumers have stored their offsets, connected or not, 
 lag. ACTIVITY is for single active consumers, and -o wide says why each is active or waits.
 SOURCE is the node whose replica the consumer reads. With a FILTER, CONSUMED counts the
 matches and SKIPPED the other messages. OLDEST UNACKED is the first offset that an AMQP
-consumer has yet to acknowledge. Exits with 8 if a node does not answer.`,
+consumer has yet to acknowledge. A member of a Kafka group has its id as its CONNECTION,
+and its readers have no name. Exits with 8 if a node does not answer.`,
 		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
