@@ -118,7 +118,7 @@ func groupOf(view *catalog.State, g *catalog.Group, visible connectionSet) Group
 		}
 		if k, ok := kafkaMemberOf(view, g, m); ok {
 			member.Protocol = broker.ProtocolKafka
-			member.Node = string(k.Node)
+			member.Node = k.Node
 			member.ConnectionName = k.ClientID
 		}
 		out.Members = append(out.Members, member)

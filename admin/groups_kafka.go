@@ -25,13 +25,13 @@ func kafkaConsumers(r *Request, chosen func(*catalog.Group) bool) (list []Consum
 		for i := range g.Members {
 			entry := &g.Members[i]
 			m, ok := kafkaMemberOf(r.View, g, entry)
-			if !ok || only != "" && only != string(m.Node) {
+			if !ok || only != "" && only != m.Node {
 				continue
 			}
 			c := Consumer{
 				AtStream: AtStream{
 					Stream: g.Stream, VHost: g.VHost, Reference: g.Name,
-					Node: string(m.Node), Connection: entry.Connection, Protocol: broker.ProtocolKafka, User: m.User,
+					Node: m.Node, Connection: entry.Connection, Protocol: broker.ProtocolKafka, User: m.User,
 				},
 				Activity:   "waiting",
 				Properties: map[string]string{"name": g.Name, "client_id": m.ClientID, "client_host": m.Host},

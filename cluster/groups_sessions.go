@@ -61,7 +61,7 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 			ref := catalog.KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: m.ID}
 			t := before[ref]
 			if t == nil || t.generation != m.Generation || t.joining != m.Joining { // each half of a join is a sign of life
-				t = &sessionTimer{generation: m.Generation, joining: m.Joining, heard: s.now, node: m.Node}
+				t = &sessionTimer{generation: m.Generation, joining: m.Joining, heard: s.now, node: protocol.NodeID(m.Node)}
 			}
 			if t.node != "" && !up(t.node) { // the silence is not the client's fault, and it must first find another node
 				t.node = ""

@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
-	"github.com/millrace/millrace/replication/protocol"
 )
 
 const (
@@ -140,7 +139,7 @@ func (h *handlers) enter(c *caller, j *joining, id memberID) error {
 			ID: id.id, Nonce: id.nonce, User: user.Name, ByToken: user.ByToken(),
 			Topics: j.subscription.topics, Assignor: j.subscription.assignor, SessionMS: j.sessionMS, RebalanceMS: j.rebalanceMS,
 			InstanceID: memberText(*cmp.Or(j.instanceID, new(""))), ClientID: memberText(j.clientID),
-			Host: h.client.Conn().Peer.Addr().String(), Node: protocol.NodeID(h.client.Config().NodeName),
+			Host: h.client.Conn().Peer.Addr().String(), Node: h.client.Config().NodeName,
 		},
 	}
 	if left, limited := h.client.Quota().ChannelsLeft(view); limited {

@@ -152,7 +152,7 @@ func (c *AssignKafkaMember) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrStaleVersion, "the member has joined again"))
 	}
 	held := KafkaPartitions{}
-	for topic, partitions := range m.Held {
+	for topic, partitions := range m.Held { // order-free: it copies a map
 		held[topic] = slices.Clone(partitions)
 	}
 	for sub := range e.subscriptionsOf(c.Member, m) {
@@ -162,7 +162,7 @@ func (c *AssignKafkaMember) apply(e *edit) []Outcome {
 			held[sub.topic] = append(held[sub.topic], sub.partition)
 		}
 	}
-	for _, partitions := range held {
+	for _, partitions := range held { // order-free: each list is sorted by itself
 		slices.Sort(partitions)
 	}
 	m.Held = held

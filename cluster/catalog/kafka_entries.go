@@ -94,7 +94,7 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 		}
 	}
 	for i := range g.Members {
-		for topic, partitions := range g.Members[i].Held {
+		for topic, partitions := range g.Members[i].Held { // order-free: all name the same holder
 			for _, partition := range partitions {
 				if stream := topics.stream(g.VHost, topic, partition); stream != nil {
 					all[stream.Name].holder = g.Members[i].ID
@@ -110,7 +110,7 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	wanted := g.entries(now)
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {
-		for stream := range old.entries(before) {
+		for stream := range old.entries(before) { // order-free: it fills a map
 			if wanted[stream] == nil {
 				wanted[stream] = &kafkaEntries{}
 			}

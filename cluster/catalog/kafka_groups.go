@@ -4,8 +4,6 @@ import (
 	"iter"
 	"maps"
 	"slices"
-
-	"github.com/millrace/millrace/replication/protocol"
 )
 
 // A Kafka consumer subscribes to topics, but Group works by partition. So each consumer is recorded twice:
@@ -50,10 +48,10 @@ type KafkaConsumer struct {
 	RebalanceMS int32    `json:"rebalance_ms"`
 
 	// These are for operators.
-	InstanceID string          `json:"instance_id,omitempty"` // of a static member
-	ClientID   string          `json:"client_id,omitempty"`
-	Host       string          `json:"host"`
-	Node       protocol.NodeID `json:"node"` // that took the join
+	InstanceID string `json:"instance_id,omitempty"` // of a static member
+	ClientID   string `json:"client_id,omitempty"`
+	Host       string `json:"host"`
+	Node       string `json:"node"` // that took the join
 }
 
 // KafkaMember is one consumer of a KafkaGroup.
@@ -78,7 +76,7 @@ func (p KafkaPartitions) Has(topic string, partition int32) bool {
 }
 
 func (p KafkaPartitions) count() (n int) {
-	for _, partitions := range p {
+	for _, partitions := range p { // order-free: a sum
 		n += len(partitions)
 	}
 	return n
@@ -132,7 +130,7 @@ func (g *KafkaGroup) Topics() []string {
 // isWellFormed checks what the commands rely on.
 func (g *KafkaGroup) isWellFormed() bool {
 	for _, m := range g.Members {
-		for topic, partitions := range m.Held {
+		for topic, partitions := range m.Held { // order-free: any fault gives the same answer
 			if !slices.Contains(m.Topics, topic) || slices.ContainsFunc(partitions, func(p int32) bool { return p < 0 }) {
 				return false
 			}
