@@ -36,9 +36,13 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 		for i, p := range t.Partitions {
 			at := topicPartition{topic: t.Topic, partition: p.Partition}
 			stream, err := h.surelyToRead(at, committer.catchUp)
+			isDeleted := committer.isMember && errors.Is(err, errUnknownTopic)
+			if isDeleted { // Java would retry this commit before its next join, and read nothing for five minutes
+				err = nil
+			}
 			err = cmp.Or(err, committer.err)
 			tasks = append(tasks, func() {
-				if err == nil {
+				if err == nil && !isDeleted {
 					err = leaders.ask(stream, func(leader *route.Target) error {
 						if stores, err := committer.mayStore(at, leader.Stream); !stores {
 							return err

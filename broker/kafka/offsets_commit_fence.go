@@ -19,7 +19,8 @@ const renewEvery = time.Second
 //	no member id                      errUnknownMember              stored
 //	an unknown or replaced member     refused                       refused
 //
-// Many applications commit every partition that they ever held. An error would make them join again for ever.
+// Many applications commit every partition that they ever held. An error would make them join again for ever. For the
+// same reason, a living member's commit of a deleted partition is dropped too.
 type committer struct {
 	*caller
 	isMember bool  // the request has a member id

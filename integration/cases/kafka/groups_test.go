@@ -150,6 +150,7 @@ func TestGroups_followTheirTopics(t *testing.T) {
 
 	c.want(0, deleteTopic("orders"))
 	m.want(27, m.heartbeat())
+	m.want(0, m.commit("orders", 0, 1000)) // Java joins only after this commit has succeeded
 	c.create("orders", 2)
 	m.want(25, m.commit("orders", 0, 1000)) // its position belongs to the deleted topic
 	m.want(25, m.heartbeat())
