@@ -1,0 +1,23 @@
+// A counting application on KafkaJS. ../kafka_applications_test.go describes it.
+
+import { Kafka } from "kafkajs"
+
+const { BROKERS, GROUP, TOPIC, LOGIN, PASSWORD } = /** @type {Record<string, string>} */ (process.env)
+
+/**
+ * @param {import("kafkajs").EachMessagePayload} payload
+ * @returns {Promise<void>}
+ */
+async function eachMessage({ partition, message }) {
+  console.log(`record ${partition} ${message.offset} ${message.value}`)
+}
+
+const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } })
+const consumer = kafka.consumer({ groupId: GROUP })
+process.once("SIGTERM", async () => {
+  await consumer.disconnect()
+  process.exit()
+})
+await consumer.connect()
+await consumer.subscribe({ topics: [TOPIC] })
+await consumer.run({ eachMessage })

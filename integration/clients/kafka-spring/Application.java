@@ -1,0 +1,20 @@
+// A counting application on Spring Kafka. ../kafka_applications_test.go describes it.
+
+package shop;
+
+import org.apache.kafka.clients.consumer.ConsumerRecord;
+import org.springframework.boot.SpringApplication;
+import org.springframework.boot.autoconfigure.SpringBootApplication;
+import org.springframework.kafka.annotation.KafkaListener;
+
+@SpringBootApplication
+public class Application {
+  public static void main(String[] args) {
+    SpringApplication.run(Application.class, args);
+  }
+
+  @KafkaListener(topics = "${TOPIC}")
+  void count(ConsumerRecord<String, String> record) {
+    System.out.println("record " + record.partition() + " " + record.offset() + " " + record.value());
+  }
+}

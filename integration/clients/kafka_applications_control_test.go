@@ -1,0 +1,176 @@
+package clients
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/internal/nettest"
+)
+
+// The same applications meet the same faults on three nodes of Kafka. This is the evidence for countingClient.stopsAt.
+func TestKafkaApplications_onKafka(t *testing.T) {
+	programs := installCountingClients(t)
+	r := startCountingRun(t, countOnKafka(t), programs)
+	r.phase("deploy", r.deploy)
+	r.phase(phaseFrozen, r.freezeCoordinator)
+	r.phase(phaseKilled, r.killCoordinator)
+	r.phase(phaseRolling, r.restartNodes)
+	r.phase(phasePermission, r.revokePermission)
+	r.finish()
+	for _, g := range r.groups {
+		if excused := slices.Contains(g.program.stopsAt, phasePermission); excused && g.stops == 0 {
+			t.Errorf("%s outlasts a wrong permission on Kafka, so it must on Millrace too", g.program.name)
+		}
+	}
+}
+
+// controlSettings lets leaders return to a restarted node soon, so that the first node coordinates the groups again.
+const controlSettings = `process.roles=broker,controller
+node.id=%d
+log.dirs=%s
+listeners=SASL_PLAINTEXT://%s,CONTROLLER://%s
+controller.quorum.voters=%s
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
+inter.broker.listener.name=SASL_PLAINTEXT
+sasl.enabled.mechanisms=PLAIN
+sasl.mechanism.inter.broker.protocol=PLAIN
+listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
+  username="guest" password="guest" user_guest="guest" user_` + countingUser + `="` + countingPassword + `";
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:guest;User:ANONYMOUS
+offsets.topic.num.partitions=3
+leader.imbalance.check.interval.seconds=5
+log.cleaner.enable=false
+`
+
+// A controlNode is a process of Kafka that is both broker and controller.
+type controlNode struct {
+	t        *testing.T
+	jars     string
+	settings string
+	log      *os.File
+	process  *exec.Cmd
+}
+
+func (n *controlNode) java(args ...string) *exec.Cmd {
+	command := exec.Command("java", append([]string{"-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", n.jars}, args...)...)
+	command.Stdout = n.log
+	command.Stderr = n.log
+	return command
+}
+
+func (n *controlNode) Restart() {
+	n.process = n.java("kafka.Kafka", n.settings)
+	harness.Must(n.t, n.process.Start())
+}
+
+func (n *controlNode) Kill()     { n.end(syscall.SIGKILL) }
+func (n *controlNode) Stop() int { return n.end(syscall.SIGTERM) }
+func (n *controlNode) Pause()    { harness.Must(n.t, n.process.Process.Signal(syscall.SIGSTOP)) }
+func (n *controlNode) Continue() { harness.Must(n.t, n.process.Process.Signal(syscall.SIGCONT)) }
+
+func (n *controlNode) end(signal syscall.Signal) (exitCode int) {
+	_ = n.process.Process.Signal(signal) // it may have ended already
+	_ = n.process.Wait()                 // the error only repeats the exit code
+	return n.process.ProcessState.ExitCode()
+}
+
+func countOnKafka(t *testing.T) countingCluster {
+	jars := filepath.Join(build(t, "kafka-tools", mavenBuild), "lib", "*")
+	var cluster countingCluster
+	var controllers, voters []string
+	for id := range 3 {
+		cluster.addrs = append(cluster.addrs, nettest.FreeAddress(t))
+		controllers = append(controllers, nettest.FreeAddress(t))
+		voters = append(voters, fmt.Sprint(id, "@", controllers[id]))
+	}
+	for id, addr := range cluster.addrs {
+		dir := t.TempDir()
+		n := &controlNode{t: t, jars: jars, settings: filepath.Join(dir, "server.properties"), log: createCountingLog(t, fmt.Sprint("kafka-", id))}
+		settings := fmt.Appendf(nil, controlSettings, id, filepath.Join(dir, "data"), addr, controllers[id], strings.Join(voters, ","))
+		harness.Must(t, os.WriteFile(n.settings, settings, 0o600))
+		if err := n.java("kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", n.settings).Run(); err != nil {
+			t.Fatalf("format Kafka's storage: %v\n%s", err, countingLogTail(n.log))
+		}
+		n.Restart()
+		t.Cleanup(n.Kill)
+		cluster.nodes = append(cluster.nodes, n)
+	}
+	admin := dialAsKafkaGuest(t, cluster.addrs)
+	rig.Retry(t, countedWithin, func() error { return createControlTopic(t, admin) })
+	cluster.permit = func(reads bool) { permitOnKafka(t, admin, reads) }
+	cluster.awaitHealthy = func() {
+		for _, addr := range cluster.addrs {
+			rig.Retry(t, countedWithin, func() error { return isControlHealthy(t, addr) })
+		}
+	}
+	return cluster
+}
+
+func createControlTopic(t *testing.T, admin *kgo.Client) error {
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: countedTopic, NumPartitions: countedPartitions, ReplicationFactor: 3}}
+	answer, err := request.RequestWith(t.Context(), admin)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(answer.Topics[0].ErrorCode); !errors.Is(err, kerr.TopicAlreadyExists) {
+		return err
+	}
+	return nil
+}
+
+// permitOnKafka covers the topic and the groups, as Millrace's permission to read does.
+func permitOnKafka(t *testing.T, admin *kgo.Client, reads bool) {
+	const principal = "User:" + countingUser
+	if !reads {
+		all := kmsg.DeleteACLsRequestFilter{ResourceType: kmsg.ACLResourceTypeAny, ResourcePatternType: kmsg.ACLResourcePatternTypeAny,
+			Principal: new(principal), Operation: kmsg.ACLOperationAny, PermissionType: kmsg.ACLPermissionTypeAny}
+		answer, err := (&kmsg.DeleteACLsRequest{Filters: []kmsg.DeleteACLsRequestFilter{all}}).RequestWith(t.Context(), admin)
+		harness.Must(t, err)
+		harness.Must(t, kerr.ErrorForCode(answer.Results[0].ErrorCode))
+		return
+	}
+	for _, resource := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
+		read := kmsg.CreateACLsRequestCreation{ResourceType: resource, ResourceName: "*", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: principal, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
+		answer, err := (&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{read}}).RequestWith(t.Context(), admin)
+		harness.Must(t, err)
+		harness.Must(t, kerr.ErrorForCode(answer.Results[0].ErrorCode))
+	}
+}
+
+// isControlHealthy asks one node whether every partition has its preferred leader and three replicas in sync.
+func isControlHealthy(t *testing.T, addr string) error {
+	client := dialAsKafkaGuest(t, []string{addr})
+	defer client.Close()
+	answer, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), client.SeedBrokers()[0])
+	if err != nil {
+		return err
+	}
+	if len(answer.Topics) == 0 {
+		return fmt.Errorf("%s knows no topic", addr)
+	}
+	for _, topic := range answer.Topics {
+		for _, p := range topic.Partitions {
+			if len(p.ISR) < 3 || p.Leader != p.Replicas[0] {
+				return fmt.Errorf("%s describes %s as %+v", addr, *topic.Topic, p)
+			}
+		}
+	}
+	return nil
+}

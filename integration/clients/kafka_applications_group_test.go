@@ -1,0 +1,234 @@
+package clients
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// supervisorDelay is how long the supervisor waits before it restarts an application.
+const supervisorDelay = 10 * time.Second
+
+// A countingProgram is a countingClient after the build.
+type countingProgram struct {
+	countingClient
+	dir string
+}
+
+// A countingGroup supervises the instances of one application, and notes what they handle.
+type countingGroup struct {
+	t         *testing.T
+	program   countingProgram
+	name      string
+	addrs     []string
+	instances []*countingInstance // those that the test has not stopped
+	started   int
+
+	mu      sync.Mutex // guards the fields below, and countingInstance.worked
+	phase   string
+	from    int                   // the first number that the group must handle
+	handled map[int]countedRecord // by number, as it first arrived
+	repeats int                   // in this phase
+	stops   int                   // in this phase
+}
+
+// A countingInstance is a process, and its successors after each stop.
+type countingInstance struct {
+	group     *countingGroup
+	name      string
+	log       *os.File
+	terminate func()
+	ended     chan struct{}
+	worked    time.Time // when it last handled a record
+}
+
+func newCountingGroup(t *testing.T, p countingProgram, name string, addrs []string) *countingGroup {
+	return &countingGroup{t: t, program: p, name: name, addrs: addrs, phase: "start", handled: map[int]countedRecord{}}
+}
+
+func createCountingLog(t *testing.T, name string) *os.File {
+	log, err := os.OpenFile(filepath.Join(t.ArtifactDir(), name+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
+	harness.Must(t, err)
+	t.Cleanup(func() { _ = log.Close() })
+	return log
+}
+
+// countingLogTail returns the end of a log, which has the reason for a stop.
+func countingLogTail(log *os.File) string {
+	const bytesMax = 3000
+	text, err := os.ReadFile(log.Name())
+	if err != nil {
+		return err.Error()
+	}
+	return string(text[max(len(text)-bytesMax, 0):])
+}
+
+func (g *countingGroup) startInstance() {
+	g.started++
+	name := fmt.Sprint(g.program.name, ".", g.started)
+	wanted, terminate := context.WithCancel(g.t.Context())
+	i := &countingInstance{group: g, name: name, log: createCountingLog(g.t, name), terminate: terminate, ended: make(chan struct{})}
+	g.instances = append(g.instances, i)
+	go i.supervise(wanted)
+	g.t.Cleanup(func() { <-i.ended })
+}
+
+// stopCountingInstances sends SIGTERM to all instances at once, and waits for their end.
+func stopCountingInstances(t *testing.T, instances []*countingInstance) {
+	t.Helper()
+	for _, i := range instances {
+		i.terminate()
+	}
+	for _, i := range instances {
+		select {
+		case <-i.ended:
+		case <-time.After(hangs):
+			t.Fatalf("%s still runs %v after SIGTERM:\n%s", i.name, hangs, countingLogTail(i.log))
+		}
+		i.group.instances = slices.DeleteFunc(i.group.instances, func(other *countingInstance) bool { return other == i })
+	}
+}
+
+func (i *countingInstance) supervise(wanted context.Context) {
+	defer close(i.ended)
+	for wanted.Err() == nil {
+		err := i.runProcess(wanted)
+		if wanted.Err() != nil {
+			return
+		}
+		i.noteStop(err)
+		select {
+		case <-time.After(supervisorDelay):
+		case <-wanted.Done():
+		}
+	}
+}
+
+// runProcess returns when the process has ended. It gets SIGTERM once it is not wanted, and SIGKILL when the test ends.
+func (i *countingInstance) runProcess(wanted context.Context) error {
+	g := i.group
+	command := exec.CommandContext(g.t.Context(), g.program.command[0], g.program.command[1:]...)
+	command.Dir = g.program.dir
+	command.Env = append(os.Environ(), "BROKERS="+strings.Join(g.addrs, ","), "LOGIN="+countingUser, "PASSWORD="+countingPassword,
+		"TOPIC="+countedTopic, "GROUP="+g.name)
+	command.Stderr = i.log
+	output, err := command.StdoutPipe()
+	if err != nil {
+		return err
+	}
+	if err := command.Start(); err != nil {
+		return err
+	}
+	defer context.AfterFunc(wanted, func() { _ = command.Process.Signal(syscall.SIGTERM) })() // it may have ended already
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		record := countedRecord{at: time.Now()}
+		if _, err := fmt.Sscanf(lines.Text(), "record %d %d %d", &record.partition, &record.offset, &record.number); err != nil {
+			fmt.Fprintln(i.log, lines.Text()) // Spring and KafkaJS log to standard output
+			continue
+		}
+		i.noteRecord(record)
+	}
+	return command.Wait()
+}
+
+func (i *countingInstance) noteRecord(record countedRecord) {
+	g := i.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	i.worked = record.at
+	first, repeated := g.handled[record.number]
+	switch {
+	case !repeated:
+		g.handled[record.number] = record
+	case !first.sameOffset(record):
+		g.t.Errorf("K1: %s got %v, and then %v", g.program.name, first, record)
+	default:
+		g.repeats++
+	}
+}
+
+func (i *countingInstance) noteStop(err error) {
+	g := i.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.stops++
+	if !slices.Contains(g.program.stopsAt, g.phase) {
+		g.t.Errorf("%s stopped in the phase %q with %v:\n%s", i.name, g.phase, err, countingLogTail(i.log))
+	}
+	fmt.Fprintf(i.log, "=== stopped at %s in the phase %q with %v\n", time.Now().Format(time.TimeOnly), g.phase, err)
+}
+
+func (g *countingGroup) beginPhase(name string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.phase = name
+	g.repeats = 0
+	g.stops = 0
+}
+
+// expectFrom demands every record from a number on, even if the group has handled it before.
+func (g *countingGroup) expectFrom(number int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.from = number
+	clear(g.handled)
+}
+
+func (g *countingGroup) hasHandled(records []countedRecord) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var missing []countedRecord
+	partitions := map[int32]bool{}
+	for _, want := range records {
+		switch got, ok := g.handled[want.number]; {
+		case want.number < g.from:
+		case !ok:
+			missing = append(missing, want)
+			partitions[want.partition] = true
+		case want.offset >= 0 && !got.sameOffset(want): // a resent record may be acknowledged without an offset
+			g.t.Fatalf("K2: %s got %v, but the producer stored %v", g.program.name, got, want)
+		}
+	}
+	if missing != nil {
+		return fmt.Errorf("%s lacks %d records of the partitions %v, first %v", g.program.name, len(missing), slices.Sorted(maps.Keys(partitions)), missing[0])
+	}
+	return nil
+}
+
+func (g *countingGroup) allWorkSince(since time.Time) error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, i := range g.instances {
+		if i.worked.Before(since) {
+			return fmt.Errorf("K5: %s gets no records:\n%s", i.name, countingLogTail(i.log))
+		}
+	}
+	return nil
+}
+
+// summary describes a phase by its records. A pause is the time from a record's acknowledgement until the group handles it.
+func (g *countingGroup) summary(records []countedRecord) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	var pause time.Duration
+	count := 0
+	for _, stored := range records {
+		if got, ok := g.handled[stored.number]; ok {
+			count++
+			pause = max(pause, got.at.Sub(stored.at))
+		}
+	}
+	return fmt.Sprintf("%d records, %d repeats, longest pause %.1f s, %d stops", count, g.repeats, pause.Seconds(), g.stops)
+}

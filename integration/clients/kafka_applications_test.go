@@ -1,0 +1,326 @@
+package clients
+
+// Each folder in countingClients holds a counting application, as a user would write it from the library's
+// examples. It is told only BROKERS, LOGIN, PASSWORD, TOPIC and GROUP, so it starts at `latest` and has the
+// library's timeouts and assignors. It prints "record PARTITION OFFSET VALUE" for each record, closes its
+// consumer on SIGTERM, and ends at any error that the library passes on.
+//
+// APPLICATIONS=kafka-java,kafka-js runs only those. With -artifacts, go test keeps all logs.
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+const (
+	countedTopic      = "orders"
+	countedPartitions = 48
+	countingUser      = "counter"
+	countingPassword  = "secret"
+	// countedWithin allows for several of the clients' timeouts in a row, which last up to a minute each.
+	countedWithin = 4 * time.Minute
+	// frozenFor outlasts the longest default session timeout, which is 45 s.
+	frozenFor = 50 * time.Second
+)
+
+// The phases in which an application may stop.
+const (
+	phaseFrozen     = "frozen node"
+	phaseKilled     = "killed node"
+	phaseRolling    = "rolling restart"
+	phasePermission = "wrong permission"
+)
+
+// A countingClient is a library's counting application.
+type countingClient struct {
+	language
+	// stopsAt lists the phases in which the application may stop, because it does on Kafka.
+	// TestKafkaApplications_onKafka checks that. A stop in any other phase fails the test.
+	stopsAt []string
+	// waitsForFrozenNode is set if the library retries a frozen node for minutes, on Kafka too.
+	waitsForFrozenNode bool
+}
+
+// smallJVM lets many JVMs share a small machine.
+var smallJVM = []string{"java", "-Xmx128m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1"}
+
+var countingClients = []countingClient{
+	{
+		language: language{
+			name:    "kafka-java",
+			build:   mavenBuild,
+			command: slices.Concat(smallJVM, []string{"-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", "-cp", ".:lib/*", "Program"}),
+		},
+		stopsAt: []string{phasePermission},
+	},
+	{
+		language: language{
+			name:    "kafka-spring",
+			build:   "rm -rf lib && mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib && javac -proc:none -cp 'lib/*' -d . Application.java",
+			command: slices.Concat(smallJVM, []string{"-cp", ".:lib/*", "shop.Application"}),
+		},
+		stopsAt: []string{phasePermission},
+	},
+	{
+		language: language{name: "kafka-librdkafka", build: pipInstall, command: python},
+		stopsAt:  []string{phasePermission},
+	},
+	{
+		language:           language{name: "kafka-sarama", build: "go build -o program .", command: []string{"./program"}},
+		waitsForFrozenNode: true,
+	},
+	{
+		language: language{name: "kafka-python", build: pipInstall, command: python},
+		stopsAt:  []string{phasePermission},
+	},
+	{
+		language: language{name: "kafka-js", build: javascript.build, command: javascript.command},
+		stopsAt:  []string{phasePermission},
+
+		waitsForFrozenNode: true,
+	},
+}
+
+// A countingNode is a node of Millrace or of Kafka.
+type countingNode interface {
+	Kill()
+	Pause()
+	Continue()
+	Stop() (exitCode int)
+	Restart()
+}
+
+// A countingCluster has three nodes, countedTopic and countingUser.
+type countingCluster struct {
+	nodes []countingNode
+	addrs []string // of the nodes' Kafka ports
+	// permit gives countingUser the right to read, or takes it away.
+	permit func(reads bool)
+	// awaitHealthy returns once the cluster can spare any node.
+	awaitHealthy func()
+}
+
+// A countingRun is a cluster with one producer, and a group for each application.
+type countingRun struct {
+	t *testing.T
+	countingCluster
+	producer *countedProducer
+	groups   []*countingGroup
+}
+
+// Six applications with default settings miss no record once they have committed.
+func TestKafkaApplications(t *testing.T) {
+	programs := installCountingClients(t)
+	c := harness.StartCluster(t, 3, harness.WithKafka, "--stop-drain-timeout", "5s", "--leaders-balance", "on")
+	operator := rig.Site{T: t, Node: c.Nodes[0]}
+	r := startCountingRun(t, countOnMillrace(t, c), programs)
+
+	// The first node coordinates every group after a start, so each of its faults follows one.
+	r.phase("deploy", r.deploy)
+	r.phase(phaseFrozen, r.freezeCoordinator)
+	r.phase("grow", func() { r.grow(operator, countedPartitions+2) })
+	r.phase("rewind", func() { r.rewind(operator) })
+	r.phase(phaseKilled, r.killCoordinator)
+	r.phase(phaseRolling, r.restartNodes)
+	r.phase(phasePermission, r.revokePermission)
+	r.finish()
+}
+
+func installCountingClients(t *testing.T) (programs []countingProgram) {
+	harness.LongCase(t)
+	skipUnlessChosen(t, "kafka-applications")
+	chosen := os.Getenv("APPLICATIONS")
+	for _, c := range countingClients {
+		if chosen == "" || slices.Contains(strings.Split(chosen, ","), c.name) {
+			programs = append(programs, countingProgram{countingClient: c, dir: build(t, c.name, c.build)})
+		}
+	}
+	if len(programs) == 0 {
+		t.Fatalf("APPLICATIONS=%s names no application", chosen)
+	}
+	return programs
+}
+
+func countOnMillrace(t *testing.T, c *harness.Cluster) countingCluster {
+	operator := rig.Site{T: t, Node: c.Nodes[0]}
+	cluster := countingCluster{addrs: c.KafkaAddrs()}
+	for _, n := range c.Nodes {
+		cluster.nodes = append(cluster.nodes, n)
+		log := createCountingLog(t, n.Name)
+		t.Cleanup(func() { fmt.Fprint(log, n.Log()) })
+	}
+	cluster.permit = func(reads bool) {
+		pattern := "^payments$"
+		if reads {
+			pattern = "^" + countedTopic + `(-\d+)?$`
+		}
+		for _, n := range c.Nodes { // so that all of them know
+			n.Run(t, "permission", "set", countingUser, "--read", pattern).Want(0)
+		}
+	}
+	cluster.awaitHealthy = func() {
+		for _, n := range c.Nodes {
+			rig.Retry(t, countedWithin, func() error {
+				if outcome := n.Run(t, "check", "quorum", n.Name); outcome.Code != 0 {
+					return fmt.Errorf("the cluster can't spare %s: %v", n.Name, outcome)
+				}
+				return nil
+			})
+		}
+	}
+	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
+	operator.Run(fmt.Sprint("super create ", countedTopic, " --timeout 1m --partitions ", countedPartitions))
+	return cluster
+}
+
+// startCountingRun starts one instance of each application, and waits until each has committed on every partition.
+func startCountingRun(t *testing.T, cluster countingCluster, programs []countingProgram) *countingRun {
+	cluster.permit(true)
+	cluster.awaitHealthy()
+	r := &countingRun{t: t, countingCluster: cluster, producer: startCountedProducer(t, cluster.addrs)}
+	for _, p := range programs {
+		g := newCountingGroup(t, p, r.producer.groupCoordinatedBy(cluster.addrs[0], p.name), cluster.addrs)
+		g.startInstance()
+		r.groups = append(r.groups, g)
+	}
+	for _, g := range r.groups {
+		rig.Retry(t, countedWithin, func() error { return r.producer.hasCommitted(g.name) })
+		g.expectFrom(r.producer.sent())
+	}
+	r.catchUp()
+	return r
+}
+
+// phase runs a step, waits until the applications have caught up, and prints what they went through.
+func (r *countingRun) phase(name string, step func()) {
+	begin, first := time.Now(), r.producer.sent()
+	r.t.Logf("%s: %s", begin.Format(time.TimeOnly), name)
+	for _, g := range r.groups {
+		g.beginPhase(name)
+	}
+	step()
+	r.catchUp()
+	r.awaitInstances()
+	records := r.producer.acknowledged(first)
+	for _, g := range r.groups {
+		r.t.Logf("FIGURE %s, %s, %.0f s: %s", g.program.name, name, time.Since(begin).Seconds(), g.summary(records))
+	}
+}
+
+// catchUp waits until every application has handled all records so far, and a new one in each partition.
+func (r *countingRun) catchUp() {
+	r.t.Helper()
+	r.awaitHandled(r.groups, r.producer.awaitRound())
+}
+
+func (r *countingRun) awaitHandled(groups []*countingGroup, records []countedRecord) {
+	r.t.Helper()
+	rig.Retry(r.t, countedWithin, func() error {
+		var missing []string
+		for _, g := range groups {
+			if err := g.hasHandled(records); err != nil {
+				missing = append(missing, err.Error())
+			}
+		}
+		if missing != nil {
+			return fmt.Errorf("K3: %s", strings.Join(missing, "; "))
+		}
+		return nil
+	})
+}
+
+// awaitInstances waits until every instance takes part in the work.
+func (r *countingRun) awaitInstances() {
+	r.t.Helper()
+	since := time.Now()
+	for _, g := range r.groups {
+		rig.Retry(r.t, countedWithin, func() error { return g.allWorkSince(since) })
+	}
+}
+
+// deploy replaces each application's instance with two new ones, which work beside it first.
+func (r *countingRun) deploy() {
+	var old []*countingInstance
+	for _, g := range r.groups {
+		old = append(old, g.instances...)
+		g.startInstance()
+		g.startInstance()
+	}
+	r.awaitInstances()
+	stopCountingInstances(r.t, old)
+}
+
+// freezeCoordinator lasts beyond all session timeouts, and until the applications that can get around the node have done so.
+func (r *countingRun) freezeCoordinator() {
+	r.nodes[0].Pause()
+	time.Sleep(frozenFor)
+	able := slices.DeleteFunc(slices.Clone(r.groups), func(g *countingGroup) bool { return g.program.waitsForFrozenNode })
+	r.awaitHandled(able, r.producer.awaitRound())
+	r.nodes[0].Continue()
+	r.awaitHealthy()
+}
+
+func (r *countingRun) killCoordinator() {
+	r.nodes[0].Kill()
+	r.catchUp()
+	r.nodes[0].Restart()
+	r.awaitHealthy()
+}
+
+func (r *countingRun) restartNodes() {
+	for _, n := range r.nodes {
+		n.Stop()
+		n.Restart()
+		r.awaitHealthy()
+	}
+}
+
+func (r *countingRun) revokePermission() {
+	r.permit(false)
+	time.Sleep(missingFor)
+	r.permit(true)
+}
+
+func (r *countingRun) grow(operator rig.Site, partitions int) {
+	operator.Run(fmt.Sprint("stream grow ", countedTopic, " --yes --partitions ", partitions))
+	r.producer.usePartitions(partitions)
+}
+
+// rewind stops the applications, and lets them read everything again. The topic also grows while they are away.
+func (r *countingRun) rewind(operator rig.Site) {
+	r.stopApplications()
+	for _, g := range r.groups {
+		operator.Run(fmt.Sprint("tracking set ", countedTopic, " ", g.name, " first --yes --timeout 1m"))
+		g.expectFrom(0)
+	}
+	r.grow(operator, r.producer.partitions+2)
+	r.producer.awaitRound()
+	for _, g := range r.groups {
+		g.startInstance()
+		g.startInstance()
+	}
+	r.awaitInstances()
+}
+
+func (r *countingRun) stopApplications() {
+	var all []*countingInstance
+	for _, g := range r.groups {
+		all = append(all, g.instances...)
+	}
+	stopCountingInstances(r.t, all)
+}
+
+// finish stops the producer, and checks that the applications have handled its last record too.
+func (r *countingRun) finish() {
+	records := r.producer.stop()
+	r.awaitHandled(r.groups, records)
+	r.stopApplications()
+	r.t.Logf("FIGURE %s: %d records on %d partitions; %d applications missed none", r.t.Name(), len(records), r.producer.partitions, len(r.groups))
+}
