@@ -104,7 +104,10 @@ func (s *session) accept(h header) (job, error) {
 		s.decoded.Release() // a long poll keeps only f
 		return job{bytes: f.bytes(), run: func() error { return s.fetches.handle(f) }}, nil
 	}
-	return job{bytes: weight, run: func() error { return s.out.answer(h.correlation, calls[h.key].handle(&s.handlers, q)) }}, nil
+	return job{bytes: weight, run: func() error {
+		a := calls[h.key].handle(&s.handlers, q)
+		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
+	}}, nil
 }
 
 // ready returns the job of an answer that is known already. There is none for nil.
