@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -9,12 +10,14 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/millrace/millrace/node/config"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1, K2, K4 and K5:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K8:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	produce CODEC…                  starts an idempotent producer for each codec, and two readers
@@ -22,12 +25,21 @@ import (
 //	                                the step is kill, stop, drain or cut, and hits that partition's leader at that moment
 //	visit                           starts a producer through each node, which writes to each partition once and leaves
 //
+// The steps of groups need a settled cluster:
+//
+//	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
+//	grow k COUNT                    adds so many partitions to that topic
+//	rebalance STEP member|metadata  causes a rebalance, and hits a stopping member's node or the metadata's leader in the middle;
+//	                                the step is kill, stop or cut, and the cluster settles again
+//	roll DURATION                   restarts the nodes in turn, and keeps each one away for so long
+//	trials                          lets scripted members try each rule of groups
+//
 // The clients are franz-go's. They need the build tag synctests, or their locks stop the virtual clock.
 
 const (
 	kafkaPort  = 9092
 	kafkaTopic = "k"
-	// balancerMachine has the one address in front of all nodes, and kafkaMachine runs the clients.
+	// balancerMachine has the one address in front of all nodes, and kafkaMachine runs the clients that are no services.
 	balancerMachine = firstServiceMachine - 1
 	kafkaMachine    = machinesMax
 )
@@ -36,40 +48,75 @@ const (
 type kafkaApp struct {
 	*platform
 	oneAddress bool
+	topics     []*flow // the first one is kafkaTopic
 	ledger     kafkaLedger
 	bursts     []chan time.Duration // one for each lasting producer
 	readers    []*kafkaReader
-	probed     []int        // machines
-	finishing  atomic.Bool  // the producers send their last records
-	producing  atomic.Int32 // the producers that have not finished
+	probed     []int // machines
+	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
+	mixed, static, absent *kafkaGroup
+
+	partitions atomic.Int32 // of kafkaTopic
+	paused     atomic.Bool  // the producers send nothing new
+	finishing  atomic.Bool  // the probes end
+	rolling    atomic.Bool  // K6 applies
+}
+
+func newKafkaApp(p *platform) *kafkaApp {
+	k := &kafkaApp{platform: p}
+	k.partitions.Store(firstPartitions)
+	return k
 }
 
 // doForKafka carries out a step if it is one of the above.
 func (w *world) doForKafka(s step) (done bool) {
-	switch s.verb {
-	case "kafka":
-		w.kafka = &kafkaApp{platform: w.workload.platform, oneAddress: s.words[0] == "one-address"}
+	switch {
+	case s.verb == "kafka":
+		w.kafka = newKafkaApp(w.workload.platform)
+		w.kafka.oneAddress = s.words[0] == "one-address"
 		w.events.add("kafka "+s.words[0], 1)
-	case "produce":
+	case s.verb == "produce":
 		w.startKafkaClients(s.words)
-	case "burst":
+	case s.verb == "burst":
 		w.burst(w.duration(s.words[0]))
 		if len(s.words) > 1 {
 			w.hitPartition(s.words[1], w.number(s.words[2]))
 		}
-	case "visit":
+	case s.verb == "visit":
 		for _, m := range w.where((*machine).runs) {
 			w.kafka.startVisitor(m.number)
 		}
+	case s.verb == "groups":
+		w.startKafkaGroups(s.words[0])
+	case s.verb == "grow" && s.words[0] == kafkaTopic:
+		w.growTopic(w.number(s.words[1]))
+	case s.verb == "rebalance":
+		w.hitRebalance(s.words[0], s.words[1])
+	case s.verb == "roll" && len(s.words) > 0:
+		w.rollSlowly(w.duration(s.words[0]))
+	case s.verb == "trials":
+		w.runTrials()
 	default:
 		return false
 	}
 	return true
 }
 
+// addTopic creates a super stream with so many partitions, or a plain stream for 0, unless the application has it.
+func (w *world) addTopic(name string, partitions int) *flow {
+	k := w.kafka
+	if at := slices.IndexFunc(k.topics, func(f *flow) bool { return f.name == name }); at >= 0 {
+		return k.topics[at]
+	}
+	f := &flow{name: name, super: partitions > 0, declared: make(chan struct{})}
+	w.pass(func() { k.declare(f, partitions, false) })
+	k.topics = append(k.topics, f)
+	return f
+}
+
 func (w *world) startKafkaClients(codecs []string) {
 	k := w.kafka
-	w.pass(func() { k.declare(&flow{name: kafkaTopic, super: true, declared: make(chan struct{})}, false) })
+	w.addTopic(kafkaTopic, firstPartitions)
 	for _, name := range codecs {
 		codec, known := kafkaCodecs[name]
 		if !known {
@@ -101,42 +148,67 @@ func (w *world) hitPartition(verb string, partition int) {
 
 // equip gives a node that is about to start the port, and its probes.
 func (k *kafkaApp) equip(machine int, c *config.Config) {
-	c.KafkaAddr = address(machine, kafkaPort)
-	c.KafkaAnonymousUser = "guest"
-	if k.oneAddress {
-		c.KafkaAdvertised = address(balancerMachine, kafkaPort)
-	}
+	openKafkaPort(c, machine, k.oneAddress)
 	if !slices.Contains(k.probed, machine) {
 		k.probed = append(k.probed, machine)
 		k.startProbes(machine)
 	}
 }
 
+func openKafkaPort(c *config.Config, machine int, oneAddress bool) {
+	c.KafkaAddr = address(machine, kafkaPort)
+	c.KafkaAnonymousUser = "guest"
+	if oneAddress {
+		c.KafkaAdvertised = address(balancerMachine, kafkaPort)
+	}
+}
+
 // open returns a client that first calls the balancer, unless an option says otherwise. With direct addresses, the
 // balancer acts as a name in DNS for all nodes.
 func (k *kafkaApp) open(options ...kgo.Opt) *kgo.Client {
-	c, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(address(balancerMachine, kafkaPort)), kgo.Dialer(k.dial), kgo.MetadataMinAge(250 * time.Millisecond),
+	defaults := []kgo.Opt{
+		kgo.SeedBrokers(address(balancerMachine, kafkaPort)), k.dialer(context.Background(), kafkaMachine), kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // otherwise it takes a kill just after a connect for a missing login
-	}, options...)...)
+	}
+	if k.vhost != "/" {
+		defaults = append(defaults, kgo.SASL(plain.Auth{User: k.vhost + ":guest", Pass: "guest"}.AsMechanism()))
+	}
+	c, err := kgo.NewClient(append(defaults, options...)...)
 	if err != nil {
 		panic(err) // an option is wrong
 	}
 	return c
 }
 
-// dial lets the balancer choose any node that takes connections.
-func (k *kafkaApp) dial(ctx context.Context, network, addr string) (c net.Conn, err error) {
-	dial := sockets{network: k.network, machine: kafkaMachine, life: context.Background()}.DialContext
-	if machineAt(addr) != balancerMachine {
-		return dial(ctx, network, addr)
-	}
-	for _, i := range rand.Perm(nodesMax) {
-		if c, err = dial(ctx, network, address(i+1, kafkaPort)); err == nil {
-			break
+// dialer is for a process whose connections end with life. The balancer chooses any node that takes connections.
+func (k *kafkaApp) dialer(life context.Context, machine int) kgo.Opt {
+	dial := sockets{network: k.network, machine: machine, life: life}.DialContext
+	return kgo.Dialer(func(ctx context.Context, network, addr string) (c net.Conn, err error) {
+		if machineAt(addr) != balancerMachine {
+			c, err = dial(ctx, network, addr)
+			return c, k.retriable(err)
 		}
+		for _, i := range rand.Perm(nodesMax) {
+			if k.route != nil {
+				c, err = k.route.dial(ctx, dial, i+1, kafkaPort)
+			} else {
+				c, err = dial(ctx, network, address(i+1, kafkaPort))
+			}
+			if err == nil {
+				break
+			}
+		}
+		return c, k.retriable(err)
+	})
+}
+
+// retriable lets franz-go go on after a failed dial during K6. Otherwise it gives its partitions up whenever it asks a
+// stopped broker for the coordinator twice in a row, which no broker can prevent.
+func (k *kafkaApp) retriable(err error) error {
+	if err == nil || !k.rolling.Load() {
+		return err
 	}
-	return c, err
+	return fmt.Errorf("%w: %w", err, kerr.BrokerNotAvailable)
 }
 
 func (k *kafkaApp) report(violation error) {
@@ -145,18 +217,75 @@ func (k *kafkaApp) report(violation error) {
 	}
 }
 
-// checkKafka lets the clients finish. It reads the logs through the stream port, so that no fault of Fetch can hide one of Produce.
+// partitionsOf returns the present partitions of some topics.
+func (k *kafkaApp) partitionsOf(topics ...string) (all []topicPartition) {
+	for _, topic := range topics {
+		count := int32(1)
+		if topic == kafkaTopic {
+			count = k.partitions.Load()
+		}
+		for number := range count {
+			all = append(all, topicPartition{topic: topic, number: number})
+		}
+	}
+	return all
+}
+
+func (k *kafkaApp) topicNames() (names []string) {
+	for _, f := range k.topics {
+		names = append(names, f.name)
+	}
+	return names
+}
+
+// kafkaLogs is what the partitions hold.
+type kafkaLogs map[topicPartition]storedLog
+
+// readTopics uses the stream port, so that no fault of Fetch can hide one of Produce.
+func (w *world) readTopics() kafkaLogs {
+	logs := kafkaLogs{}
+	for _, f := range w.kafka.topics {
+		for number, log := range w.readLogs(f.name, f.super) {
+			logs[topicPartition{topic: f.name, number: int32(number)}] = log
+		}
+	}
+	return logs
+}
+
+// catchUpKafka pauses the producers, lets the running groups catch up, and compares what all have seen with the logs.
+func (w *world) catchUpKafka() kafkaLogs {
+	k := w.kafka
+	k.held.Store(true)
+	began := time.Now()
+	for _, p := range k.partitionsOf(k.topicNames()...) { // so each group commits again, whatever a crash has lost
+		w.demand("K5", func() string { return unless(k.ledger.movesSince(began, p), fmt.Sprint("no new record reaches ", p)) })
+	}
+	k.paused.Store(true)
+	w.demand("K5", func() string {
+		return unless(k.ledger.unanswered() == 0, fmt.Sprintf("the producers still wait for %d records", k.ledger.unanswered()))
+	})
+	logs := w.readTopics()
+	k.report(cmp.Or(k.ledger.compare(logs), k.ledger.untold()))
+	for _, g := range k.runningGroups() {
+		w.checkKafkaGroup(g, logs)
+	}
+	w.reportWorkload()
+	return logs
+}
+
+func (k *kafkaApp) resume() {
+	k.paused.Store(false)
+	k.held.Store(false)
+}
+
+// checkKafka ends a run.
 func (w *world) checkKafka() {
 	k := w.kafka
 	if k == nil {
 		return
 	}
 	k.finishing.Store(true)
-	w.demand("K5", func() string {
-		return unless(k.producing.Load() == 0, fmt.Sprintf("the producers still wait for %d records", k.ledger.unanswered()))
-	})
-	logs := w.readLogs(kafkaTopic, true)
-	k.report(k.ledger.compare(logs))
+	logs := w.catchUpKafka()
 	for _, r := range k.readers {
 		w.demand("K5", func() string { return r.backlog(logs) })
 	}
@@ -166,6 +295,11 @@ func (w *world) checkKafka() {
 		w.demand("K5", func() string {
 			return unless(k.checkCommit(context.Background(), c, commit), "no node gives the offset of "+commit.group)
 		})
+	}
+	if k.absent != nil {
+		k.absent.members.start()
+		w.checkKafkaGroup(k.absent, logs)
+		w.endKafkaGroups()
 	}
 	w.reportWorkload()
 }

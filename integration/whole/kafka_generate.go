@@ -14,7 +14,7 @@ import (
 func GenerateKafka(seed uint64) Script {
 	g := &generator{Rand: rand.New(rand.NewPCG(seed, 4)), settings: "expect=3"}
 	g.say("latency %d", seed)
-	g.say("traffic 1 2s")
+	g.say("traffic 1 2s seed=%d", seed)
 	g.say("kafka %s", []string{"direct", "one-address"}[seed%2])
 	g.grow(3)
 	g.say("settle")
@@ -22,18 +22,38 @@ func GenerateKafka(seed uint64) Script {
 		g.grow(1)
 		g.say("settle")
 	}
+	g.say("groups %s", []string{cooperativeAssignor, roundRobinAssignor, rangeAssignor, stickyAssignor}[seed%4])
 	codecs := slices.Sorted(maps.Keys(kafkaCodecs))
 	first := int(seed % uint64(len(codecs)))
 	g.say("produce %s %s %s", codecs[first], codecs[(first+1)%len(codecs)], codecs[g.IntN(len(codecs))])
 	faults := []string{"kill", "cut", "drain", "drain", oneOf(g.Rand, "kill cut stop stop")}
-	for _, i := range g.Perm(len(faults)) {
+	grown := g.IntN(len(faults))
+	forGroups := g.IntN(len(faults))
+	for step, i := range g.Perm(len(faults)) {
+		if step == grown {
+			g.say("grow %s %d", kafkaTopic, 1+seed/2%3)
+		}
 		g.faultInBurst(faults[i])
+		if step == forGroups {
+			g.testGroups(seed)
+		}
 	}
 	g.say("burst %v", g.pace())
 	moves := []func(){g.outage, g.outage, g.kill, g.cut, g.roll, g.replace, g.remove, g.empty, g.restore}
 	moves[g.IntN(len(moves))]()
 	g.pause()
 	return Script(g.script.String())
+}
+
+// testGroups takes the seeds in turn, so that any six in a row have each step with both kinds of address.
+func (g *generator) testGroups(seed uint64) {
+	if seed%3 == 1 {
+		g.say("roll 15s")
+		return
+	}
+	g.say("wait 1s")
+	g.say("trials")
+	g.say("rebalance %s %s", oneOf(g.Rand, "kill kill cut stop"), oneOf(g.Rand, "member metadata"))
 }
 
 // pace lasts from less than a round trip to more than a handover.

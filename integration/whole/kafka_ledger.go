@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 )
 
 // kafkaLedger holds what Kafka's clients have sent and were told, and checks K1 and K2.
@@ -13,26 +14,48 @@ type kafkaLedger struct {
 	producers    int
 	records      []kafkaRecord // by number, from 1
 	acknowledged int
-	ends         [firstPartitions]int64  // after the highest offset that a producer was told
+	ends         [firstPartitions]int64  // of kafkaTopic, after the highest offset that a producer was told
 	seen         map[partitionOffset]int // the number of the record that a reader has found there
 	commits      []kafkaCommit
+	// warned has the time at which each producer last learned that the cluster lacks some of its records.
+	warned map[int]time.Time
+}
+
+type topicPartition struct {
+	topic  string
+	number int32
+}
+
+func (p topicPartition) String() string { return fmt.Sprintf("partition %d of %s", p.number, p.topic) }
+
+func (p topicPartition) at(offset int64) partitionOffset {
+	return partitionOffset{partition: p, offset: offset}
+}
+
+// kafkaPartition returns a partition of kafkaTopic.
+func kafkaPartition(number int32) topicPartition {
+	return topicPartition{topic: kafkaTopic, number: number}
 }
 
 type partitionOffset struct {
-	partition int32
+	partition topicPartition
 	offset    int64
 }
 
 func (p partitionOffset) String() string {
-	return fmt.Sprintf("offset %d of partition %d", p.offset, p.partition)
+	return fmt.Sprintf("offset %d of %v", p.offset, p.partition)
 }
 
 type kafkaRecord struct {
-	producer int
-	told     partitionOffset // the offset is negative if the answer to a resent batch had none
+	producer     int
+	told         partitionOffset // the offset is negative if the answer to a resent batch had none
+	acknowledged time.Time       // or zero
+	lost         bool            // in a disaster, within the rules
+	// inDoubt means that it had no answer during a disaster. Its producer may then send it again under a new epoch.
+	inDoubt bool
 }
 
-// kafkaCommit is the acknowledged commit of a group that commits only once.
+// kafkaCommit is the offset of a group that commits only once, or the start that a new partition has for it.
 type kafkaCommit struct {
 	group string
 	at    partitionOffset
@@ -56,8 +79,11 @@ func (l *kafkaLedger) acknowledge(number int, at partitionOffset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.records[number-1].told = at
+	l.records[number-1].acknowledged = time.Now()
 	l.acknowledged++
-	l.ends[at.partition] = max(l.ends[at.partition], at.offset+1)
+	if p := at.partition; p.topic == kafkaTopic && p.number < firstPartitions {
+		l.ends[p.number] = max(l.ends[p.number], at.offset+1)
+	}
 }
 
 func (l *kafkaLedger) unanswered() int {
@@ -66,12 +92,19 @@ func (l *kafkaLedger) unanswered() int {
 	return len(l.records) - l.acknowledged
 }
 
-// anyEnd returns the place after the acknowledged records of a random partition.
+// movesSince tells whether a partition has acknowledged a record after t.
+func (l *kafkaLedger) movesSince(t time.Time, p topicPartition) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.records, func(r kafkaRecord) bool { return r.told.partition == p && r.acknowledged.After(t) })
+}
+
+// anyEnd returns the place after the acknowledged records of one of the first partitions.
 func (l *kafkaLedger) anyEnd() partitionOffset {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	partition := rand.Int32N(firstPartitions)
-	return partitionOffset{partition: partition, offset: l.ends[partition]}
+	number := rand.Int32N(firstPartitions)
+	return kafkaPartition(number).at(l.ends[number])
 }
 
 func (l *kafkaLedger) addCommit(c kafkaCommit) {
@@ -108,20 +141,21 @@ func (l *kafkaLedger) seeLocked(number int, at partitionOffset) error {
 }
 
 // compare judges the partitions' logs, once all records are acknowledged.
-func (l *kafkaLedger) compare(logs []storedLog) error {
+func (l *kafkaLedger) compare(logs kafkaLogs) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	stored := map[int]bool{}
 	for partition, log := range logs {
 		last := map[int]int{} // by producer
 		for _, e := range log.entries {
-			at := partitionOffset{partition: int32(partition), offset: int64(e.offset)}
+			at := partition.at(int64(e.offset))
 			if err := l.seeLocked(e.number, at); err != nil {
 				return err
 			}
 			r := l.records[e.number-1]
 			wrongOffset := r.told.offset >= 0 && r.told.offset != at.offset
 			switch {
+			case r.inDoubt:
 			case stored[e.number]:
 				return fmt.Errorf("K1: %v has a second copy of record %d", at, e.number)
 			case e.number < last[r.producer]:
@@ -133,9 +167,64 @@ func (l *kafkaLedger) compare(logs []storedLog) error {
 			last[r.producer] = e.number
 		}
 	}
+	var missing []int
+	for i, r := range l.records {
+		if !stored[i+1] && !r.lost {
+			missing = append(missing, i+1)
+		}
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("K1: the logs lack %d of %d acknowledged records, first record %d", len(missing), len(l.records), missing[0])
+	}
+	return nil
+}
+
+// acceptLoss gives up the newest records of each log, unless they were acknowledged by a time. compare judges the others.
+func (l *kafkaLedger) acceptLoss(logs kafkaLogs, saved time.Time) (lost int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	type source struct {
+		producer  int
+		partition topicPartition
+	}
+	last := map[source]int{}
+	for partition, log := range logs {
+		for _, e := range log.entries {
+			if e.number >= 1 && e.number <= len(l.records) {
+				last[source{producer: l.records[e.number-1].producer, partition: partition}] = e.number
+			}
+		}
+	}
 	for i := range l.records {
-		if !stored[i+1] {
-			return fmt.Errorf("K1: the logs lack %d of %d acknowledged records, first record %d", len(l.records)-len(stored), len(l.records), i+1)
+		r := &l.records[i]
+		isNewest := i+1 > last[source{producer: r.producer, partition: r.told.partition}]
+		switch {
+		case r.acknowledged.IsZero():
+			r.inDoubt = true
+		case isNewest && !r.lost && r.acknowledged.After(saved):
+			r.lost = true
+			lost++
+		}
+	}
+	return lost
+}
+
+func (l *kafkaLedger) warn(producer int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.warned == nil {
+		l.warned = map[int]time.Time{}
+	}
+	l.warned[producer] = time.Now()
+}
+
+// untold fails if a producer has gone on after a loss without hearing of it.
+func (l *kafkaLedger) untold() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, r := range l.records {
+		if r.lost && l.warned[r.producer].Before(r.acknowledged) {
+			return fmt.Errorf("K8: a recovery has lost record %d at %v, and its producer goes on without an error", i+1, r.told)
 		}
 	}
 	return nil

@@ -1,9 +1,11 @@
 package whole
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestKafkaLedger_namesEachViolation(t *testing.T) {
@@ -18,17 +20,52 @@ func TestKafkaLedger_namesEachViolation(t *testing.T) {
 	} {
 		var l kafkaLedger
 		for _, told := range []int64{0, -1 << 40, -1, 3} {
-			l.acknowledge(l.addRecord(1), partitionOffset{offset: told})
+			l.acknowledge(l.addRecord(1), kafkaPartition(0).at(told))
 		}
-		if err := l.see(1, partitionOffset{}); err != nil {
+		if err := l.see(1, kafkaPartition(0).at(0)); err != nil {
 			t.Fatal(err)
 		}
 		var log storedLog
 		for offset, number := range numbers {
 			log.entries = append(log.entries, entry{offset: uint64(offset), number: number})
 		}
-		if got := fmt.Sprint(l.compare([]storedLog{log})); !strings.Contains(got, want) {
+		if got := fmt.Sprint(l.compare(kafkaLogs{kafkaPartition(0): log})); !strings.Contains(got, want) {
 			t.Errorf("the log %v gives %q, want %q", numbers, got, want)
+		}
+	}
+}
+
+func TestKafkaLedger_acceptsOnlyALossThatIsNewAndTold(t *testing.T) {
+	for _, c := range []struct {
+		left          []int
+		saved, warned bool
+		want          string
+	}{
+		{left: []int{1, 2, 3}, want: "<nil>"},
+		{left: []int{1}, warned: true, want: "<nil>"},
+		{left: []int{1}, want: "K8"},
+		{left: []int{1}, saved: true, warned: true, want: "lack 2 of 3"},
+		{left: []int{1, 3}, warned: true, want: "lack 1 of 3"},
+	} {
+		var l kafkaLedger
+		for offset := range int64(3) {
+			l.acknowledge(l.addRecord(1), kafkaPartition(0).at(offset))
+		}
+		var log storedLog
+		for _, number := range c.left {
+			log.entries = append(log.entries, entry{offset: uint64(number - 1), number: number})
+		}
+		logs := kafkaLogs{kafkaPartition(0): log}
+		var saved time.Time
+		if c.saved {
+			saved = time.Now()
+		}
+		l.acceptLoss(logs, saved)
+		if c.warned {
+			l.warn(1)
+		}
+		if got := fmt.Sprint(cmp.Or(l.compare(logs), l.untold())); !strings.Contains(got, c.want) {
+			t.Errorf("%+v gives %q", c, got)
 		}
 	}
 }

@@ -44,7 +44,7 @@ func (k *kafkaApp) repeat(machine int, call string, every time.Duration, ask pro
 func (k *kafkaApp) probeEnd(ctx context.Context, node kmsg.Requestor, end partitionOffset) bool {
 	const latest = -1
 	q := kmsg.NewListOffsetsRequest()
-	q.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: end.partition, Timestamp: latest}}}}
+	q.Topics = []kmsg.ListOffsetsRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Partition: end.partition.number, Timestamp: latest}}}}
 	answer, err := q.RequestWith(ctx, node)
 	if err != nil {
 		return false
@@ -58,7 +58,7 @@ func (k *kafkaApp) probeEnd(ctx context.Context, node kmsg.Requestor, end partit
 
 func (k *kafkaApp) probeFetch(ctx context.Context, node kmsg.Requestor, end partitionOffset) bool {
 	q := kmsg.NewFetchRequest()
-	q.Topics = []kmsg.FetchRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.FetchRequestTopicPartition{{Partition: end.partition, FetchOffset: end.offset, PartitionMaxBytes: 1}}}}
+	q.Topics = []kmsg.FetchRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.FetchRequestTopicPartition{{Partition: end.partition.number, FetchOffset: end.offset, PartitionMaxBytes: 1}}}}
 	answer, err := q.RequestWith(ctx, node)
 	if err != nil || answer.ErrorCode != 0 {
 		return false
@@ -89,26 +89,31 @@ func (k *kafkaApp) probeLastCommit(ctx context.Context, node kmsg.Requestor, _ p
 func (k *kafkaApp) checkCommit(ctx context.Context, node kmsg.Requestor, c kafkaCommit) (answered bool) {
 	offset, answered := fetchOffset(ctx, node, c.group, c.at.partition)
 	if answered && offset != c.at.offset {
-		k.fail("K4: OffsetFetch gives %d, although %s has committed %v", offset, c.group, c.at)
+		k.fail("K4: OffsetFetch gives %d, although %s must go on at %v", offset, c.group, c.at)
 	}
 	return answered
 }
 
 // commitOffset commits without a member.
 func commitOffset(ctx context.Context, node kmsg.Requestor, group string, at partitionOffset) (acknowledged bool) {
-	q := kmsg.NewOffsetCommitRequest()
-	q.Group = group
-	q.Generation = -1
-	q.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: kafkaTopic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Partition: at.partition, Offset: at.offset}}}}
-	answer, err := q.RequestWith(ctx, node)
+	answer, err := commitRequest(group, at).RequestWith(ctx, node)
 	return err == nil && answer.Topics[0].Partitions[0].ErrorCode == 0
 }
 
+func commitRequest(group string, at partitionOffset) *kmsg.OffsetCommitRequest {
+	q := kmsg.NewPtrOffsetCommitRequest()
+	q.Group = group
+	q.Generation = -1
+	partitions := []kmsg.OffsetCommitRequestTopicPartition{{Partition: at.partition.number, Offset: at.offset}}
+	q.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: at.partition.topic, Partitions: partitions}}
+	return q
+}
+
 // fetchOffset returns -1 for "no offset". It heeds only the partition's code, as some clients do.
-func fetchOffset(ctx context.Context, node kmsg.Requestor, group string, partition int32) (offset int64, answered bool) {
+func fetchOffset(ctx context.Context, node kmsg.Requestor, group string, p topicPartition) (offset int64, answered bool) {
 	q := kmsg.NewOffsetFetchRequest()
 	q.Group = group
-	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: kafkaTopic, Partitions: []int32{partition}}}
+	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: p.topic, Partitions: []int32{p.number}}}
 	answer, err := q.RequestWith(ctx, node)
 	if err != nil || len(answer.Topics) == 0 { // franz-go answers by itself if it finds no coordinator
 		return 0, false

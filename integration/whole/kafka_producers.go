@@ -23,79 +23,99 @@ var kafkaCodecs = map[string]kgo.CompressionCodec{
 
 // kafkaProducer is idempotent, has up to five requests in flight, and never gives up a record.
 type kafkaProducer struct {
-	app    *kafkaApp
-	id     int
-	client *kgo.Client
+	app        *kafkaApp
+	id         int
+	client     *kgo.Client
+	partitions int32 // of kafkaTopic, when it last looked
 }
 
-func (k *kafkaApp) newProducer(option kgo.Opt) kafkaProducer {
-	k.producing.Add(1)
-	return kafkaProducer{app: k, id: k.ledger.addProducer(), client: k.open(
-		option, kgo.DefaultProduceTopic(kafkaTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerLinger(0),
+func (k *kafkaApp) newProducer(option kgo.Opt) *kafkaProducer {
+	id := k.ledger.addProducer()
+	// A record for a partition that the client does not know yet goes to another one.
+	known := kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
+		return func(r *kgo.Record, partitions int) int { return int(r.Partition) % partitions }
+	})
+	return &kafkaProducer{app: k, id: id, partitions: k.partitions.Load(), client: k.open(
+		option, kgo.RecordPartitioner(known), kgo.ProducerLinger(0), kgo.MetadataMaxAge(10*time.Second),
+		kgo.ProducerOnDataLossDetected(func(string, int32) { k.ledger.warn(id) }),
 	)}
 }
 
-// startProducer starts a producer that lasts for the whole run, and sends little between its bursts.
+// startProducer starts a producer that lasts for the whole run, and sends little between its bursts. The first one
+// also writes to the other topics.
 func (k *kafkaApp) startProducer(codec kgo.CompressionCodec) {
 	p := k.newProducer(kgo.ProducerBatchCompression(codec))
+	var others []topicPartition
+	if len(k.bursts) == 0 {
+		others = k.partitionsOf(k.topicNames()[1:]...)
+	}
 	bursts := make(chan time.Duration, 1)
 	k.bursts = append(k.bursts, bursts)
 	go func() {
-		defer p.finish()
-		for !k.finishing.Load() {
+		for {
 			select {
 			case pace := <-bursts:
 				for range kafkaBurstRounds {
-					p.sendRound()
+					p.sendRound(k.partitionsOf(kafkaTopic)[:firstPartitions])
 					time.Sleep(pace/2 + rand.N(pace))
 				}
-			case <-time.After(rand.N(2 * time.Second)):
+			case <-time.After(rand.N(2 * k.idlePace())):
 			}
-			p.sendRound()
+			p.sendRound(append(k.partitionsOf(kafkaTopic), others...))
 		}
 	}()
+}
+
+// idlePace is the mean time between two rounds outside of bursts. A slow roll would otherwise cost most of a seed's CPU time.
+func (k *kafkaApp) idlePace() time.Duration {
+	if k.rolling.Load() {
+		return 4 * time.Second
+	}
+	return time.Second
 }
 
 // startVisitor starts a producer that has no batch waiting at a leader that is cut off. So it can write to the next
 // leader while the old one still answers probes.
 func (k *kafkaApp) startVisitor(machine int) {
 	p := k.newProducer(kgo.SeedBrokers(address(machine, kafkaPort), address(balancerMachine, kafkaPort)))
-	p.sendRound()
-	go p.finish()
+	p.sendRound(k.partitionsOf(kafkaTopic)[:firstPartitions])
+	go func() {
+		_ = p.client.Flush(context.Background()) // only its context can make it fail
+		p.client.Close()
+	}()
 }
 
 // sendRound sends a few records to each partition. Now and then they are so many that their batch spans two chunks.
-func (p kafkaProducer) sendRound() {
-	for partition := range int32(firstPartitions) {
+func (p *kafkaProducer) sendRound(partitions []topicPartition) {
+	if now := p.app.partitions.Load(); now != p.partitions {
+		p.partitions = now
+		p.client.ForceMetadataRefresh()
+	}
+	for _, partition := range partitions {
 		count := 1 + rand.IntN(3)
 		if rand.IntN(32) == 0 {
 			count = 40
 		}
-		for range count {
+		for i := 0; i < count && !p.app.paused.Load(); i++ {
 			p.send(partition)
 		}
 	}
 }
 
-func (p kafkaProducer) send(partition int32) {
+func (p *kafkaProducer) send(partition topicPartition) {
 	k := p.app
 	number := k.ledger.addRecord(p.id)
 	value := fmt.Appendf(nil, "%-*d", numberBytes+kafkaPadding, number)
-	p.client.Produce(context.Background(), &kgo.Record{Partition: partition, Key: value[:numberBytes], Value: value}, func(r *kgo.Record, err error) {
+	record := &kgo.Record{Topic: partition.topic, Partition: partition.number, Key: value[:numberBytes], Value: value}
+	p.client.Produce(context.Background(), record, func(r *kgo.Record, err error) {
 		if err != nil {
 			k.fail("K5: producer %d has given up record %d: %v", p.id, number, err)
 			return
 		}
-		k.ledger.acknowledge(number, partitionOffset{partition: partition, offset: r.Offset})
+		k.ledger.acknowledge(number, topicPartition{topic: r.Topic, number: r.Partition}.at(r.Offset))
 		k.events.add("kafka records", 1)
 		if r.Offset < 0 {
 			k.events.add("kafka records without an offset", 1)
 		}
 	})
-}
-
-func (p kafkaProducer) finish() {
-	_ = p.client.Flush(context.Background()) // only its context can make it fail
-	p.app.producing.Add(-1)
-	p.client.Close()
 }

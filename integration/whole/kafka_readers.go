@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// kafkaReader assigns all partitions to itself. It commits without being a member, and resumes only from its commits.
+// kafkaReader assigns the first partitions to itself. It commits without being a member, and resumes only from its commits.
 type kafkaReader struct {
 	app       *kafkaApp
 	group     string
@@ -60,8 +60,8 @@ func (r *kafkaReader) run(lifetime time.Duration) {
 func (r *kafkaReader) resume(ctx context.Context, c *kgo.Client) (starts []partitionOffset, ok bool) {
 	offsets := map[int32]kgo.Offset{}
 	for partition := range int32(firstPartitions) {
-		offset, answered := fetchOffset(ctx, c, r.group, partition)
-		at := partitionOffset{partition: partition, offset: max(offset, 0)}
+		offset, answered := fetchOffset(ctx, c, r.group, kafkaPartition(partition))
+		at := kafkaPartition(partition).at(max(offset, 0))
 		switch {
 		case !answered:
 			return nil, false
@@ -85,13 +85,14 @@ func (r *kafkaReader) read(record *kgo.Record, at partitionOffset) {
 		r.app.fail("K2: %s expects %v, and gets record %d with the key %d at offset %d", r.group, at, number, key, record.Offset)
 	}
 	r.app.report(r.app.ledger.see(number, at))
-	reached := &r.reached[at.partition]
+	reached := &r.reached[at.partition.number]
 	reached.Store(max(reached.Load(), at.offset+1))
 }
 
 // backlog returns "" if the reader has read the logs to their ends.
-func (r *kafkaReader) backlog(logs []storedLog) string {
-	for partition, log := range logs {
+func (r *kafkaReader) backlog(logs kafkaLogs) string {
+	for partition := range int32(firstPartitions) {
+		log := logs[kafkaPartition(partition)]
 		if reached := r.reached[partition].Load(); reached != int64(len(log.entries)) {
 			return fmt.Sprintf("%s has read %d of the %d records of %s", r.group, reached, len(log.entries), log.stream)
 		}

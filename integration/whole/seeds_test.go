@@ -30,7 +30,10 @@ var (
 		"member stops", "member kills", "relay stops", "relay kills",
 	}
 	clusterEvents = []string{"dropped duplicates", "new disks", "old copies", "demoted dead voters", "namesakes", "revocations of read", "revocations of write", "revocations of both"}
-	siteEvents    = []string{"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses"}
+	siteEvents    = []string{
+		"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses",
+		"kafka switches", "kafka recoveries", "lost kafka records", "added kafka partitions",
+	}
 )
 
 // ciSeeds are those of CI's default form. They must have ciEvents, as each long run must.

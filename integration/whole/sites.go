@@ -1,13 +1,14 @@
 package whole
 
 import (
+	"net"
 	"strings"
 	"time"
 )
 
 // A script for two sites has these steps. SITE is primary or standby, and a STREAM is written VHOST:NAME.
 //
-//	sites NODES [bucket]           starts two clusters of so many nodes; see setUp for what they hold
+//	sites NODES [bucket] [kafka]   starts two clusters of so many nodes; see setUp for what they hold
 //	follow [FLAG…]                 creates the feed on the standby
 //	change SITE COMMAND…           runs a command that changes definitions, and may fail
 //	run SITE CODE COMMAND… ["TEXT"] runs a command, and checks its exit code and output; FROM names the other site
@@ -28,7 +29,8 @@ import (
 //	wait DURATION                  lets time pass
 //	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
-// The steps of workload.go work too. Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
+// The steps of workload.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
+// Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
 // sites is the state of such a run.
 type sites struct {
@@ -39,28 +41,30 @@ type sites struct {
 	sent             int    // messages of the step publish
 	distance         time.Duration
 	backup           backup
+	witness          *witness // or nil
 	model
 }
 
 func (w *world) runSites(steps []step) {
-	w.route = &route{}
+	w.route = &route{conns: map[int][]net.Conn{}}
 	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
 	for _, s := range append(steps, parseStep("sync")) {
 		w.begin(s)
-		if w.doForWorkload(s) {
+		if w.doForKafka(s) || w.doForWorkload(s) {
 			p.synced = false
 		} else {
 			p.do(s)
 		}
 		w.reportWorkload()
 	}
+	w.checkKafka()
 	w.checkWorkload()
 }
 
 func (p *sites) do(s step) {
 	switch s.verb {
 	case "sites":
-		p.setUp(p.number(s.words[0]), len(s.words) > 1)
+		p.setUp(p.number(s.words[0]), s.words[1:])
 	case "follow":
 		p.follow(strings.Join(s.words, " "))
 	case "change":
@@ -119,9 +123,9 @@ func (p *sites) site(role string) *site {
 }
 
 // setUp gives both sites the administrators guest and ops. The primary also gets the feed's user and three streams.
-func (p *sites) setUp(nodes int, bucket bool) {
-	p.primary = p.newSite(1, nodes, bucket)
-	p.standby = p.newSite(1+nodes, nodes, bucket)
+func (p *sites) setUp(nodes int, parts []string) {
+	p.primary = p.newSite(1, nodes, parts)
+	p.standby = p.newSite(1+nodes, nodes, parts)
 	p.putAdministrator(p.primary, "mover", p.password)
 	p.succeed(p.primary, "vhost add shop")
 	p.succeed(p.primary, "permission set guest shop --configure .* --write .* --read .*")

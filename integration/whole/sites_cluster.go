@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -19,7 +20,7 @@ const (
 // site is one of the two clusters.
 type site struct{ machines []*machine }
 
-func (p *sites) newSite(first, nodes int, bucket bool) *site {
+func (p *sites) newSite(first, nodes int, parts []string) *site {
 	s := &site{}
 	for i := range nodes {
 		s.machines = append(s.machines, p.machine(first+i))
@@ -28,7 +29,8 @@ func (p *sites) newSite(first, nodes int, bucket bool) *site {
 	if nodes > 1 {
 		shared = settings{join: numbersOf(s.machines), expect: nodes}
 	}
-	if bucket {
+	shared.kafka = slices.Contains(parts, "kafka")
+	if slices.Contains(parts, "bucket") {
 		shared.bucket = "file://" + p.newDir()
 	}
 	for _, m := range s.machines {

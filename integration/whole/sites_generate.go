@@ -11,20 +11,21 @@ const siteMoves = 5
 
 // GenerateSites draws a script for two sites.
 func GenerateSites(seed uint64) Script {
-	g := &sitesGenerator{Rand: rand.New(rand.NewPCG(seed, 2))}
+	g := &sitesGenerator{Rand: rand.New(rand.NewPCG(seed, 2)), kafka: seed%2 == 1, growth: int(seed / 2 % 4)}
+	parts := unless(!g.kafka, " kafka")
 	procedures := "switch switch switch failover failover drill detach rotate part rebuild"
 	limit := "limit=140000"
 	distance := g.pick("0s 0s 100ms")
 	switch kind := g.IntN(12); {
-	case kind == 0 && seed%4 == 0: // six nodes cost several times as much
-		g.add("sites 3")
+	case kind == 0 && seed%4 == 0, seed%100 == 99: // six nodes cost several times as much
+		g.add("sites 3" + parts)
 		distance = "0s" // it would slow the standby's own quorums
 	case kind >= 1 && kind <= 3:
-		g.add("sites 1 bucket")
+		g.add("sites 1 bucket" + parts)
 		limit = "limit=0" // a limit may take a whole part of the bucket
 		procedures += " takeover takeover takeover"
 	default:
-		g.add("sites 1")
+		g.add("sites 1" + parts)
 	}
 	for _, user := range []string{"ann", "bob"} {
 		g.add("change primary user add", user, "--no-password --tags administrator")
@@ -72,6 +73,8 @@ type sitesGenerator struct {
 	*rand.Rand
 	script strings.Builder
 	aged   bool // the relay has done more work than a recovery may repeat
+	kafka  bool // the application includes Kafka's clients
+	growth int  // how many partitions their topic gains
 }
 
 func (g *sitesGenerator) add(words ...string) { g.script.WriteString(strings.Join(words, " ") + "\n") }
@@ -111,6 +114,9 @@ func (g *sitesGenerator) recovery() {
 	case 5:
 		g.add("bind")
 	}
+	if g.kafka && g.growth > 0 {
+		g.add(fmt.Sprint("grow ", kafkaTopic, " ", g.growth))
+	}
 	switch g.IntN(7) {
 	case 0:
 		g.add("switch")
@@ -142,7 +148,7 @@ func (g *sitesGenerator) loseEarlierResults() {
 
 func (g *sitesGenerator) restore() {
 	lastOutput := partitionName(outputName, firstPartitions-1+strings.Count(g.script.String(), "grow out"))
-	g.add("restore", []string{lastOutput, lastOutput, "out", "in", "s0 in out " + relayGroup + "-inputs"}[g.IntN(5)])
+	g.add("restore", []string{lastOutput, lastOutput, "out", "in", "s0 in out " + relayGroup + "-inputs"}[g.IntN(5)]+unless(!g.kafka, " "+kafkaTopic))
 }
 
 // change returns a command that leaves the logins of the test intact.

@@ -13,18 +13,20 @@ type route struct {
 	mu       sync.Mutex // guards all below
 	machines []int      // of the primary
 	open     bool
-	conns    []net.Conn
+	conns    map[int][]net.Conn // by port
 }
 
-// block ends the application's connections, and refuses new ones.
-func (r *route) block() {
+// block ends the application's connections to some ports, and refuses all new ones.
+func (r *route) block(ports ...int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.open = false
-	for _, c := range r.conns {
-		_ = c.Close()
+	for _, port := range ports {
+		for _, c := range r.conns[port] {
+			_ = c.Close()
+		}
+		r.conns[port] = nil
 	}
-	r.conns = nil
 }
 
 func (r *route) set(primary *site, open bool) {
@@ -40,16 +42,16 @@ func (r *route) isPrimary(m *machine) bool {
 	return slices.Contains(r.machines, m.number)
 }
 
-// dial calls the machine of the primary that corresponds to an address of either site. Between sites, no client's dial waits.
-func (r *route) dial(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string) (net.Conn, error) {
+// dial calls the machine of the primary that corresponds to one of either site. Between sites, no client's dial waits.
+func (r *route) dial(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), machine, port int) (net.Conn, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if !r.open {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: syscall.ECONNREFUSED}
 	}
-	c, err := dial(ctx, "tcp", address(r.machines[(machineAt(addr)-1)%len(r.machines)], streamPort))
+	c, err := dial(ctx, "tcp", address(r.machines[(machine-1)%len(r.machines)], port))
 	if err == nil {
-		r.conns = append(r.conns, c)
+		r.conns[port] = append(r.conns[port], c)
 	}
 	return c, err
 }

@@ -36,6 +36,9 @@ func (p *sites) startWorkload(words []string) {
 	}
 	p.route.set(p.primary, true)
 	p.startTraffic(words)
+	if p.primary.machines[0].settings.kafka {
+		p.startKafka()
+	}
 	time.Sleep(3 * time.Second)
 	p.beginCalm()
 }
@@ -58,6 +61,7 @@ func (p *sites) beginSwitch() (end func()) {
 		return func() {}
 	}
 	l.resumers.stop()
+	p.callWitness()
 	l.disturb(0)
 	l.expectRefusals(true)
 	before := p.events.all()["messages"]
@@ -65,9 +69,13 @@ func (p *sites) beginSwitch() (end func()) {
 	return func() {
 		endBacklog()
 		p.events.add("messages during a switch", p.events.all()["messages"]-before)
-		p.route.block()
+		p.route.block(streamPort) // the former primary itself must send Kafka's clients away
 		l.publishers.stop()
 		p.route.set(p.primary, false)
+		if p.witness != nil {
+			p.events.add("kafka switches", 1)
+			p.hearWitness(true)
+		}
 		for f, logs := range p.readFlows() {
 			if err := f.compare(logs); err != nil {
 				p.fail("R3: after a switch, %v", err)
@@ -130,18 +138,20 @@ func (p *sites) losePrimary() disaster {
 	if l == nil {
 		return disaster{}
 	}
+	p.callWitness()
 	d := disaster{saved: p.syncedAt.Add(-mirrorLagMax), lossless: l.paused}
 	l.disturb(time.Since(d.saved) + rewindMax)
 	l.expectRefusals(true)
-	p.route.block()
+	p.route.block(streamPort, kafkaPort)
 	return d
 }
 
-// stopWorkload comes before a restore of the state at some time.
+// stopWorkload comes before a restore of the state at some time. Kafka's clients keep running, but can't reach the cluster.
 func (p *sites) stopWorkload(saved time.Time) {
 	if l := p.workload; l != nil {
 		l.all().stop()
 		l.disturb(time.Since(saved) + rewindMax)
+		p.route.block(streamPort, kafkaPort)
 	}
 }
 
@@ -167,6 +177,7 @@ func (p *sites) recoverWorkload(d disaster) {
 			}
 		}
 	}
+	p.recoverKafka(d)
 	if d.lossless {
 		p.events.add("lossless recoveries", 1)
 	}
@@ -183,6 +194,7 @@ func (p *sites) bringBack(lossless bool) {
 	l.expectRefusals(false)
 	p.route.set(p.primary, true)
 	p.checkWorkload()
+	p.bringKafkaBack()
 	p.beginCalm()
 	l.resume()
 }
@@ -242,6 +254,9 @@ func (p *sites) backUp() {
 
 // restore replaces some of the application's streams with those of the backup. Their mirrors would diverge, so they go too.
 func (p *sites) restore(names []string) {
+	if slices.Contains(names, kafkaTopic) {
+		p.callWitness()
+	}
 	p.stopWorkload(p.backup.saved)
 	p.deleteAll(p.primary, names)
 	if p.following {

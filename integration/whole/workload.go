@@ -103,7 +103,7 @@ func (w *world) startTraffic(words []string) {
 		}
 	}
 	for _, f := range l.flows {
-		go l.declare(f, f.super && has("relay"))
+		go l.declare(f, firstPartitions, f.super && has("relay"))
 	}
 	l.all().start()
 	w.workload = l
@@ -138,7 +138,7 @@ func (l *workload) addResumer(name string, lifetime, downtime time.Duration) {
 }
 
 // declare waits for a cluster, however long that takes, and creates a flow's streams.
-func (p *platform) declare(f *flow, withOutput bool) {
+func (p *platform) declare(f *flow, partitions int, withOutput bool) {
 	ctx := context.Background()
 	create := func() error {
 		c, err := client.Open(ctx, p.config(ctx, 0), client.Options{})
@@ -149,7 +149,7 @@ func (p *platform) declare(f *flow, withOutput bool) {
 		if !f.super {
 			return c.DeclareStream(ctx, f.name, f.arguments())
 		}
-		if err := c.DeclareSuperStream(ctx, f.name, firstPartitions, f.arguments()); err != nil || !withOutput {
+		if err := c.DeclareSuperStream(ctx, f.name, partitions, f.arguments()); err != nil || !withOutput {
 			return err
 		}
 		return c.DeclareSuperStream(ctx, outputName, firstPartitions, f.arguments())

@@ -63,7 +63,11 @@ func (w *world) announce(s step) {
 	hitsOne := len(s.nodes) == 1 && w.settled >= 3
 	switch s.verb {
 	case "set", "wait", "await", "copy", "quorum", "settle", "expect", "define", "leader", "grow", "bind", "prefix", "rewind", "check", "pause", "revoke", "grant":
-	case "kafka", "produce", "burst", "visit":
+	case "kafka", "produce", "burst", "visit", "groups", "rebalance", "trials":
+	case "roll":
+		if len(s.words) == 0 { // a slow one announces each stop
+			l.disturb(lostWithAll)
+		}
 	case "start", "heal", "drain", "undrain", "remove":
 		l.disturb(0)
 	case "stop", "kill":

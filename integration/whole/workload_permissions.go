@@ -39,7 +39,7 @@ func (w *world) startJava() {
 	for _, r := range []*javaReader{a.consumer, a.group, a.group} {
 		l.members = append(l.members, l.newService("member", f, 0, javaSession(r.consume).run))
 	}
-	go l.declare(f, false)
+	go l.declare(f, 0, false)
 	l.all().start()
 }
 

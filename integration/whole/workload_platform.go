@@ -42,7 +42,9 @@ func (p *platform) config(life context.Context, machine int) client.Config {
 	c := client.Config{VirtualHost: p.vhost, Dial: dial}
 	if p.route != nil {
 		c.Addr = address(1, streamPort)
-		c.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) { return p.route.dial(ctx, dial, addr) }
+		c.Dial = func(ctx context.Context, _, addr string) (net.Conn, error) {
+			return p.route.dial(ctx, dial, machineAt(addr), streamPort)
+		}
 		return c
 	}
 	for machine := 1; machine <= clientAddresses; machine++ {

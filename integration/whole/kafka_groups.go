@@ -1,0 +1,166 @@
+package whole
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+)
+
+// This file records what the members of a group hold and handle, and checks K3 and K7 from that.
+
+// recoveryTime is how long a member may take, after a fault, to learn that the cluster has given it up. It is
+// franz-go's longest backoff, plus a heartbeat.
+const recoveryTime = 5*time.Second + heartbeatEvery
+
+// kafkaGroup is a consumer group on Kafka's topics. It has committed before its first member starts.
+type kafkaGroup struct {
+	app     *kafkaApp
+	name    string
+	topics  []string
+	members services
+	// lasting means that the members' sessions outlast every fault, so that none has a reason to lose a partition.
+	lasting bool
+	// byRange means that partitions of the same number must stay together.
+	byRange bool
+
+	mu      sync.Mutex   // guards all below
+	kinds   []memberKind // new processes take them in turn
+	started int
+	turns   map[kafkaTurn]time.Time // when each running turn began
+	handled map[partitionOffset]kafkaHandling
+}
+
+// kafkaTurn is the time for which a member has a partition.
+type kafkaTurn struct {
+	member    *instance
+	partition topicPartition
+}
+
+type kafkaHandling struct {
+	by        *instance
+	at, since time.Time // since is the beginning of the turn
+}
+
+func (g *kafkaGroup) setKinds(kinds ...memberKind) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.kinds = kinds
+}
+
+func (g *kafkaGroup) nextKind() memberKind {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.started++
+	return g.kinds[g.started%len(g.kinds)]
+}
+
+// undisturbed tells whether no fault can explain what happens to a turn that began at one time, from another time on.
+func (k *kafkaApp) undisturbed(began, from time.Time) bool {
+	return k.calm.since(began) || k.calm.since(from.Add(-recoveryTime))
+}
+
+// mustKeep tells whether a member that has had its partitions since some time must not be replaced.
+func (g *kafkaGroup) mustKeep(since time.Time) bool {
+	return g.lasting || g.app.undisturbed(since, time.Now())
+}
+
+// begin checks that the partition's previous member has stopped.
+func (g *kafkaGroup) begin(next kafkaTurn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if next.member.life.Err() != nil {
+		return
+	}
+	for previous, began := range g.turns {
+		switch {
+		case previous.member.life.Err() != nil:
+			delete(g.turns, previous)
+		case previous.partition == next.partition && previous != next && g.mustKeep(began):
+			g.app.fail("K7: a member of %s gets %v before the previous one has stopped", g.name, next.partition)
+		}
+	}
+	g.turns[next] = time.Now()
+	g.app.events.add("kafka turns", 1)
+}
+
+func (g *kafkaGroup) end(t kafkaTurn) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	delete(g.turns, t)
+}
+
+// handle is a member's work. Each member commits before it gives a partition up, so a handover must repeat nothing.
+func (g *kafkaGroup) handle(in *instance, number int, at partitionOffset) {
+	if in.life.Err() != nil {
+		return
+	}
+	g.app.report(g.app.ledger.see(number, at))
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	previous, repeated := g.handled[at]
+	g.handled[at] = kafkaHandling{by: in, at: time.Now(), since: g.turns[kafkaTurn{member: in, partition: at.partition}]}
+	switch {
+	case !repeated, previous.by.killed.Load():
+	case g.app.rolling.Load():
+		g.app.fail("K6: during a rolling restart, %s handles %v again", g.name, at)
+	case g.app.undisturbed(previous.since, previous.at):
+		g.app.fail("K7: without any fault, %s handles %v again after %v", g.name, at, time.Since(previous.at))
+	}
+}
+
+// backlog names a record that the group has not handled, or returns "".
+func (g *kafkaGroup) backlog(logs kafkaLogs) string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, p := range g.app.partitionsOf(g.topics...) {
+		for _, e := range logs[p].entries {
+			if at := p.at(int64(e.offset)); g.handled[at].by == nil {
+				return fmt.Sprintf("%s has not handled %v; that log ends with offset %d", g.name, at, logs[p].last().offset)
+			}
+		}
+	}
+	return ""
+}
+
+// imbalance returns "" if each partition has one member, and each member has its share.
+func (g *kafkaGroup) imbalance() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	holders := map[topicPartition][]*instance{}
+	for t := range g.turns {
+		if t.member.life.Err() == nil {
+			holders[t.partition] = append(holders[t.partition], t.member)
+		}
+	}
+	if why := unfair(g.app.partitionsOf(g.topics...), holders, len(g.members), g.byRange); why != "" {
+		return "in " + g.name + ", " + why
+	}
+	return ""
+}
+
+// unfair judges an assignment to so many members. The assignor range shares out the numbers instead of the partitions.
+func unfair[Member comparable](partitions []topicPartition, holders map[topicPartition][]Member, members int, byRange bool) string {
+	shares := map[Member]int{}
+	byNumber := map[int32]Member{}
+	total := 0
+	for _, p := range partitions {
+		if len(holders[p]) != 1 {
+			return fmt.Sprintf("%v has %d members", p, len(holders[p]))
+		}
+		holder := holders[p][0]
+		if other, found := byNumber[p.number]; found && byRange {
+			if other != holder {
+				return fmt.Sprintf("the partitions with the number %d have different members", p.number)
+			}
+			continue
+		}
+		byNumber[p.number] = holder
+		shares[holder]++
+		total++
+	}
+	counts := slices.Sorted(maps.Values(shares))
+	isEven := len(counts) == min(members, total) && counts[len(counts)-1]-counts[0] <= 1
+	return unless(isEven, fmt.Sprintf("the shares of %d members are %v", members, counts))
+}
