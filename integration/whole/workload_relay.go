@@ -151,6 +151,15 @@ func (w *world) rewindRelay() {
 
 var advisedOffset = regexp.MustCompile(`run millrace tracking set (\S+) \S+ (\d+)`)
 
+var doubtedInput = regexp.MustCompile(`"(\S+)" may reuse offsets that have results`)
+
+// doubtsAddedPartition tells whether a relay has stopped at a partition that was added to its input. A disaster soon
+// after that may keep the partition's first results, but lose its record and its stored offset. W2 allows that stop.
+func doubtsAddedPartition(text string) bool {
+	match := doubtedInput.FindStringSubmatch(text)
+	return match != nil && partitionIn(match[1]).number >= firstPartitions
+}
+
 // attendRelay follows the advice of a relay that has stopped, if it had a reason.
 func (w *world) attendRelay() {
 	l := w.workload
@@ -167,6 +176,8 @@ func (w *world) attendRelay() {
 		w.setOffset(advice[1], relayGroup, `{"offset":`+advice[2]+`}`)
 	case r.prefix.Load() > 0 && r.lossy && strings.Contains(text, "AcceptEarlierLoss"):
 		r.accepts.Store(true)
+	case r.lossy && doubtsAddedPartition(text):
+		r.prefix.Add(1)
 	default:
 		w.fail("W2: the relay needs a person: %s", text)
 	}
