@@ -37,7 +37,7 @@ func (h *handlers) keepAlive(view *catalog.State, ref catalog.KafkaMemberRef, m 
 	if name := h.firstUnreadable(view, m.Topics); name != "" && mayBlockOthers(view, ref, m, name) {
 		return false // its join will be refused; if it makes none, its session ends
 	}
-	_, settled = view.KafkaAssignment(ref)
+	settled = h.isSettled(view, ref, m)
 	h.config.NoteHeartbeat(ref, !settled)
 	return settled
 }

@@ -123,7 +123,7 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 		}
 		return nil, err
 	}
-	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Owned: j.subscription.owned})
+	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Owned: h.withheld(j.subscription)})
 }
 
 // enter checks the member's permissions, and proposes the first half of the join.
@@ -203,7 +203,7 @@ func (h *handlers) syncGroup(q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse
 	if a.ErrorCode = groupCodeOf(err); err != nil {
 		return
 	}
-	assigned, _ := view.KafkaAssignment(c.ref)
+	assigned, _ := view.KafkaAssignment(c.ref, nil)
 	a.ProtocolType = new(consumerProtocol)
 	a.Protocol = new(m.Assignor)
 	a.MemberAssignment = encodeAssignment(assigned)

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"errors"
+	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -29,6 +30,7 @@ func checkGroupID(id string) error {
 func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	leaders := &leaders{client: h.client}
 	committer := h.committer(q)
+	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
 	var tasks []func()
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
@@ -49,6 +51,9 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 						}
 						return h.commit(leader, q.Group, p.Offset)
 					})
+				}
+				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
+					err = errRebalancing
 				}
 				answers[i] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(err, coordinatorLoadInProgress)}
 			})

@@ -135,7 +135,7 @@ func missingKafkaMember(group string) *Refusal {
 type AssignKafkaMember struct {
 	Member     KafkaMemberRef `json:"member"`
 	Generation int32          `json:"generation"`
-	// Owned is that of the join.
+	// Owned is that of the join, and the partitions that the member could not read now. It gets none of them anew.
 	Owned KafkaPartitions `json:"owned,omitempty"`
 }
 

@@ -187,24 +187,25 @@ func (s *State) subscriptionsOf(ref KafkaMemberRef, m *KafkaMember) iter.Seq[kaf
 }
 
 // KafkaAssignment returns the partitions that a member holds and may keep. settled is false if it must join again,
-// to give up others or to get more.
-func (s *State) KafkaAssignment(ref KafkaMemberRef) (assigned KafkaPartitions, settled bool) {
+// to give up others or to get more. It need not join for the withheld ones.
+func (s *State) KafkaAssignment(ref KafkaMemberRef, withheld KafkaPartitions) (assigned KafkaPartitions, settled bool) {
 	m, ok := s.KafkaMember(ref)
 	if !ok {
 		return nil, false
 	}
 	assigned = KafkaPartitions{}
-	active := 0
+	getsMore := false
 	for sub := range s.subscriptionsOf(ref, m) {
 		if sub.role != Active {
 			continue
 		}
-		active++
 		if m.Held.Has(sub.topic, sub.partition) {
 			assigned[sub.topic] = append(assigned[sub.topic], sub.partition)
+		} else if !withheld.Has(sub.topic, sub.partition) {
+			getsMore = true
 		}
 	}
-	return assigned, !m.Joining && assigned.count() == active && active == m.Held.count()
+	return assigned, !m.Joining && !getsMore && assigned.count() == m.Held.count()
 }
 
 // KafkaJoinMayWait reports whether a joining member will get more partitions once others have stopped. It is false

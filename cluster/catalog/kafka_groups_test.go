@@ -74,7 +74,7 @@ func (w *kafkaWorld) settle(joins ...*JoinKafkaGroup) string {
 	var all []string
 	for _, join := range joins {
 		w.assign(join.Consumer.ID, nil)
-		assigned, settled := w.state.KafkaAssignment(appMember(join.Consumer.ID))
+		assigned, settled := w.state.KafkaAssignment(appMember(join.Consumer.ID), nil)
 		if !settled {
 			w.t.Errorf("%s must join again", join.Consumer.ID)
 		}

@@ -29,7 +29,7 @@ func (c *modelClient) step(w *kafkaWorld) {
 	id := c.join.Consumer.ID
 	if c.joining && w.has(id) {
 		w.assign(id, c.join.Owned)
-		assigned, _ := w.state.KafkaAssignment(appMember(id))
+		assigned, _ := w.state.KafkaAssignment(appMember(id), nil)
 		maps.DeleteFunc(c.positions, func(p modelPartition, _ int64) bool { return !assigned.Has(p.topic, p.number) })
 		for topic, numbers := range assigned {
 			for _, number := range numbers {
@@ -128,7 +128,7 @@ func randomKafkaHistory(t *testing.T, random *rand.Rand) {
 	}
 	read := map[string]bool{}
 	for _, c := range clients {
-		if _, settled := w.state.KafkaAssignment(appMember(c.join.Consumer.ID)); !settled {
+		if _, settled := w.state.KafkaAssignment(appMember(c.join.Consumer.ID), nil); !settled {
 			t.Errorf("K5: %s must still join again", c.join.Consumer.ID)
 		}
 		for p := range c.positions {

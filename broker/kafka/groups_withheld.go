@@ -1,0 +1,59 @@
+package kafka
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// Kafka keeps a group's offsets apart from its partitions, but here each partition's leader has them. Clients don't
+// expect that one offset is unavailable while the others are there:
+//
+//   - They read none of their new partitions until they have the offsets of all. Java and librdkafka retry the whole
+//     OffsetFetch after any error, and "no offset" would make them skip. So a join withholds a partition that has no
+//     quorum, and the member is asked to join again once it has one.
+//   - Java retries its commit before a join until the rebalance timeout, and an eager member reads nothing meanwhile. So
+//     that commit fails with errRebalancing, after which Java goes on.
+//
+// An election is too short for either, and requests wait for it.
+
+// withoutQuorum returns the partitions of some topics for which askLeader would return errNoQuorum.
+func (h *handlers) withoutQuorum(view *catalog.State, topics []string) catalog.KafkaPartitions {
+	partitions := catalog.KafkaPartitions{}
+	for _, topic := range topics {
+		for i, name := range view.KafkaTopic(h.client.VHost(), topic).Streams {
+			if stream, exists := view.Stream(h.client.VHost(), name); exists {
+				if _, service := h.client.Service(stream.Incarnation); service.Refuses {
+					partitions[topic] = append(partitions[topic], int32(i))
+				}
+			}
+		}
+	}
+	return partitions
+}
+
+// withheld returns the partitions that a join must not add to those that its member holds.
+func (h *handlers) withheld(s subscription) catalog.KafkaPartitions {
+	partitions := h.withoutQuorum(h.client.Directory().View(), s.topics)
+	for topic, owned := range s.owned {
+		partitions[topic] = append(partitions[topic], owned...)
+		slices.Sort(partitions[topic])
+	}
+	return partitions
+}
+
+// isSettled reports whether a join would change nothing for a member.
+func (h *handlers) isSettled(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) bool {
+	_, settled := view.KafkaAssignment(ref, nil)
+	if !settled { // which is rare, so most heartbeats are spared the second walk
+		_, settled = view.KafkaAssignment(ref, h.withoutQuorum(view, m.Topics))
+	}
+	return settled
+}
+
+// mustJoin reports whether a request comes from a member whose next heartbeat gets errRebalancing.
+func (h *handlers) mustJoin(c *caller) bool {
+	view := h.client.Directory().View()
+	m, err := c.in(view)
+	return err == nil && !h.isSettled(view, c.ref, m)
+}

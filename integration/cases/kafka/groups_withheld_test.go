@@ -1,0 +1,41 @@
+//go:build cases
+
+package kafka
+
+import (
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+)
+
+// A partition without a quorum keeps its member neither from joining nor from learning the other partitions' offsets.
+func TestGroups_withholdAPartitionWithoutAQuorum(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest)
+	n := cluster.MetaLeader()
+	doomed := cluster.Others(n)[0]
+	here := map[string]string{"initial-cluster-size": "1", "queue-leader-locator": "client-local"}
+	for stream, at := range map[string]*harness.Node{"lost": doomed, "sound": n} {
+		harness.Must(t, rig.Dial(t, at).Create(bounded(t), stream, here))
+	}
+	c := dial(t, n)
+	m := c.member("app", "range", "later", "lost", "sound")
+	m.wantJoin("lost/0 sound/0")
+	m.await(0, m.commit("lost", 0, 0))
+
+	doomed.Kill()
+	m.await(14, m.commit("lost", 0, 0))
+	m.want(0, m.heartbeat())
+	harness.Must(t, rig.Dial(t, n).Create(bounded(t), "later", here))
+	m.want(27, m.heartbeat())
+	m.await(27, m.commit("lost", 0, 0))
+	m.wantJoin("later/0 sound/0")
+	m.want(0, m.heartbeat())
+
+	doomed.Restart()
+	m.await(27, m.heartbeat())
+	m.wantJoin("later/0 lost/0 sound/0")
+	c.await(0, offsetFetch("app", "lost", 0))
+	c.wantPosition("app", "lost", 0)
+}
