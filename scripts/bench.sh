@@ -18,6 +18,8 @@
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
+#   rebalance MEMBERS (50) Kafka members on PARTITIONS (500) beside Kafka: all but one settle, and the last joins;
+#             RUN=Millrace, Kafka or /eager takes a part
 #   client    the Go client's cost for a message
 #   service   publishing, ConsumeBatch and Relay beside the last release's client in ROUNDS (5), and on PARTITIONS (48);
 #             RUN=release, wide or memory takes one part
@@ -178,6 +180,11 @@ bench_takeover() {
 
 bench_group() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestGroupPause$' -count 1 -v -args -group-rounds "${ROUNDS:-6}"
+}
+
+bench_rebalance() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -run "^TestRebalance\$/${RUN:-}" -count 1 -timeout 0 -v \
+    -args -out "$PWD/build/bench-rebalance" -members "${MEMBERS:-50}" -partitions "${PARTITIONS:-500}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }

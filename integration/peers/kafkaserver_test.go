@@ -44,13 +44,19 @@ controller.listener.names=CONTROLLER
 controller.quorum.voters=1@%[3]s
 `
 
-// startKafka starts one node that is both broker and controller, with the heap of Kafka's own start script.
 func startKafka(t *testing.T, run *run, _ *subject) *broker {
+	b := startKafkaWith(t, "")
+	run.versions["Kafka"] = kafkaVersion
+	return b
+}
+
+// startKafkaWith starts one node that is both broker and controller, with the heap of Kafka's own start script.
+func startKafkaWith(t *testing.T, moreSettings string) *broker {
 	classPath, err := kafkaClassPath()
 	check(t, err)
 	dir, addr := t.TempDir(), loopback(freePort(t))
 	settings := filepath.Join(dir, "server.properties")
-	check(t, os.WriteFile(settings, fmt.Appendf(nil, kafkaSettings, dir, addr, loopback(freePort(t))), 0o600))
+	check(t, os.WriteFile(settings, fmt.Appendf([]byte(moreSettings), kafkaSettings, dir, addr, loopback(freePort(t))), 0o600))
 	format := exec.Command("java", "-cp", classPath, "-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", settings)
 	if out, err := format.CombinedOutput(); err != nil {
 		t.Fatalf("format Kafka's storage: %v\n%s", err, out)
@@ -63,6 +69,5 @@ func startKafka(t *testing.T, run *run, _ *subject) *broker {
 	check(t, err)
 	defer probe.Close()
 	b.awaitStart(t, func() error { return probe.Ping(t.Context()) })
-	run.versions["Kafka"] = kafkaVersion
 	return b
 }

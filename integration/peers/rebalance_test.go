@@ -1,0 +1,296 @@
+package peers
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/raftstore"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/internal/wait"
+)
+
+var (
+	groupMembers    = flag.Int("members", 0, "members of the Kafka group; TestRebalance runs only with it")
+	groupPartitions = flag.Int("partitions", 500, "partitions of that group's topic")
+)
+
+const (
+	groupTopic = "orders"
+	// groupPace is the time between two records of a partition, and so the shortest pause that can be measured.
+	groupPace = 250 * time.Millisecond
+	// groupCalm is how long nothing must change in a settled group. It spans three of franz-go's heartbeats.
+	groupCalm = 10 * time.Second
+)
+
+// A groupBroker is one node with a Kafka port.
+type groupBroker struct {
+	addr string
+	// writes lists what the broker has stored about groups, apart from their offsets. It may stop the broker.
+	writes func() []groupWrite
+}
+
+type groupWrite struct {
+	at    time.Time
+	bytes int
+}
+
+// TestRebalance starts all members but one together, lets them settle, and adds the last. They have franz-go's default
+// settings, apart from the assignor.
+func TestRebalance(t *testing.T) {
+	if *groupMembers == 0 {
+		t.Skip("measures for minutes; make bench OF=rebalance runs it")
+	}
+	check(t, os.MkdirAll(*outDir, 0o755))
+	starts := map[string]func(*testing.T) groupBroker{"Millrace": startMillraceForGroup, "Kafka": startKafkaForGroup}
+	balancers := map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()}
+	for _, protocol := range []string{"eager", "cooperative"} {
+		for _, name := range []string{"Millrace", "Kafka"} {
+			t.Run(name+"/"+protocol, func(t *testing.T) {
+				b := starts[name](t)
+				g := startMeasuredGroup(t, b.addr, balancers[protocol])
+				first := g.add(*groupMembers - 1)
+				calm := g.phase(func() { time.Sleep(groupCalm) })
+				last := g.add(1)
+				g.close()
+				writes := b.writes()
+				fmt.Printf("FIGURE %s, %s: %d members on %d partitions settle in %.1f s, with %s\n",
+					name, protocol, *groupMembers-1, *groupPartitions, first.settled.Seconds(), first.written(writes))
+				fmt.Printf("FIGURE %s, %s: one more joins in %.1f s, with %s; %d partitions move, and the longest pause is %.1f s (%.1f s without a join)\n",
+					name, protocol, last.settled.Seconds(), last.written(writes), last.moved, last.pauseMax.Seconds(), calm.pauseMax.Seconds())
+			})
+		}
+	}
+}
+
+// A measuredGroup reads a topic whose partitions all get records at groupPace.
+type measuredGroup struct {
+	t       *testing.T
+	options []kgo.Opt
+	members []*kgo.Client
+	close   func()
+
+	mu       sync.Mutex // guards what follows
+	holders  map[int32]*kgo.Client
+	changed  time.Time // when a member last got or lost a partition
+	lastRead map[int32]time.Time
+	pauseMax time.Duration // in this phase
+}
+
+// A groupPhase is what happened between two times.
+type groupPhase struct {
+	began, ended      time.Time
+	settled, pauseMax time.Duration
+	moved             int
+}
+
+func startMeasuredGroup(t *testing.T, addr string, balancer kgo.GroupBalancer) *measuredGroup {
+	producer, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(groupTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	check(t, err)
+	create := kmsg.NewPtrCreateTopicsRequest()
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: groupTopic, NumPartitions: int32(*groupPartitions), ReplicationFactor: 1}}
+	created, err := create.RequestWith(t.Context(), producer)
+	check(t, err)
+	if code := created.Topics[0].ErrorCode; code != 0 {
+		t.Fatalf("CreateTopics got %d", code)
+	}
+	round := func(ctx context.Context) error {
+		records := make([]*kgo.Record, *groupPartitions)
+		for p := range records {
+			records[p] = &kgo.Record{Partition: int32(p), Value: make([]byte, 100)}
+		}
+		return producer.ProduceSync(ctx, records...).FirstErr()
+	}
+	await(t, "the partitions", func() error { return round(t.Context()) })
+
+	g := &measuredGroup{t: t, holders: map[int32]*kgo.Client{}, lastRead: map[int32]time.Time{}}
+	g.options = []kgo.Opt{
+		kgo.SeedBrokers(addr), kgo.ConsumerGroup("app"), kgo.ConsumeTopics(groupTopic), kgo.Balancers(balancer),
+		kgo.OnPartitionsAssigned(g.assigned), kgo.OnPartitionsLost(g.lost),
+		kgo.OnPartitionsRevoked(func(ctx context.Context, member *kgo.Client, partitions map[string][]int32) {
+			_ = member.CommitUncommittedOffsets(ctx) // as the default callback does; a failure only repeats records
+			g.lost(ctx, member, partitions)
+		}),
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	var running sync.WaitGroup
+	running.Go(func() {
+		for began := time.Now(); wait.Sleep(ctx, groupPace-time.Since(began)); {
+			began = time.Now()
+			if err := round(ctx); err != nil && ctx.Err() == nil {
+				t.Errorf("produce: %v", err)
+			}
+		}
+	})
+	g.close = sync.OnceFunc(func() {
+		cancel()
+		for _, c := range append(g.members, producer) {
+			running.Go(c.Close)
+		}
+		running.Wait()
+	})
+	t.Cleanup(g.close)
+	return g
+}
+
+func (g *measuredGroup) assigned(_ context.Context, member *kgo.Client, partitions map[string][]int32) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, p := range partitions[groupTopic] {
+		if g.holders[p] != nil {
+			g.t.Errorf("V25: partition %d has two holders", p)
+		}
+		g.holders[p] = member
+		g.changed = time.Now()
+	}
+}
+
+func (g *measuredGroup) lost(_ context.Context, member *kgo.Client, partitions map[string][]int32) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, p := range partitions[groupTopic] {
+		if g.holders[p] == member {
+			delete(g.holders, p)
+			g.changed = time.Now()
+		}
+	}
+}
+
+func (g *measuredGroup) poll(member *kgo.Client) {
+	for {
+		fetches := member.PollFetches(context.Background())
+		if fetches.IsClientClosed() {
+			return
+		}
+		g.mu.Lock()
+		now := time.Now()
+		for record := range fetches.RecordsAll() {
+			if last, ok := g.lastRead[record.Partition]; ok {
+				g.pauseMax = max(g.pauseMax, now.Sub(last))
+			}
+			g.lastRead[record.Partition] = now
+		}
+		g.mu.Unlock()
+	}
+}
+
+// add starts members, and waits until the group has settled.
+func (g *measuredGroup) add(count int) groupPhase {
+	return g.phase(func() {
+		for range count {
+			member, err := kgo.NewClient(g.options...)
+			check(g.t, err)
+			g.members = append(g.members, member)
+			go g.poll(member)
+		}
+		await(g.t, "the group", g.checkSettled)
+	})
+}
+
+func (g *measuredGroup) phase(do func()) groupPhase {
+	g.mu.Lock()
+	before := maps.Clone(g.holders)
+	g.pauseMax = 0
+	g.mu.Unlock()
+	began := time.Now()
+	do()
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	maps.DeleteFunc(before, func(p int32, holder *kgo.Client) bool { return g.holders[p] == holder })
+	return groupPhase{began: began, ended: time.Now(), settled: g.changed.Sub(began), pauseMax: g.pauseMax, moved: len(before)}
+}
+
+// checkSettled wants equal shares that have lasted for groupCalm, and a record from each partition since.
+func (g *measuredGroup) checkSettled() error {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	shares := make([]int, len(g.members))
+	for p := range int32(*groupPartitions) {
+		if g.holders[p] == nil || g.lastRead[p].Before(g.changed) {
+			return fmt.Errorf("nobody reads partition %d", p)
+		}
+		shares[slices.Index(g.members, g.holders[p])]++
+	}
+	if slices.Max(shares)-slices.Min(shares) > 1 || time.Since(g.changed) < groupCalm {
+		return fmt.Errorf("the members have had the shares %v for %v", shares, time.Since(g.changed))
+	}
+	return nil
+}
+
+func (p groupPhase) written(writes []groupWrite) string {
+	var count, bytes int
+	for _, w := range writes {
+		if w.at.After(p.began) && w.at.Before(p.ended) {
+			count++
+			bytes += w.bytes
+		}
+	}
+	return fmt.Sprintf("%d kB in %d write(s)", (bytes+500)/1000, count)
+}
+
+// startMillraceForGroup counts all entries of the metadata's raft log as writes.
+func startMillraceForGroup(t *testing.T) groupBroker {
+	n := harness.Start(t, harness.WithKafka)
+	return groupBroker{addr: n.Kafka, writes: func() (writes []groupWrite) {
+		n.Kill() // a stop may take a snapshot
+		store, err := raftstore.Open(n.DataDir, hclog.NewNullLogger(), func(error) {})
+		check(t, err)
+		defer store.Close()
+		last, err := store.Logs.LastIndex()
+		check(t, err)
+		for index := uint64(1); index <= last; index++ {
+			var entry raft.Log
+			if err := store.Logs.GetLog(index, &entry); err != nil {
+				t.Fatalf("raft entry %d of %d, which a snapshot may have replaced: %v", index, last, err)
+			}
+			writes = append(writes, groupWrite{at: entry.AppendedAt, bytes: len(entry.Data)})
+		}
+		return writes
+	}}
+}
+
+// startKafkaForGroup counts the records in __consumer_offsets that describe a group. Their keys have version 2.
+func startKafkaForGroup(t *testing.T) groupBroker {
+	if err := hasJava(); err != nil {
+		t.Skip(err)
+	}
+	addr := startKafkaWith(t, "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n").addrs[0]
+	reader, err := kgo.NewClient(kgo.SeedBrokers(addr))
+	check(t, err)
+	t.Cleanup(reader.Close)
+	await(t, "the coordinator", func() error { // the first request creates its topic
+		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: "app"}).RequestWith(t.Context(), reader)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(answer.ErrorCode)
+	})
+	return groupBroker{addr: addr, writes: func() (writes []groupWrite) {
+		reader.AddConsumeTopics("__consumer_offsets")
+		for atEnd := false; !atEnd; {
+			fetches := reader.PollFetches(t.Context())
+			check(t, fetches.Err())
+			fetches.EachPartition(func(p kgo.FetchTopicPartition) {
+				for _, record := range p.Records {
+					if record.Key[1] == 2 {
+						writes = append(writes, groupWrite{at: record.Timestamp, bytes: len(record.Key) + len(record.Value)})
+					}
+					atEnd = record.Offset+1 >= p.HighWatermark
+				}
+			})
+		}
+		return writes
+	}}
+}
