@@ -475,7 +475,10 @@ func ruleDeletedTopic(g *ruleGroup, kind scriptedKind) {
 	g.forget(deleted)
 	g.run("super", "delete", deleted, "--yes")
 	g.settle(a)
-	g.want(!a.wasTold(25, began) && len(a.events("lost")) == 0, "the member was removed")
+	g.want(!a.wasTold(25, began), "the member was removed")
+	for _, e := range a.events("lost") { // librdkafka calls a topic lost when its own metadata lacks it
+		g.want(!slices.ContainsFunc(e.args, func(p string) bool { return !strings.HasPrefix(p, deleted+"/") }), "the member has lost %v", e.args)
+	}
 
 	g.mayRepeat = true
 	g.mu.Lock()
