@@ -210,11 +210,10 @@ func (w *world) rollSlowly(away time.Duration) {
 	w.awaitQuietGroups()
 	k.rolling.Store(true)
 	for _, m := range w.where((*machine).runs) {
-		checkRemoved := w.abandonMember(m)
+		waitAndCheck := w.abandonMember(m)
 		w.perform(parseStep("stop " + m.name()))
 		w.pass(func() { <-m.process.life.Done() })
-		w.sleep(away)
-		checkRemoved()
+		waitAndCheck(away)
 		w.perform(parseStep("settle"))
 	}
 	w.sleep(2 * heartbeatEvery)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -124,16 +125,26 @@ func (w *world) beginHandovers() (finish func()) {
 	}
 }
 
-// abandonMember lets a member join through a node, and fall silent. The result checks that the other nodes have
-// removed it while that one is away.
-func (w *world) abandonMember(via *machine) (check func()) {
+// abandonMember lets a member join through a node, and fall silent for half of its session. Call the result once that
+// node has stopped. It waits while the node is away, and checks that the session has begun anew, and has then ended.
+func (w *world) abandonMember(via *machine) (waitAndCheck func(away time.Duration)) {
 	t := w.newTrial("abandoned")
 	defer t.close()
 	m := t.newMember(rangeAssignor, plainTopic)
 	m.session = shortSession
 	m.via = slices.Index(w.where(w.serves), via)
 	w.conduct(func() { t.expect("a join", m.join(), nil) })
-	return func() {
+	joined := time.Now()
+	w.sleep(shortSession / 2)
+	return func(away time.Duration) {
+		stopped := time.Now()
+		if noticedInTime := stopped.Sub(joined) < shortSession-time.Second; noticedInTime {
+			w.sleep(time.Until(joined.Add(shortSession + timerSlack)))
+			if len(t.entries(w.servingNode().node())) == 0 {
+				w.fail("K7: the member of %s gets no new session when its node goes away", t.group)
+			}
+		}
+		w.sleep(time.Until(stopped.Add(away)))
 		if len(t.entries(w.servingNode().node())) > 0 {
 			w.fail("K7: the silent member of %s outlasts its session while its node is away", t.group)
 		}

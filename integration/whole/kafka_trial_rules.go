@@ -10,6 +10,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file checks K7 in a healthy cluster, where each call has one right answer.
@@ -20,7 +23,7 @@ func (w *world) runTrials() {
 	for name, run := range map[string]func(*trial){
 		"eager": (*trial).eagerHandover, "cooperative": (*trial).cooperativeHandover, "silent": (*trial).silentMember,
 		"stubborn": (*trial).stubbornMember, "replaced": (*trial).staticMember, "topics": (*trial).severalTopics,
-		"refused": (*trial).refusedJoins, "described": (*trial).descriptions,
+		"refused": (*trial).refusedJoins, "described": (*trial).descriptions, "started": (*trial).rememberedStart,
 	} {
 		t := w.newTrial(name)
 		defer t.close()
@@ -206,6 +209,26 @@ func (t *trial) severalTopics() {
 	for _, m := range members {
 		m.leave()
 	}
+}
+
+// rememberedStart lets a Kafka member follow a stream consumer that began at "next", and has stored no offset.
+func (t *trial) rememberedStart() {
+	start := topicPartition{topic: plainTopic}.at(7)
+	for stored := false; !stored; time.Sleep(spreadTime) {
+		for _, n := range t.nodes {
+			parts := n.AdminParts()
+			stream, _ := parts.Cluster.View().Stream(t.app.vhost, plainTopic)
+			if replica, ok := parts.Replicas.Running.Replica(stream.Incarnation); ok && stream.Leader.Node == parts.Cluster.Node() {
+				stored = replica.StoreOffset(tracking.StartName(t.group), tracking.Before(chunk.Offset(start.offset))) == nil
+			}
+		}
+	}
+	t.expectOffset("with only a remembered start", start)
+	m := t.newMember(rangeAssignor, plainTopic)
+	t.share(m)
+	t.expect("a commit", m.commit(start.partition.at(9)), nil)
+	t.expectOffset("after the first commit", start.partition.at(9))
+	m.leave()
 }
 
 func (t *trial) refusedJoins() {
