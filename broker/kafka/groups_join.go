@@ -123,7 +123,7 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 		}
 		return nil, err
 	}
-	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Owned: h.withheld(j.subscription)})
+	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Withheld: h.withheld(j.subscription)})
 }
 
 // enter checks the member's permissions, and proposes the first half of the join.

@@ -178,7 +178,7 @@ func story() []Body {
 		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
 		&BindPartitions{"/", "super", []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
 		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true, Owned: KafkaPartitions{"full": {0}}, UserMax: new(10)},
-		&AssignKafkaMember{Member: KafkaMemberRef{"/", "app", consumer.ID}, Generation: 1, Owned: KafkaPartitions{"full": {0}}},
+		&AssignKafkaMember{Member: KafkaMemberRef{"/", "app", consumer.ID}, Generation: 1, Withheld: KafkaPartitions{"full": {0}}},
 		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: KafkaConsumer{ID: "other"}, New: true},
 		&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{"other", 2}}},
 	}

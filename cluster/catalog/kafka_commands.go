@@ -135,8 +135,10 @@ func missingKafkaMember(group string) *Refusal {
 type AssignKafkaMember struct {
 	Member     KafkaMemberRef `json:"member"`
 	Generation int32          `json:"generation"`
-	// Owned is that of the join, and the partitions that the member could not read now. It gets none of them anew.
-	Owned KafkaPartitions `json:"owned,omitempty"`
+	// Withheld are not added to the partitions that the member holds. They include the Owned of its join, because a
+	// client may list a partition that it has lost. If it got that one now, it would go on from the position in its
+	// memory. So it gets it only in its next join, and then asks for the stored offset.
+	Withheld KafkaPartitions `json:"withheld,omitempty"`
 }
 
 func (*AssignKafkaMember) kind() string { return "kafka.assign" }
@@ -156,9 +158,7 @@ func (c *AssignKafkaMember) apply(e *edit) []Outcome {
 		held[topic] = slices.Clone(partitions)
 	}
 	for sub := range e.subscriptionsOf(c.Member, m) {
-		// A client may list a partition that it has lost. If it got that one now, it would go on from the position
-		// in its memory. So it gets it only in its next join, and then asks for the stored offset.
-		if sub.role == Active && !m.Held.Has(sub.topic, sub.partition) && !c.Owned.Has(sub.topic, sub.partition) {
+		if sub.role == Active && !m.Held.Has(sub.topic, sub.partition) && !c.Withheld.Has(sub.topic, sub.partition) {
 			held[sub.topic] = append(held[sub.topic], sub.partition)
 		}
 	}

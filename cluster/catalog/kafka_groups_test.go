@@ -56,7 +56,7 @@ func kafkaJoin(id, assignor string, topics ...string) *JoinKafkaGroup {
 
 func (w *kafkaWorld) assign(id string, owned KafkaPartitions) {
 	m, _ := w.state.KafkaMember(appMember(id))
-	w.ok(&AssignKafkaMember{Member: appMember(id), Generation: m.Generation, Owned: owned})
+	w.ok(&AssignKafkaMember{Member: appMember(id), Generation: m.Generation, Withheld: owned})
 }
 
 func (w *kafkaWorld) leave(id string) {
