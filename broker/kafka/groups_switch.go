@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -22,6 +23,28 @@ func (h *handlers) followSwitch(a kmsg.Response) error {
 		}
 	}
 	return nil
+}
+
+// switchedReadTime is how long one connection may fetch from a former primary.
+const switchedReadTime = 10 * time.Second
+
+// readsSwitched reports whether a Fetch must end its connection, because a switch has moved a partition to another site.
+//
+// Clients fetch on connections of their own. A member that has joined at the new site would go on fetching here, and
+// wait for records that never come. Ending the connection once is not enough, because the operator moves the address
+// only after the switch. So a reader that means this site reconnects every few seconds, and loses nothing.
+func (h *fetchHandler) readsSwitched(f *fetch) bool {
+	if time.Since(h.connected) < switchedReadTime {
+		return false
+	}
+	view := h.client.Directory().View()
+	return slices.ContainsFunc(f.partitions, func(p *fetched) bool {
+		if p.reader == nil || !p.reader.stream.Mirrored() {
+			return false
+		}
+		now, exists := view.Incarnation(p.reader.stream.Incarnation)
+		return exists && now.Mirror.Switched
+	})
 }
 
 func refusesMember(a kmsg.Response) bool {

@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"errors"
 	"strings"
 	"testing"
 
@@ -38,7 +39,15 @@ func TestMirror_throughASwitch(t *testing.T) {
 	a.want(0, produce("orders", sequenced(7, 2, "c", "d")))
 	same(t, "V10: records", listed(recordsOf(t, fetched(b.receive(q))[0])), "3:d")
 
+	member := dial(t, primary).member("running", "range", "orders")
+	member.wantJoin("orders/0")
+	reader := dial(t, primary)
 	standby.Run("mirror switch dr")
+	member.want(25, member.heartbeat())
+	member.wantClosed()
+	member.conn = dial(t, primary)
+	member.want(16, member.joinRequest())
+	member.wantClosed()
 	a = dial(t, primary)
 	a.want(29, commit("new", "orders", 2))
 	a.want(6, produce("orders", sequenced(7, 4, "e")))
@@ -48,4 +57,16 @@ func TestMirror_throughASwitch(t *testing.T) {
 	b.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e")
 	b.wantPosition("app", "orders", 1)
 	b.want(0, commit("app", "orders", 5))
+
+	// A reader must reconnect too, or it would wait here for the new site's records.
+	poll := fetch("orders", 4)
+	poll.MaxWaitMillis = 500
+	rig.Retry(t, hangs, func() error {
+		reader.send(poll)
+		if _, err := reader.read(hangs); err == nil {
+			return errors.New("V1: the former primary keeps its reader")
+		}
+		return nil
+	})
+	dial(t, primary).wantLog("orders", 0, "0:a 1:b 2:c 3:d")
 }
