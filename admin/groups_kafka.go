@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"fmt"
+
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -56,6 +58,23 @@ func kafkaConsumerCount(r *Request) (n int) {
 		}
 	}
 	return n
+}
+
+// withInvalidTopics adds the topics that Kafka's groups can't read. Their members have no partitions, so no list shows them.
+func withInvalidTopics(h Health, view *catalog.State) Health {
+	count := 0
+	for g := range view.KafkaGroups() {
+		for _, topic := range g.Topics() {
+			why := view.KafkaTopic(g.VHost, topic).Invalid
+			if why == "" || count == subjectsMax {
+				continue
+			}
+			count++
+			h.Notices = append(h.Notices, Notice{Kind: "topic_invalid", Subject: Subject{VHost: g.VHost, Stream: topic, Consumer: g.Name}})
+			h.InvalidTopics = appendNamed(h.InvalidTopics, fmt.Sprintf("%q in %q (%s)", g.Name, g.VHost, why))
+		}
+	}
+	return h
 }
 
 // addKafkaMembers adds the user's own. Their entries have no node.

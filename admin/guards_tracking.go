@@ -171,7 +171,7 @@ func ConnectedFindings(consumers []Consumer, vhost, stream, name string) (list [
 		case name:
 			if c.Protocol == broker.ProtocolKafka {
 				return []Finding{blocking(FindingConnected, "stop the group first; a static or killed member stays until its session timeout",
-					"the Kafka group %q has members, so it would not move, and its next commit would undo this change", name).in(vhost, stream)}
+					"the Kafka group %q has members, so its next commit would undo this change", name).in(vhost, stream)}
 			}
 			return []Finding{blocking(FindingConnected, "stop the consumer first; if it is stuck and stores nothing, accept this and restart it afterwards",
 				"the consumer %q is connected, so it would not move, and its next store would undo this change", name).in(vhost, stream)}

@@ -144,7 +144,7 @@ func (v *HealthView) routes() []Route {
 
 func (v *HealthView) showStatus(r *Request) (any, error) {
 	if r.fromPeer { // the peer asks the other nodes itself, and can't wait for a hung disk
-		health := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker))
+		health := v.lags.withOffsetsAhead(withConsumers(withInvalidTopics(v.own(), v.cluster.View()), v.broker))
 		return Status{Node: health.Node, Version: health.Version, Health: health}, nil
 	}
 	status := v.Own()
@@ -203,7 +203,7 @@ func (s *Seen) fresh() bool { return s != nil && time.Since(s.at) <= healthReuse
 // collect asks the metadata's leader and all other nodes in parallel. Other requests reuse
 // the result, so no request's context may cancel it.
 func (v *HealthView) collect() *Seen {
-	own := v.lags.withOffsetsAhead(withConsumers(v.own(), v.broker))
+	own := v.lags.withOffsetsAhead(withConsumers(withInvalidTopics(v.own(), v.cluster.View()), v.broker))
 	view := v.cluster.View()
 	seen := &Seen{Nodes: []Health{own}, view: view}
 	var leader sync.WaitGroup

@@ -97,6 +97,26 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 	same(t, "consumers", len(rig.GetJSON[admin.Across[admin.Consumer]](t, n, "/api/v1/consumers").Items), 0)
 }
 
+// Without its first partition, a super stream's others would change their numbers, so it is no topic.
+func TestGroups_ofAnInvalidTopicAreReported(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	m := c.member("app", "range", "orders")
+	m.wantJoin("orders/0 orders/1")
+	isReported := func() bool { return strings.Contains(n.Run(t, "status", "-o", "json").Out, "topic_invalid") }
+	unbound := n.Run(t, "exchange", "unbind", "orders", "orders-0", "--binding-key", "0", "--yes")
+	unbound.Want(0)
+	same(t, "the command warns", strings.Contains(unbound.Err, "Kafka's clients"), true)
+	rig.Eventually(t, "status reports the topic", isReported)
+
+	run(t, n, "exchange unbind orders orders-1 --binding-key 1 --yes")
+	run(t, n, "exchange bind orders orders-0 --binding-key 0 --yes")
+	run(t, n, "exchange bind orders orders-1 --binding-key 1 --yes")
+	m.want(25, m.heartbeat())
+	c.member("app", "range", "orders").wantJoin("orders/0 orders/1")
+	rig.Eventually(t, "status is content", func() bool { return !isReported() })
+}
+
 // An operator need not wait for the rebalance timeout of a member that hangs.
 func TestGroups_activateRemovesAMemberThatHangs(t *testing.T) {
 	n, c := start(t)
