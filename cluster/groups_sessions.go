@@ -28,7 +28,7 @@ type sessionTimer struct {
 	joining    bool
 	heard      time.Duration
 	node       protocol.NodeID // that got the last heartbeat; empty once it is gone
-	// rebalancing is true since told, when the member was first told to join again.
+	// rebalancing means that the member must join again. told is when it first heard that.
 	rebalancing bool
 	told        time.Duration
 }

@@ -78,7 +78,7 @@ func (c *JoinKafkaGroup) check(s *State) *Refusal {
 		return refusalOf(err)
 	}
 	for i, topic := range c.Consumer.Topics {
-		if i > 0 && topic <= c.Consumer.Topics[i-1] || !slices.IsSorted(c.Owned[topic]) {
+		if misplaced := i > 0 && topic <= c.Consumer.Topics[i-1]; misplaced || !slices.IsSorted(c.Owned[topic]) {
 			return refuse(ErrBadArgument, "the topics or partitions of a join are out of order")
 		}
 		for _, name := range s.KafkaTopic(c.VHost, topic).Streams {

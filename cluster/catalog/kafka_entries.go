@@ -87,7 +87,7 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 			case len(subscribers) == 1: // the group behaves as one of stream consumers
 			case copartitioned:
 				next.slot = 1 + i
-			default: // count on, or the first member would get all topics of one partition
+			default: // number on across the topics, or one member would get every topic that has a single partition
 				next.slot = 1 + len(all)
 			}
 			all[stream] = next

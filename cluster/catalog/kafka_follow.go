@@ -24,7 +24,7 @@ func (e *edit) followKafkaTopics(before *State) {
 		g := e.modifyKafkaGroup(was.VHost, was.Name)
 		g.Members = slices.DeleteFunc(g.Members, func(m KafkaMember) bool { return changed.displace(g.VHost, &m) })
 		total -= was.subscriptions()
-		g.fit(now, min(kafkaGroupSubscriptionsMax, kafkaSubscriptionsMax-total))
+		g.trimToLimit(now, min(kafkaGroupSubscriptionsMax, kafkaSubscriptionsMax-total))
 		total += g.subscriptions()
 		e.putKafkaGroup(g, old, now)
 	}
@@ -46,8 +46,8 @@ func keepsPositions(x, y *Stream) bool {
 	return x.Name == y.Name && x.Incarnation == y.Incarnation && x.Timeline().ID == y.Timeline().ID && x.Mirror.Switched == y.Mirror.Switched
 }
 
-// fit counts the members' subscriptions anew, and removes the newest members beyond a limit. Their next join is refused.
-func (g *KafkaGroup) fit(topics *kafkaTopics, subscriptionsMax int) {
+// trimToLimit counts the members' subscriptions anew, and removes the newest members beyond a limit. Their next join is refused.
+func (g *KafkaGroup) trimToLimit(topics *kafkaTopics, subscriptionsMax int) {
 	for i := range g.Members {
 		m := &g.Members[i]
 		m.Subscriptions = topics.subscriptions(g.VHost, m.Topics)
