@@ -91,6 +91,11 @@ step permissions integration clients '^TestPermissions_' CASES=all CLIENTS="${CL
 step resume-pika integration clients '^TestResumeTag$' CLIENTS=pika
 step containers integration clients '^TestContainer$' CASES=all CLIENTS="${CLIENTS:-all}"
 step one-address integration clients '^TestOneAddress$' CASES=all CLIENTS="${CLIENTS:-all}"
+step kafka-applications integration clients '^TestKafkaApplications$' CASES=all CLIENTS=kafka-applications
+step kafka-applications-control integration clients '^TestKafkaApplications_onKafka$' CASES=all CLIENTS=kafka-applications
+step kafka-groups env CASES=all go test ./integration/clients -run '^TestKafkaGroups$' -parallel 4 -count 1 -timeout 30m -v
+step kafka-franz integration clients '^TestKafkaFranzSuite$' CASES=all
+step kafka-tools integration clients '^TestKafkaTools_' CASES=all CLIENTS=kafka-tools
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
@@ -144,7 +149,7 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step whole make whole SEEDS=1..600
-step whole-kafka make whole KAFKA_SEEDS=1..200
+step whole-kafka make whole KAFKA_SEEDS=1..600
 step sites make sites SEEDS=1..300
 step whole-large make whole NODES=30
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"

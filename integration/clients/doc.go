@@ -12,6 +12,10 @@
 //	rstream-1.0, amqpstorm                   the same
 //	rust                                     cargo, a C compiler
 //	tools                                    Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
+//	kafka-applications                       JDK 17, Maven, Python 3.11, pip, Node.js 20, npm
+//	kafka-tools                              JDK 17, Maven
+//
+// The tests of Kafka's clients also need CASES=all. They are the steps kafka-* of make long.
 //
 // Downloads and build output go to millrace/clients in the user's cache directory.
 //
