@@ -32,7 +32,7 @@ const switchedReadTime = 10 * time.Second
 //
 // Clients fetch on connections of their own. A member that has joined at the new site would go on fetching here, and
 // wait for records that never come. Ending the connection once is not enough, because the operator moves the address
-// only after the switch. So a reader that means this site reconnects every few seconds, and loses nothing.
+// only after the switch. So even a reader that is meant for this site must reconnect every few seconds.
 func (h *fetchHandler) readsSwitched(f *fetch) bool {
 	if time.Since(h.connected) < switchedReadTime {
 		return false
