@@ -103,18 +103,25 @@ func TestGroups_ofAnInvalidTopicAreReported(t *testing.T) {
 	c.create("orders", 2)
 	m := c.member("app", "range", "orders")
 	m.wantJoin("orders/0 orders/1")
-	isReported := func() bool { return strings.Contains(n.Run(t, "status", "-o", "json").Out, "topic_invalid") }
 	unbound := n.Run(t, "exchange", "unbind", "orders", "orders-0", "--binding-key", "0", "--yes")
 	unbound.Want(0)
 	same(t, "the command warns", strings.Contains(unbound.Err, "Kafka's clients"), true)
-	rig.Eventually(t, "status reports the topic", isReported)
+	remedy := rig.AwaitProblem(t, n, "topic_invalid")
 
 	run(t, n, "exchange unbind orders orders-1 --binding-key 1 --yes")
 	run(t, n, "exchange bind orders orders-0 --binding-key 0 --yes")
 	run(t, n, "exchange bind orders orders-1 --binding-key 1 --yes")
 	m.want(25, m.heartbeat())
+	m = c.member("app", "range", "orders")
+	m.wantJoin("orders/0 orders/1")
+	remedy.Ends()
+
+	run(t, n, "stream delete orders-0 --yes")
+	remedy = rig.AwaitProblem(t, n, "topic_invalid")
+	remedy.Run("stream undelete orders-0", "orders-0")
+	m.want(25, m.heartbeat())
 	c.member("app", "range", "orders").wantJoin("orders/0 orders/1")
-	rig.Eventually(t, "status is content", func() bool { return !isReported() })
+	remedy.Ends()
 }
 
 // An operator need not wait for the rebalance timeout of a member that hangs.
