@@ -79,7 +79,7 @@ func (m *member) joinRequest() *kmsg.JoinGroupRequest {
 	}
 	subscription := kmsg.ConsumerMemberMetadata{Version: 1, Topics: m.topics}
 	for _, t := range m.owned {
-		subscription.OwnedPartitions = append(subscription.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition{Topic: t.Topic, Partitions: t.Partitions})
+		subscription.OwnedPartitions = append(subscription.OwnedPartitions, kmsg.ConsumerMemberMetadataOwnedPartition(t))
 	}
 	q.Protocols[0].Metadata = subscription.AppendTo(nil)
 	return q
