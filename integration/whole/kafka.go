@@ -32,6 +32,7 @@ import (
 //	rebalance STEP member|metadata  causes a rebalance, and hits a stopping member's node or the metadata's leader in the middle;
 //	                                the step is kill, stop or cut, and the cluster settles again
 //	roll DURATION                   restarts the nodes in turn, and keeps each one away for so long
+//	evict cut|hang                  cuts a member off, or blocks its handler, until the others have its partitions
 //	trials                          lets scripted members try each rule of groups
 //
 // The clients are franz-go's. They need the build tag synctests, or their locks stop the virtual clock.
@@ -94,6 +95,8 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.hitRebalance(s.words[0], s.words[1])
 	case s.verb == "roll" && len(s.words) > 0:
 		w.rollSlowly(w.duration(s.words[0]))
+	case s.verb == "evict":
+		w.evictMember(s.words[0])
 	case s.verb == "trials":
 		w.runTrials()
 	default:

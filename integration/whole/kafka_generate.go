@@ -54,6 +54,12 @@ func (g *generator) testGroups(seed uint64) {
 	g.say("wait 1s")
 	g.say("trials")
 	g.say("rebalance %s %s", oneOf(g.Rand, "kill kill cut stop"), oneOf(g.Rand, "member metadata"))
+	if seed%3 == 0 {
+		g.say("evict cut")
+	} else {
+		g.say("evict hang")
+	}
+	g.say("settle")
 }
 
 // pace lasts from less than a round trip to more than a handover.

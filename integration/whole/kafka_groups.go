@@ -28,6 +28,7 @@ type kafkaGroup struct {
 	mu      sync.Mutex   // guards all below
 	kinds   []memberKind // new processes take them in turn
 	started int
+	onKafka []*kafkaMember          // its processes on franz-go, also the ended ones
 	turns   map[kafkaTurn]time.Time // when each running turn began
 	handled map[partitionOffset]kafkaHandling
 }
@@ -54,6 +55,30 @@ func (g *kafkaGroup) nextKind() memberKind {
 	defer g.mu.Unlock()
 	g.started++
 	return g.kinds[g.started%len(g.kinds)]
+}
+
+func (g *kafkaGroup) addKafkaMember(m *kafkaMember) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.onKafka = append(g.onKafka, m)
+}
+
+// anyKafkaMember returns a running member on franz-go, or nil. It prefers one that has a partition.
+func (g *kafkaGroup) anyKafkaMember() (found *kafkaMember) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, m := range g.onKafka {
+		if m.in.signaled.Err() != nil {
+			continue
+		}
+		found = m
+		for t := range g.turns {
+			if t.member == m.in {
+				return m
+			}
+		}
+	}
+	return found
 }
 
 // undisturbed tells whether no fault can explain what happens to a turn that began at one time, from another time on.
@@ -125,16 +150,23 @@ func (g *kafkaGroup) backlog(logs kafkaLogs) string {
 }
 
 // imbalance returns "" if each partition has one member, and each member has its share.
-func (g *kafkaGroup) imbalance() string {
+func (g *kafkaGroup) imbalance() string { return g.imbalanceWithout(nil) }
+
+// imbalanceWithout leaves out a member that the cluster must have given up, unless that is nil.
+func (g *kafkaGroup) imbalanceWithout(lost *instance) string {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	members := len(g.members)
+	if lost != nil {
+		members--
+	}
 	holders := map[topicPartition][]*instance{}
 	for t := range g.turns {
-		if t.member.life.Err() == nil {
+		if t.member.life.Err() == nil && t.member != lost {
 			holders[t.partition] = append(holders[t.partition], t.member)
 		}
 	}
-	if why := unfair(g.app.partitionsOf(g.topics...), holders, len(g.members), g.byRange); why != "" {
+	if why := unfair(g.app.partitionsOf(g.topics...), holders, members, g.byRange); why != "" {
 		return "in " + g.name + ", " + why
 	}
 	return ""

@@ -22,6 +22,8 @@ const (
 	heartbeatEvery = time.Second
 	// sessionTimeout is shorter than a node's absence in K6, so the members must find another node.
 	sessionTimeout = 10 * time.Second
+	// rebalanceTimeout is longer than slowBatch.
+	rebalanceTimeout = 30 * time.Second
 	// lastingSession is longer than all faults of a run together.
 	lastingSession = 5 * time.Minute
 	commitEvery    = 2 * time.Second
@@ -65,6 +67,7 @@ func (g *kafkaGroup) run(in *instance) error {
 		return g.consumeStreams(in)
 	}
 	m := &kafkaMember{group: g, in: in}
+	g.addKafkaMember(m)
 	m.consume(kind)
 	return nil
 }
@@ -98,6 +101,8 @@ type kafkaMember struct {
 	in     *instance
 	joined atomic.Pointer[time.Time] // when it last got an assignment
 	fenced atomic.Bool
+	// hangsUntil blocks the next poll's handler until that channel is closed. The handler resets it.
+	hangsUntil atomic.Pointer[chan struct{}]
 }
 
 func staticName(machine int) string { return fmt.Sprint("machine-", machine) }
@@ -107,7 +112,8 @@ func (m *kafkaMember) open(kind memberKind) *kgo.Client {
 	options := []kgo.Opt{
 		kgo.WithContext(m.in.life), g.app.dialer(m.in.life, m.in.machine), kgo.WithHooks(m), kgo.WithLogger(m),
 		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.Balancers(kafkaAssignors[kind.assignor]()),
-		kgo.SessionTimeout(sessionTimeout), kgo.HeartbeatInterval(heartbeatEvery), kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
+		kgo.SessionTimeout(sessionTimeout), kgo.RebalanceTimeout(rebalanceTimeout), kgo.HeartbeatInterval(heartbeatEvery),
+		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.OnPartitionsAssigned(m.assigned), kgo.OnPartitionsRevoked(m.revoked), kgo.OnPartitionsLost(m.lost),
 	}
@@ -146,6 +152,9 @@ func (m *kafkaMember) poll(c *kgo.Client) {
 	})
 	for r := range fetches.RecordsAll() {
 		g.handle(m.in, numberIn(r.Value), topicPartition{topic: r.Topic, number: r.Partition}.at(r.Offset))
+	}
+	if released := m.hangsUntil.Swap(nil); released != nil {
+		<-*released
 	}
 	if g.app.rolling.Load() && fetches.NumRecords() > 0 {
 		for end := time.Now().Add(slowBatch); g.app.rolling.Load() && time.Now().Before(end); {
