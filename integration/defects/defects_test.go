@@ -96,7 +96,7 @@ func notice(root, overlay, test string) (string, error) {
 		return failure(`script \S+: `, "integration/whole", "-tags=synctests", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
 	case "seeds", "sites":
 		function := map[string]string{"seeds": "^TestSeeds$", "sites": "^TestSites$"}[kind]
-		return failure(`seed \d+: `+name, "integration/whole", "-run", function, ".", "-args", "-seeds", "1..150", "-first-failure")
+		return failure(`seed \d+: `+name, "integration/whole", "-tags=synctests", "-run", function, ".", "-args", "-seeds", "1..150", "-first-failure")
 	case "kafka": // only CI's seeds, so that a change can't bring these defects in
 		return failure(`seed \d+: `+name, "integration/whole", "-tags=synctests", "-run", "^TestKafkaSeeds$", ".", "-args", "-kafka-seeds", "1..6", "-first-failure")
 	case "log": // the full walks take minutes, and most defects don't need them

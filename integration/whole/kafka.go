@@ -193,7 +193,7 @@ func (k *kafkaApp) dialer(life context.Context, machine int) kgo.Opt {
 		}
 		for _, i := range rand.Perm(nodesMax) {
 			if k.route != nil {
-				c, err = k.route.dial(ctx, dial, i+1, kafkaPort)
+				c, err = k.dialPrimary(ctx, dial, i+1)
 			} else {
 				c, err = dial(ctx, network, address(i+1, kafkaPort))
 			}

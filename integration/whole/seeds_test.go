@@ -32,7 +32,7 @@ var (
 	clusterEvents = []string{"dropped duplicates", "new disks", "old copies", "demoted dead voters", "namesakes", "revocations of read", "revocations of write", "revocations of both"}
 	siteEvents    = []string{
 		"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses",
-		"kafka switches", "kafka recoveries", "lost kafka records", "added kafka partitions",
+		"kafka switches", "kafka calls at a former primary", "kafka recoveries", "lost kafka records", "added kafka partitions",
 	}
 )
 

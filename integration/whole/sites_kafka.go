@@ -1,8 +1,15 @@
 package whole
 
 import (
+	"context"
+	"encoding/binary"
+	"net"
+	"slices"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // This file takes Kafka's clients through switches, failovers and restores, and checks K8. They reach the primary by
@@ -12,6 +19,56 @@ func (p *sites) startKafka() {
 	p.kafka = newKafkaApp(p.workload.platform)
 	p.startMixedGroup(2)
 	p.kafka.startProducer(kgo.NoCompression())
+	go p.kafka.tail()
+}
+
+// tail reads outside of any group. A member on franz-go closes its fetch connection when it loses its partitions,
+// whereas this reader keeps it, as Java's members do.
+func (k *kafkaApp) tail() {
+	c := k.open(kgo.ConsumeTopics(kafkaTopic))
+	for ; ; time.Sleep(pollEvery) {
+		for r := range c.PollFetches(context.Background()).RecordsAll() {
+			k.report(k.ledger.see(numberIn(r.Value), kafkaPartition(r.Partition).at(r.Offset)))
+		}
+	}
+}
+
+// strayTimeMax is how long a client may go on at a former primary. That sends its readers away within ten seconds.
+const strayTimeMax = 12 * time.Second
+
+// primaryCalls have no use at a former primary, for a client that is meant to follow the route.
+var primaryCalls = []kmsg.Key{kmsg.Produce, kmsg.Fetch, kmsg.JoinGroup, kmsg.Heartbeat, kmsg.OffsetCommit}
+
+// routedConn checks that a client leaves a node whose site is no longer the primary. Counting records can't show that,
+// because the former primary usually becomes the standby, and then has the new records too.
+type routedConn struct {
+	net.Conn
+	app     *kafkaApp
+	strayed time.Time // when it first sent one of primaryCalls to a former primary
+}
+
+func (k *kafkaApp) dialPrimary(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), machine int) (net.Conn, error) {
+	c, err := k.route.dial(ctx, dial, machine, kafkaPort)
+	if err != nil {
+		return nil, err
+	}
+	return &routedConn{Conn: c, app: k}, nil
+}
+
+// Write gets one whole request from franz-go, in which the call's key follows the size.
+func (c *routedConn) Write(request []byte) (int, error) {
+	call := kmsg.Key(binary.BigEndian.Uint16(request[4:]))
+	switch {
+	case c.app.route.isPrimary(machineAt(c.RemoteAddr().String())):
+		c.strayed = time.Time{}
+	case !slices.Contains(primaryCalls, call):
+	case c.strayed.IsZero():
+		c.strayed = time.Now()
+		c.app.events.add("kafka calls at a former primary", 1)
+	case time.Since(c.strayed) > strayTimeMax:
+		c.app.fail("K8: a client still sends %s to the former primary after %v", call.Name(), time.Since(c.strayed))
+	}
+	return c.Conn.Write(request)
 }
 
 // witness is a member that reads the old history, and whose next heartbeat comes after a switch or a recovery.

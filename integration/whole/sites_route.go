@@ -36,10 +36,10 @@ func (r *route) set(primary *site, open bool) {
 	r.open = open
 }
 
-func (r *route) isPrimary(m *machine) bool {
+func (r *route) isPrimary(machine int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.Contains(r.machines, m.number)
+	return slices.Contains(r.machines, machine)
 }
 
 // dial calls the machine of the primary that corresponds to one of either site. Between sites, no client's dial waits.

@@ -30,7 +30,7 @@ func partitionName(super string, i int) string { return fmt.Sprint(super, "-", i
 
 // serves tells whether a machine is a ready node of the application's cluster.
 func (w *world) serves(m *machine) bool {
-	isStandby := w.route != nil && !w.route.isPrimary(m)
+	isStandby := w.route != nil && !w.route.isPrimary(m.number)
 	return m.node() != nil && m.removal == staying && !isStandby
 }
 
