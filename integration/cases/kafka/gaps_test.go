@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/bucket"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/mirror"
@@ -60,6 +61,38 @@ func TestGap_ofAForcedPromotion(t *testing.T) {
 	primary.Kill()
 	warnsOfGap(t, standby.Node, false, "mirror", "promote", "dr", "--force", "--no-gap", "--dry-run")
 	warnsOfGap(t, standby.Node, true, "mirror", "promote", "dr", "--force")
+}
+
+// A switch leaves a gap only in a mirror whose source is deleted.
+func TestGap_ofASwitch(t *testing.T) {
+	primary, c := start(t)
+	standby := rig.Site{T: t, Node: harness.Start(t, harness.WithKafka)}
+	rig.Site{T: t, Node: primary}.Run("user add mover --tags administrator")
+	run(t, primary, "stream create kept")
+	run(t, primary, "stream create deleted")
+	c.store("deleted", "a", "b")
+	standby.Run("mirror create dr --all --from-http", strings.Replace(primary.HTTP, "//", "//mover@", 1))
+	standby.Await("deleted", mirror.CaughtUp, 2)
+	run(t, primary, "stream delete deleted --now --yes")
+	warnsOfGap(t, standby.Node, true, "mirror", "switch", "dr", "--dry-run")
+	warnsOfGap(t, standby.Node, true, "mirror", "switch", "dr")
+}
+
+func TestGap_ofATakeOver(t *testing.T) {
+	url := "file://" + t.TempDir()
+	lost, c := start(t, "--bucket-url", url, "--bucket-interval", "1s")
+	c.create("orders", 1)
+	c.store("orders", "a", "b")
+	rig.Eventually(t, "the bucket has the records", func() bool {
+		var status bucket.Status
+		err := lost.Call("GET", bucket.Path, nil, &status)
+		return err == nil && len(status.Streams) == 1 && status.Streams[0].State == bucket.Saved && status.Streams[0].Next == 2
+	})
+	lost.Stop()
+	n := harness.Start(t, "--bucket-url", url, "--bucket-interval", "1s", harness.WithKafka)
+	warnsOfGap(t, n, false, "restore", url, "--take-over", "--dry-run", "--no-gap")
+	warnsOfGap(t, n, true, "restore", url, "--take-over", "--dry-run")
+	warnsOfGap(t, n, true, "restore", url, "--take-over", "--yes")
 }
 
 func TestGap_ofARecovery(t *testing.T) {

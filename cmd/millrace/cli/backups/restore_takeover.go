@@ -95,6 +95,7 @@ func (t *takeOver) run(ctx context.Context, url string, flags *bucketFlags) (res
 		}
 		if t.dryRun {
 			t.note("a dry run does not wait to see whether the old cluster still runs")
+			r.noteKafka(ctx)
 			return &r.report, nil
 		}
 		if err := t.begin(ctx, state, seen, r.report.Complete); err != nil {
