@@ -128,7 +128,7 @@ func (g *growth) findings(view *catalog.State, publishers []string) (list []Find
 			"the permissions of %s cover the present partitions but not all new ones, so their clients would fail", firstNames(users)))
 	}
 	list = append(list, note(FindingPartition, "hashed keys move to other partitions, so a key's new messages may be read before its old ones; "+
-		"restart the consumers that don't use Millrace's Go client, because they read new partitions only then"))
+		"restart the consumers that neither use Millrace's Go client nor are members of a Kafka group, because they read new partitions only then"))
 	list = append(list, note(FindingPartition, "those consumers must fall back to first where they find no offset; they skip messages with last or a time, "+
 		"and with next unless the subscription carries their name, which plain Python and JavaScript ones don't"))
 	if g.existing != nil {

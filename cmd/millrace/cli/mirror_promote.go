@@ -186,7 +186,8 @@ published here. A feed ends with its last mirror.
 --force never refuses. If the source is gone, it reports from the last comparison. New messages follow
 an offset gap, so that running consumers miss none. Undoing a demotion leaves no gap. Stored offsets go
 back to the last point that all running mirrors had reached, so that no worker skips a message whose
-result is lost. Stop running consumers first, unless they use Millrace's Go client.
+result is lost. Stop running consumers first, unless they use Millrace's Go client or are members of
+a Kafka group.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "only the report",
