@@ -90,8 +90,8 @@ func (h *handlers) caller(group string, id memberID) *caller {
 	return &caller{client: h.client, ref: ref, nonce: id.nonce, catchUp: sync.OnceValue(h.client.CatchUp)}
 }
 
-// in finds the member, if it belongs to the connection's user.
-func (c *caller) in(view *catalog.State) (*catalog.KafkaMember, error) {
+// findIn finds the member, if it belongs to the connection's user.
+func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
 	m, known := view.KafkaMember(c.ref)
 	switch user := c.client.Login().Identity(); {
 	case !known, m.User != user.Name, m.ByToken != user.ByToken():
@@ -102,18 +102,18 @@ func (c *caller) in(view *catalog.State) (*catalog.KafkaMember, error) {
 	return m, nil
 }
 
-// at finds the member in a view that knows all that its client knows. The client may have joined through another
+// findAfterJoin finds the member in a view that knows all that its client knows. The client may have joined through another
 // node, so this one catches up unless it shows the end of that join.
-func (c *caller) at(generation int32) (*catalog.State, *catalog.KafkaMember, error) {
+func (c *caller) findAfterJoin(generation int32) (*catalog.State, *catalog.KafkaMember, error) {
 	view := c.client.Directory().View()
-	if m, err := c.in(view); err == nil && m.Generation == generation && !m.Joining {
+	if m, err := c.findIn(view); err == nil && m.Generation == generation && !m.Joining {
 		return view, m, nil
 	}
-	return c.current()
+	return c.findNow()
 }
 
-// current finds the member as it is now.
-func (c *caller) current() (*catalog.State, *catalog.KafkaMember, error) {
+// findNow finds the member as it is now.
+func (c *caller) findNow() (*catalog.State, *catalog.KafkaMember, error) {
 	if err := checkGroupID(c.ref.Group); err != nil {
 		return nil, nil, err
 	}
@@ -121,7 +121,7 @@ func (c *caller) current() (*catalog.State, *catalog.KafkaMember, error) {
 		return nil, nil, err
 	}
 	view := c.client.Directory().View()
-	m, err := c.in(view)
+	m, err := c.findIn(view)
 	return view, m, err
 }
 

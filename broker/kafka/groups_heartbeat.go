@@ -20,7 +20,7 @@ func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 		return errOutOfContact
 	}
 	c := h.caller(q.Group, parseMemberID(q.MemberID))
-	view, m, err := c.at(q.Generation)
+	view, m, err := c.findAfterJoin(q.Generation)
 	switch {
 	case err != nil:
 		return err
@@ -81,7 +81,7 @@ func (h *handlers) leaveGroup(q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupRespo
 }
 
 func (h *handlers) leave(c *caller) error {
-	_, m, err := c.current()
+	_, m, err := c.findNow()
 	if err == nil {
 		err = c.leave(m)
 	}

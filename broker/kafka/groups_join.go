@@ -108,12 +108,12 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 		return nil, err
 	}
 	if err := h.enter(c, j, id); err != nil {
-		if m, missing := c.in(h.client.Directory().View()); missing == nil && groupCodeOf(err) != notCoordinator {
+		if m, missing := c.findIn(h.client.Directory().View()); missing == nil && groupCodeOf(err) != notCoordinator {
 			_ = c.leave(m) // it must not keep partitions from the others; failing this, its session ends
 		}
 		return nil, err
 	}
-	m, err := c.in(h.client.Directory().View())
+	m, err := c.findIn(h.client.Directory().View())
 	if err != nil {
 		return nil, err
 	}
@@ -196,7 +196,7 @@ func (h *handlers) awaitOthers(member catalog.KafkaMemberRef, limit time.Duratio
 func (h *handlers) syncGroup(q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
 	a.MemberAssignment = []byte{}
 	c := h.caller(q.Group, parseMemberID(q.MemberID))
-	view, m, err := c.at(q.Generation)
+	view, m, err := c.findAfterJoin(q.Generation)
 	if err == nil && (m.Joining || m.Generation != q.Generation) {
 		err = errRebalancing
 	}

@@ -54,6 +54,6 @@ func (h *handlers) isSettled(view *catalog.State, ref catalog.KafkaMemberRef, m 
 // mustJoin reports whether a request comes from a member whose next heartbeat gets errRebalancing.
 func (h *handlers) mustJoin(c *caller) bool {
 	view := h.client.Directory().View()
-	m, err := c.in(view)
+	m, err := c.findIn(view)
 	return err == nil && !h.isSettled(view, c.ref, m)
 }

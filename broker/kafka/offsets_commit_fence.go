@@ -32,7 +32,7 @@ func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 	if c.err != nil || !c.isMember {
 		return c
 	}
-	view, m, err := c.at(q.Generation)
+	view, m, err := c.findAfterJoin(q.Generation)
 	c.err = err
 	if err == nil && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
 		h.renewed = time.Now()
@@ -49,7 +49,7 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		return exists
 	}
 	if c.isMember {
-		m, err := c.in(c.client.Directory().View())
+		m, err := c.findIn(c.client.Directory().View())
 		if err != nil {
 			return false, err
 		}
