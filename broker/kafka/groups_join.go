@@ -107,6 +107,7 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 	if err := c.catchUp(); err != nil { // for a topic or a permission that was just made
 		return nil, err
 	}
+	atJoin := h.client.Directory().View()
 	if err := h.enter(c, j, id); err != nil {
 		if m, missing := c.findIn(h.client.Directory().View()); missing == nil && groupCodeOf(err) != notCoordinator {
 			_ = c.leave(m) // it must not keep partitions from the others; failing this, its session ends
@@ -123,7 +124,7 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 		}
 		return nil, err
 	}
-	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Withheld: h.withheld(j.subscription)})
+	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Withheld: h.withheld(j.subscription, atJoin)})
 }
 
 // enter checks the member's permissions, and proposes the first half of the join.

@@ -32,12 +32,27 @@ func (h *handlers) withoutQuorum(view *catalog.State, topics []string) catalog.K
 	return partitions
 }
 
-// withheld returns the partitions that a join must not add to those that its member holds.
-func (h *handlers) withheld(s subscription) catalog.KafkaPartitions {
-	partitions := h.withoutQuorum(h.client.Directory().View(), s.topics)
+// withheld returns the partitions that a join must not add to those that its member holds. atJoin is the view in
+// which the join began.
+//
+// They include the partitions that were created while the join waited. sarama refreshes its metadata before each join,
+// and would not read a newer partition until its next periodic refresh, ten minutes later. The member's next heartbeat
+// asks for another join, which brings both the metadata and the partition.
+func (h *handlers) withheld(s subscription, atJoin *catalog.State) catalog.KafkaPartitions {
+	view := h.client.Directory().View()
+	partitions := h.withoutQuorum(view, s.topics)
+	for _, topic := range s.topics {
+		known := len(atJoin.KafkaTopic(h.client.VHost(), topic).Streams)
+		count := len(view.KafkaTopic(h.client.VHost(), topic).Streams)
+		for added := known; added < count; added++ {
+			partitions[topic] = append(partitions[topic], int32(added))
+		}
+	}
 	for topic, owned := range s.owned {
 		partitions[topic] = append(partitions[topic], owned...)
-		slices.Sort(partitions[topic])
+	}
+	for _, numbers := range partitions {
+		slices.Sort(numbers)
 	}
 	return partitions
 }

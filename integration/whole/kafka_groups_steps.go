@@ -125,14 +125,20 @@ func isKafkaGroup(g *catalog.Group) bool {
 	return slices.Contains([]string{kafkaTopic, plainTopic, narrowTopic}, partitionIn(g.Stream).topic)
 }
 
-// growTopic accepts no finding, because Kafka's producers must cause none. A member that never commits runs meanwhile.
+// growTopic accepts no finding, because Kafka's producers must cause none. A group that never commits
+// rebalances meanwhile.
 func (w *world) growTopic(count int) {
 	k := w.kafka
 	before := int(k.partitions.Load())
 	watcher := w.newTrial("watcher")
 	defer watcher.close()
 	m := watcher.newMember(cooperativeAssignor, kafkaTopic)
-	w.conduct(func() { watcher.share(m) })
+	newcomer := watcher.newMember(cooperativeAssignor, kafkaTopic)
+	var answered func()
+	w.conduct(func() {
+		watcher.share(m)
+		answered = watcher.challenge(m, newcomer)
+	})
 	w.demand("K3", func() string {
 		body := fmt.Sprintf(`{"partitions":%d}`, before+count)
 		return unless(w.administer(http.MethodPost, "super-streams", kafkaTopic+"/grow", body), "stream grow fails")
@@ -149,8 +155,12 @@ func (w *world) growTopic(count int) {
 		for _, p := range added {
 			watcher.expectOffset("after stream grow", p.at(0))
 		}
-		watcher.share(m)
+		if answered(); slices.ContainsFunc(added, newcomer.holds) {
+			watcher.fail("a join that began before stream grow gets %v", newcomer.held)
+		}
+		watcher.share(m, newcomer)
 		m.leave()
+		newcomer.leave()
 	})
 }
 

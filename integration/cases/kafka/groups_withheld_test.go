@@ -39,3 +39,23 @@ func TestGroups_withholdAPartitionWithoutAQuorum(t *testing.T) {
 	c.await(0, offsetFetch("app", "lost", 0))
 	c.wantPosition("app", "lost", 0)
 }
+
+// sarama refreshes its metadata before each join, and then only every ten minutes. Until then, it would not read a
+// partition that is newer than its join.
+func TestGroups_withholdAPartitionThatIsNewerThanTheJoin(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	first := c.member("app", "range", "orders")
+	second := dial(t, n).member("app", "range", "orders")
+	first.wantJoin("orders/0 orders/1")
+	second.beginJoin()
+	first.await(27, first.heartbeat())
+	run(t, n, "stream grow orders --partitions 4 --yes")
+	first.wantJoin("orders/0 orders/2")
+	if got := second.endJoin(); got != "orders/1" && got != "" { // it gets nothing if the growth outlasts its wait
+		t.Errorf("K3: a join that began before the growth gets %s", got)
+	}
+	second.want(27, second.heartbeat())
+	second.wantJoin("orders/1 orders/3")
+	first.want(0, first.heartbeat())
+}
