@@ -14,6 +14,10 @@ async function eachMessage({ partition, message }) {
 
 const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } })
 const consumer = kafka.consumer({ groupId: GROUP })
+// KafkaJS passes a final error on only as this event. It may leave a socket open, which would keep the process alive.
+consumer.on(consumer.events.CRASH, ({ payload }) => {
+  if (!payload.restart) process.exit(1)
+})
 process.once("SIGTERM", async () => {
   await consumer.disconnect()
   process.exit()
