@@ -33,19 +33,24 @@ func (h *handlers) withoutQuorum(view *catalog.State, topics []string) catalog.K
 }
 
 // withheld returns the partitions that a join must not add to those that its member holds. atJoin is the view in
-// which the join began.
+// which the join began. The member's heartbeat asks for another join once it may have them. They are of three kinds:
 //
-// They include the partitions that were created while the join waited. sarama refreshes its metadata before each join,
-// and would not read a newer partition until its next periodic refresh, ten minutes later. The member's next heartbeat
-// asks for another join, which brings both the metadata and the partition.
+//   - Partitions without a quorum, for the reasons above.
+//   - Partitions that the member claims to own; see catalog.AssignKafkaMember.
+//   - Partitions that were added to a topic while the join waited. An eager member on sarama has refreshed its metadata
+//     before the join, and would not read a newer partition until its next refresh, ten minutes later. A whole new topic
+//     is not withheld, because it has no remembered start, so a member at latest would skip records meanwhile.
 func (h *handlers) withheld(s subscription, atJoin *catalog.State) catalog.KafkaPartitions {
 	view := h.client.Directory().View()
 	partitions := h.withoutQuorum(view, s.topics)
 	for _, topic := range s.topics {
 		known := len(atJoin.KafkaTopic(h.client.VHost(), topic).Streams)
+		if known == 0 {
+			continue
+		}
 		count := len(view.KafkaTopic(h.client.VHost(), topic).Streams)
-		for added := known; added < count; added++ {
-			partitions[topic] = append(partitions[topic], int32(added))
+		for partition := known; partition < count; partition++ {
+			partitions[topic] = append(partitions[topic], int32(partition))
 		}
 	}
 	for topic, owned := range s.owned {

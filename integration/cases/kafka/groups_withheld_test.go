@@ -59,3 +59,17 @@ func TestGroups_withholdAPartitionThatIsNewerThanTheJoin(t *testing.T) {
 	second.wantJoin("orders/1 orders/3")
 	first.want(0, first.heartbeat())
 }
+
+// A new topic has no remembered start, so a member at latest would skip records while it is withheld.
+func TestGroups_giveATopicThatIsNewerThanTheJoin(t *testing.T) {
+	n, c := start(t, "--kafka-auto-create=off")
+	c.create("orders", 2)
+	first := c.member("app", "range", "orders")
+	second := dial(t, n).member("app", "range", "later", "orders")
+	first.wantJoin("orders/0 orders/1")
+	second.beginJoin()
+	first.await(27, first.heartbeat())
+	c.create("later", 1)
+	first.wantJoin("orders/0")
+	same(t, "K3: the assignment", second.endJoin(), "later/0 orders/1")
+}
