@@ -102,8 +102,8 @@ func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
 	return m, nil
 }
 
-// findAfterJoin finds the member in a view that knows all that its client knows. The client may have joined through another
-// node, so this one catches up unless it shows the end of that join.
+// findAfterJoin finds the member in a view that knows all that its client knows. The client may have joined through
+// another node, so this one catches up unless it shows the end of that join.
 func (c *caller) findAfterJoin(generation int32) (*catalog.State, *catalog.KafkaMember, error) {
 	view := c.client.Directory().View()
 	if m, err := c.findIn(view); err == nil && m.Generation == generation && !m.Joining {

@@ -163,7 +163,7 @@ func TestRestore_advisesOnConsumers(t *testing.T) {
 	copying.Finish().Want(0)
 	same(t, "advice for a copy", strings.Contains(copying.Err(), "consumer"), false)
 	o.Node = harness.Start(t)
-	for _, advice := range []string{"start them before the publishers", "under another name", `at next: "rewound" of "orders"`} {
+	for _, advice := range []string{"start consumers before the publishers", "under another name", `at next: "rewound" of "orders"`} {
 		o.expect(0, advice, "restore --dry-run", folder)
 	}
 }
