@@ -121,7 +121,7 @@ func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
 			output.Plural(len(rewound), "stored offset"), verb, output.ListConsumers(rewound))
 		fmt.Fprintln(q.prose(), output.StartAtFirst)
 	}
-	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers)
+	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers+"; members of Kafka groups may keep running too")
 	fmt.Fprintln(q.prose(), output.NewerConsumers)
 	fmt.Fprintln(q.prose(), output.NewerStreams)
 	fmt.Fprintln(q.prose(), output.ResendFirst)

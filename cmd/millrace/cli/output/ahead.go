@@ -12,7 +12,7 @@ import (
 )
 
 // StopConsumers is the advice of every command that may move stored offsets back.
-const StopConsumers = "stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group; " +
+const StopConsumers = "stop running consumers first, unless they use Millrace's Go client; " +
 	"other clients resume from the offset in their memory, so they would not reprocess messages whose output was lost"
 
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
