@@ -34,10 +34,9 @@ func servesHistoryOverAMQP(t *testing.T, starts int) {
 	s := &rig.NumberedNode{T: t, Node: c.Nodes[0], Next: map[string]int{}}
 	s.Connect()
 	s.Create("orders", "initial-cluster-size", "2")
-	var seconds []time.Time // AMQP has no finer times
+	var seconds []time.Time
 	for range parts {
-		seconds = append(seconds, time.Now().Truncate(time.Second).Add(time.Second))
-		time.Sleep(time.Until(seconds[len(seconds)-1]))
+		seconds = append(seconds, passWholeSecond())
 		rig.Retry(t, rig.UsableWithin, func() error { return savedAll(s.Node) })
 		s.Units("orders", partMessages/rig.UnitMessages)
 	}

@@ -52,8 +52,7 @@ func startsOnEachNode(t *testing.T, c *harness.BalancedCluster) {
 	var between time.Time // the first chunk is older, and the second is not
 	for i := range total {
 		if i == chunk {
-			between = time.Now().Truncate(time.Second).Add(time.Second) // AMQP has whole seconds
-			time.Sleep(time.Until(between))
+			between = passWholeSecond()
 		}
 		p.frame(i, chunk)
 		p.await((i + 1) / chunk * chunk)
@@ -93,6 +92,15 @@ func startsOnEachNode(t *testing.T, c *harness.BalancedCluster) {
 	for _, check := range checks {
 		check()
 	}
+}
+
+// passWholeSecond returns a time that lies between the chunks before the call and those after it. AMQP has only whole
+// seconds. Chunks get the time that the nodes agree on, which differs from this clock by the delay of their readings.
+func passWholeSecond() time.Time {
+	const margin = 200 * time.Millisecond
+	second := time.Now().Add(margin).Truncate(time.Second).Add(time.Second)
+	time.Sleep(time.Until(second) + margin)
+	return second
 }
 
 // consumeFrom acks every message.
