@@ -1,0 +1,41 @@
+//go:build cases
+
+package kafka
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/integration/harness"
+)
+
+// The guide's shell blocks run in their order, and only the address is replaced.
+func TestGuide_commandsRunAsWritten(t *testing.T) {
+	if _, err := exec.LookPath("kcat"); err != nil {
+		t.Skip("install kcat, as .ci/run does")
+	}
+	n, _ := start(t)
+	page, err := os.ReadFile("../../../docs/kafka.md")
+	harness.Must(t, err)
+	binary, err := harness.Binary()
+	harness.Must(t, err)
+	dir := t.TempDir()
+	harness.Must(t, os.Symlink(binary, filepath.Join(dir, "millrace")))
+
+	outputs := []string{"customer-7:paid\n", "paid\n", "billing in /:", `topic "payments" with 6 partitions`}
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	same(t, "the guide's shell blocks", len(blocks), len(outputs))
+	for i, block := range blocks {
+		shell := exec.CommandContext(bounded(t), "sh", "-ec", strings.ReplaceAll(block[1], "localhost:9092", n.Kafka))
+		shell.Dir = dir
+		shell.Env = append(os.Environ(), "PATH="+dir+":"+os.Getenv("PATH"), "KCAT_CONFIG="+os.DevNull, "MILLRACE_ADDR="+n.HTTP, "MILLRACE_STREAM="+n.Stream)
+		out, err := shell.CombinedOutput()
+		if err != nil || !strings.Contains(string(out), outputs[i]) {
+			t.Fatalf("%s(%v) lacks %q:\n%s", block[1], err, outputs[i], out)
+		}
+	}
+}
