@@ -14,14 +14,16 @@ import (
 // It must run before the stream port fills in the advertised hosts, because that port may listen on another interface.
 func (l *portSet) advertiseKafka(c *config.Config) (err error) {
 	host := cmp.Or(c.AdvertisedHost, specificHost(c.KafkaAddr))
-	if c.Broker.Container != nil { // the answer that clients on the container's host need
+	tlsHost := cmp.Or(c.AdvertisedTLSHost, c.AdvertisedHost, specificHost(c.KafkaTLSAddr))
+	// Clients on a container's host can't resolve its generated name, and no certificate covers that name.
+	if c.Broker.Container != nil {
 		host = "localhost"
+		tlsHost = cmp.Or(c.AdvertisedTLSHost, host)
 	}
 	if c.KafkaAdvertised, err = completeAdvertised(c.KafkaAdvertised, host, l.Kafka); err != nil {
 		return err
 	}
-	host = cmp.Or(c.AdvertisedTLSHost, c.AdvertisedHost, specificHost(c.KafkaTLSAddr))
-	c.KafkaTLSAdvertised, err = completeAdvertised(c.KafkaTLSAdvertised, host, l.KafkaTLS)
+	c.KafkaTLSAdvertised, err = completeAdvertised(c.KafkaTLSAdvertised, tlsHost, l.KafkaTLS)
 	return err
 }
 

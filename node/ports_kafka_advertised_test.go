@@ -37,7 +37,8 @@ func TestKafka_advertisedAddresses(t *testing.T) {
 		{flags: both + "--advertised-host a --advertised-port 1", plain: "a:9092", secure: "a:9093"},
 		{flags: both + "--advertised-host a --advertised-tls-host b", plain: "a:9092", secure: "b:9093"},
 		{flags: both + "--advertised-host a --kafka-advertised :1 --kafka-tls-advertised {{.NodeName}}.b:2", plain: "a:1", secure: "n1.b:2"},
-		{flags: both, container: true, plain: "localhost:9092", secure: machine + ":9093"},
+		{flags: both, container: true, plain: "localhost:9092", secure: "localhost:9093"},
+		{flags: both + "--advertised-tls-host b", container: true, plain: "localhost:9092", secure: "b:9093"},
 		{flags: "--kafka-addr :9092 --kafka-advertised a:1", container: true, plain: "a:1"},
 	} {
 		flags := pflag.NewFlagSet("", pflag.PanicOnError)
