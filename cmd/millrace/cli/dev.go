@@ -31,6 +31,9 @@ Every setting is a flag. This help has the common ones, and millrace server --he
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *kafka { // only on request, because a developer may want to start Kafka itself on that port
 			defaults.KafkaAddr = "localhost:9092"
+			if inImage() { // a published port does not lead to the container's loopback
+				defaults.KafkaAddr = ":9092"
+			}
 		}
 		c, err := config.Load(defaults, "", os.Environ(), cmd.Flags())
 		if err != nil {
