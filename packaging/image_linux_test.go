@@ -1,13 +1,16 @@
 package main
 
 import (
+	"encoding/binary"
 	"fmt"
+	"io"
 	"io/fs"
 	"net"
 	"os/exec"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/compose-spec/compose-go/v2/loader"
 	"github.com/compose-spec/compose-go/v2/types"
@@ -49,7 +52,7 @@ func TestImage(t *testing.T) {
 	t.Parallel()
 	m, config := container(t, "single", "")
 	introduce([]*machine{m}, "")
-	if config.User != "10001:10001" || config.StopSignal != "SIGTERM" || len(config.ExposedPorts) != 8 {
+	if config.User != "10001:10001" || config.StopSignal != "SIGTERM" || len(config.ExposedPorts) != 10 {
 		t.Errorf("the image's settings are %+v", config)
 	}
 	contains(t, m.run("millrace", "version"), "millrace "+config.Labels["org.opencontainers.image.version"]+"\n")
@@ -59,8 +62,8 @@ func TestImage(t *testing.T) {
 	}
 	m.start()
 	m.await(health...)
-	if speaksAMQP(m.ip + ":5672") {
-		t.Error("the image opens the AMQP port by itself")
+	if speaksAMQP(m.ip+":5672") || speaksKafka(m.ip+":9092") {
+		t.Error("the image opens the AMQP or Kafka port by itself")
 	}
 	m.createOrders()
 	m.publish("kept")
@@ -84,6 +87,9 @@ func TestImage_development(t *testing.T) {
 	if _, exposed := config.ExposedPorts["15672/tcp"]; !exposed || !speaksAMQP(m.ip+":5672") {
 		t.Errorf("a port is missing: %+v", config)
 	}
+	if speaksKafka(m.ip + ":9092") {
+		t.Error("the image opens the Kafka port by itself")
+	}
 	stop(m)
 	m.env = other.env
 	m.server = other.server
@@ -105,6 +111,54 @@ func speaksAMQP(address string) bool {
 		_, err = conn.Read(frameType)
 	}
 	return err == nil && frameType[0] == 1
+}
+
+// askKafka sends a request in version 0 without a login. It returns the answer, or "" if none comes.
+func askKafka(address string, call byte, body string) string {
+	conn, err := net.Dial("tcp", address)
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	_ = conn.SetDeadline(time.Now().Add(waitTimeout))
+	const headerBytes = 10 // the call, its version, a correlation id and an empty client id
+	request := make([]byte, 4+headerBytes)
+	binary.BigEndian.PutUint32(request, uint32(headerBytes+len(body)))
+	request[5] = call
+	var size uint32
+	if _, err := conn.Write(append(request, body...)); err != nil || binary.Read(conn, binary.BigEndian, &size) != nil {
+		return ""
+	}
+	answer, _ := io.ReadAll(io.LimitReader(conn, int64(size)))
+	return string(answer)
+}
+
+func speaksKafka(address string) bool {
+	const apiVersions = 18
+	return askKafka(address, apiVersions, "") != ""
+}
+
+// Only the development image serves a Kafka client that comes from outside without a login.
+func TestImage_devWithKafka(t *testing.T) {
+	t.Parallel()
+	const metadata, topics, broker = 3, "\x00\x00\x00\x01\x00\x06orders", "\x00\x09localhost\x00\x00\x23\x84" // port 9092
+	for suffix, served := range map[string]bool{"-development": true, "": false} {
+		m, config := container(t, "0123456789ab", "localhost/millrace:"+versionOf(t)+suffix)
+		introduce([]*machine{m}, "")
+		m.server = append(config.Entrypoint, "dev", "--kafka")
+		m.start()
+		eventually(t, "the ready line", func() bool { return strings.Contains(m.log(), "millrace is ready") })
+		if !speaksKafka(m.ip + ":9092") {
+			t.Fatalf("the image %q does not open the Kafka port to the outside", suffix)
+		}
+		if answer := askKafka(m.ip+":9092", metadata, topics); served {
+			contains(t, answer, broker)
+			m.await("millrace", "check", "stream", "orders-0")
+		} else if answer != "" {
+			t.Errorf("the regular image answers a stranger: %q", answer)
+		}
+		stop(m)
+	}
 }
 
 // TestImage_oneCommand starts the containers of docs/install.md, and logs in from another machine.
@@ -182,9 +236,8 @@ func TestImage_secretOfRoot(t *testing.T) {
 func TestCompose(t *testing.T) {
 	t.Parallel()
 	variables := types.Mapping{"CLUSTER_SECRET": clusterSecret, "ADMIN_PASSWORD": appPassword}
-	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
-		ConfigFiles: []types.ConfigFile{{Filename: released(t, "compose.yaml")}, {Filename: released(t, "compose.amqp.yaml")}}, Environment: variables,
-	})
+	files := types.ToConfigFiles([]string{released(t, "compose.yaml"), released(t, "compose.amqp.yaml"), released(t, "compose.kafka.yaml")})
+	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{ConfigFiles: files, Environment: variables})
 	check(t, err)
 	var machines []*machine
 	var published []string
@@ -210,9 +263,14 @@ func TestCompose(t *testing.T) {
 	}
 	restartLeader(t, machines)
 	for i, name := range project.ServiceNames() {
-		if ports := project.Services[name].Ports; len(ports) != 3 || !speaksAMQP(fmt.Sprint(machines[i].ip, ":", ports[2].Target)) {
-			t.Errorf("%s does not serve AMQP at the last of %+v", name, ports)
+		m := machines[i]
+		ports := project.Services[name].Ports
+		if len(ports) != 4 || !speaksAMQP(fmt.Sprint(m.ip, ":", ports[2].Target)) {
+			t.Fatalf("%s does not serve AMQP at the third of %+v", name, ports)
 		}
+		eventually(t, "the Kafka port of "+name, func() bool { return speaksKafka(fmt.Sprint(m.ip, ":", ports[3].Target)) })
+		said, _ := m.command("millrace", "status", "-o", "json").Output() // a warning changes only the exit code
+		contains(t, string(said), `"kafka_advertised": "localhost:`+ports[3].Published+`"`)
 	}
 	if users := machines[0].run("millrace", "user", "list"); strings.Contains(users, "guest") {
 		t.Errorf("guest exists beside the first administrator:\n%s", users)

@@ -163,7 +163,8 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 
 	m := deploy(t, map[string]tree{"cluster": clusterSecretFiles, "tls": tls, "definitions": definitions}, "--values=testdata/everything.yaml", "--set=replicas=1").pods[0]
 	m.run("millrace", "stream", "create", "orders", "--addr", "https://localhost:7443", "--ca", "/etc/millrace/tls/ca.crt")
-	contains(t, m.run("millrace", "status", "-o", "json"), "millrace-0.streams.example.com:5551")
+	contains(t, m.run("millrace", "status", "-o", "json"),
+		"millrace-0.streams.example.com:5551", "millrace-0.streams.example.com:9092", "millrace-0.streams.example.com:9093")
 	contains(t, m.run("millrace", "stream", "list"), "audit")
 	management, err := net.Dial("tcp", m.ip+":15672")
 	check(t, err)
@@ -171,8 +172,8 @@ func TestChart_oneNodeWithEverything(t *testing.T) {
 	secure, err := net.Dial("tcp", m.ip+":5671")
 	check(t, err)
 	secure.Close()
-	if !speaksAMQP(m.ip + ":5672") {
-		t.Error("the pod does not serve AMQP")
+	if !speaksAMQP(m.ip+":5672") || !speaksKafka(m.ip+":9092") {
+		t.Error("the pod does not serve AMQP and Kafka")
 	}
 	stop(m)
 }

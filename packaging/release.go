@@ -120,7 +120,7 @@ func (r *release) addPortableFiles() error {
 			return err
 		}
 	}
-	for _, name := range []string{"compose.yaml", "compose.amqp.yaml"} {
+	for _, name := range []string{"compose.yaml", "compose.amqp.yaml", "compose.kafka.yaml"} {
 		compose, err := os.ReadFile(name)
 		if err != nil {
 			return err

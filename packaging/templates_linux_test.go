@@ -144,6 +144,45 @@ func TestTemplates_amqp(t *testing.T) {
 	}
 }
 
+func TestTemplates_kafka(t *testing.T) {
+	inside := []string{"Service/millrace", "Service/millrace-nodes", "NetworkPolicy/millrace", "StatefulSet/millrace"}
+	for values, want := range map[string][2]bool{
+		"tlsSecret: tls": {false, false}, "kafka: {enabled: true}": {true, false}, "kafka: {enabled: true}\ntlsSecret: tls": {true, true},
+	} {
+		for service, external := range map[string]string{
+			"Service/millrace-2":        "\nexternal: {enabled: true, host: '{{.NodeName}}.example.com'}",
+			"Service/millrace-external": "\nexternal: {enabled: true, shared: true, host: example.com}",
+		} {
+			objects := installation{values: values + external}.objects(t)
+			for _, name := range append(inside, service) {
+				if text := field(t, objects[name], "spec"); [2]bool{strings.Contains(text, `ort":9092`), strings.Contains(text, `ort":9093`)} != want {
+					t.Errorf("with %s, %s has other Kafka ports than %v", values, name, want)
+				}
+			}
+			pods := string(objects["StatefulSet/millrace"])
+			if [2]bool{strings.Contains(pods, `KAFKA__ADDR","value":":9092"`), strings.Contains(pods, `KAFKA__TLS__ADDR","value":":9093"`)} != want {
+				t.Errorf("with %s, the nodes listen on other Kafka ports than %v", values, want)
+			}
+		}
+	}
+}
+
+func TestTemplates_kafkaInTheNotes(t *testing.T) {
+	notes := func(values string) string {
+		text, err := installation{values: values}.run(t, "NOTES.txt")
+		check(t, err)
+		return text
+	}
+	const secure = "kafka: {enabled: true}\ntlsSecret: tls\n"
+	contains(t, notes("kafka: {enabled: true}"), "millrace.shop.svc.cluster.local:9092")
+	contains(t, notes(secure), "9093", "cover that name and *.millrace-nodes.shop.svc.cluster.local.")
+	contains(t, notes(secure+"external: {enabled: true, host: '{{ .NodeName }}.example.com'}"), "connect to millrace-0.example.com:9092", "cover each pod's name")
+	contains(t, notes(secure+"external: {enabled: true, shared: true, host: example.com}"), "connect to example.com:9092", "cover that name.")
+	if off := notes("tlsSecret: tls"); strings.Contains(off, "Kafka") {
+		t.Errorf("the port is off:\n%s", off)
+	}
+}
+
 func TestTemplates_bucket(t *testing.T) {
 	pods := func(values string) string {
 		return string(installation{values: values}.objects(t)["StatefulSet/millrace"])

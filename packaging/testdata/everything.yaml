@@ -25,6 +25,7 @@ podAnnotations: {team: shop}
 priorityClassName: high
 podLabels: {team: shop, app.kubernetes.io/name: other}
 amqp: {enabled: true}
+kafka: {enabled: true}
 management: {enabled: true, tls: true}
 definitionsSecret: definitions
 userId: 1000620000

@@ -39,6 +39,11 @@ serviceAccountName: ""
 amqp:
   enabled: false
 
+# The Kafka protocol on port 9092. With tlsSecret, the nodes serve it over TLS on port 9093 too.
+# Clients log in with SASL PLAIN, and are sent to the same host names as stream clients.
+kafka:
+  enabled: false
+
 # RabbitMQ's management API.
 management:
   # On port 15672, without TLS.
@@ -47,6 +52,8 @@ management:
   tls: false
 
 # A Secret of type kubernetes.io/tls. With it, the nodes serve TLS on ports 5551 and 7443 too.
+# The certificate must cover the name that clients connect to first, and the names that they are then
+# sent to: *.NAME-nodes.NAMESPACE.svc.cluster.local, where NAME is the StatefulSet's, or external.host.
 tlsSecret: ""
 
 clusterDomain: cluster.local
@@ -79,7 +86,8 @@ antiAffinity: required
 #   auto       zone, unless Helm finds that the release already runs without racks
 racks: auto
 
-# Services for clients outside Kubernetes.
+# Services for clients outside Kubernetes, with the stream, AMQP and Kafka ports.
+# Stream and Kafka clients inside Kubernetes are then sent to external.host too.
 external:
   enabled: false
   # One Service for all pods. Otherwise each pod gets its own.
@@ -94,7 +102,7 @@ external:
 # Only this release's pods may reach the ports between nodes.
 networkPolicy:
   enabled: true
-  # The peers that may reach the stream and HTTP ports. An empty list allows all.
+  # The peers that may reach the stream, AMQP, Kafka and HTTP ports. An empty list allows all.
   clients: []
 
 # This needs the Prometheus operator.

@@ -28,11 +28,21 @@ labels:
 - {name: amqp-tls, port: 5671}
 {{- end }}
 {{- end }}
+{{- if include "millrace.kafka" . }}
+- {name: kafka, port: 9092}
+{{- if .Values.tlsSecret }}
+- {name: kafka-tls, port: 9093}
+{{- end }}
+{{- end }}
 {{- end }}
 
-{{/* The chart's values of 0.2 lack the keys amqp and management, and `helm upgrade --reuse-values` keeps it so. */}}
+{{/* The values of older charts lack the keys amqp, kafka and management, and `helm upgrade --reuse-values` keeps it so. */}}
 {{- define "millrace.amqp" -}}
 {{- if (.Values.amqp).enabled }}yes{{ end }}
+{{- end }}
+
+{{- define "millrace.kafka" -}}
+{{- if (.Values.kafka).enabled }}yes{{ end }}
 {{- end }}
 
 {{- define "millrace.management" -}}
@@ -124,6 +134,12 @@ labels:
   {{- $_ := set $settings "amqp.addr" ":5672" }}
   {{- if .Values.tlsSecret }}
     {{- $_ := set $settings "amqp.tls.addr" ":5671" }}
+  {{- end }}
+{{- end }}
+{{- if include "millrace.kafka" . }}
+  {{- $_ := set $settings "kafka.addr" ":9092" }}
+  {{- if .Values.tlsSecret }}
+    {{- $_ := set $settings "kafka.tls.addr" ":9093" }}
   {{- end }}
 {{- end }}
 {{- if include "millrace.management" . }}

@@ -92,6 +92,12 @@ spec:
         - {name: amqp-tls, containerPort: 5671}
         {{- end }}
         {{- end }}
+        {{- if include "millrace.kafka" . }}
+        - {name: kafka, containerPort: 9092}
+        {{- if .Values.tlsSecret }}
+        - {name: kafka-tls, containerPort: 9093}
+        {{- end }}
+        {{- end }}
         {{- if include "millrace.management" . }}
         - {name: management, containerPort: 15672}
         {{- end }}

@@ -27,6 +27,12 @@ spec:
         - port: 5671
         {{- end }}
         {{- end }}
+        {{- if include "millrace.kafka" . }}
+        - port: 9092
+        {{- if .Values.tlsSecret }}
+        - port: 9093
+        {{- end }}
+        {{- end }}
         {{- if include "millrace.management" . }}
         - port: 15672
         {{- end }}
