@@ -13,21 +13,20 @@ import (
 
 // A counter is an application in the pod "app". It publishes 1, 2, 3 and so on to 18 partitions, and consumes them.
 type counter struct {
-	shell     *shell
+	cluster   *shell // in the nodes' namespace
+	shell     *shell // in the application's namespace
 	publisher *exec.Cmd
 	stop      context.CancelFunc
 	sent      atomic.Int64
 }
 
-func startCounter(s *shell) *counter {
-	s.run(onNode + "super create numbers --partitions 18 --timeout 1m")
-	s.run("kubectl run app --restart Never --image localhost/millrace:" + versionOf(s.t) +
-		` --env MILLRACE_STREAM=millrace:5552 --env MILLRACE_USER=admin --env "MILLRACE_PASSWORD=$(cat password)"` +
-		" -- consume numbers --follow --offset first --timeout 10m; kubectl wait pod app --for condition=Ready --timeout 5m")
+// startCounter takes the consumer as arguments of `kubectl run`, and the publisher as a command in its pod.
+func startCounter(cluster, s *shell, consumer, publisher string) *counter {
+	cluster.run(onNode + "super create numbers --partitions 18 --timeout 1m")
+	s.run("kubectl run app --restart Never " + consumer + "; kubectl wait pod app --for condition=Ready --timeout 5m")
 	ctx, stop := context.WithCancel(s.t.Context())
-	c := &counter{shell: s, stop: stop}
-	c.publisher = s.command(s.t.Context(),
-		"exec kubectl exec -i app -- millrace publish numbers --name counter --routing-separator : --timeout 10m >publisher.log 2>&1")
+	c := &counter{cluster: cluster, shell: s, stop: stop}
+	c.publisher = s.command(s.t.Context(), "exec kubectl exec -i app -- "+publisher+" >publisher.log 2>&1")
 	input, err := c.publisher.StdinPipe()
 	check(s.t, err)
 	check(s.t, c.publisher.Start())
@@ -59,17 +58,17 @@ func (c *counter) finish() {
 	c.stop()
 	check(c.shell.t, c.publisher.Wait())
 	c.awaitConsumer(c.sent.Load())
-	c.eachOnce("kubectl logs app")
+	c.eachOnce(c.shell, "kubectl logs app")
 	c.shell.run("kubectl delete pod app")
 	c.checkStored()
 	c.shell.t.Logf("FIGURE %s: %d messages confirmed, each stored and consumed once", c.shell.t.Name(), c.sent.Load())
 }
 
-func (c *counter) checkStored() { c.eachOnce(onNode + "consume numbers") }
+func (c *counter) checkStored() { c.eachOnce(c.cluster, onNode+"consume numbers") }
 
-func (c *counter) eachOnce(script string) {
+func (c *counter) eachOnce(s *shell, script string) {
 	times := map[string]int{}
-	for line := range strings.SplitSeq(c.shell.run(script), "\n") {
+	for line := range strings.SplitSeq(s.run(script), "\n") {
 		times[line]++
 	}
 	for i := range int(c.sent.Load()) {

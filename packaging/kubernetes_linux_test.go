@@ -37,20 +37,28 @@ func newNamespace(t *testing.T) *namespace {
 	s.run(`umask 077; kubectl config view --minify --flatten --context "$TEST_KUBE_CONTEXT" >kubeconfig`)
 	s.env = append(s.env, "KUBECONFIG="+s.dir+"/kubeconfig", "HELM_NAMESPACE="+name, "HELM_KUBECONTEXT=", "HELM_KUBEAPISERVER=", "HELM_DRIVER=", "REGISTRY=localhost")
 	s.run("kubectl config set-context --current --namespace " + name + "; kubectl create namespace " + name)
-	s.finally("kubectl get pods,pvc -o wide; cat publisher.log; kubectl logs app | grep -v '^[0-9]*$'; kubectl logs --prefix --tail 40"+allPods+"; "+onNode+"status",
+	s.finally("kubectl get pods,pvc -o wide; cat publisher.log; kubectl logs app | grep -v '^[0-9]*$' | grep -v '^written at'; kubectl logs --prefix --tail 40"+allPods+"; "+onNode+"status",
 		"kubectl delete statefulsets --all --cascade=orphan; kubectl delete pods --all --now; kubectl delete namespace "+name)
 	s.await("kubectl get serviceaccount default")
 	return &namespace{shell: s}
 }
 
-// install follows the guide, with some words replaced, and starts the application.
+// install installs the chart, and starts an application on the stream port.
 func (n *namespace) install(oldNew ...string) {
+	n.installChart(oldNew...)
+	consumer := "--image localhost/millrace:" + versionOf(n.t) +
+		` --env MILLRACE_STREAM=millrace:5552 --env MILLRACE_USER=admin --env "MILLRACE_PASSWORD=$(cat password)"` +
+		" -- consume numbers --follow --offset first --timeout 10m"
+	n.app = startCounter(n.shell, n.shell, consumer, "millrace publish numbers --name counter --routing-separator : --timeout 10m")
+}
+
+// installChart follows the guide, with some words replaced.
+func (n *namespace) installChart(oldNew ...string) {
 	if !ownCluster() { // it may have only one machine
 		oldNew = append(oldNew, "--set ", "--set antiAffinity=preferred,resources.requests.cpu=50m,resources.requests.memory=128Mi,")
 	}
 	_, script := installSteps(n.t)
 	n.run(strings.NewReplacer(oldNew...).Replace(script))
-	n.app = startCounter(n.shell)
 }
 
 // survive runs a script, and waits until the cluster and the application are well again.
@@ -138,7 +146,9 @@ func TestKubernetes_upgrade(t *testing.T) {
 	n.run(`$TEST_KUBE_LOAD "$PREVIOUS_DIST"/*_` + host.arch + ".image.tar")
 	n.install("./millrace-"+versionOf(t)+".tgz", `"$PREVIOUS_DIST"/millrace-*.tgz`)
 	before := n.members(3)
-	n.survive("the upgrade", upgrade)
+	// A Kafka port that waits for the last old node must not hold up the roll.
+	n.survive("the upgrade", upgrade+"--set kafka.enabled=true")
+	n.await("kubectl logs millrace-2 | grep -E 'the Kafka port is open|· Kafka [^·]*· try'")
 	for i, m := range n.members(3) {
 		if m.Version != versionOf(t) || m.Version == before[i].Version {
 			t.Errorf("%v has become %v", before[i], m)

@@ -3,8 +3,9 @@
 #
 #   deployments.sh kubernetes|docker
 #
-# DIST names a release that is already built. To use an existing cluster, name its context, and a
-# command that gives it an image archive:
+# RUN chooses tests by the start of their names' second part, as in RUN='kafka|scaling'. DIST names a
+# release that is already built. To use an existing cluster, name its context, and a command that
+# gives it an image archive:
 #
 #   TEST_KUBE_CONTEXT=kind-kind TEST_KUBE_LOAD='kind load image-archive' deployments.sh kubernetes
 #
@@ -14,6 +15,7 @@ cd "$(dirname "$0")/.."
 export CGO_ENABLED=0 GOFLAGS='-trimpath -buildvcs=false'
 
 runtime=${1:-}
+tests="^Test${runtime^}_(${RUN:-.})"
 case $runtime in
 docker) inside=(scripts/runtime.sh docker env TEST_BOX=docker) ;;
 kubernetes) inside=(env -u ZONES scripts/runtime.sh kubernetes env TEST_BOX=kubernetes TEST_KUBE_CONTEXT=box TEST_KUBE_LOAD=load-image) ;;
@@ -25,6 +27,7 @@ if [[ $runtime = kubernetes && -n ${TEST_KUBE_CONTEXT:-} ]]; then
   inside=(env -u TEST_BOX)
 else
   scripts/runtime.sh install
+  hash kcat 2>/dev/null || { apt-get -qq update && apt-get -qq install -y --no-install-recommends kcat; }
 fi
 
 work=$(mktemp -d)
@@ -35,13 +38,13 @@ go -C packaging test -c -o "$work/test"
 
 read -r version commit < <(sed -n 's/.*newRelease("\(.*\)", "\(.*\)")/\1 \2/p' integration/harness/released.go | tail -n 1)
 previous=$PWD/build/released/$commit/dist
-if [[ $runtime = kubernetes && ! -e $previous/SHA256SUMS ]]; then
+if [[ TestKubernetes_upgrade =~ $tests && ! -e $previous/SHA256SUMS ]]; then
   git archive --prefix previous/ "$commit" | tar -x -C "$work"
   SOURCE_DATE_EPOCH=1 go -C "$work/previous/packaging" run . -platforms host -version "$version.0" -out "$previous"
 fi
 
 "${inside[@]}" DIST="$(realpath "${DIST:-$work/dist}")" PREVIOUS_DIST="$previous" PACKAGING_TEST_ISOLATED=no \
-  env -C packaging "$work/test" -test.run "^Test${runtime^}_" -test.timeout 0 -test.v | tee "$work/log"
+  env -C packaging "$work/test" -test.run "$tests" -test.timeout 0 -test.v | tee "$work/log"
 if grep -e '--- SKIP' -e 'no tests to run' "$work/log"; then
   exit 77
 fi
