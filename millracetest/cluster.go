@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"sync"
@@ -59,6 +60,9 @@ func StartCluster(t testing.TB, options ...Option) *Cluster {
 		t.Fatal(err)
 	}
 	await(t, "all nodes vote", func() bool { return c.allVote(t.Context()) })
+	for _, n := range c.Nodes {
+		await(t, n.Name+" has opened its Kafka port", n.hasOpenedKafka)
+	}
 	return c
 }
 
@@ -74,6 +78,15 @@ func (c *Cluster) allVote(ctx context.Context) bool {
 	}
 	// So far only the metadata's leader may know the last vote. A command that changes nothing commits it.
 	return votes == clusterSize && first.Members().Drain(ctx, first.Node(), false) == nil
+}
+
+// hasOpenedKafka is true for a node without that port. In a new cluster, it opens a moment after the other ports.
+func (n *Node) hasOpenedKafka() bool {
+	if n.KafkaAddr == "" {
+		return true
+	}
+	conn, err := net.Dial("tcp", n.KafkaAddr)
+	return err == nil && conn.Close() == nil
 }
 
 // Leader returns the running node that leads a stream of the virtual host "/". It waits for an election.

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/millracetest"
 	"github.com/millrace/millrace/node/config"
@@ -81,6 +83,29 @@ func TestStart(t *testing.T) {
 	if _, err := conn.Read(kind); err != nil || kind[0] != 1 {
 		t.Errorf("the AMQP port answers with %v, %v", kind, err)
 	}
+	if n.KafkaAddr != "" {
+		t.Errorf("the node has the Kafka port %s, although nobody has asked for it", n.KafkaAddr)
+	}
+}
+
+// produce needs neither a login nor a prepared topic.
+func produce(t *testing.T, n *millracetest.Node, topic, value string) {
+	t.Helper()
+	c, err := kgo.NewClient(kgo.SeedBrokers(n.KafkaAddr), kgo.AllowAutoTopicCreation())
+	must(t, err)
+	defer c.Close()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	must(t, c.ProduceSync(ctx, &kgo.Record{Topic: topic, Value: []byte(value)}).FirstErr())
+}
+
+func TestWithKafka(t *testing.T) {
+	t.Parallel()
+	n := millracetest.Start(t, millracetest.WithKafka)
+	produce(t, n, "orders", "before")
+	n.Restart(t)
+	produce(t, n, "orders", "after")
+	awaitBody(t, connect(t, n.URL), "after")
 }
 
 func TestLaunch_badSettings(t *testing.T) {
@@ -94,7 +119,10 @@ func TestLaunch_badSettings(t *testing.T) {
 // The client knows only the node that stops, and finds the others by itself.
 func TestStartCluster(t *testing.T) {
 	t.Parallel()
-	cluster := millracetest.StartCluster(t)
+	cluster := millracetest.StartCluster(t, millracetest.WithKafka)
+	for _, n := range cluster.Nodes {
+		produce(t, n, "clicks", n.Name)
+	}
 	must(t, connect(t, cluster.URL).DeclareStream(t.Context(), "orders", nil))
 	leader := cluster.Leader(t, "orders")
 	c := connect(t, leader.URL)

@@ -28,6 +28,8 @@ type Node struct {
 	Addr, URL string
 	// AMQPURL is for clients of AMQP 0-9-1, with the login.
 	AMQPURL string
+	// KafkaAddr is host:port for Kafka's clients. It is empty without the option WithKafka.
+	KafkaAddr string
 	// HTTPURL serves the console and the HTTP API, and ManagementURL RabbitMQ's management API.
 	HTTPURL, ManagementURL string
 
@@ -42,8 +44,13 @@ type Node struct {
 // An Option changes a node's settings before it starts. It must leave the addresses alone.
 type Option = func(*config.Config)
 
+// WithKafka is the Option that turns the Kafka port on, at Node.KafkaAddr. As with "millrace dev --kafka", its
+// clients need no login, and may create a topic by asking for it.
+func WithKafka(c *config.Config) { c.KafkaAddr = anyPort }
+
 const (
-	host = "127.0.0.1"
+	host    = "127.0.0.1"
+	anyPort = host + ":0"
 	// waitTimeout bounds a start, a stop and the wait for a leader. Only a broken node reaches it.
 	waitTimeout = time.Minute
 )
@@ -91,7 +98,7 @@ func prepare(name string) (n *Node, err error) {
 	s.DataDir = n.dir + "/data"
 	s.AdvertisedHost = host
 	s.LogLevel = "info"
-	s.StreamTLSAddr = host + ":0"
+	s.StreamTLSAddr = anyPort
 	s.AMQPIfFree = false
 	s.DiskStallAfter = 0 // a busy build machine or a breakpoint is no sick disk
 	n.Addr = s.StreamAddr
@@ -110,6 +117,14 @@ func (n *Node) configure(options []Option) error {
 	for _, change := range options {
 		change(&n.settings)
 	}
+	if n.settings.KafkaAddr == anyPort { // the address must outlast a restart
+		port, err := nettest.TakePort()
+		if err != nil {
+			return fmt.Errorf("millracetest: %w", err)
+		}
+		n.settings.KafkaAddr = net.JoinHostPort(host, strconv.Itoa(port))
+	}
+	n.KafkaAddr = n.settings.KafkaAddr
 	if err := n.settings.Validate(); err != nil {
 		return fmt.Errorf("millracetest: settings: %w", err)
 	}
