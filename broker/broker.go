@@ -46,7 +46,7 @@ type Broker struct {
 	changes        changeQueue
 	properties     wire.Properties
 	stats          counters
-	warnings       pace.Limiter
+	warnings       admission.LogLimiter
 	losses         pace.Limiter  // rate-limits the log entries about lost messages
 	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
 	sharedBytes    atomic.Int64  // memory kept for chunks that clients get in pieces; see sharedPart
@@ -95,6 +95,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,
 			Unopened:                 config.Unopened, UnopenedPerAddress: config.UnopenedPerAddress,
 		}),
+		warnings:      admission.LogLimiter{Window: warningPause, LinesMax: warningsMax},
 		quotas:        admission.NewQuotas(config.NodeName, config.Connections),
 		groups:        newGroups(directory, config.NodeName, config.GroupPatience),
 		changes:       changeQueue{wake: make(chan struct{}, 1)},
@@ -194,7 +195,7 @@ func (b *Broker) accept(conn net.Conn, settings *tls.Config, protocol Protocol) 
 		conn.Close()
 		if b.context.Err() == nil {
 			b.stats.refused.Add(1)
-			b.warn(peer, err)
+			b.warn(peer, "", err)
 		}
 		return
 	}

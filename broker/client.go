@@ -113,9 +113,9 @@ func (c *Client) Broker() *Broker { return c.broker }
 // Log returns a logger that names the connection.
 func (c *Client) Log() Logger { return &c.log }
 
-// Warn logs a mistake of the client, within a rate limit that all clients share. Any goroutine may call it.
+// Warn logs a mistake of the client with its user, within a rate limit. Any goroutine may call it.
 func (c *Client) Warn(err error, pairs ...any) {
-	c.broker.warn(c.conn.Peer, err, append([]any{"connection", c.name}, pairs...)...)
+	c.warn(err, append([]any{"connection", c.name}, pairs...)...)
 }
 
 // Lost logs that messages were lost or skipped, within a rate limit that all clients share. Any

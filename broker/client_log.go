@@ -34,18 +34,18 @@ func (c *Client) logEnd(err error) {
 	broken := violation{}
 	switch {
 	case c.account.Dropped():
-		b.warn(c.conn.Peer, errMemory, "connection", c.name)
+		c.warn(errMemory, "connection", c.name)
 	case errors.Is(err, socket.ErrHandshake) && (isDisconnect(err) || b.context.Err() != nil):
 		// a probe that only checks whether the port is open
 	case errors.Is(err, socket.ErrHandshake):
-		b.warn(c.conn.Peer, err, "guess", guessTLSFailure(err))
+		c.warn(err, "guess", guessTLSFailure(err, c.Protocol))
 	case errors.As(err, &broken) && c.access.quota == nil:
-		b.warn(c.conn.Peer, err, "guess", guessProtocol(c.frames.First[:]))
+		c.warn(err, "guess", guessProtocol(c.frames.First[:]))
 	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
-		b.warn(c.conn.Peer, err, "connection", c.name)
+		c.warn(err, "connection", c.name)
 	case logins.Logged(err):
 	case errors.As(err, new(delayedRefusal)), errors.Is(err, socket.ErrProxyHeader):
-		b.warn(c.conn.Peer, err)
+		c.warn(err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 	default:
 		c.log.Debug("connection ended", "error", err)
@@ -60,16 +60,27 @@ func isDisconnect(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET)
 }
 
-const warningPause = 5 * time.Second
+const (
+	warningPause = 5 * time.Second
+	// warningsMax bounds the lines about clients' mistakes in one warningPause, so that many clients can't flood the log.
+	warningsMax = 10
+)
 
-// warn logs a client's mistake. All clients share one rate limit, so that they can't flood the log.
-func (b *Broker) warn(peer netip.AddrPort, err error, pairs ...any) {
-	suppressed, due := b.warnings.Allow(warningPause)
+// warn logs a client's mistake, at most once in warningPause for each address and user. A stranger has no user.
+func (b *Broker) warn(peer netip.AddrPort, user string, err error, pairs ...any) {
+	repeated, others, due := b.warnings.Due(peer.Addr().String()+" "+user, time.Now())
 	if !due {
 		return
 	}
-	pairs = append([]any{"peer", peer.String(), "error", err, "more", suppressed}, pairs...)
+	pairs = append([]any{"peer", peer.String(), "error", err, "more", repeated + others}, pairs...)
+	if user != "" {
+		pairs = append(pairs, "user", user)
+	}
 	b.config.Log.Warn("client turned away", pairs...)
+}
+
+func (c *Client) warn(err error, pairs ...any) {
+	c.broker.warn(c.conn.Peer, c.access.user(), err, pairs...)
 }
 
 // guessProtocol names a foreign protocol by a connection's first bytes.
@@ -89,16 +100,19 @@ func guessProtocol(first []byte) string {
 }
 
 // guessTLSFailure names the likely cause of a failed TLS handshake.
-func guessTLSFailure(err error) string {
+func guessTLSFailure(err error, protocol string) string {
 	var header tls.RecordHeaderError
 	var remote *net.OpError
+	isSized := errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0})
 	switch {
-	case errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0}):
+	case isSized && protocol == ProtocolKafka:
+		return "a Kafka client without TLS: give it security.protocol=SSL or SASL_SSL, or the port kafka.addr"
+	case isSized:
 		return "a stream client without TLS: plain clients have a port of their own, stream.addr"
 	case errors.As(err, &header) && socket.LooksProxied(header.RecordHeader[:]):
 		return socket.GuessProxied
 	case errors.As(err, &header):
-		return "not TLS: this port speaks the stream protocol over TLS"
+		return "not TLS: this port speaks the " + protocol + " protocol over TLS"
 	case errors.As(err, &remote) && remote.Op == "remote error":
 		return "the client does not trust the certificate of this node, or has no protocol in common with it"
 	case errors.As(err, new(*tls.CertificateVerificationError)):

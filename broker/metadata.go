@@ -79,7 +79,7 @@ func (s *session) metadataRefusal(stream string) wire.ResponseCode {
 	case s.access.may(catalog.Configure, stream): // it may check before it creates, and Create would tell too
 		return wire.CodeOK
 	}
-	s.Warn(errNoMetadata, "stream", stream, "user", s.access.user())
+	s.Warn(errNoMetadata, "stream", stream)
 	return wire.CodeStreamNotAvailable
 }
 

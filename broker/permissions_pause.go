@@ -81,7 +81,7 @@ func (s *session) pauseForbidden() {
 	for _, use := range s.uses.all() {
 		s.uses.reviewPauses(use)
 		if use.reads.forbids() || use.writes.forbids() {
-			s.Warn(errPaused, "stream", use.stream.Name, "user", s.access.user())
+			s.Warn(errPaused, "stream", use.stream.Name)
 		}
 	}
 }

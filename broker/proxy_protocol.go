@@ -53,7 +53,7 @@ func (c *Client) learnPeer() error {
 	err := b.admission.Assign(c.ticket, c.conn.Peer.Addr())
 	if err != nil {
 		b.stats.refused.Add(1)
-		b.warn(c.conn.Peer, err)
+		c.warn(err)
 	}
 	return err
 }

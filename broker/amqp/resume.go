@@ -76,7 +76,7 @@ func (s *session) redeliver(c *consumer, sent map[*consumer]chunk.Offset, waited
 	if unsettledBefore {
 		cause = errRequeuedEarly
 	}
-	s.client.Warn(cause, "stream", c.stream.Name, "offset", uint64(requeued), "user", s.client.Login().Identity().Name)
+	s.client.Warn(cause, "stream", c.stream.Name, "offset", uint64(requeued))
 	s.Dismiss(errRequeued.Error())
 }
 

@@ -82,7 +82,7 @@ type Guard struct {
 	config     Config
 	key        [32]byte // random HMAC key
 	counts     counts
-	logLimiter logLimiter
+	logLimiter admission.LogLimiter
 
 	mu        sync.Mutex // guards the fields below; never held during a password check
 	pairs     map[pairKey]*pair
@@ -121,6 +121,7 @@ func New(config Config) *Guard {
 	}
 	g := &Guard{
 		config: config, pairs: map[pairKey]*pair{}, right: map[digest]time.Time{}, wrong: map[digest]time.Time{}, trusted: map[attempt]time.Time{},
+		logLimiter: admission.LogLimiter{Window: logWindow, LinesMax: linesMax},
 	}
 	g.scheduler = scheduler{free: runtime.GOMAXPROCS(0), checks: map[attempt]*check{}, sources: map[netip.Addr]*source{}}
 	rand.Read(g.key[:]) // never fails

@@ -3,7 +3,6 @@ package logins
 import (
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -80,7 +79,7 @@ func (g *Guard) recordFailure(from Origin, user string, err error) error {
 	if user == unknownTokenUser { // tokens fail for many reasons, and only the log has them
 		who += " " + err.Error()
 	}
-	if repeated, others, due := g.logLimiter.due(who, time.Now()); due {
+	if repeated, others, due := g.logLimiter.Due(who, time.Now()); due {
 		g.config.Warn("login failed", "user", user, "address", address, "port", from.Port.String(), "error", err, "repeated", repeated, "others", others)
 	}
 	return fmt.Errorf("%w: user %q from %s", err, user, address)
@@ -91,39 +90,3 @@ const (
 	linesMax  = 20
 	logWindow = time.Minute
 )
-
-// logLimiter limits the log to one line per minute for each user and address.
-type logLimiter struct {
-	mu    sync.Mutex // guards the fields below
-	since time.Time  // when the minute began
-	lines map[string]*int
-	last  map[string]*int // of the minute before
-	left  int             // failures without a line of their own
-}
-
-// due says whether to log a failure now, how often it was repeated since its last line,
-// and how many others were left out.
-func (s *logLimiter) due(who string, now time.Time) (repeated, others int, due bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.lines == nil || now.Sub(s.since) >= logWindow {
-		s.since = now
-		s.last = s.lines
-		s.lines = map[string]*int{}
-	}
-	if again := s.lines[who]; again != nil {
-		*again++
-		return 0, 0, false
-	}
-	if len(s.lines) >= linesMax {
-		s.left++
-		return 0, 0, false
-	}
-	s.lines[who] = new(int)
-	if before := s.last[who]; before != nil {
-		repeated = *before
-	}
-	others = s.left
-	s.left = 0
-	return repeated, others, true
-}
