@@ -22,12 +22,14 @@ type member struct {
 	name, rack string
 	address    string // of the kind of port, plain or TLS, by which the client came; empty without one
 	up         bool
+	drained    bool
 }
 
 // brokers is the cluster as Kafka's clients see it.
 type brokers struct {
 	list    []kmsg.MetadataResponseBroker
-	numbers map[string]int32 // of the broker that stands for each listed node
+	staying []kmsg.MetadataResponseBroker // those of list with a node that is not drained, or else all
+	numbers map[string]int32              // of the broker that stands for each listed node
 	self    int32
 }
 
@@ -38,6 +40,8 @@ type brokers struct {
 //
 // A node that sees no majority lists all, because it may be the one that is cut off. It will soon send its clients
 // away, and many of them then try only the nodes of their last answer.
+//
+// A drained node stays listed, because it may still lead, and clients abort their requests to a broker that disappears.
 func listBrokers(members []member, self string) brokers {
 	up := 0
 	sharing := map[string]int{}
@@ -63,12 +67,27 @@ func listBrokers(members []member, self string) brokers {
 		if !all.has(b.NodeID) {
 			all.list = append(all.list, b)
 		}
+		if stays := !m.drained || 2*up <= len(members); stays {
+			all.staying = append(all.staying, b)
+		}
 		all.numbers[m.name] = b.NodeID
 		if m.name == self {
 			all.self = b.NodeID
 		}
 	}
+	if len(all.staying) == 0 {
+		all.staying = all.list
+	}
 	return all
+}
+
+// standIn is the broker to name for a partition without a leader. Any node would forward, so it is this one, unless
+// it is drained.
+func (all brokers) standIn(topic string) int32 {
+	if len(all.list) == 0 || slices.ContainsFunc(all.staying, func(b kmsg.MetadataResponseBroker) bool { return b.NodeID == all.self }) {
+		return all.self
+	}
+	return all.coordinator(topic).NodeID
 }
 
 func (all brokers) has(number int32) bool {
@@ -82,7 +101,7 @@ func (h *handlers) isUp(node string) bool {
 func (h *handlers) brokers() brokers {
 	var members []member
 	for n := range h.client.Directory().View().Nodes() {
-		m := member{name: string(n.ID), rack: n.Rack, address: n.Kafka, up: h.isUp(string(n.ID))}
+		m := member{name: string(n.ID), rack: n.Rack, address: n.Kafka, up: h.isUp(string(n.ID)), drained: n.Draining}
 		if h.client.Conn().Secure() {
 			m.address = n.KafkaTLS
 		}
@@ -91,8 +110,8 @@ func (h *handlers) brokers() brokers {
 	return listBrokers(members, h.client.Config().NodeName)
 }
 
-// findCoordinator spreads groups over the nodes by rendezvous hashing. Any node would do, but all must name the same
-// one, because clients start over whenever the answer changes.
+// findCoordinator spreads groups over the nodes that are not drained, by rendezvous hashing. Any node would do, but all
+// must name the same one, because clients start over whenever the answer changes.
 func (h *handlers) findCoordinator(q *kmsg.FindCoordinatorRequest, a *kmsg.FindCoordinatorResponse) {
 	b, err := h.coordinator(q)
 	a.ErrorCode = codeOf(err, coordinatorNotAvailable)
@@ -122,7 +141,7 @@ func (all brokers) coordinator(group string) kmsg.MetadataResponseBroker {
 		sum := sha256.Sum256(fmt.Append(nil, b.NodeID, "/", group))
 		return binary.BigEndian.Uint64(sum[:])
 	}
-	return slices.MaxFunc(all.list, func(x, y kmsg.MetadataResponseBroker) int { return cmp.Compare(weight(x), weight(y)) })
+	return slices.MaxFunc(all.staying, func(x, y kmsg.MetadataResponseBroker) int { return cmp.Compare(weight(x), weight(y)) })
 }
 
 // listsGroup reports whether this node's ListGroups has a group. Tools ask every broker and join the answers, often

@@ -25,8 +25,9 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		answer := kmsg.NewMetadataResponseTopic()
 		answer.Topic = &name
 		answer.ErrorCode = codeOf(err, leaderNotAvailable)
+		standIn := brokers.standIn(name)
 		for i := range t.Streams {
-			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers))
+			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers, standIn))
 		}
 		a.Topics = append(a.Topics, answer)
 	}
@@ -61,10 +62,10 @@ func (h *handlers) autoCreate(name string) (topic, error) {
 	return t, missing
 }
 
-// describePartition names this node in place of a leader that is missing or has no Kafka port. Producers would
+// describePartition names standIn in place of a leader that is missing or has no Kafka port. Producers would
 // move the records of a leaderless partition to others, or fail.
-func (h *handlers) describePartition(t topic, partition int32, brokers brokers) kmsg.MetadataResponseTopicPartition {
-	p := kmsg.MetadataResponseTopicPartition{Partition: partition, Leader: brokers.self, LeaderEpoch: -1}
+func (h *handlers) describePartition(t topic, partition int32, brokers brokers, standIn int32) kmsg.MetadataResponseTopicPartition {
+	p := kmsg.MetadataResponseTopicPartition{Partition: partition, Leader: standIn, LeaderEpoch: -1}
 	stream, err := h.topics.stream(t, partition)
 	if err != nil {
 		return p
