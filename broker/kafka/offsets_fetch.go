@@ -54,8 +54,10 @@ func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
 	for _, name := range h.topics.all() {
 		asked := kmsg.OffsetFetchRequestTopic{Topic: name}
 		t, _ := h.topics.find(name) // one that has just been deleted has no streams
-		for i := range t.Streams {
-			asked.Partitions = append(asked.Partitions, int32(i))
+		for i, stream := range t.Streams {
+			if h.client.May(catalog.Read, stream) { // the client has not asked for the others, so they are no refusal to log
+				asked.Partitions = append(asked.Partitions, int32(i))
+			}
 		}
 		list = append(list, asked)
 	}

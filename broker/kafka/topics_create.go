@@ -44,7 +44,7 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 		return err
 	}
 	if !c.MayOwn(x.Name, x.Streams()) {
-		return errAccess
+		return h.topics.deniedOwning(x.Name)
 	}
 	if err := checkNamesFree(view, c.VHost(), x); err != nil {
 		return err
@@ -53,8 +53,12 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 	if err != nil {
 		return err
 	}
-	if err := checkQuotas(view, c.VHost(), x, c.Config().Streams); err != nil || validateOnly {
+	if err := checkQuotas(view, c.VHost(), x, c.Config().Streams); err != nil {
+		c.Warn(err)
 		return err
+	}
+	if validateOnly {
+		return nil
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
