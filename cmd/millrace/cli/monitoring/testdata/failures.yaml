@@ -93,6 +93,21 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceFilterMistaken"}', value: 1}
 
+  - name: Kafka clients run, but read nothing
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="stalled_in_gap"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="topic_invalid"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 7m
+        exp_samples:
+          - {labels: '{alertname="MillraceKafkaConsumerStuck"}', value: 2}
+
   - name: an application leaks connections
     interval: 1m
     input_series:
