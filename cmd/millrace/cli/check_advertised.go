@@ -24,8 +24,9 @@ func checkAdvertised(t *terminal.Terminal) *cobra.Command {
 		`A client may connect to any address. The node then sends it to the
 advertised.host and advertised.port of the stream's leader. This command dials
 the advertised address of every node from this machine, and checks that the
-right node answers; behind a load balancer, any node may. Critical: an address
-is unreachable, or a different node answers there.`,
+right node answers; behind a load balancer, any node may. It does the same for
+the addresses that Kafka's clients are sent to. Critical: an address is
+unreachable, or a different node answers there.`,
 		"millrace check advertised --addr http://n1.example.com:7080", "on a client's machine", 0, inVHost,
 		func(p *checkFlags, cmd *cobra.Command, _ []string, f *checkResult) error {
 			var c admin.Cluster
@@ -48,29 +49,41 @@ is unreachable, or a different node answers there.`,
 				}
 			}
 			reached := make([]error, len(c.Members))
+			reachedKafka := make([]error, len(c.Members))
 			var all sync.WaitGroup
 			for i, m := range c.Members {
 				all.Go(func() {
 					reached[i] = p.reach(cmd.Context(), m.Addresses[port.key], password, settings)
 				})
+				if addr := m.Addresses[port.kafkaKey]; addr != "" {
+					all.Go(func() { reachedKafka[i] = p.reachKafka(cmd.Context(), addr, password, settings) })
+				}
 			}
 			all.Wait()
 			judgeAdvertised(f, port, c.Members, reached)
+			judgeKafka(f, port, c.Members, reachedKafka)
 			return nil
 		})
 	cmd.Flags().BoolVar(&secure, "tls", false, "try the addresses for TLS clients instead of the unencrypted ones; the default with an https address")
 	return cmd
 }
 
-// advertisedPort is one of the two stream ports that a node advertises.
+// advertisedPort is one of the two kinds of port that a node advertises, plain or TLS.
 type advertisedPort struct {
-	key    string // in admin.Member.Addresses
-	advice string
+	key, kafkaKey       string // in admin.Member.Addresses
+	advice, kafkaAdvice string
+	otherFlag           string // chooses the other kind
 }
 
 var (
-	plainPort  = advertisedPort{key: "stream", advice: "see advertised.host and advertised.port, or add --tls if clients use only TLS"}
-	securePort = advertisedPort{key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port, or add --tls=false if clients use no TLS"}
+	plainPort = advertisedPort{
+		key: "stream", advice: "see advertised.host and advertised.port, or add --tls if clients use only TLS",
+		kafkaKey: "kafka", kafkaAdvice: "see kafka.advertised", otherFlag: "--tls",
+	}
+	securePort = advertisedPort{
+		key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port, or add --tls=false if clients use no TLS",
+		kafkaKey: "kafka_tls", kafkaAdvice: "see kafka.tls.advertised", otherFlag: "--tls=false",
+	}
 )
 
 // reach connects like a client and checks that the node at addr advertises addr.

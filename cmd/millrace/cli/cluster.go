@@ -103,11 +103,20 @@ func clusterMembers(t *terminal.Terminal) *cobra.Command {
 		if !slices.ContainsFunc(c.Members, func(m admin.Member) bool { return m.Rack != "" }) {
 			rack = output.Wide(rack)
 		}
-		out := output.NewListing(output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
-			output.Wide(output.Left("NODES")), rack, output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED")))
+		columns := []output.Column{output.Left("NODE"), output.Left("STATE"), output.Left("METADATA"), output.Right("LEADERS"), output.Right("REPLICAS"), output.Left("STREAM"), output.Left("HTTP"),
+			output.Wide(output.Left("NODES")), rack, output.Wide(output.Left("VERSION")), output.Wide(output.Left("JOINED"))}
+		withKafka := slices.ContainsFunc(c.Members, hasKafkaPort)
+		if withKafka {
+			columns = append(columns, output.Left("KAFKA"))
+		}
+		out := output.NewListing(columns...)
 		for _, m := range c.Members {
-			out.Add(m, m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
-				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly))
+			cells := []any{m.Node, stateOf(m), roleOf(m), strconv.Itoa(m.Leaders), strconv.Itoa(m.Replicas), m.Addresses["stream"], m.Addresses["http"],
+				m.Addresses["node"], m.Rack, m.Version, m.Joined.Format(time.DateOnly)}
+			if withKafka {
+				cells = append(cells, kafkaAddresses(m))
+			}
+			out.Add(m, cells...)
 		}
 		return l.print(out)
 	}

@@ -54,6 +54,9 @@ func showMember(w io.Writer, m admin.Member) error {
 	_, err := terminal.Fprintf(w, "Node       %s\nState      %s\nMetadata   %s\nStreams    leads %d, has a replica of %d\nStream     %s\nHTTP       %s\nNodes      %s\nRack       %s\nVersion    %s\nJoined     %s\n",
 		m.Node, stateOf(m), roleOf(m), m.Leaders, m.Replicas, cmp.Or(m.Addresses["stream"], "-"), cmp.Or(m.Addresses["http"], "-"),
 		cmp.Or(m.Addresses["node"], "- (alone)"), cmp.Or(m.Rack, "-"), cmp.Or(m.Version, "-"), m.Joined.Format(time.DateTime))
+	if err == nil && hasKafkaPort(m) {
+		_, err = terminal.Fprintf(w, "Kafka      %s\n", kafkaAddresses(m))
+	}
 	return err
 }
 
