@@ -17,7 +17,7 @@ import (
 type Connection struct {
 	Name             string            `json:"name"` // "client address -> node address", as in RabbitMQ
 	Node             string            `json:"node"`
-	Protocol         string            `json:"protocol"` // stream or amqp; empty from a node of release 0.2
+	Protocol         string            `json:"protocol"` // stream, amqp or kafka; empty from a node of release 0.2
 	User             string            `json:"user"`
 	VHost            string            `json:"vhost"`
 	Mechanism        string            `json:"mechanism"`     // of the login

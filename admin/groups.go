@@ -32,6 +32,8 @@ type GroupMember struct {
 	ConnectionName string `json:"connection_name,omitempty"`
 	// Protocol is kafka for a Kafka consumer, whose Node took its last join, and whose Connection is its member id.
 	Protocol string `json:"protocol,omitempty"`
+	// ClientHost is the address from which a Kafka consumer last joined.
+	ClientHost string `json:"client_host,omitempty"`
 }
 
 // ActivateGroup is the request to choose a group's active consumer again, without waiting
@@ -120,6 +122,7 @@ func groupOf(view *catalog.State, g *catalog.Group, visible connectionSet) Group
 			member.Protocol = broker.ProtocolKafka
 			member.Node = k.Node
 			member.ConnectionName = k.ClientID
+			member.ClientHost = k.Host
 		}
 		out.Members = append(out.Members, member)
 	}

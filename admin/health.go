@@ -17,29 +17,30 @@ import (
 
 // Status summarizes a node.
 type Status struct {
-	Node            string        `json:"node"`
-	Version         string        `json:"version"`
-	Ready           bool          `json:"ready"`
-	Reason          string        `json:"reason,omitempty"` // why it is not ready
-	Problems        []Problem     `json:"problems"`         // of the whole cluster
-	Applications    []Problem     `json:"application_problems,omitempty"`
-	Health          Health        `json:"health"` // of this node
-	Started         time.Time     `json:"started"`
-	DataDir         string        `json:"data_dir"`
-	DefinitionsFile string        `json:"definitions_file,omitempty"` // the node imports it at every start
-	Disk            Disk          `json:"disk"`
-	Scrub           Scrub         `json:"scrub"`
-	DamagedSegments int           `json:"damaged_segments"` // a damaged end of a log counts as one
-	SharedLog       wal.Stats     `json:"-"`                // only the metrics show it
-	Certificates    []Certificate `json:"certificates,omitempty"`
-	Addresses       Addresses     `json:"addresses"`
-	VHosts          int           `json:"vhosts"`
-	Streams         int           `json:"streams"`
-	Connections     int           `json:"connections"`
-	Publishers      int           `json:"publishers"`
-	Subscriptions   int           `json:"subscriptions"`
-	AMQPConnections int           `json:"amqp_connections,omitempty"` // among Connections
-	AMQPChannels    int           `json:"amqp_channels,omitempty"`
+	Node             string        `json:"node"`
+	Version          string        `json:"version"`
+	Ready            bool          `json:"ready"`
+	Reason           string        `json:"reason,omitempty"` // why it is not ready
+	Problems         []Problem     `json:"problems"`         // of the whole cluster
+	Applications     []Problem     `json:"application_problems,omitempty"`
+	Health           Health        `json:"health"` // of this node
+	Started          time.Time     `json:"started"`
+	DataDir          string        `json:"data_dir"`
+	DefinitionsFile  string        `json:"definitions_file,omitempty"` // the node imports it at every start
+	Disk             Disk          `json:"disk"`
+	Scrub            Scrub         `json:"scrub"`
+	DamagedSegments  int           `json:"damaged_segments"` // a damaged end of a log counts as one
+	SharedLog        wal.Stats     `json:"-"`                // only the metrics show it
+	Certificates     []Certificate `json:"certificates,omitempty"`
+	Addresses        Addresses     `json:"addresses"`
+	VHosts           int           `json:"vhosts"`
+	Streams          int           `json:"streams"`
+	Connections      int           `json:"connections"`
+	Publishers       int           `json:"publishers"`
+	Subscriptions    int           `json:"subscriptions"`
+	AMQPConnections  int           `json:"amqp_connections,omitempty"`  // among Connections
+	KafkaConnections int           `json:"kafka_connections,omitempty"` // likewise
+	AMQPChannels     int           `json:"amqp_channels,omitempty"`
 }
 
 // Certificate is a certificate that the node presents.
@@ -52,7 +53,7 @@ type Certificate struct {
 	Ends    time.Time `json:"ends"`
 	// LimitedBy is the subject of an authority that ends sooner. Begins and Ends are then its own.
 	LimitedBy string `json:"limited_by,omitempty"`
-	// MissingHost is the advertised host, if the certificate does not cover it.
+	// MissingHost is a host that the stream or Kafka port advertises to TLS clients, if the certificate does not cover it.
 	MissingHost string `json:"missing_host,omitempty"`
 	// Error is set if the files have changed and can't be loaded. The node then keeps
 	// presenting the certificate described here.
@@ -178,9 +179,12 @@ func (v *HealthView) count(status *Status) {
 		status.Connections++
 		status.Publishers += len(c.Publishers)
 		status.Subscriptions += len(c.Consumers)
-		if c.Protocol == broker.ProtocolAMQP {
+		switch c.Protocol {
+		case broker.ProtocolAMQP:
 			status.AMQPConnections++
 			status.AMQPChannels += c.Channels
+		case broker.ProtocolKafka:
+			status.KafkaConnections++
 		}
 	}
 }

@@ -455,7 +455,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return because("its certificate does not cover the host that it advertises to TLS clients", h.Keys.MissingHost)
 	},
-	remedy: "unless a proxy ends TLS there, give NODE a certificate with that name, or correct advertised.tls_host",
+	remedy: "unless a proxy ends TLS there, give NODE a certificate with that name, or correct advertised.tls_host or kafka.tls.advertised",
 }, {
 	kind: "node_silent", level: LevelWarning,
 	text:   func(h *Health) string { return because("its health is unknown", h.Silent) },

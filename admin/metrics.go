@@ -107,6 +107,7 @@ var usageMetrics = []metric[usage]{
 	scalar("connections", "Connected clients.", func(u *usage) int { return u.Connections }),
 	scalar("amqp_connections", "Connected clients that speak AMQP 0-9-1.", func(u *usage) int { return u.AMQPConnections }),
 	scalar("amqp_channels", "Open channels of AMQP clients.", func(u *usage) int { return u.AMQPChannels }),
+	scalar("kafka_connections", "Connections to the Kafka port. One client usually has several.", func(u *usage) int { return u.KafkaConnections }),
 	scalar("publishers", "Declared publishers.", func(u *usage) int { return u.Publishers }),
 	scalar("subscriptions", "Open subscriptions.", func(u *usage) int { return u.Subscriptions }),
 	scalar("disk_free_bytes", "Free bytes on the file system of the data directory.", func(u *usage) uint64 { return u.Disk.FreeBytes }),

@@ -1948,6 +1948,7 @@ components:
         publishers: {type: integer}
         subscriptions: {type: integer}
         amqp_connections: {type: integer, description: those of the connections that speak AMQP 0-9-1}
+        kafka_connections: {type: integer, description: those of the connections that speak Kafka's protocol}
         amqp_channels: {type: integer}
     Certificate:
       type: object
@@ -2450,6 +2451,7 @@ components:
         member_id: {type: string, description: "the same on all partitions; Millrace's Go client sends it"}
         connection_name: {type: string, description: only for a member with an id}
         protocol: {type: string, enum: [kafka], description: "only for a Kafka consumer: its node took its last join, and its connection is its member id"}
+        client_host: {type: string, description: the address from which a Kafka consumer last joined}
         why: {type: string}
     ActivateGroup:
       type: object

@@ -45,8 +45,12 @@ func checkCertifiedCluster(s *peerSecurity, dir string) error {
 func (n *Node) describeKeys() (all []admin.Certificate) {
 	if n.certificates != nil {
 		c := n.certificates.status()
-		if host, _, err := net.SplitHostPort(n.Addresses().AdvertisedTLS); err == nil && n.certificates.current().leaf.VerifyHostname(host) != nil {
-			c.MissingHost = host
+		at := n.Addresses()
+		for _, advertised := range []string{at.AdvertisedTLS, at.KafkaTLSAdvertised} {
+			if host, _, err := net.SplitHostPort(advertised); err == nil && n.certificates.current().leaf.VerifyHostname(host) != nil {
+				c.MissingHost = host
+				break
+			}
 		}
 		all = append(all, c)
 	}
