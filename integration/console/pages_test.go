@@ -82,7 +82,7 @@ func subscribe(t *testing.T, conn *client.Conn, stream string, properties map[st
 // TestPages visits every page while the node that led a stream is dead.
 func TestPages(t *testing.T) {
 	t.Parallel()
-	b, c := startBrowser(t), harness.StartCluster(t, 3)
+	b, c := startBrowser(t), harness.StartCluster(t, 3, harness.WithKafka)
 	furnish(t, c.Nodes[0])
 	harness.Must(t, c.Nodes[0].Call("PUT", "/api/v1/streams/%2F/sensor-6/leader", map[string]string{"node": "n3"}, nil))
 	c.Nodes[0].Run(t, "policy", "set", "month", "^invoices-", "--max-age", "30d", "--yes").Want(0)
@@ -93,6 +93,7 @@ func TestPages(t *testing.T) {
 	b.do("auditSignIn")
 	b.do("signIn", "guest", "guest")
 	b.do("auditPages", hostile)
+	showKafka(t, b, c.Nodes[0])
 	c.Nodes[0].Kill()
 	b.do("auditOutage")
 }

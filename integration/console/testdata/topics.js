@@ -21,7 +21,7 @@ async function turnTo(name) {
 export async function superKey(key) {
   await open("super-messages?name=sales&count=3");
   await page.getByTitle(`Key ${key}`).waitFor();
-  assert.deepEqual(await page.locator(".message-key").allInnerTexts(), [key, "", ""]);
+  assert.deepEqual(await page.locator(".message .message-key").allInnerTexts(), [key, "", ""]);
   await audit("super-messages-key");
 }
 

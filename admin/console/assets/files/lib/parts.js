@@ -101,3 +101,7 @@ export function Copy({ text, label = "Copy" }) {
 }
 
 export const Command = ({ text }) => html`<div class="command"><code>${text}</code><${Copy} text=${text} /></div>`;
+
+const otherProtocols = { amqp: "AMQP", kafka: "Kafka" };
+/** @param {{protocol?: string}} client gets no badge on the stream port */
+export const protocolBadge = ({ protocol }) => protocol in otherProtocols && badge("plain", otherProtocols[protocol]);

@@ -3,7 +3,7 @@ import { actionButton } from "../lib/dialog.js";
 import { count, rate } from "../lib/format.js";
 import { html, useMemo, useRef } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Heading, streamLink } from "../lib/parts.js";
+import { badge, Card, Heading, protocolBadge, streamLink } from "../lib/parts.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
 const streamsShown = 3;
@@ -23,7 +23,7 @@ function useRates(data, counter) {
 }
 
 const client = (_, c) => html`
-  ${clientOf(c) || "unnamed"} ${c.protocol === "amqp" && badge("plain", "AMQP")} ${c.tls && badge("plain", "TLS")}
+  ${clientOf(c) || "unnamed"} ${protocolBadge(c)} ${c.tls && badge("plain", "TLS")}
   ${c.blocked && badge("warning", "blocked")}<br /><small>${c.name}</small>`;
 
 /**

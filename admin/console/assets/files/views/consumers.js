@@ -3,7 +3,7 @@ import { deleteOffset, setOffset } from "../actions/consumers.js";
 import { actionButton } from "../lib/dialog.js";
 import { count, period } from "../lib/format.js";
 import { html } from "../lib/html.js";
-import { badge, consumerLink, streamLink } from "../lib/parts.js";
+import { badge, consumerLink, protocolBadge, streamLink } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 import { isRelayed } from "./cause.js";
@@ -15,9 +15,19 @@ export const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
 /** @param {{state?: string, value: number, position?: number}} r @returns {number} the offset that the consumer reads next */
 export const nextOf = (r) => r.position ?? (storedOf(r) ?? -1) + 1;
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
-// A member of a Kafka group has its id in place of a connection.
-export const connectionColumn = text("Connection", (c) => c.connection,
-  (name) => (name.includes(" -> ") ? html`<a href=${href("connections", { "connections.filter": name })} title=${name}>${name.split(" -> ")[0]}</a>` : name));
+
+/**
+ * A member of a Kafka group has its id in place of a connection, and no counters, because its fetches name no group.
+ * @param {{protocol?: string, activity?: string}} c a publisher or a subscription
+ */
+const isKafkaMember = (c) => c.protocol === "kafka" && Boolean(c.activity);
+
+/** @param {{connection: string, protocol?: string, properties?: {client_id?: string}}} c */
+function connectionLink(c) {
+  const name = (isKafkaMember(c) && c.properties.client_id) || c.connection;
+  return html`<a href=${href("connections", { "connections.filter": name })} title=${c.connection}>${name.split(" -> ")[0]}</a> ${protocolBadge(c)}`;
+}
+export const connectionColumn = text("Connection", (c) => c.connection, (_, c) => connectionLink(c));
 
 export const keyOf = (r) => [r.vhost, r.stream, r.reference, r.reference_base64].join("\0");
 const levels = { connected: "good", active: "good", deactivating: "warning", level: "good", late: "warning", "beyond the end": "warning", overtaken: "critical" };
@@ -67,7 +77,7 @@ export const subscriptionColumns = [
   text("Node", (c) => c.node),
   text("Reads from", (c) => (isRelayed(c) ? `${c.source} relayed` : c.source), (_, c) => html`${c.source ?? "–"} ${isRelayed(c) && badge("plain", "relayed")}`,
     "The node whose replica the consumer reads. Its own node relays the messages if it has no replica to read."),
-  number("Delivered", (c) => c.consumed),
+  number("Delivered", (c) => (isKafkaMember(c) ? undefined : c.consumed)),
   number("Lag", (c) => c.lag_messages, count, "Messages that the node has not sent yet"),
-  number("Credit", (c) => c.credit, count, "Chunks that the consumer is ready to receive; with AMQP, messages"),
+  number("Credit", (c) => (c.protocol === "kafka" ? undefined : c.credit), count, "Chunks that the consumer is ready to receive; with AMQP, messages"),
 ];

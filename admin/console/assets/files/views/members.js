@@ -4,17 +4,28 @@ import { actionButton } from "../lib/dialog.js";
 import { period, some } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
+import { protocolBadge } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, Grid, number, Table, text } from "../lib/table.js";
 import { offsetButtons, paceOf, stateBadge, storedOf } from "./consumers.js";
 
-/** @typedef {{stream: string, node: string, connection: string, role: string, why?: string}} Member a subscription to one partition */
+/**
+ * @typedef {object} Member A subscription to one partition.
+ * @property {string} stream
+ * @property {string} node
+ * @property {string} connection for a Kafka consumer, its member id
+ * @property {string} role
+ * @property {string} [why]
+ * @property {string} [protocol]
+ * @property {string} [connection_name] for a Kafka consumer, its client id
+ * @property {string} [client_host] only for a Kafka consumer
+ */
 
 /** @param {Member} m @returns {boolean} whether the group waits for it to stop, which is all that "Unblock" ends */
 export const isStopping = (m) => m.role === "deactivating";
 
 /** @param {Member} m */
-const addressOf = (m) => m.connection.split(" -> ")[0];
+const addressOf = (m) => m.client_host ?? m.connection.split(" -> ")[0];
 
 /**
  * Names members as their clients have named their connections.
@@ -24,16 +35,16 @@ const addressOf = (m) => m.connection.split(" -> ")[0];
 function useLabels(members) {
   const connections = useLive("/api/v1/connections", 5000).data?.items ?? [];
   const names = new Map(connections.map((c) => [`${c.node} ${c.name}`, c.client_properties?.connection_name]));
-  return members.map((m) => ({ ...m, label: names.get(`${m.node} ${m.connection}`) || addressOf(m) }));
+  return members.map((m) => ({ ...m, label: names.get(`${m.node} ${m.connection}`) || m.connection_name || addressOf(m) }));
 }
 
-/** @param {string} label */
-const memberLink = (label) => html`<a href=${href("connections", { "connections.filter": label })}>${label}</a>`;
+/** @param {Member & {label: string}} m */
+const memberLink = (m) => html`<a href=${href("connections", { "connections.filter": m.label })}>${m.label}</a> ${protocolBadge(m)}`;
 
 /** Lists the members of a group on one stream. @param {{group: {vhost: string, stream: string, name: string, members: Member[]}}} props */
 export function Roles({ group }) {
   const columns = [
-    text("Member", (m) => m.label, (label, m) => html`${memberLink(label)} <small>${label !== addressOf(m) && addressOf(m)}</small>`),
+    text("Member", (m) => m.label, (label, m) => html`${memberLink(m)} <small>${label !== addressOf(m) && addressOf(m)}</small>`),
     text("Role", (m) => m.role, stateBadge),
     text("Reason", (m) => m.why),
     buttons((m) => isStopping(m) && actionButton(activateGroup(group))),
@@ -53,7 +64,7 @@ function workersOf(members) {
 }
 
 const workerColumns = [
-  text("Member", ([first]) => first.label, memberLink),
+  text("Member", ([first]) => first.label, (_, [first]) => memberLink(first)),
   text("From", (list) => some([...new Set(list.map(addressOf))])),
   text("Reads", (list) => some(list.filter((m) => m.role === "active").map((m) => m.stream)), (streams) => streams || stateBadge("waiting")),
 ];

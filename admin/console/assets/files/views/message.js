@@ -63,6 +63,22 @@ function Content({ at, message: m, body, pick }) {
     </div>`;
 }
 
+/** @param {Message} m */
+export const timeOf = (m) => clock.format(m.timestamp_ms);
+
+/**
+ * Has the cells of a MessageRow, so that the same rules size both. A screen reader reads each row as one line.
+ * @param {{named: boolean, keyed: boolean}} props as for MessageRow
+ */
+export const MessageHeadings = ({ named, keyed }) => html`
+  <div class="message-headings" aria-hidden="true">
+    ${named && html`<span class="partition"><span>Partition</span></span>`}
+    <b><span>Offset</span></b><span class="message-time"><span>Time</span></span>
+    ${keyed && html`<span class="message-key"><span>Key</span></span>`}
+    <code><span>Body</span></code>
+    <small><span>Size</span></small>
+  </div>`;
+
 /** @param {{at: object, message: Message, pick: Pick, named: boolean, keyed: boolean}} props named and keyed add columns for the stream and the key */
 export function MessageRow({ at, message: m, pick, named, keyed }) {
   const [open, setOpen] = useState(false);
@@ -73,7 +89,7 @@ export function MessageRow({ at, message: m, pick, named, keyed }) {
     <details class="message" onToggle=${(e) => setOpen(e.target.open)}>
       <summary>
         ${named && html`<span class="partition" title="Partition ${m.stream}"><bdi dir="ltr">${m.stream}</bdi></span>`}
-        <b>${count(m.offset)}</b><time title=${new Date(m.timestamp_ms).toISOString()}>${clock.format(m.timestamp_ms)}</time>
+        <b>${count(m.offset)}</b><time class="message-time" title=${new Date(m.timestamp_ms).toISOString()}>${timeOf(m)}</time>
         ${keyed && html`<span class="message-key" title=${m.key && `Key ${m.key}`}>${m.key}</span>`}
         <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>empty</small>`}</code>
         <small>${bytes(m.bytes)}</small>

@@ -8,7 +8,7 @@ import { generation, paused, refresh, useLive } from "../lib/live.js";
 import { Command, Failure, Loaded } from "../lib/parts.js";
 import { go, href } from "../lib/route.js";
 import { defaultCount, isFiltered, isLatest, startSearch } from "../lib/search.js";
-import { MessageRow } from "./message.js";
+import { MessageHeadings, MessageRow, timeOf } from "./message.js";
 import { StreamHeading } from "./stream.js";
 import { partitionsOf, SuperHeading } from "./superstreams.js";
 
@@ -178,11 +178,14 @@ function List({ topic, query, result, search }) {
     show(topic, { ...query, ...nowhere, [kind]: [query[kind], condition].filter(Boolean).join(" ") });
   }
   const { read, total } = progressOf(result);
-  const keyLetters = Math.max(...messages.map((m) => m.key?.length ?? 0), 0);
+  const columns = { named: Boolean(partitions), keyed: messages.some((m) => m.key) };
+  /** @type {(heading: string, textOf: (m: import("./message.js").Message) => string) => number} */
+  const longest = (heading, textOf) => Math.max(heading.length, ...messages.map((m) => textOf(m).length));
   const widths = {
-    "--key-letters": keyLetters,
-    "--digits": Math.max(...messages.map((m) => count(m.offset).length), 0),
-    "--letters": Math.max(...messages.map((m) => m.stream.length), 0),
+    "--letters": longest("Partition", (m) => m.stream),
+    "--digits": longest("Offset", (m) => count(m.offset)),
+    "--time-letters": longest("Time", timeOf),
+    "--key-letters": longest("Key", (m) => m.key ?? ""),
   };
   return html`
     <div class="toolbar ${isFiltered(query) ? "" : "brief"}">
@@ -201,9 +204,9 @@ function List({ topic, query, result, search }) {
     <${Failure} error=${error} />
     <${Faults} topic=${topic} lanes=${lanes} />
     <div class="messages" ref=${list} style=${widths}>
-      ${messages.length === 0 && html`<p class="empty">${emptiness(query, result)}</p>`}
+      ${messages.length === 0 ? html`<p class="empty">${emptiness(query, result)}</p>` : html`<${MessageHeadings} ...${columns} />`}
       ${messages.toReversed().map((m) => html`
-        <${MessageRow} key=${`${m.offset} ${m.stream}`} at=${{ vhost: at.vhost, stream: m.stream }} message=${m} pick=${pick} named=${Boolean(partitions)} keyed=${keyLetters > 0} />`)}
+        <${MessageRow} key=${`${m.offset} ${m.stream}`} at=${{ vhost: at.vhost, stream: m.stream }} message=${m} pick=${pick} ...${columns} />`)}
     </div>
     ${messages.length > 0 && html`<${Command} text=${consumeCommand(topic, query, result)} />`}`;
 }

@@ -39,6 +39,8 @@ function Node({ member: m, status }) {
         ["Version", m.version ?? "–"],
         m.rack && ["Rack", m.rack],
         ["Advertised", m.addresses.stream],
+        m.addresses.kafka && ["Advertised to Kafka", m.addresses.kafka],
+        m.addresses.kafka_tls && ["Advertised to Kafka, TLS", m.addresses.kafka_tls],
         ...(status ? statusFacts(status) : []),
       ]} />
       ${status && html`<${Disk} name="Disk" disk=${status.disk} />`}

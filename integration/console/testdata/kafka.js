@@ -1,0 +1,45 @@
+// The records, members and connections of Kafka's clients.
+import assert from "node:assert/strict";
+import { button, open, page, row, see } from "./browser.js";
+import { audit } from "./pages.js";
+
+const desktop = { width: 1280, height: 900 };
+
+/** @param {string[]} names the headings of the message list, each of which must stand above its column */
+async function seeHeadings(names) {
+  await page.setViewportSize(desktop);
+  assert.deepEqual(await page.locator(".message-headings > *").allInnerTexts(), names);
+  const edges = await page.locator(".message-headings, .message > summary").evaluateAll((lines) => (
+    lines.map((line) => [...line.children].map((cell) => Math.round(cell.getBoundingClientRect().left)))));
+  for (const line of edges) assert.deepEqual(line, edges[0]);
+}
+
+export async function kafkaKeys() {
+  await open("messages?stream=orders");
+  await see("messages, newest first");
+  await seeHeadings(["Offset", "Time", "Body", "Size"]);
+  await open("super-messages?name=payments");
+  await see("5 messages, newest first");
+  await seeHeadings(["Partition", "Offset", "Time", "Key", "Body", "Size"]);
+  const keys = ["", "<img src=x>\\u202esredro", `${"long".repeat(32)}…`, "0x00000007", "customer-7"];
+  assert.deepEqual(await page.locator(".message .message-key").allInnerTexts(), keys);
+  await audit("kafka-keys");
+}
+
+/** @param {string} address that the node n1 advertises to Kafka's clients */
+export async function kafkaMember(address) {
+  await page.setViewportSize(desktop);
+  await open("nodes");
+  await see(new RegExp(`Advertised to Kafka\\s*${address}`));
+  await open("consumer?stream=payments-0&name=ledger");
+  await see("A member of the Kafka group has this partition");
+  await row("members", /ledger-1\s*Kafka.*active/).waitFor();
+  await row("subscriptions", /ledger-1\s*Kafka\s*n\d[\s–]*$/).waitFor(); // it has no counters of its own
+  await open("consumers");
+  await button("ledger", row("groups", "payments")).click();
+  const member = row("members", /ledger-1\s*Kafka\s*127\.0\.0\.1\s*payments-0; payments-1/);
+  await member.waitFor();
+  await row("assignments", /payments-0\s*ledger-1/).waitFor();
+  await member.getByRole("link", { name: "ledger-1" }).click();
+  await row("connections", /ledger-1 · kgo.*Kafka.*payments-0/).first().waitFor();
+}
