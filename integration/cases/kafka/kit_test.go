@@ -8,6 +8,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -84,10 +85,13 @@ func awaitMetric(t *testing.T, n *harness.Node, name string, want int) {
 	})
 }
 
-// awaitLog suits only a node's first refusal, because the log has a rate limit.
-func awaitLog(t *testing.T, n *harness.Node, text string) {
+// awaitLog waits for a line that has all parts. It suits only a client's first refusal, because of the rate limit.
+func awaitLog(t *testing.T, n *harness.Node, parts ...string) {
 	t.Helper()
-	rig.Eventually(t, "the log says "+text, func() bool { return strings.Contains(n.Log(), text) })
+	hasAll := func(line string) bool {
+		return !slices.ContainsFunc(parts, func(part string) bool { return !strings.Contains(line, part) })
+	}
+	rig.Eventually(t, fmt.Sprintf("the log says %q", parts), func() bool { return slices.ContainsFunc(strings.Split(n.Log(), "\n"), hasAll) })
 }
 
 func same[T comparable](t *testing.T, what string, got, want T) {
