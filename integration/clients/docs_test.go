@@ -9,17 +9,23 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// pythonOf returns a command that runs the first Python block of a page, with its address replaced.
-func pythonOf(t *testing.T, page, address, with string) []string {
+// codeOf returns a page's first block in a language, with its address replaced.
+func codeOf(t *testing.T, page, language, address, with string) string {
 	t.Helper()
 	text, err := os.ReadFile("../../" + page)
 	harness.Must(t, err)
-	_, rest, _ := strings.Cut(string(text), "```python\n")
+	_, rest, _ := strings.Cut(string(text), "```"+language+"\n")
 	code, _, _ := strings.Cut(rest, "```")
 	if !strings.Contains(code, address) {
-		t.Fatalf("%s has no Python code with %s", page, address)
+		t.Fatalf("%s has no %s block with %s", page, language, address)
 	}
-	return []string{"env", "PYTHONPATH=lib", "python3", "-u", "-c", strings.Replace(code, address, with, 1)}
+	return strings.Replace(code, address, with, 1)
+}
+
+// pythonOf returns a command that runs the first Python block of a page, with its address replaced.
+func pythonOf(t *testing.T, page, address, with string) []string {
+	t.Helper()
+	return []string{"env", "PYTHONPATH=lib", "python3", "-u", "-c", codeOf(t, page, "python", address, with)}
 }
 
 func TestDocs_readmePublishesFromPython(t *testing.T) {
