@@ -96,6 +96,8 @@ step kafka-applications-control integration clients '^TestKafkaApplications_onKa
 step kafka-groups env CASES=all go test ./integration/clients -run '^TestKafkaGroups$' -parallel 4 -count 1 -timeout 30m -v
 step kafka-franz integration clients '^TestKafkaFranzSuite$' CASES=all
 step kafka-tools integration clients '^TestKafkaTools_' CASES=all CLIENTS=kafka-tools
+step kafka-data-tools integration clients '^TestKafkaDataTools_' CASES=all CLIENTS=kafka-data-tools
+step kafka-guide integration clients '^TestKafkaGuide_' CASES=all CLIENTS=kafka-applications
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba

@@ -115,7 +115,7 @@ func table(names []string, results map[[2]string]string) string {
 // skipUnlessChosen fails on an unknown name, so that a typo can't skip every test.
 func skipUnlessChosen(t *testing.T, name string) {
 	t.Helper()
-	known := []string{"all", "tools", "kafka-applications", "kafka-tools", "faststream", "rstream-1.0", "amqpstorm", "spring", "spring-cloud"}
+	known := []string{"all", "tools", "kafka-applications", "kafka-tools", "kafka-data-tools", "faststream", "rstream-1.0", "amqpstorm", "spring", "spring-cloud"}
 	for _, l := range slices.Concat(languages, amqpLibraries) {
 		known = append(known, l.name)
 	}

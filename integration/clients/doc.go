@@ -14,6 +14,7 @@
 //	tools                                    Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
 //	kafka-applications                       JDK 17, Maven, Python 3.11, pip, Node.js 20, npm
 //	kafka-tools                              JDK 17, Maven
+//	kafka-data-tools                         JDK 17, Maven, Python 3.11, pip
 //
 // The tests of Kafka's clients also need CASES=all. They are the steps kafka-* of make long.
 //

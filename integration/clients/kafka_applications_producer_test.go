@@ -19,13 +19,13 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// The producer sends countedBurst records every countedInterval, so each partition gets about one a second.
+// The producer sends countedBurst records every countedInterval, so each of countedPartitions gets about one a second.
 const (
 	countedBurst    = 12
 	countedInterval = 250 * time.Millisecond
 )
 
-// A countedRecord is a record as the producer or an application saw it. Its value is its number.
+// A countedRecord is a record as the producer or an application saw it. Its value holds its number.
 type countedRecord struct {
 	number    int
 	partition int32
@@ -46,6 +46,7 @@ type countedProducer struct {
 	t          *testing.T
 	client     *kgo.Client
 	partitions int
+	record     func(number int) *kgo.Record
 	next       atomic.Int64
 	halt       func()
 
@@ -62,12 +63,14 @@ func dialAsKafkaGuest(t *testing.T, addrs []string, options ...kgo.Opt) *kgo.Cli
 	return client
 }
 
-func startCountedProducer(t *testing.T, addrs []string) *countedProducer {
+func plainNumber(number int) *kgo.Record { return kgo.StringRecord(strconv.Itoa(number)) }
+
+func startCountedProducer(t *testing.T, addrs []string, partitions int, record func(number int) *kgo.Record) *countedProducer {
 	turn := 0
 	inTurn := kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
 		return func(_ *kgo.Record, partitions int) int { turn++; return turn % partitions }
 	})
-	p := &countedProducer{t: t, partitions: countedPartitions}
+	p := &countedProducer{t: t, partitions: partitions, record: record}
 	p.client = dialAsKafkaGuest(t, addrs, kgo.DefaultProduceTopic(countedTopic), kgo.RecordPartitioner(inTurn),
 		kgo.ProducerBatchCompression(kgo.NoCompression())) // KafkaJS and kafka-python need another package for snappy
 	ctx, cancel := context.WithCancel(t.Context())
@@ -83,7 +86,7 @@ func (p *countedProducer) send(ctx context.Context) {
 	for ticks := time.Tick(countedInterval); ctx.Err() == nil; <-ticks {
 		for range countedBurst {
 			number := int(p.next.Add(1) - 1)
-			p.client.Produce(p.t.Context(), kgo.StringRecord(strconv.Itoa(number)), func(r *kgo.Record, err error) { p.noteAnswer(number, r, err) })
+			p.client.Produce(p.t.Context(), p.record(number), func(r *kgo.Record, err error) { p.noteAnswer(number, r, err) })
 		}
 	}
 }

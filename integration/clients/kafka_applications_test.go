@@ -120,7 +120,7 @@ func TestKafkaApplications(t *testing.T) {
 	programs := installCountingClients(t)
 	c := harness.StartCluster(t, 3, harness.WithKafka, "--stop-drain-timeout", "5s", "--leaders-balance", "on")
 	operator := rig.Site{T: t, Node: c.Nodes[0]}
-	r := startCountingRun(t, countOnMillrace(t, c), programs)
+	r := startCountingRun(t, countOnMillrace(t, c, countedPartitions), programs)
 
 	// The first node coordinates every group after a start, so each of its faults follows one.
 	r.phase("deploy", r.deploy)
@@ -148,7 +148,7 @@ func installCountingClients(t *testing.T) (programs []countingProgram) {
 	return programs
 }
 
-func countOnMillrace(t *testing.T, c *harness.Cluster) countingCluster {
+func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingCluster {
 	operator := rig.Site{T: t, Node: c.Nodes[0]}
 	cluster := countingCluster{addrs: c.KafkaAddrs()}
 	for _, n := range c.Nodes {
@@ -176,7 +176,7 @@ func countOnMillrace(t *testing.T, c *harness.Cluster) countingCluster {
 		}
 	}
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
-	operator.Run(fmt.Sprint("super create ", countedTopic, " --timeout 1m --partitions ", countedPartitions))
+	operator.Run(fmt.Sprint("super create ", countedTopic, " --timeout 1m --partitions ", partitions))
 	return cluster
 }
 
@@ -184,7 +184,7 @@ func countOnMillrace(t *testing.T, c *harness.Cluster) countingCluster {
 func startCountingRun(t *testing.T, cluster countingCluster, programs []countingProgram) *countingRun {
 	cluster.permit(true)
 	cluster.awaitHealthy()
-	r := &countingRun{t: t, countingCluster: cluster, producer: startCountedProducer(t, cluster.addrs)}
+	r := &countingRun{t: t, countingCluster: cluster, producer: startCountedProducer(t, cluster.addrs, countedPartitions, plainNumber)}
 	for _, p := range programs {
 		g := newCountingGroup(t, p, r.producer.groupCoordinatedBy(cluster.addrs[0], p.name), cluster.addrs)
 		g.startInstance()
