@@ -18,6 +18,7 @@
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
+#   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
 #   rebalance MEMBERS (50) Kafka members on PARTITIONS (500) beside Kafka: all but one settle, and the last joins;
 #             RUN=Millrace, Kafka or /eager takes a part
 #   client    the Go client's cost for a message
@@ -144,6 +145,8 @@ bench_powerloss() {
 }
 
 bench_release() { ROWS=release ROUNDS=${ROUNDS:-15} TIME=${TIME:-3s} bench_peers; }
+
+bench_kafka() { ROWS=${ROWS:-kafka} ROUNDS=${ROUNDS:-5} TIME=${TIME:-3s} bench_peers; }
 
 beside_rabbitmq() { # pattern variable=value…
   env RABBITMQ="${RABBITMQ:-$PWD/build/rabbitmq}" "${@:2}" go -C integration/goclient test -run "$1" -count 1 -timeout 60m -v

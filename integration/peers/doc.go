@@ -5,6 +5,7 @@
 // subtest, so a failure ends only that round's row. A missed goal is reported. It is a
 // failure only with ROWS=release, which compares Millrace with its last release.
 //
+// `make bench OF=kafka` runs it with the rows of kafkaport_rows_test.go, which measure the Kafka port.
 // `make bench OF=rebalance` runs TestRebalance, which measures a large Kafka group on Millrace and on Kafka.
 //
 // The package is a module of its own, which keeps their clients out of the product's dependencies.

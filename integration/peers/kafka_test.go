@@ -10,42 +10,62 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
-// kafkaDriver drives one partition with franz-go: acks=all, no compression, and the load's window. The client chooses
-// the size of its batches.
+// kafkaDriver drives one partition with franz-go, without compression.
 type kafkaDriver struct{}
 
 // kafkaWarmUps is how many times longer Kafka's warm-up is than the others', because Java compiles as it runs.
 const kafkaWarmUps = 4
 
 func (kafkaDriver) publish(r *round, l bench.Load) work {
-	c, err := kgo.NewClient(kgo.SeedBrokers(r.addrs...), kgo.DefaultProduceTopic(streamNames(1)[0]), kgo.AllowAutoTopicCreation(),
-		kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0), kgo.MaxBufferedRecords(l.Window))
-	check(r.t, err)
-	r.t.Cleanup(c.Close)
-	body := make([]byte, l.Size)
-	await(r.t, "the topic", func() error { return c.ProduceSync(r.ctx, &kgo.Record{Value: body}).FirstErr() })
+	p := &kafkaProducer{
+		client:  r.kafkaClient(producerOptions(r.newTopic(), kgo.NoCompression(), l.Window)...),
+		samples: []kgo.Record{{Value: make([]byte, l.Size)}},
+	}
+	p.awaitTopic(r)
 	if r.isWarmUp {
 		l.Time *= kafkaWarmUps
 	}
-	return func() (result bench.Result, _ error) {
-		ctx, fail := context.WithCancelCause(r.ctx)
-		defer fail(nil)
-		acknowledged := func(_ *kgo.Record, err error) {
-			if err != nil {
-				fail(err)
-			}
-		}
-		begin := time.Now()
-		for time.Since(begin) < l.Time && result.Messages*uint64(l.Size) < roundBytesMax && ctx.Err() == nil {
-			records := make([]kgo.Record, l.Frame)
-			for i := range records {
-				records[i].Value = body
-				c.Produce(ctx, &records[i], acknowledged)
-			}
-			result.Messages += uint64(l.Frame)
-		}
-		err := c.Flush(ctx)
-		result.PerSecond = float64(result.Messages) / time.Since(begin).Seconds()
-		return result, errors.Join(err, context.Cause(ctx))
+	return func() (bench.Result, error) { return p.send(r.ctx, l.Time, roundBytesMax/uint64(l.Size)) }
+}
+
+// producerOptions leave the size of the batches to the client.
+func producerOptions(topic string, codec kgo.CompressionCodec, window int) []kgo.Opt {
+	return []kgo.Opt{
+		kgo.DefaultProduceTopic(topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerBatchCompression(codec),
+		kgo.ProducerLinger(0), kgo.MaxBufferedRecords(window),
 	}
+}
+
+// A kafkaProducer sends its samples in turn.
+type kafkaProducer struct {
+	client  *kgo.Client
+	samples []kgo.Record
+}
+
+// awaitTopic stores the first record.
+func (p *kafkaProducer) awaitTopic(r *round) {
+	await(r.t, "the topic", func() error { return p.client.ProduceSync(r.ctx, new(p.samples[0])).FirstErr() })
+}
+
+// send ends after a time or a number of records, once all are acknowledged.
+func (p *kafkaProducer) send(ctx context.Context, span time.Duration, countMax uint64) (result bench.Result, _ error) {
+	ctx, fail := context.WithCancelCause(ctx)
+	defer fail(nil)
+	acknowledged := func(_ *kgo.Record, err error) {
+		if err != nil {
+			fail(err)
+		}
+	}
+	begin := time.Now()
+	for time.Since(begin) < span && result.Messages < countMax && ctx.Err() == nil {
+		records := make([]kgo.Record, 100)
+		for i := range records {
+			records[i] = p.samples[result.Messages%uint64(len(p.samples))]
+			p.client.Produce(ctx, &records[i], acknowledged)
+			result.Messages++
+		}
+	}
+	err := p.client.Flush(ctx)
+	result.PerSecond = float64(result.Messages) / time.Since(begin).Seconds()
+	return result, errors.Join(err, context.Cause(ctx))
 }

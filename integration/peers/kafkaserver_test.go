@@ -1,10 +1,12 @@
 package peers
 
 import (
+	"cmp"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 
@@ -37,35 +39,47 @@ var kafkaClassPath = sync.OnceValues(func() (string, error) {
 })
 
 const kafkaSettings = `process.roles=broker,controller
-node.id=1
-log.dirs=%s/data
+node.id=%d
+log.dirs=%s
 listeners=PLAINTEXT://%s,CONTROLLER://%s
 controller.listener.names=CONTROLLER
-controller.quorum.voters=1@%[3]s
+controller.quorum.voters=%s
+offsets.topic.replication.factor=%d
 `
 
-func startKafka(t *testing.T, run *run, _ *subject) *broker {
-	b := startKafkaWith(t, "")
+func startKafka(t *testing.T, run *run, s *subject) *broker {
+	b := startKafkaWith(t, s.nodes, "")
 	run.versions["Kafka"] = kafkaVersion
 	return b
 }
 
-// startKafkaWith starts one node that is both broker and controller, with the heap of Kafka's own start script.
-func startKafkaWith(t *testing.T, moreSettings string) *broker {
+// startKafkaWith starts nodes that are both brokers and controllers, with the heap of Kafka's own start script.
+func startKafkaWith(t *testing.T, nodes int, moreSettings string) *broker {
 	classPath, err := kafkaClassPath()
 	check(t, err)
-	dir, addr := t.TempDir(), loopback(freePort(t))
-	settings := filepath.Join(dir, "server.properties")
-	check(t, os.WriteFile(settings, fmt.Appendf([]byte(moreSettings), kafkaSettings, dir, addr, loopback(freePort(t))), 0o600))
-	format := exec.Command("java", "-cp", classPath, "-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", settings)
-	if out, err := format.CombinedOutput(); err != nil {
-		t.Fatalf("format Kafka's storage: %v\n%s", err, out)
+	b := &broker{driver: kafkaDriver{}}
+	var controllers, voters []string
+	for id := range nodes {
+		b.addrs = append(b.addrs, loopback(freePort(t)))
+		controllers = append(controllers, loopback(freePort(t)))
+		voters = append(voters, fmt.Sprintf("%d@%s", id, controllers[id]))
 	}
-	cmd := exec.Command("java", "-cp", classPath, "-Xms1g", "-Xmx1g", "kafka.Kafka", settings)
-	logTo(t, cmd, "kafka")
-	startProcess(t, cmd)
-	b := &broker{driver: kafkaDriver{}, addrs: []string{addr}, pids: []int{cmd.Process.Pid}}
-	probe, err := kgo.NewClient(kgo.SeedBrokers(addr))
+	for id := range nodes {
+		dir := t.TempDir()
+		data, settings := filepath.Join(dir, "data"), filepath.Join(dir, "server.properties")
+		text := fmt.Appendf([]byte(moreSettings), kafkaSettings, id, data, b.addrs[id], controllers[id], strings.Join(voters, ","), nodes)
+		check(t, os.WriteFile(settings, text, 0o600))
+		format := exec.Command("java", "-cp", classPath, "-XX:TieredStopAtLevel=1", "kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", settings)
+		if out, err := format.CombinedOutput(); err != nil {
+			t.Fatalf("format Kafka's storage: %v\n%s", err, out)
+		}
+		cmd := exec.Command("java", "-cp", classPath, "-Xms1g", "-Xmx1g", "kafka.Kafka", settings)
+		logTo(t, cmd, fmt.Sprint("kafka-", id))
+		startProcess(t, cmd)
+		b.pids = append(b.pids, cmd.Process.Pid)
+		b.dataDir = cmp.Or(b.dataDir, data)
+	}
+	probe, err := kgo.NewClient(kgo.SeedBrokers(b.addrs...))
 	check(t, err)
 	defer probe.Close()
 	b.awaitStart(t, func() error { return probe.Ping(t.Context()) })

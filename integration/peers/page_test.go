@@ -10,11 +10,12 @@ import (
 	"testing"
 )
 
-// The run's results stand between these lines of the page.
+// A run's results stand between one of these beginnings and the next end.
 const (
-	pagePath  = "../../docs/performance.md"
-	pageBegin = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
-	pageEnd   = "<!-- to here -->\n"
+	pagePath   = "../../docs/performance.md"
+	pageBegin  = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
+	kafkaBegin = "<!-- make bench OF=kafka RECORD=1 writes the text from here -->\n"
+	pageEnd    = "<!-- to here -->\n"
 )
 
 // chartName is the file beside the page.
@@ -26,7 +27,7 @@ type pageLine struct {
 	text string
 }
 
-func pageLines(results []*result) iter.Seq2[*result, pageLine] {
+func pageLines(headlines []headline, results []*result) iter.Seq2[*result, pageLine] {
 	return func(yield func(*result, pageLine) bool) {
 		for _, h := range headlines {
 			at := slices.IndexFunc(results, func(r *result) bool { return r.id == h.id })
@@ -46,9 +47,9 @@ func pageLines(results []*result) iter.Seq2[*result, pageLine] {
 	}
 }
 
-func pageTable(results []*result) string {
+func pageTable(headlines []headline, results []*result) string {
 	text := "| work | Millrace | peer | ratio |\n|---|---|---|---|\n"
-	for r, l := range pageLines(results) {
+	for r, l := range pageLines(headlines, results) {
 		ours := ""
 		if l.text != "" {
 			ours = r.cell(r.subject, l.metric)
@@ -62,7 +63,7 @@ func pageTable(results []*result) string {
 // barsOf leaves out the lines that lack a result.
 func barsOf(results []*result) (bars []bar) {
 	work := ""
-	for r, l := range pageLines(results) {
+	for r, l := range pageLines(headlines, results) {
 		work = cmp.Or(l.text, work)
 		advantage, ok := r.ratio(l.line)
 		if !ok {
@@ -78,20 +79,23 @@ func barsOf(results []*result) (bars []bar) {
 }
 
 // pageWith returns the page with new results.
-func pageWith(t *testing.T, measurements string) []byte {
+func pageWith(t *testing.T, begin, measurements string) []byte {
 	page, err := os.ReadFile(pagePath)
 	check(t, err)
-	before, rest, _ := strings.Cut(string(page), pageBegin)
+	before, rest, _ := strings.Cut(string(page), begin)
 	_, after, found := strings.Cut(rest, pageEnd)
 	if !found {
-		t.Fatalf("%s lacks the lines %q and %q", pagePath, pageBegin, pageEnd)
+		t.Fatalf("%s lacks the lines %q and %q", pagePath, begin, pageEnd)
 	}
-	return []byte(before + pageBegin + measurements + pageEnd + after)
+	return []byte(before + begin + measurements + pageEnd + after)
 }
 
 func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {
-	if page := string(pageWith(t, "figures\n")); !strings.Contains(page, pageBegin+"figures\n"+pageEnd) || !strings.Contains(page, "## Measure your own setup") {
-		t.Errorf("the page has become:\n%s", page)
+	for _, begin := range []string{pageBegin, kafkaBegin} {
+		page := string(pageWith(t, begin, "figures\n"))
+		if !strings.Contains(page, begin+"figures\n"+pageEnd) || strings.Count(page, pageEnd) != 2 {
+			t.Errorf("the page has become:\n%s", page)
+		}
 	}
 }
 
@@ -106,7 +110,7 @@ func TestPage_showsWinsAndLosses(t *testing.T) {
 		}
 		results = append(results, r)
 	}
-	text, bars := pageTable(results), barsOf(results)
+	text, bars := pageTable(headlines, results), barsOf(results)
 	for _, h := range headlines {
 		want := 0.5
 		if h.metric.unit == rate.unit || h.metric == messagesLeft {

@@ -16,6 +16,13 @@ import (
 // profileCPU plays one more round, which does not count, and profiles all Millrace nodes in it.
 func (run *run) profileCPU(t *testing.T, result *result) {
 	r := run.newRound(t, result.subject)
+	result.profile = r.profiled(func() { r.play(result.load) })
+}
+
+// profiled calls play, and returns the top entries of the nodes' profiles during its measurement.
+func (r *round) profiled(play func()) string {
+	t := r.t
+	defer func() { r.startProfiler = nil }()
 	for _, n := range r.nodes {
 		_, err := n.Get("/debug/pprof/") // the first login is slow, and would delay the profile
 		check(t, err)
@@ -30,9 +37,9 @@ func (run *run) profileCPU(t *testing.T, result *result) {
 		}
 		time.Sleep(50 * time.Millisecond) // a node does not tell when its profiler has started
 	}
-	r.play(result.load)
+	play()
 	fetches.Wait()
-	result.profile = topEntries(t, files...)
+	return topEntries(t, files...)
 }
 
 // saveProfile fetches a profile from a node, and returns the name of its file.

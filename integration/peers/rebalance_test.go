@@ -266,7 +266,7 @@ func startKafkaForGroup(t *testing.T) groupBroker {
 	if err := hasJava(); err != nil {
 		t.Skip(err)
 	}
-	addr := startKafkaWith(t, "offsets.topic.replication.factor=1\noffsets.topic.num.partitions=1\n").addrs[0]
+	addr := startKafkaWith(t, 1, "offsets.topic.num.partitions=1\n").addrs[0]
 	reader, err := kgo.NewClient(kgo.SeedBrokers(addr))
 	check(t, err)
 	t.Cleanup(reader.Close)

@@ -26,7 +26,7 @@ const (
 
 var (
 	outDir      = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
-	picked      = flag.String("rows", "", "rows to measure, such as K1,L4, or release, or extra; the default is those of the page")
+	picked      = flag.String("rows", "", "rows to measure, such as K1,L4, or release, kafka or extra; the default is those of the page")
 	span        = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
 	rounds      = flag.Int("rounds", defaultRounds, "rounds for each broker")
 	streamCount = flag.Int("streams", 1000, "streams of the rows with many")
@@ -91,7 +91,9 @@ func TestPeers(t *testing.T) {
 		t.Skip("measures for minutes; make bench-peers runs it")
 	}
 	rows := pickRows(t)
-	if *record && (*picked != "" || *span < defaultSpan || *rounds < defaultRounds) {
+	isWholePage := *picked == "" && *span >= defaultSpan && *rounds >= defaultRounds
+	isWholeKafka := *picked == "kafka" && *span >= kafkaSpan && *rounds >= kafkaRounds
+	if *record && !isWholePage && !isWholeKafka {
 		t.Fatal("the page takes only a whole run; leave out RECORD, or ROWS, TIME and ROUNDS")
 	}
 	check(t, os.MkdirAll(*outDir, 0o755))
@@ -107,8 +109,10 @@ func TestPeers(t *testing.T) {
 		run.save(t) // an interrupted run keeps its finished rows
 	}
 	fmt.Printf("\n%s\n", run.save(t))
-	if *record {
-		check(t, os.WriteFile(pagePath, pageWith(t, run.page()), 0o644))
+	if *record && isWholeKafka {
+		check(t, os.WriteFile(pagePath, pageWith(t, kafkaBegin, run.kafkaPage()), 0o644))
+	} else if *record {
+		check(t, os.WriteFile(pagePath, pageWith(t, pageBegin, run.page()), 0o644))
 		run.saveCharts(t, filepath.Dir(pagePath))
 	}
 }
@@ -119,10 +123,12 @@ func pickRows(t *testing.T) []row {
 		return pageRows
 	case "release":
 		return releaseRows
+	case "kafka":
+		return kafkaRows
 	case "extra":
 		return extraRows
 	}
-	all := slices.Concat(pageRows, releaseRows, extraRows)
+	all := slices.Concat(pageRows, releaseRows, kafkaRows, extraRows)
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {
@@ -232,7 +238,7 @@ func (run *run) saveCharts(t *testing.T, dir string) {
 
 // page returns the part of docs/performance.md that has the results.
 func (run *run) page() string {
-	text := "\n![The messages that each broker still has, second by second](" + survivalChartName + ")\n\n" + pageTable(run.results)
+	text := "\n![The messages that each broker still has, second by second](" + survivalChartName + ")\n\n" + pageTable(headlines, run.results)
 	text += "\n![The table's ratios, on a logarithmic scale](" + chartName + ")\n\n"
 	text += fmt.Sprintf("These are medians of %d rounds on %d cores (%s).", *rounds, runtime.NumCPU(), processor())
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {

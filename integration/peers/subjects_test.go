@@ -67,7 +67,7 @@ type broker struct {
 	pids       []int
 	startup    time.Duration
 	nodes      []*harness.Node // of Millrace only
-	dataDir    string          // of a broker with one node; not of NATS
+	dataDir    string          // of the first node; not of NATS
 	amqp10Addr string          // of RabbitMQ only
 }
 

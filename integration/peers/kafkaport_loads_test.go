@@ -1,0 +1,226 @@
+package peers
+
+import (
+	"context"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cmd/millrace/cli/bench"
+)
+
+// This file has the loads of kafkaRows. Both brokers get the same code.
+
+// compileRounds is how many unmeasured rounds Kafka gets, because Java compiles as it runs. Millrace gets one.
+const compileRounds = 5
+
+// warm returns a load that keeps its brokers for all rounds, so that Kafka stays compiled. prepare is called once for
+// each broker, and its result plays one round.
+func warm(prepare func(*round) (play func())) load {
+	return load{whole: func(t *testing.T, run *run, into *result) {
+		var plays []func()
+		for _, s := range into.subjects() {
+			r := run.newRound(t, s)
+			defer r.limitTime(time.Duration(40+10**rounds) * r.span)()
+			play := prepare(r)
+			measured := func() measurements {
+				flushDisk(t)
+				r.measurements = measurements{}
+				play()
+				t.Logf("%s: %v", s.name, r.measurements)
+				return r.measurements
+			}
+			measured()
+			for i := 1; i < compileRounds && s.isOtherBroker(); i++ {
+				measured()
+			}
+			if *profileAll && !s.isOtherBroker() {
+				into.profile = r.profiled(play)
+			}
+			plays = append(plays, func() { into.rounds[s] = append(into.rounds[s], measured()) })
+		}
+		for range *rounds {
+			for _, play := range plays {
+				play()
+			}
+			slices.Reverse(plays)
+		}
+	}}
+}
+
+// newTopic creates a topic of one partition, with a replica on each node.
+func (r *round) newTopic() string {
+	c := r.kafkaClient()
+	defer c.Close()
+	topic := kmsg.CreateTopicsRequestTopic{Topic: streamNames(1)[0], NumPartitions: 1, ReplicationFactor: int16(r.subject.nodes)}
+	await(r.t, "a topic", func() error { // Kafka refuses while one of its nodes is starting
+		answer, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(r.ctx, c)
+		if err != nil {
+			return err
+		}
+		return kerr.ErrorForCode(answer.Topics[0].ErrorCode)
+	})
+	return topic.Topic
+}
+
+func (r *round) kafkaClient(options ...kgo.Opt) *kgo.Client {
+	c, err := kgo.NewClient(append(options, kgo.SeedBrokers(r.addrs...))...)
+	check(r.t, err)
+	r.t.Cleanup(c.Close)
+	return c
+}
+
+// A recordKind says what a producer sends.
+type recordKind struct {
+	size  int
+	keyed bool // with a key and three headers
+	codec kgo.CompressionCodec
+}
+
+// samples returns JSON records that differ, and too many for one batch, so that a codec finds only what it would in real events.
+func (k recordKind) samples() []kgo.Record {
+	random := rand.New(rand.NewPCG(1, 1))
+	records := make([]kgo.Record, 4<<20/k.size)
+	for i := range records {
+		value := fmt.Appendf(nil, `{"order":%d,"items":[`, i)
+		for len(value) < k.size {
+			value = fmt.Appendf(value, `{"product":"%08x","count":%d,"price":%.2f,"status":"in stock"},`, random.Uint32(), 1+random.IntN(9), 100*random.Float64())
+		}
+		records[i].Value = value[:k.size]
+		if k.keyed {
+			records[i].Key = fmt.Appendf(nil, "customer-%04d", random.IntN(10_000))
+			records[i].Headers = []kgo.RecordHeader{
+				{Key: "type", Value: []byte("order")}, {Key: "region", Value: []byte("eu")}, {Key: "trace", Value: fmt.Appendf(nil, "%016x", random.Uint64())},
+			}
+		}
+	}
+	return records
+}
+
+func (k recordKind) producer(r *round, topic string) *kafkaProducer {
+	p := &kafkaProducer{client: r.kafkaClient(producerOptions(topic, k.codec, small.Window)...), samples: k.samples()}
+	p.awaitTopic(r)
+	return p
+}
+
+func (k recordKind) publish(r *round) (play func()) {
+	topic := r.newTopic()
+	p := k.producer(r, topic)
+	return func() {
+		before := r.storedBytes(topic)
+		var result bench.Result
+		r.measure(func() (_ bench.Result, err error) {
+			result, err = p.send(r.ctx, r.span, roundBytesMax/uint64(k.size))
+			return result, err
+		})
+		flushDisk(r.t)
+		r.measurements[diskBytes] = float64(r.storedBytes(topic)-before) / float64(result.Messages)
+	}
+}
+
+// storedBytes returns the disk space of the first node's only topic. It counts blocks, because Kafka's indexes are sparse.
+func (r *round) storedBytes(topic string) (bytes int64) {
+	folder := "streams"
+	if r.subject.isOtherBroker() {
+		folder = topic + "-0"
+	}
+	check(r.t, filepath.WalkDir(filepath.Join(r.dataDir, folder), func(_ string, file fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		if info, err := file.Info(); err == nil { // a temporary file may be gone
+			bytes += 512 * info.Sys().(*syscall.Stat_t).Blocks
+		}
+		return nil
+	}))
+	return bytes
+}
+
+// read fills a topic once. Each round reads it from the page cache, again and again.
+func (k recordKind) read(r *round) (play func()) {
+	const count = 3_000_000
+	topic := r.newTopic()
+	stored := 1 + r.complete(k.producer(r, topic).send(r.ctx, time.Hour, count)).Messages
+	pass := func(ctx context.Context) (result bench.Result, _ error) {
+		c := r.kafkaClient(kgo.ConsumeTopics(topic))
+		defer c.Close()
+		begin := time.Now()
+		for result.Messages < stored && ctx.Err() == nil {
+			fetches := c.PollFetches(r.ctx)
+			if err := fetches.Err(); err != nil {
+				return result, err
+			}
+			fetches.EachRecord(func(record *kgo.Record) {
+				if record.Offset != int64(result.Messages) || len(record.Value) != k.size {
+					result.OutOfOrder++
+				}
+				result.Messages++
+			})
+		}
+		result.Seconds = time.Since(begin).Seconds()
+		return result, nil
+	}
+	return func() { r.measure(func() (bench.Result, error) { return repeat(r.ctx, r.span, k.size, pass) }) }
+}
+
+// commitInTurn has one member of a group commit as fast as it is answered, as after each record.
+func commitInTurn(r *round) (play func()) {
+	const count = 1_000_000 // more than it commits, because no client commits beyond the end
+	topic := r.newTopic()
+	r.complete(smallRecords.producer(r, topic).send(r.ctx, time.Hour, count))
+	c := r.kafkaClient(kgo.ConsumeTopics(topic), kgo.ConsumerGroup("bench"), kgo.DisableAutoCommit())
+	check(r.t, c.PollRecords(r.ctx, 1).Err())
+	last := &kgo.Record{Topic: topic, LeaderEpoch: -1}
+	return func() {
+		r.measure(func() (result bench.Result, err error) {
+			begin := time.Now()
+			for ; time.Since(begin) < r.span && err == nil; result.Messages++ {
+				last.Offset = (last.Offset + 1) % count
+				err = c.CommitRecords(r.ctx, last)
+			}
+			result.PerSecond = float64(result.Messages) / time.Since(begin).Seconds()
+			return result, err
+		})
+	}
+}
+
+// idleConnections opens those of 250 clients that have written a record, and of 250 that have read a backlog and wait for more.
+// Each client has a second connection, for metadata.
+func idleConnections(r *round) {
+	const count, backlog = 1000, 1000
+	written, read := r.newTopic(), r.newTopic()
+	r.complete(smallRecords.producer(r, read).send(r.ctx, time.Hour, backlog))
+	resident := func() float64 { return megabytes(r.t, procStatus(r.pids[0]), "VmRSS") }
+	connections := func() float64 {
+		value, err := r.nodes[0].Metric("/metrics", "millrace_connections")
+		check(r.t, err)
+		return value
+	}
+	connectionsBefore := connections() // first, because a login to the HTTP port takes memory too
+	residentBefore := resident()
+	r.measure(func() (bench.Result, error) {
+		for range count / 4 {
+			check(r.t, r.kafkaClient().ProduceSync(r.ctx, &kgo.Record{Topic: written, Value: make([]byte, 100)}).FirstErr())
+			consumer := r.kafkaClient(kgo.ConsumeTopics(read))
+			for left := backlog; left > 0; {
+				fetches := consumer.PollFetches(r.ctx)
+				check(r.t, fetches.Err())
+				left -= fetches.NumRecords()
+			}
+		}
+		return bench.Result{Messages: count}, nil
+	})
+	if opened := connections() - connectionsBefore; opened < count {
+		r.t.Fatalf("only %v connections are open", opened)
+	}
+	r.measurements[idleGrowth] = resident() - residentBefore
+}
