@@ -33,7 +33,7 @@ type properties struct {
 
 // read chooses among a record's encoded headers, and reports whether those are well-formed.
 func (p *properties) read(encoded []byte) bool {
-	r := reader{rest: encoded}
+	r := reader{data: encoded}
 	total := r.number(binary.MaxVarintLen32)
 	p.count = 0
 	for left := total; left > 0; left-- {
@@ -46,7 +46,7 @@ func (p *properties) read(encoded []byte) bool {
 		}
 	}
 	p.partial = int64(p.count) < total
-	return !r.failed && total >= 0 && len(r.rest) == 0
+	return !r.failed && total >= 0 && len(r.rest()) == 0
 }
 
 func (p *properties) put(h header) {

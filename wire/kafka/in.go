@@ -25,7 +25,7 @@ const (
 // EntriesBytesMax returns how much AppendEntries can append to data, even if it then fails.
 // The records must be uncompressed.
 func (b *Batch) EntriesBytesMax(records []byte) int {
-	all := reader{rest: records}
+	all := reader{data: records}
 	var r record
 	size := 0
 	for i := 0; i < b.Count && all.record(&r); i++ {
@@ -64,12 +64,12 @@ func (b *Batch) AppendEntries(data []byte, ends []uint32, records []byte, messag
 }
 
 func (b *Batch) appendEntries(data []byte, ends []uint32, records []byte, messageBytesMax int) ([]byte, []uint32, error) {
-	all := reader{rest: records}
+	all := reader{data: records}
 	var r record
 	var p properties
 	for i := range b.Count {
 		switch {
-		case len(all.rest) == 0:
+		case len(all.rest()) == 0:
 			return nil, nil, fmt.Errorf("%w: it claims %d records, but has %d", ErrInvalid, b.Count, i)
 		case !all.record(&r) || !p.read(r.headers):
 			return nil, nil, fmt.Errorf("%w: record %d is malformed; report that to the client's makers", ErrInvalid, i)
@@ -88,8 +88,8 @@ func (b *Batch) appendEntries(data []byte, ends []uint32, records []byte, messag
 		binary.BigEndian.PutUint32(data[start:], uint32(size))
 		ends = append(ends, uint32(len(data)))
 	}
-	if len(all.rest) > 0 {
-		return nil, nil, fmt.Errorf("%w: it claims %d records, but %d more bytes follow them", ErrInvalid, b.Count, len(all.rest))
+	if len(all.rest()) > 0 {
+		return nil, nil, fmt.Errorf("%w: it claims %d records, but %d more bytes follow them", ErrInvalid, b.Count, len(all.rest()))
 	}
 	return data, ends, nil
 }

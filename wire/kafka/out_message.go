@@ -15,6 +15,7 @@ type stored struct {
 	null      bool   // x-kafka-null is true
 	headers   []byte // x-kafka-headers, not yet checked
 	annotated bool   // some annotations become headers
+	plain     bool   // Data is the value, and there are no headers
 }
 
 func (m *stored) read(message []byte) {
@@ -31,11 +32,12 @@ func (m *stored) read(message []byte) {
 }
 
 // readUsual is the short path for what AppendEntries and the Go client mostly write: perhaps a short
-// key, a time and application properties, and then one data section.
+// key, a time and application properties, and then one data section. It does not call hasPrefix,
+// because the compiler compares with a constant much faster.
 func (m *stored) readUsual(b []byte) bool {
 	// 00 53 72 | c1 size 02 | keyName | a0 or a1, length | key
 	const keyAt = 6 + len(keyName) + 2
-	if len(b) > keyAt && hasPrefix(b, "\x00\x53\x72\xc1") && hasPrefix(b[5:], "\x02"+keyName) {
+	if len(b) > keyAt && string(b[:4]) == "\x00\x53\x72\xc1" && string(b[5:keyAt-2]) == "\x02"+keyName {
 		end := keyAt + int(b[keyAt-1])
 		isText := b[keyAt-2] == amqp10.String || b[keyAt-2] == amqp10.Binary
 		if !isText || end != 5+int(b[4]) || end > len(b) {
@@ -45,21 +47,28 @@ func (m *stored) readUsual(b []byte) bool {
 		b = b[end:]
 	}
 	m.millis = noTime
-	if len(b) > timeBytes && hasPrefix(b, timeHead) {
+	if len(b) > timeBytes && string(b[:len(timeHead)]) == timeHead {
 		m.millis = int64(binary.BigEndian.Uint64(b[len(timeHead):]))
 		b = b[timeBytes:]
 	}
-	ok := true
-	if hasPrefix(b, "\x00\x53\x74") {
-		m.Application, b, ok = amqp10.SplitValue(b[3:])
-		ok = ok && m.Application.Is(amqp10.Map)
+	m.plain = len(b) < 3 || string(b[:3]) != "\x00\x53\x74"
+	if !m.plain {
+		var ok bool
+		if m.Application, b, ok = amqp10.SplitValue(b[3:]); !ok || !m.Application.Is(amqp10.Map) {
+			return false
+		}
 	}
-	const codeAt = len(dataHead)
-	if !ok || len(b) <= codeAt || !hasPrefix(b, dataHead) || b[codeAt]&^amqp10.Wide != amqp10.Binary {
-		return false
+	// dataHead | a0, length u8 or b0, length u32 | data
+	const short, wide = len(dataHead) + 2, len(dataHead) + 5
+	switch {
+	case len(b) >= short && string(b[:4]) == dataHead+"\xa0":
+		m.Data = b[short:]
+		return len(m.Data) == int(b[4])
+	case len(b) >= wide && string(b[:4]) == dataHead+"\xb0":
+		m.Data = b[wide:]
+		return uint64(len(m.Data)) == uint64(binary.BigEndian.Uint32(b[4:]))
 	}
-	m.Data, b, ok = amqp10.SplitContent(b[codeAt], b[codeAt+1:])
-	return ok && len(b) == 0
+	return false
 }
 
 func (m *stored) readAnnotations() {

@@ -24,11 +24,14 @@ const (
 	noHeaders  = "\x00"
 )
 
-// A reader takes fields from the front of rest. After a failure, its results mean nothing.
+// A reader takes fields from the front of data. After a failure, its results mean nothing.
 type reader struct {
-	rest   []byte
+	data   []byte
+	at     int // moving an index costs less than storing a shorter slice
 	failed bool
 }
+
+func (r *reader) rest() []byte { return r.data[r.at:] }
 
 // record reads the next record, and reports whether it is well-formed up to its headers.
 func (r *reader) record(into *record) bool {
@@ -36,36 +39,61 @@ func (r *reader) record(into *record) bool {
 	if r.failed || len(encoded) == 0 {
 		return false
 	}
-	fields := reader{rest: encoded[1:]}
+	fields := reader{data: encoded, at: 1}
 	into.timeDelta = fields.number(binary.MaxVarintLen64)
 	into.offsetDelta = fields.number(binary.MaxVarintLen32)
 	into.key = fields.bytes()
 	into.value = fields.bytes()
-	into.headers = fields.rest
+	into.headers = fields.rest()
 	return !fields.failed
 }
 
 // number fails beyond bytesMax, as Java's reader does. Headers can reach it as they were written.
 func (r *reader) number(bytesMax int) int64 {
-	n, size := binary.Uvarint(r.rest)
-	if size <= 0 || size > bytesMax {
-		r.failed = true
-		return 0
+	var n uint64
+	switch b := r.rest(); {
+	case len(b) > 0 && b[0] < 0x80:
+		n = uint64(b[0])
+		r.at++
+	case len(b) > 1 && b[1] < 0x80:
+		n = uint64(b[0]&0x7f) | uint64(b[1])<<7
+		r.at += 2
+	default:
+		var size int
+		if n, size = binary.Uvarint(b); size <= 0 || size > bytesMax {
+			r.failed = true
+			return 0
+		}
+		r.at += size
 	}
-	r.rest = r.rest[size:]
 	return int64(n>>1) ^ -int64(n&1)
 }
 
 // bytes returns nil for null.
 func (r *reader) bytes() []byte {
 	n := r.number(binary.MaxVarintLen32)
-	if n < 0 || n > int64(len(r.rest)) {
+	if n < 0 || n > int64(len(r.data)-r.at) {
 		r.failed = r.failed || n != nullLength
 		return nil
 	}
-	b := r.rest[:n]
-	r.rest = r.rest[n:]
-	return b
+	from := r.at
+	r.at += int(n)
+	return r.data[from:r.at]
+}
+
+func zigzag(n int64) uint64 { return uint64(n<<1) ^ uint64(n>>63) }
+
+func numberBytes(n int64) int { return int(uint(bits.Len64(zigzag(n)|1)+6) / 7) }
+
+// putNumber returns the index behind the number.
+func putNumber(dst []byte, at int, n int64) int {
+	rest := zigzag(n)
+	for ; rest >= 0x80; rest >>= 7 {
+		dst[at] = byte(rest) | 0x80
+		at++
+	}
+	dst[at] = byte(rest)
+	return at + 1
 }
 
 func appendNumber(dst []byte, n int) []byte { return binary.AppendVarint(dst, int64(n)) }
@@ -80,8 +108,8 @@ func appendBytes(dst, b []byte) []byte {
 // replaceNumber writes a length or a count over the guess in dst[from:to]. It moves the rest of dst
 // if their widths differ. That is rare, and cheaper than measuring each message before converting it.
 func replaceNumber(dst []byte, from, to, n int) []byte {
-	if width := bits.Len(uint(n))/7 + 1; width == to-from {
-		binary.PutVarint(dst[from:], int64(n))
+	if numberBytes(int64(n)) == to-from {
+		putNumber(dst, from, int64(n))
 		return dst
 	}
 	var space [binary.MaxVarintLen64]byte
