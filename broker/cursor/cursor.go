@@ -105,27 +105,27 @@ func (c *Cursor) Header() *chunk.Header { return &c.view.Header }
 
 // Next returns the next message that the filter selects, which is valid until the next call or the end of the
 // turn. It reads at most one chunk, so it may return none before the turn is over.
-func (c *Cursor) Next(t *Turn) (Message, error) {
+func (c *Cursor) Next(t *Turn) (m Message, err error) {
 	if !c.inChunk {
 		if err := c.nextChunk(t); err != nil || !c.inChunk {
 			return Message{}, err
 		}
 	}
-	for entry := new(chunk.Entry); c.nextEntry(entry); {
+	for entry := &m.Entry; c.nextEntry(entry); {
 		end := entry.Offset + chunk.Offset(entry.Records)
 		switch {
 		case end <= c.from:
 		case !entry.SubBatch:
 			c.from = end
 			if !c.Filter.Exact() {
-				return Message{Entry: *entry}, nil
+				return m, nil
 			}
 			c.Filter.sample(entry.Body)
 			switch matches, finished := c.Filter.expression.MatchUntil(t.isClosed, entry.Body, t.now); {
 			case matches:
-				return Message{Entry: *entry}, nil
+				return m, nil
 			case !finished:
-				c.Unread(&Message{Entry: *entry})
+				c.Unread(&m)
 				t.AtEnd = true
 				return Message{}, nil
 			}
@@ -138,13 +138,13 @@ func (c *Cursor) Next(t *Turn) (Message, error) {
 		case entry.Compression != chunk.CompressionNone && !c.Reserve(t, unpackWeight*int(entry.Uncompressed)):
 			return Message{}, nil
 		default:
-			if err := c.unpack(t, entry); err != nil {
+			if m.Unreadable = c.unpack(t, entry); m.Unreadable != nil {
 				c.from = end
-				return Message{Entry: *entry, Unreadable: err}, nil
+				return m, nil
 			}
 		}
 	}
-	err := c.entries.Err()
+	err = c.entries.Err()
 	c.leaveChunk()
 	return Message{}, err
 }

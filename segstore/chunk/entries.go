@@ -171,7 +171,13 @@ func (it *Entries) isSubBatch() bool { return it.data[it.start]&subBatchBit != 0
 
 // Entry returns the entry that Next stepped to.
 func (it *Entries) Entry() (e Entry) {
-	e, _ = ParseEntry(it.data[it.start:it.end]) // Next has checked it
+	e.Raw = it.data[it.start:it.end:it.end]
+	if it.isSubBatch() {
+		e, _ = ParseEntry(e.Raw) // Next has checked it
+	} else { // copying a whole Entry would cost more than the rest of a step
+		e.Records = 1
+		e.Body = e.Raw[simpleHeaderLength:]
+	}
 	e.Offset = it.first
 	return e
 }
