@@ -102,18 +102,22 @@ func guessProtocol(first []byte) string {
 // guessTLSFailure names the likely cause of a failed TLS handshake.
 func guessTLSFailure(err error, protocol string) string {
 	var header tls.RecordHeaderError
-	var remote *net.OpError
-	isSized := errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0})
+	var alert *net.OpError
+	// A frame of either protocol begins with its length as four bytes, and the first frame is short.
+	isPlainFrame := errors.As(err, &header) && bytes.HasPrefix(header.RecordHeader[:], []byte{0, 0})
 	switch {
-	case isSized && protocol == ProtocolKafka:
+	case isPlainFrame && protocol == ProtocolKafka:
 		return "a Kafka client without TLS: give it security.protocol=SSL or SASL_SSL, or the port kafka.addr"
-	case isSized:
+	case isPlainFrame:
 		return "a stream client without TLS: plain clients have a port of their own, stream.addr"
 	case errors.As(err, &header) && socket.LooksProxied(header.RecordHeader[:]):
 		return socket.GuessProxied
+	case errors.As(err, &header) && protocol == ProtocolKafka:
+		return "not TLS: this port speaks Kafka's protocol over TLS"
 	case errors.As(err, &header):
 		return "not TLS: this port speaks the " + protocol + " protocol over TLS"
-	case errors.As(err, &remote) && remote.Op == "remote error":
+	// OpenSSL refuses a certificate before it has begun to encrypt, so its alert looks like a damaged record.
+	case errors.As(err, &alert) && (alert.Op == "remote error" || alert.Err.Error() == "tls: bad record MAC"):
 		return "the client does not trust the certificate of this node, or has no protocol in common with it"
 	case errors.As(err, new(*tls.CertificateVerificationError)):
 		return "the client's certificate is not signed by tls.client_ca, or has expired"
