@@ -77,6 +77,14 @@ func withInvalidTopics(h Health, view *catalog.State) Health {
 	return h
 }
 
+// addInvalidTopic adds a name that a client has asked for, unless it has become valid since.
+func (h *Health) addInvalidTopic(name broker.TopicName, view *catalog.State) {
+	if why := view.KafkaTopic(name.VHost, name.Topic).Invalid; why != "" {
+		h.Notices = append(h.Notices, Notice{Kind: broker.InvalidTopic.Code, Subject: Subject{VHost: name.VHost, Stream: name.Topic}})
+		h.InvalidTopics = appendNamed(h.InvalidTopics, fmt.Sprintf("a client in %q within the last minute (%s)", name.VHost, why))
+	}
+}
+
 // addKafkaMembers adds the user's own. Their entries have no node.
 func (visible connectionSet) addKafkaMembers(r *Request) {
 	for g := range r.View.KafkaGroups() {

@@ -45,6 +45,10 @@ const subjectsMax = 200
 // SetNotices adds the node's notices, except those of deleted streams.
 func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 	for _, n := range list {
+		if name, ok := n.Text.(broker.TopicName); ok {
+			h.addInvalidTopic(name, view)
+			continue
+		}
 		stream, exists := view.Incarnation(chunk.Incarnation(n.Subject.Stream))
 		if !exists {
 			continue

@@ -69,7 +69,7 @@ type Health struct {
 	StartsAhead []string `json:"starts_ahead,omitempty"`
 	// StalledInGap has the Kafka clients that have recently fetched at rising offsets inside an offset gap.
 	StalledInGap []string `json:"stalled_in_gap,omitempty"`
-	// InvalidTopics says why some topics of Kafka's groups are not valid.
+	// InvalidTopics says why some topics of Kafka's groups and clients are not valid.
 	InvalidTopics []string `json:"invalid_topics,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
@@ -302,7 +302,7 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "topic_invalid", level: LevelWarning, subjects: noticed("topic_invalid"),
 	text: func(h *Health) string {
-		return because("Kafka groups subscribe to names that are not valid topics, so they get nothing from those", strings.Join(h.InvalidTopics, "; "))
+		return because("Kafka groups or clients use names that are not valid topics, so they get nothing from those", strings.Join(h.InvalidTopics, "; "))
 	},
 	remedy: "if a partition was deleted, run millrace stream undelete; if it was unbound, unbind the later ones too, and bind all of them again in order; otherwise correct the subscription",
 }, {

@@ -1842,7 +1842,7 @@ components:
               subject: {$ref: '#/components/schemas/Subject'}
         starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
         stalled_in_gap: {type: array, items: {type: string}, description: Kafka clients that have recently fetched at rising offsets inside an offset gap}
-        invalid_topics: {type: array, items: {type: string}, description: "Kafka groups that subscribe to a name which is not a valid topic, with the reason"}
+        invalid_topics: {type: array, items: {type: string}, description: "Kafka groups and clients that use a name which is not a valid topic, with the reason"}
         missing_permissions: {type: integer, description: permissions on streams that paused Java clients wait for}
         paused: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}

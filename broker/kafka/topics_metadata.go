@@ -3,9 +3,17 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/internal/wait"
 )
+
+// invalidTopicPause delays an answer that has an invalid topic. librdkafka does not cache that error, and would
+// ask again thousands of times a second.
+const invalidTopicPause = 100 * time.Millisecond
 
 func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	a.ClusterID = new(h.config.ClusterID)
@@ -19,6 +27,9 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // older versions have no such field
 	for _, name := range names {
 		t, err := h.topics.visible(name)
+		if t.Invalid != "" { // librdkafka then joins no group, so only this request shows that it is stuck
+			h.client.ReportInvalidTopic(name)
+		}
 		if errors.Is(err, errUnknownTopic) && h.config.AutoCreate && allowsCreation && !all {
 			t, err = h.autoCreate(name)
 		}
@@ -30,6 +41,9 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers, standIn))
 		}
 		a.Topics = append(a.Topics, answer)
+	}
+	if slices.ContainsFunc(a.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == invalidTopic }) {
+		_, _ = wait.For(h.client.Waiter(), time.After(invalidTopicPause), nil) // a node that stops answers at once
 	}
 }
 

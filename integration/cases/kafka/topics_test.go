@@ -7,6 +7,7 @@ import (
 	"math"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -148,4 +149,21 @@ func TestTopics_autoCreationAndDeletion(t *testing.T) {
 		c.await(0, fetch(topic, 1))
 		c.wantLog(topic, 0, "0:a 1:b")
 	}
+}
+
+// librdkafka joins no group while one of its topics is invalid, and repeats its Metadata request without a pause.
+func TestTopics_anInvalidOneIsReportedWithoutAGroup(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	run(t, n, "stream delete orders-0 --yes")
+	const asks = 3
+	begin := time.Now()
+	for range asks {
+		c.want(17, metadata("orders"))
+	}
+	same(t, "the answers are paced", time.Since(begin) >= asks*100*time.Millisecond, true)
+	remedy := rig.AwaitProblem(t, n, "topic_invalid")
+	n.Run(t, "status").Want(0, `not in the order`)
+	remedy.Run("stream undelete orders-0", "orders-0")
+	remedy.Ends()
 }
