@@ -78,11 +78,11 @@ type advertisedPort struct {
 var (
 	plainPort = advertisedPort{
 		key: "stream", advice: "see advertised.host and advertised.port, or add --tls if clients use only TLS",
-		kafkaKey: "kafka", kafkaAdvice: "see kafka.advertised", otherFlag: "--tls",
+		kafkaKey: "kafka", kafkaAdvice: "see kafka.advertised, and the Kafka port of any load balancer", otherFlag: "--tls",
 	}
 	securePort = advertisedPort{
 		key: "stream_tls", advice: "see advertised.tls_host and advertised.tls_port, or add --tls=false if clients use no TLS",
-		kafkaKey: "kafka_tls", kafkaAdvice: "see kafka.tls.advertised", otherFlag: "--tls=false",
+		kafkaKey: "kafka_tls", kafkaAdvice: "see kafka.tls.advertised, and the Kafka port of any load balancer", otherFlag: "--tls=false",
 	}
 )
 

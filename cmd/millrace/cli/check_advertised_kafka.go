@@ -91,39 +91,33 @@ func askKafka[A kmsg.Response](conn net.Conn, q kmsg.Request) (A, error) {
 // the others serve its streams, and a starting node may not have registered its address yet.
 func judgeKafka(f *checkResult, port advertisedPort, members []admin.Member, reached []error) {
 	good, listed := 0, 0
+	distinct := map[string]bool{}
+	var answering string
 	for i, m := range members {
 		addr := m.Addresses[port.kafkaKey]
 		if addr == "" {
 			continue
 		}
 		listed++
+		distinct[addr] = true
 		switch {
 		case m.State != admin.StateOf(true):
 		case reached[i] == nil:
 			good++
+			answering = addr
 		default:
 			f.because(checkCritical, "%s tells Kafka's clients to connect to %s: %v (%s)", m.Node, addr, reached[i], port.kafkaAdvice)
 		}
 	}
 	switch {
+	case listed > 1 && len(distinct) == 1 && good > 0: // a load balancer chose which nodes answered
+		f.Summary += "; the shared Kafka address " + answering + " answers"
 	case listed > 0:
-		f.Summary += ", and the Kafka address of " + output.Plural(good, "node")
-		f.measurement("kafka_nodes_reached", float64(good))
+		f.Summary += "; reached the Kafka address of " + output.Plural(good, "node")
 	case slices.ContainsFunc(members, hasKafkaPort):
 		f.Summary += "; add " + port.otherFlag + " to try the Kafka addresses"
 	}
-}
-
-func hasKafkaPort(m admin.Member) bool { return kafkaAddresses(m) != "" }
-
-// kafkaAddresses lists what a node advertises to Kafka's clients.
-func kafkaAddresses(m admin.Member) string {
-	plain, secure := m.Addresses[plainPort.kafkaKey], m.Addresses[securePort.kafkaKey]
-	switch {
-	case secure == "":
-		return plain
-	case plain == "":
-		return secure + " (TLS)"
+	if listed > 0 {
+		f.measurement("kafka_nodes_reached", float64(good))
 	}
-	return plain + ", " + secure + " (TLS)"
 }

@@ -12,6 +12,7 @@ func TestJudgeKafka(t *testing.T) {
 		return admin.Member{Node: "n", State: admin.StateOf(up), Addresses: map[string]string{key: "host:1"}}
 	}
 	sound := node(true, "kafka")
+	other := admin.Member{State: sound.State, Addresses: map[string]string{"kafka": "other:1"}}
 	for name, x := range map[string]struct {
 		members []admin.Member
 		reached []error
@@ -20,9 +21,10 @@ func TestJudgeKafka(t *testing.T) {
 	}{
 		"no Kafka port":     {[]admin.Member{node(true, "stream")}, []error{nil}, 0, ""},
 		"only over TLS":     {[]admin.Member{node(true, "kafka_tls")}, []error{nil}, 0, "; add --tls to try the Kafka addresses"},
-		"one node lacks it": {[]admin.Member{sound, node(true, "stream")}, []error{nil, nil}, 0, ", and the Kafka address of 1 node"},
-		"one node is down":  {[]admin.Member{sound, node(false, "kafka")}, []error{nil, io.EOF}, 0, ", and the Kafka address of 1 node"},
-		"one is wrong":      {[]admin.Member{sound, sound}, []error{nil, io.EOF}, checkCritical, ", and the Kafka address of 1 node"},
+		"one node lacks it": {[]admin.Member{sound, node(true, "stream")}, []error{nil, nil}, 0, "; reached the Kafka address of 1 node"},
+		"one node is down":  {[]admin.Member{other, node(false, "kafka")}, []error{nil, io.EOF}, 0, "; reached the Kafka address of 1 node"},
+		"one is wrong":      {[]admin.Member{sound, other}, []error{nil, io.EOF}, checkCritical, "; reached the Kafka address of 1 node"},
+		"a load balancer":   {[]admin.Member{sound, sound}, []error{nil, nil}, 0, "; the shared Kafka address host:1 answers"},
 	} {
 		var f checkResult
 		judgeKafka(&f, plainPort, x.members, x.reached)

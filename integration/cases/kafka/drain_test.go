@@ -28,7 +28,7 @@ func TestDrain_losesAndRepeatsNothing(t *testing.T) {
 	c := dial(t, cluster.Nodes[0])
 	c.create(topic, partitions)
 	rig.Eventually(t, "each node has its Kafka address", func() bool { return len(c.ask(metadata()).(*kmsg.MetadataResponse).Brokers) == 3 })
-	cluster.Nodes[0].Run(t, "check", "advertised").Want(0, "and the Kafka address of 3 nodes")
+	cluster.Nodes[0].Run(t, "check", "advertised").Want(0, "reached the Kafka address of 3 nodes")
 	findCoordinator := &kmsg.FindCoordinatorRequest{CoordinatorKey: "billing"}
 	coordinator := c.want(0, findCoordinator).(*kmsg.FindCoordinatorResponse)
 	drained := cluster.Nodes[slices.IndexFunc(cluster.Nodes, func(n *harness.Node) bool {

@@ -120,8 +120,8 @@ func TestOperators_checkAdvertised(t *testing.T) {
 	n := harness.StartSecure(t, harness.WithKafka, refuseAtOnce, "--kafka-tls-addr", secure)
 	plain := []string{"check", "advertised"}
 	overTLS := []string{"check", "advertised", "--addr=https://" + n.HTTPTLS, "--ca", n.File("ca.crt")}
-	n.Run(t, plain...).Want(0, "and the Kafka address of 1 node")
-	n.Run(t, overTLS...).Want(0, "and the Kafka address of 1 node")
+	n.Run(t, plain...).Want(0, "reached the Kafka address of 1 node")
+	n.Run(t, overTLS...).Want(0, "reached the Kafka address of 1 node")
 
 	// The certificate covers 127.0.0.1, but no other address of the loopback network.
 	_, port, _ := net.SplitHostPort(secure)
