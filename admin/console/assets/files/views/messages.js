@@ -179,8 +179,9 @@ function List({ topic, query, result, search }) {
   }
   const { read, total } = progressOf(result);
   const columns = { named: Boolean(partitions), keyed: messages.some((m) => m.key) };
+  // A heading gets a spare letter, because it is bold and the widths count the letters of the rows.
   /** @type {(heading: string, textOf: (m: import("./message.js").Message) => string) => number} */
-  const longest = (heading, textOf) => Math.max(heading.length, ...messages.map((m) => textOf(m).length));
+  const longest = (heading, textOf) => Math.max(heading.length + 1, ...messages.map((m) => textOf(m).length));
   const widths = {
     "--letters": longest("Partition", (m) => m.stream),
     "--digits": longest("Offset", (m) => count(m.offset)),
