@@ -58,7 +58,8 @@ type dataOutput struct {
 
 func TestKafkaDataTools_clickHouse(t *testing.T) {
 	r := startDataRun(t, language{name: "kafka-clickhouse", build: pipInstall, command: python})
-	r.program.env = append(r.program.env, "STATEMENTS="+codeOf(t, kafkaGuide, "sql", kafkaGuideAddress, strings.Join(r.addrs, ",")))
+	statements := codeOf(t, kafkaGuide, "sql", kafkaGuideAddress, strings.Join(r.addrs, ","))
+	r.program.env = append(r.program.env, "STATEMENTS="+strings.Replace(statements, "'sales'", "'"+countedTopic+"'", 1))
 	r.check("clickhouse", dataOutput{name: "ClickHouse's table", ids: r.clickHouseRows})
 }
 
@@ -262,7 +263,7 @@ func (r *dataRun) sparkFiles() []int {
 }
 
 func (r *dataRun) clickHouseRows() (ids []int) {
-	_, err := fmt.Fprintln(r.tool.input, "SELECT groupArray(id) FROM orders WHERE amount = 9.5")
+	_, err := fmt.Fprintln(r.tool.input, "SELECT groupArray(id) FROM sales WHERE amount = 9.5")
 	harness.Must(r.t, err)
 	harness.Must(r.t, json.Unmarshal([]byte(r.tool.next()), &ids))
 	return ids
