@@ -38,9 +38,9 @@ type Status struct {
 	Connections      int           `json:"connections"`
 	Publishers       int           `json:"publishers"`
 	Subscriptions    int           `json:"subscriptions"`
-	AMQPConnections  int           `json:"amqp_connections,omitempty"`  // among Connections
-	KafkaConnections int           `json:"kafka_connections,omitempty"` // likewise
+	AMQPConnections  int           `json:"amqp_connections,omitempty"` // among Connections
 	AMQPChannels     int           `json:"amqp_channels,omitempty"`
+	KafkaConnections int           `json:"kafka_connections,omitempty"` // among Connections
 }
 
 // Certificate is a certificate that the node presents.

@@ -111,7 +111,7 @@ func (c *Cursor) Next(t *Turn) (m Message, err error) {
 			return Message{}, err
 		}
 	}
-	for entry := &m.Entry; c.nextEntry(entry); {
+	for entry := &m.Entry; c.nextEntry(entry); { // it reads straight into the result, to save a copy
 		end := entry.Offset + chunk.Offset(entry.Records)
 		switch {
 		case end <= c.from:

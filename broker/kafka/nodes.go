@@ -28,7 +28,7 @@ type member struct {
 // brokers is the cluster as Kafka's clients see it.
 type brokers struct {
 	list    []kmsg.MetadataResponseBroker
-	staying []kmsg.MetadataResponseBroker // those of list with a node that is not drained, or else all
+	staying []kmsg.MetadataResponseBroker // may coordinate groups: list without the drained nodes, unless all are drained
 	numbers map[string]int32              // of the broker that stands for each listed node
 	self    int32
 }
@@ -51,11 +51,12 @@ func listBrokers(members []member, self string) brokers {
 			up++
 		}
 	}
+	seesMajority := 2*up > len(members)
 	all := brokers{numbers: map[string]int32{}, self: nodeNumber(self)}
 	for _, m := range members {
 		host, service, _ := net.SplitHostPort(m.address)
 		port, err := strconv.ParseUint(service, 10, 16)
-		if surelyDown := !m.up && 2*up > len(members); surelyDown || err != nil {
+		if surelyDown := !m.up && seesMajority; surelyDown || err != nil {
 			continue
 		}
 		b := kmsg.MetadataResponseBroker{NodeID: nodeNumber(m.name), Host: host, Port: int32(port)}
@@ -67,7 +68,7 @@ func listBrokers(members []member, self string) brokers {
 		if !all.has(b.NodeID) {
 			all.list = append(all.list, b)
 		}
-		if stays := !m.drained || 2*up <= len(members); stays {
+		if !m.drained || !seesMajority { // a shared address may appear twice, which changes no choice
 			all.staying = append(all.staying, b)
 		}
 		all.numbers[m.name] = b.NodeID

@@ -44,7 +44,7 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 		return err
 	}
 	if !c.MayOwn(x.Name, x.Streams()) {
-		return h.topics.deniedOwning(x.Name)
+		return h.topics.denyOwning(x.Name)
 	}
 	if err := checkNamesFree(view, c.VHost(), x); err != nil {
 		return err

@@ -22,7 +22,7 @@ func (h *handlers) deleteTopic(name string, catchUp func() error) error {
 	const forGood = false
 	c := h.client
 	if !c.May(catalog.Configure, name) {
-		return h.topics.denied("configure", name)
+		return h.topics.deny("configure", name)
 	}
 	if err := catchUp(); err != nil { // the checks below need all partitions
 		return err
@@ -35,7 +35,7 @@ func (h *handlers) deleteTopic(name string, catchUp func() error) error {
 	defer cancel()
 	switch {
 	case t.Super && !c.MayOwn(name, t.Streams):
-		return h.topics.deniedOwning(name)
+		return h.topics.denyOwning(name)
 	case t.Super && slices.ContainsFunc(t.Streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
 		return refuse(invalidTopic, "%q binds streams that are topics of their own, and deleting it would delete those too", name)
 	case t.Super:

@@ -174,7 +174,7 @@ func (it *Entries) Entry() (e Entry) {
 	e.Raw = it.data[it.start:it.end:it.end]
 	if it.isSubBatch() {
 		e, _ = ParseEntry(e.Raw) // Next has checked it
-	} else { // copying a whole Entry would cost more than the rest of a step
+	} else { // the same as ParseEntry, whose result would cost more to copy than the rest of a step
 		e.Records = 1
 		e.Body = e.Raw[simpleHeaderLength:]
 	}

@@ -22,7 +22,7 @@ func (m *stored) read(message []byte) {
 	if m.readUsual(message) {
 		return
 	}
-	*m = stored{millis: noTime}
+	*m = stored{millis: noTime} // readUsual may have set some fields before it gave up
 	if !m.Split(message) {
 		m.Sections = amqp10.Sections{Data: message}
 		return
