@@ -20,8 +20,9 @@ import (
 
 // This file has the loads of kafkaRows. Both brokers get the same code.
 
-// compileRounds is how many unmeasured rounds Kafka gets, because Java compiles as it runs. Millrace gets one.
-const compileRounds = 5
+// compileRounds is how many unmeasured rounds Kafka gets, because Java compiles as it runs. On two cores, its CPU time
+// for a small record keeps falling for about a dozen rounds. Millrace gets one.
+const compileRounds = 15
 
 // warm returns a load that keeps its brokers for all rounds, so that Kafka stays compiled. prepare is called once for
 // each broker, and its result plays one round.
