@@ -71,7 +71,9 @@ offset nor a subscription, all messages count as unread.`,
 				named := consumerName == "" || s.Consumer == consumerName
 				return named && (inStream || s.Stream == stream)
 			}) {
-				if problem.Level != admin.LevelAdvice && problem.Kind != "offset_ahead" { // judgeLag has named those
+				// Without a group, the client may be a person who has mistyped a topic once.
+				onlyAsked := problem.Kind == "topic_invalid" && !slices.ContainsFunc(problem.Subjects, func(s admin.Subject) bool { return s.Consumer != "" })
+				if problem.Level != admin.LevelAdvice && !onlyAsked && problem.Kind != "offset_ahead" { // judgeLag has named those
 					f.because(checkWarning, "%s", problem.Text)
 				}
 			}

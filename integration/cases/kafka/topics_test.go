@@ -164,6 +164,7 @@ func TestTopics_anInvalidOneIsReportedWithoutAGroup(t *testing.T) {
 	same(t, "the answers are paced", time.Since(begin) >= asks*100*time.Millisecond, true)
 	remedy := rig.AwaitProblem(t, n, "topic_invalid")
 	n.Run(t, "status").Want(0, `not in the order`)
+	same(t, "check lag warns without a group", strings.Contains(n.Run(t, "check", "lag").Out, "not valid topics"), false)
 	remedy.Run("stream undelete orders-0", "orders-0")
 	remedy.Ends()
 }
