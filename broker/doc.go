@@ -20,7 +20,7 @@
 //   - streams, superstreams, metadata, queries: the other commands.
 //   - directory, availability: the cluster's metadata, and whether this node can serve a stream.
 //   - library: workarounds for the faults of client libraries.
-//   - connections, stats: what operators see.
+//   - connections, stats, topics: what operators see.
 //
 // Client is the part of a connection that knows no protocol. Packages amqp and kafka build their
 // sessions on it, so all protocols share logins, limits, alarms and the lists for operators.
