@@ -11,8 +11,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// storesEvery is how long stored offsets collect before a turn takes them. Only the last value of each
-// reference remains. A leader's crash can lose these offsets and those still in transit to the followers.
+// storesEvery is how long stored offsets collect before a turn takes them. A turn is one pass of
+// a replica over its waiting work. Only the last value of each reference (a consumer name) remains.
+// A leader's crash can lose these offsets and those still in transit to the followers.
 const storesEvery = 20 * time.Millisecond
 
 // heldStoresMax bounds the new names that wait for a poll. Further ones are judged by the previous poll.
@@ -49,9 +50,10 @@ type stores struct {
 type epochState struct {
 	epoch  chunk.Epoch
 	latest map[string]*latestStore
-	// For changes up to the position forgotten, the reference and the node are no longer known.
-	forgotten uint64
-	before    predecessors
+	// For changes up to the position anonymousUntil, the reference and the node are no longer known,
+	// so each counts as a change of every reference.
+	anonymousUntil uint64
+	before         predecessors
 }
 
 // gate says whether a leader accepts offset stores.
@@ -78,10 +80,10 @@ type latestStore struct {
 	changed      bool
 	poll         uint64 // the poll of the names in use that the value waits for, or 0
 	late         bool   // a node had buffered the value; see putLate
-	// node is the node whose client stored the value, and at is the latest position at which
-	// it may have done so. foreign is the same for the last change through any other node.
-	node        string
-	at, foreign uint64
+	// node is the node whose client stored the value, and changedAt is the latest position at which
+	// it may have done so. elsewhereAt is the same for the last change through any other node.
+	node                   string
+	changedAt, elsewhereAt uint64
 }
 
 // byOperator stands for the node of an operator's change. No node can have this name.
@@ -108,7 +110,7 @@ func (s *stores) put(from Origin, consumerName string, offset chunk.Offset, now 
 		return 0, time.Time{}, false, ErrNotLeader
 	}
 	e := s.latest[consumerName]
-	if from.Since != 0 && s.lastOfOthers(e, from.Node) >= from.Since {
+	if from.Since != 0 && s.lastChangeElsewhere(e, from.Node) >= from.Since {
 		return 0, time.Time{}, false, ErrOvertaken
 	}
 	// A store that lowers the offset is urgent, because the consumer would skip messages if it were
@@ -125,29 +127,52 @@ func (s *stores) put(from Origin, consumerName string, offset chunk.Offset, now 
 	return s.order, time.Time{}, false, nil
 }
 
-// putLate checks the offset stores that a node has buffered, and records those that no newer change has
-// overtaken.
+// putLate checks the offset stores that a node has buffered for the leader of an epoch. It records
+// those that no newer change has overtaken (rule F8 in replication/PROTOCOL.md).
 //
-// Example: n1 buffers commit 90 during an election, and an operator then rewinds to 10. The 90 arrives last but is
-// older, so putLate drops it. It can tell because n1 sends Since, the last position that it knew when its client stored,
-// and the rewind has a later one. Changes through n1 itself don't count, because n1 keeps those in order.
+// A client gets no answer to a store, so its node keeps the store through an election or a broken
+// link, and sends it late. Meanwhile the client may have stored through another node, or an
+// operator may have moved the offset:
+//
+//	client  ── stores 90 ───────────────────────────────────────
+//	n1              ╰── buffers it ───────────────── sends 90 ─╮
+//	leader  ───────┬───────────── operator sets 10 ────────────┴─ drops 90
+//	             Since              last change
+//
+// Taking the last arrival would undo the rewind, and so would taking the higher offset. Wall clocks
+// can't decide either, because they differ. So n1 asks for this leader's monotonic clock, and
+// subtracts how long the store has waited. The result is Held.Since, the earliest position at which
+// the client can have stored (see tracking.Outbox). A store is dropped unless Since is later than
+// every change that came by another way. Changes through n1 don't count, because n1 keeps those in
+// order.
+//
+// A leader knows each name's last change only for its own epoch. Of earlier epochs it knows one
+// position after which no name changed. That alone would drop the stores that were buffered early
+// in a handover. So n1 first asks the old leader, which still judges after it has stepped down, but
+// records nothing. n1 sets Held.Cleared to that epoch for the stores that pass, and the new leader
+// checks them only against its own changes, unless another epoch lay in between.
+//
+// In doubt a store is dropped. That usually makes its consumer repeat messages, whereas an undone
+// rewind would make it skip some.
 func (s *stores) putLate(node string, epoch chunk.Epoch, held []tracking.Held, now uint64) tracking.Receipt {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	judge := &s.epochState
+	asked := &s.epochState
 	gate := s.gate
-	if epoch != s.epoch {
-		judge = &s.previous
+	if epoch != s.epoch { // this replica may have led that epoch, and been elected again
+		asked = &s.previous
 		gate = gateEnded
 	}
-	if epoch != judge.epoch || epoch == 0 {
+	if epoch != asked.epoch || epoch == 0 {
 		return tracking.Receipt{Verdict: tracking.Unanswered}
 	}
 	outcomes := [...]tracking.BatchOutcome{gateEnded: tracking.Ended, gatePaused: tracking.Paused, gateOpen: tracking.Taken}
 	receipt := tracking.Receipt{Verdict: outcomes[gate], Clock: now}
 	for i, h := range held {
-		e := judge.latest[h.Ref]
-		if judge.lastOfOthers(e, node) >= h.Since || h.Cleared < judge.before.epoch && judge.before.position >= h.Since {
+		e := asked.latest[h.Ref]
+		changedInEpoch := asked.lastChangeElsewhere(e, node) >= h.Since
+		mayHaveChangedEarlier := h.Cleared < asked.before.epoch && asked.before.position >= h.Since
+		if changedInEpoch || mayHaveChangedEarlier {
 			receipt.Overtaken = append(receipt.Overtaken, i)
 		} else if gate == gateOpen {
 			s.set(s.record(e, h.Ref, node, now, h.Age), h.Offset, true)
@@ -168,9 +193,9 @@ func (s *stores) record(e *latestStore, consumerName, node string, now uint64, a
 	}
 	if e.node != node {
 		e.node = node
-		e.foreign = e.at
+		e.elsewhereAt = e.changedAt
 	}
-	e.at = max(e.at, s.order-min(uint64(age), s.order))
+	e.changedAt = max(e.changedAt, s.order-min(uint64(age), s.order))
 	return e
 }
 
@@ -186,16 +211,16 @@ func (s *stores) set(e *latestStore, offset chunk.Offset, late bool) {
 	}
 }
 
-// lastOfOthers returns the latest position at which another node or an operator may have changed
-// the reference in this epoch.
-func (r *epochState) lastOfOthers(e *latestStore, node string) uint64 {
+// lastChangeElsewhere returns the latest position at which another node or an operator may have
+// changed the reference in this epoch.
+func (r *epochState) lastChangeElsewhere(e *latestStore, node string) uint64 {
 	switch {
 	case e == nil:
-		return r.forgotten
+		return r.anonymousUntil
 	case e.node != node:
-		return max(e.at, r.forgotten)
+		return max(e.changedAt, r.anonymousUntil)
 	}
-	return max(e.foreign, r.forgotten)
+	return max(e.elsewhereAt, r.anonymousUntil)
 }
 
 // lookup returns the newest value stored under a reference in this epoch.
@@ -239,7 +264,7 @@ func (s *stores) take(dst []storedOffset, now time.Time, most int, hold func(*la
 	s.taken = now
 	if len(s.latest) > most+s.held {
 		maps.DeleteFunc(s.latest, func(_ string, e *latestStore) bool { return !e.changed })
-		s.forgotten = s.order
+		s.anonymousUntil = s.order
 	}
 	return dst
 }
@@ -252,8 +277,8 @@ func (s *stores) forget() {
 	defer s.mu.Unlock()
 	for consumerName, e := range s.latest {
 		e.cached = e.changed
-		if !e.changed && e.at+uint64(tracking.HoldFor) < s.order {
-			s.forgotten = max(s.forgotten, e.at)
+		if !e.changed && e.changedAt+uint64(tracking.HoldFor) < s.order {
+			s.anonymousUntil = max(s.anonymousUntil, e.changedAt)
 			delete(s.latest, consumerName)
 		}
 	}
@@ -342,10 +367,10 @@ func (s *stores) release() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.previous.latest = nil
-	s.previous.forgotten = s.before.position
+	s.previous.anonymousUntil = s.before.position
 	if s.gate == gateEnded && len(s.changed) == 0 {
 		s.latest = nil
-		s.forgotten = s.order
+		s.anonymousUntil = s.order
 	}
 }
 
