@@ -7,6 +7,26 @@ import (
 	"github.com/millrace/millrace/segstore/manifest"
 )
 
+// Compaction keeps stored offsets from filling the disk. Retention can't do that, because it counts
+// only messages: a quiet stream with busy consumers would grow for ever.
+//
+// Stored offsets and publishers' sequences are together called tracking. Each segment but a
+// stream's first begins with a snapshot S of all tracking. Later changes follow as delta chunks d,
+// or in the trailers t of chunks with messages M. A snapshot supersedes all tracking before it:
+//
+//	before   [S1 Mt d] [S2 d d] [S3 d d] [S4 d Mt] [S5 Mt d] [S6 d …
+//	         ╰──────────── compactable ──────────╯ ╰───── held ─────
+//	drops    [M]       []       []       [M]       [S5 Mt d] [S6 d …
+//	merge    [M M]                                 [S5 Mt d] [S6 d …
+//
+// It is not safe to drop everything before the newest snapshot. An election may truncate a snapshot
+// that is not committed, and damage may destroy one that is. So compaction stops at the second
+// newest snapshot that is committed and durable (rule E2 in replication/PROTOCOL.md).
+//
+// Compaction therefore can't free the held bytes. When they pass three quarters of the bound (see
+// bound), Roll begins a segment, whose snapshot makes an older segment compactable. Such rolls
+// leave many small files, which merges join (see nextRun).
+
 // CompactKind says what a piece of compaction does.
 type CompactKind uint8
 
@@ -79,7 +99,7 @@ func Compact(in *CompactInput) Compaction {
 	if c := bestDrop(in, n); c.Kind != CompactNone {
 		return c
 	}
-	if from, to := nextRun(in, n, without); from < to {
+	if from, to := nextRun(in, n, hasNoTracking); from < to {
 		c := Compaction{Kind: CompactMerge, From: from, To: to}
 		for i := from; i < to; i++ {
 			c.KeptBytes += keptBytes(&in.Segments[i])
@@ -148,6 +168,19 @@ func targetBound(segments []manifest.Summary) int64 {
 	return bound(user, newest)
 }
 
+// bound returns the most that stored offsets may take on disk, given the bytes of the messages and
+// the size of a snapshot (invariant I22 in integration/INVARIANTS.md).
+//
+// A share of the messages is not enough, because a stream may have none and still needs snapshots.
+// Roll ends a segment of such a stream once its deltas exceed both its snapshot and, by default,
+// 1 MiB. The last delta may name every consumer, so a segment can grow to about three snapshots.
+// Two segments are held, and the older one can go only after the next snapshot is committed. That
+// makes up to seven snapshots. The 4 MiB cover the deltas where snapshots are small.
+//
+// Nine thus has a margin, and is not the least that works. Rolls and drops begin at three quarters
+// of the bound, so a somewhat lower number only makes them come sooner, at the cost of more
+// writing. Three is too few, because each roll leaves three snapshots on disk, with deltas between
+// them. Check a new number with FULL=1 and TestOvertake_adversaries in integration/overtake.
 func bound(user, snapshot int64) int64 {
 	return max(user/boundUserShare, boundSnapshots*snapshot+boundBytes)
 }
@@ -222,13 +255,17 @@ func keptBytes(s *manifest.Summary) int64 {
 
 func droppable(s *manifest.Summary) int64 { return s.Size - keptBytes(s) }
 
-func without(s *manifest.Summary) bool { return droppable(s) == 0 }
+func hasNoTracking(s *manifest.Summary) bool { return droppable(s) == 0 }
 
-// bestDrop returns the segment whose tracking should go next. Among those worth the work, it
-// frees the most for each copied byte.
+// bestDrop returns the segment among the first n whose tracking should go next. Among those worth
+// the work, it frees the most for each copied byte.
+//
+// A drop copies a segment's messages to a new file. Dropping as early as possible could therefore
+// rewrite hundreds of megabytes to free a few bytes. So tracking stays until its drop is cheap,
+// frees a lot, is needed to keep the bound, or allows a merge.
 func bestDrop(in *CompactInput, n int) (best Compaction) {
-	pressed := isNearBound(TrackingBytes(in.Segments), targetBound(in.Segments))
-	// Tracking in the way of a merge goes too.
+	nearBound := isNearBound(TrackingBytes(in.Segments), targetBound(in.Segments))
+	// A merge takes only segments without tracking, so find the run that could merge after drops.
 	from, to := nextRun(in, n, func(s *manifest.Summary) bool { return true })
 	for i := range n {
 		s := &in.Segments[i]
@@ -237,9 +274,13 @@ func bestDrop(in *CompactInput, n int) (best Compaction) {
 		if drop == 0 || !in.readable(i) || !in.hasFreeSpace(keep) {
 			continue
 		}
-		worth := 2*drop >= s.Size || drop >= dropBytesMin ||
-			pressed && s.TrackingBytes() > 0 || from <= i && i < to
-		if worth && (best.Kind == CompactNone || freesMorePerByte(drop, keep, best.DroppedBytes, best.KeptBytes)) {
+		cheap := 2*drop >= s.Size // it frees at least as much as it copies
+		large := drop >= dropBytesMin
+		urgent := nearBound && s.TrackingBytes() > 0 // sequences don't count towards the bound
+		blocksMerge := from <= i && i < to
+		worthwhile := cheap || large || urgent || blocksMerge
+		better := best.Kind == CompactNone || freesMorePerByte(drop, keep, best.DroppedBytes, best.KeptBytes)
+		if worthwhile && better {
 			best = Compaction{Kind: CompactDrop, From: i, To: i + 1, KeptBytes: keep, DroppedBytes: drop}
 		}
 	}
@@ -271,11 +312,15 @@ func nextRun(in *CompactInput, n int, fit func(*manifest.Summary) bool) (from, t
 			most = max(most, s.UserBytes)
 			keep += keptBytes(s)
 			lines += len(s.Lines)
-			if i > from && s.UnitStart || !in.readable(i) || !fit(s) || user > in.SegmentBytes || lines > mergeLinesMax || !in.hasFreeSpace(keep) {
+			entersNextUnit := i > from && s.UnitStart
+			tooLarge := user > in.SegmentBytes || lines > mergeLinesMax || !in.hasFreeSpace(keep)
+			if entersNextUnit || tooLarge || !in.readable(i) || !fit(s) {
 				break
 			}
 			count := i - from + 1
-			if count > 1 && 2*most <= user && (count >= mergeSegmentsMin || 2*user >= in.SegmentBytes) {
+			doubles := count > 1 && 2*most <= user
+			longEnough := count >= mergeSegmentsMin || 2*user >= in.SegmentBytes
+			if doubles && longEnough {
 				to = i + 1
 			}
 		}
