@@ -404,7 +404,25 @@ func (r *route) earliest(at Nanos) uint64 {
 	return uint64(max(Nanos(r.reading)+apart-max(apart, -apart)/driftShare, 1))
 }
 
-// Answered takes the receipt of a batch from Next.
+// Answered takes the receipt of a batch from Next. A store that the receipt lists as overtaken is
+// dropped. What becomes of the others depends on the verdict, and on whether all nodes know late
+// batches:
+//
+//	verdict     late batch                 fresh batch     fresh, with a node before 0.3
+//	Taken       done                       done            done
+//	Unsent      resent as they were        as on the left  as on the left
+//	Paused      resent after a pause       -               -
+//	Ended       cleared for this epoch     -               -
+//	Unanswered  resent after a pause (1)   resent as late  resent after a pause (2)
+//	Refused     -                          resent as late  dropped
+//
+// Cleared stores go on to the next leader. (1) So do these, as soon as one is known, but they are
+// not cleared. (2) These go only to the same leader, and only if waitingStore.after dates them.
+// Next drops the rest.
+//
+// A fresh batch can't simply be repeated, because the leader may have taken it, and another node
+// may have changed the reference since. So batch clears freshIn when it sends a store, which makes
+// the next attempt a late one. Only Unsent restores freshIn, because nothing has left this node.
 func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 	r := o.streams[p.Stream]
 	r.busy = false
@@ -416,18 +434,32 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		r.retryAt = now + retryFirst
 		return
 	}
+	// A deposed leader that is not fenced yet takes stores, but its followers may no longer listen.
+	// So the stores must stay for the next leader. A batch without stores only asks for the clock,
+	// and that answer must count, or the stores could never be dated and sent to this leader.
 	if r.deposed && receipt.Verdict == Taken && len(p.Stores) > 0 {
 		receipt.Verdict = Unanswered
 	}
 	if o.late && !p.Late && receipt.Verdict != Taken {
-		return // a late batch finds out why
+		return // the stores are late now, so the next batch finds out why this one failed
 	}
 	if !o.late && receipt.Clock != 0 {
-		if o.positions == nil || len(o.positions) >= positionsMax {
-			o.positions = map[chunk.Incarnation]storePosition{}
-		}
-		o.positions[p.Stream] = storePosition{p.To.Epoch, receipt.Clock + 1}
+		o.rememberPosition(p.Stream, storePosition{p.To.Epoch, receipt.Clock + 1})
 	}
+	r.noteAnswer(p, receipt, now)
+	o.settleSent(r, p.To.Epoch, receipt)
+}
+
+// rememberPosition keeps a leader's position, by which Put dates the stream's next stores.
+func (o *Outbox) rememberPosition(stream chunk.Incarnation, position storePosition) {
+	if o.positions == nil || len(o.positions) >= positionsMax {
+		o.positions = map[chunk.Incarnation]storePosition{}
+	}
+	o.positions[stream] = position
+}
+
+// noteAnswer records what a receipt says about the leader, and when to send the next batch.
+func (r *route) noteAnswer(p *Batch, receipt Receipt, now Nanos) {
 	r.silent = receipt.Verdict == Unanswered
 	if p.Late && !r.silent {
 		r.reading = receipt.Clock
@@ -440,6 +472,12 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		r.pause = min(max(2*r.pause, retryFirst), retryMost)
 		r.retryAt = now + r.pause
 	}
+}
+
+// settleSent applies a receipt from the leader of an epoch to each store of its batch. If a client
+// has stored a reference again meanwhile, the receipt settles only the older store, and the entry
+// stays for the newer one.
+func (o *Outbox) settleSent(r *route, epoch chunk.Epoch, receipt Receipt) {
 	for i, sent := range r.sent {
 		s := sent.store
 		_, overtaken := slices.BinarySearch(receipt.Overtaken, i)
@@ -451,9 +489,9 @@ func (o *Outbox) Answered(p *Batch, receipt Receipt, now Nanos) {
 		case overtaken:
 			o.dropped++
 		case receipt.Verdict == Ended:
-			s.cleared = p.To.Epoch
+			s.cleared = epoch
 		case receipt.Verdict == Refused:
-			s.after = storePosition{}
+			s.after = storePosition{} // so Next drops it
 		}
 	}
 	o.remove(r, func(s *waitingStore) bool { return s.oldest > s.serial })
