@@ -9,6 +9,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// A stream keeps stored offsets for a limited number of consumer names, its cap (Caps.Offsets).
+// This file decides which names go when there are more (rule F10 in replication/PROTOCOL.md). It
+// counts the offsets in the log (State) and those that wait to be written (Pending).
+
 // Use says how strongly connected clients depend on a consumer name. The values travel between nodes.
 type Use uint8
 
@@ -97,28 +101,25 @@ func (p *Pending) RewriteUsed(s *State, use func(name string) Use) {
 }
 
 // toRewrite returns the names that the cap would evict before a name with a weaker use.
+//
+// The victims should be the names with the weakest use, and among equals the oldest. But replicas
+// evict strictly from the oldest on. So each name that should stay, and is older than a victim,
+// must be stored again, which makes it the newest. Rewriting every name in use would write far
+// more. In this example, two names must go:
+//
+//	oldest first  a           b         c          d        e
+//	use           Subscribed  Accessed  Accessed   Unused   Subscribed
+//	outcome       rewritten   evicted   rewritten  evicted  left alone
+//
+// A single pass could not decide about b, because b goes only if fewer than two unused names exist,
+// and those may come later. So the first pass counts how many victims each use must give, and the
+// second picks them.
 func (p *Pending) toRewrite(s *State, use func(string) Use) (names []string) {
-	excess := s.offsets.len() - s.forgotten - p.most
-	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
-		if in := s.offsets.byRef[e.ref]; in == nil || in.value.forgotten {
-			excess++
-		}
-	}
+	excess := p.excess(s)
 	if excess <= 0 {
 		return nil
 	}
-	var victims [Subscribed + 1]int // how many of each use are evicted
-	for name := range p.evictionOrder(s) {
-		victims[use(name)]++
-		if victims[Unused] == excess {
-			break
-		}
-	}
-	left := 0
-	for i := range victims {
-		victims[i] = min(victims[i], excess-left)
-		left += victims[i]
-	}
+	victims, left := p.countVictims(s, use, excess)
 	for name := range p.evictionOrder(s) {
 		if left == 0 {
 			break
@@ -131,6 +132,33 @@ func (p *Pending) toRewrite(s *State, use func(string) Use) (names []string) {
 		}
 	}
 	return names
+}
+
+// excess returns how many names the cap evicts at most when the pending updates are written.
+func (p *Pending) excess(s *State) int {
+	names := s.offsets.len() - s.forgotten
+	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
+		if in := s.offsets.byRef[e.ref]; in == nil || in.value.forgotten {
+			names++
+		}
+	}
+	return names - p.most
+}
+
+// countVictims divides excess evictions among the uses, the weakest first.
+func (p *Pending) countVictims(s *State, use func(string) Use, excess int) (victims [Subscribed + 1]int, total int) {
+	var found [Subscribed + 1]int
+	for name := range p.evictionOrder(s) {
+		found[use(name)]++
+		if found[Unused] == excess {
+			break // no name in use has to go
+		}
+	}
+	for i := range victims {
+		victims[i] = min(found[i], excess-total)
+		total += victims[i]
+	}
+	return victims, total
 }
 
 // evictionOrder yields the names of a leader's stored and pending offsets, the least recently written first.
