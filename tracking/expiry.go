@@ -6,7 +6,8 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// GraceDefault is how long a stale offset is kept, in milliseconds: seven days.
+// GraceDefault is how long a stale offset is kept, in milliseconds: seven days. A stored offset is
+// stale if retention has deleted messages that its consumer has not read.
 const GraceDefault = 7 * 24 * 60 * 60 * 1000
 
 // After returns where a consumer goes on after a stored offset. A client may have stored any number.
@@ -67,6 +68,20 @@ func (e *Expiry) First() chunk.Offset { return e.first }
 
 // Observe takes all stored offsets and the stream's start. Once the start has moved, call it before any
 // offset changes, or a consumer that moves on hides what it has missed. now is monotonic.
+//
+// It compares three offsets for each consumer. The position is the first offset that the consumer
+// may still want, first is where the stream begins now, and countedTo is where it began at the
+// previous call, or 0 for a new entry:
+//
+//	   position           countedTo             first
+//	──────┼───────────────────┼───────────────────┼─────────────────────▶ offsets
+//	 read │ counted earlier   │ missed: count now │ still in the stream
+//
+// The position may lie anywhere. The count begins at the higher of position and countedTo, so that
+// no message counts twice, even after a rewind. Offset gaps hold no messages and never count.
+//
+// A consumer gets an entry when it first becomes stale or has a Scan. It keeps the entry after it
+// has caught up, because its total and countedTo are still needed. The entry goes with the offset.
 func (e *Expiry) Observe(all []StoredOffset, first chunk.Offset, gaps chunk.Holes, now chunk.Timestamp) {
 	before := e.consumers
 	*e = Expiry{first: first, gaps: gaps}
@@ -79,13 +94,16 @@ func (e *Expiry) Observe(all []StoredOffset, first chunk.Offset, gaps chunk.Hole
 			c = &consumerExpiry{last: r}
 		}
 		moved := r.Offset != c.last.Offset
-		if moved {
+		if moved { // a Scan holds only for the stored offset that it followed
 			c.Scanned = 0
 			c.skippedTo = 0
 			c.revocable = 0
 		}
+		// The grace period runs from the call that finds the offset stale, and further deletions
+		// don't restart it. Any store does, even of the same value, because the consumer is alive.
 		wasStale := Expired(c.position(), c.countedTo, gaps) > 0
-		if !wasStale || moved || r.Updated != c.last.Updated {
+		storedAgain := moved || r.Updated != c.last.Updated
+		if !wasStale || storedAgain {
 			c.since = now
 		}
 		c.last = r
