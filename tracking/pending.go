@@ -35,7 +35,8 @@ type Pending struct {
 	dropped uint64
 }
 
-// update is an entry's value in Pending; epoch and version are its key.
+// update is an entry's value in Pending. The entry's key is the epoch (major) and the version
+// (minor), which counts the stores of that epoch's leader.
 type update struct {
 	offset chunk.Offset
 	time   chunk.Timestamp
@@ -261,7 +262,7 @@ func (p *Pending) Lacks(s *State, tail chunk.Tail, updates []Update) bool {
 	return slices.ContainsFunc(updates, func(u Update) bool {
 		own := p.updates.byRef[u.Ref]
 		return (own == nil || newer(u.Epoch, u.Version, own)) &&
-			writes(s, tail, &entry[update]{ref: u.Ref, major: uint64(u.Epoch), minor: u.Version})
+			survivesElection(s, tail, &entry[update]{ref: u.Ref, major: uint64(u.Epoch), minor: u.Version})
 	})
 }
 
@@ -310,7 +311,7 @@ func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	var out []Update
 	capacity := chunk.TrailerLengthMax
 	for e := p.updates.back(); e != nil; e = p.updates.back() {
-		if writes(s, tail, e) {
+		if survivesElection(s, tail, e) {
 			capacity -= UpdateLengthMax(len(e.ref))
 			if capacity >= 0 {
 				out = append(out, updateOf(e))
@@ -323,12 +324,25 @@ func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	return out
 }
 
-func writes(s *State, tail chunk.Tail, e *entry[update]) bool {
-	if chunk.Epoch(e.major) != tail.Epoch {
-		return chunk.Epoch(e.major) > tail.Epoch
+// survivesElection reports whether a new leader must write an update that it holds, or that another
+// replica has reported (F5). tail is the last chunk of the leader's log, and s is that log's state.
+//
+// Writing every update would be wrong, because a replica that lagged may report one that the log
+// has superseded. The update's epoch decides:
+//
+//   - After the tail's epoch: it survives. That epoch's leader sent the update to a replica, but
+//     none of its chunks reached this log. So the update is newer than all that the log has.
+//   - The tail's epoch: it survives unless s has the same or a later version of the reference. A
+//     deletion counts too, because s keeps a tombstone for it until the next epoch begins.
+//   - Before the tail's epoch: it is dropped. A later leader has written its barrier, so the update
+//     was either written then or lost. s can't tell whether it is outdated: a reference that s
+//     lacks may have been deleted since, and the update would bring it back.
+func survivesElection(s *State, tail chunk.Tail, e *entry[update]) bool {
+	if epoch := chunk.Epoch(e.major); epoch != tail.Epoch {
+		return epoch > tail.Epoch
 	}
-	in := s.offsets.byRef[e.ref]
-	return in == nil || in.before(&entry[stored]{ref: e.ref, major: e.major, minor: e.minor})
+	logged := s.offsets.byRef[e.ref]
+	return logged == nil || logged.before(&entry[stored]{ref: e.ref, major: e.major, minor: e.minor})
 }
 
 // EncodeUpdates appends updates in the format of links and election reports. It leaves out the
