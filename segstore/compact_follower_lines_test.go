@@ -101,6 +101,17 @@ func TestSkip_lostLinesNeverExtendAnEpoch(t *testing.T) {
 		f.edit(segfile.ManifestName, func(b []byte) []byte { return b[:len(b)-1] })
 		f.kill()
 	}
+	restoreOldCopy := func(f *fixture) {
+		f.edit(segfile.ManifestName, func([]byte) []byte { return manifest.Encode(testIncarnation, nil) })
+		f.kill()
+	}
+	// The start that rebuilds MANIFEST from the footers dies before it estimates any line.
+	dieAfterRebuild := func(f *fixture) {
+		state := &f.log.segments.state
+		state.Lines = state.Lines[:1]
+		f.must(f.log.segments.records.rewrite(state.Records()))
+		f.kill()
+	}
 	lose, restart, elect := (*fixture).crashWithoutManifest, (*fixture).restart, (*fixture).elect
 	type steps []func(*fixture)
 	type lines = []manifest.EpochLine
@@ -114,6 +125,8 @@ func TestSkip_lostLinesNeverExtendAnEpoch(t *testing.T) {
 		"an old checkpoint":        {steps{asReleased, restart, lose}, lines{first, estimate}},
 		"an old footer":            {steps{asReleased, seal, lose}, lines{first, estimate}},
 		"an old, compacted footer": {steps{asReleased, seal, seal, seal, compact, lose}, lines{first, estimate}},
+		"a rebuild is interrupted": {steps{asReleased, seal, dieAfterRebuild}, lines{first, estimate}},
+		"an old copy of MANIFEST":  {steps{asReleased, elect, seal, restoreOldCopy}, lines{first, estimate, {Epoch: 4, LSN: 9, Offset: 2}}},
 		"a later epoch follows":    {steps{asReleased, elect, seal, lose}, lines{first, estimate, {Epoch: 4, LSN: 9, Offset: 2}}},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -72,29 +72,53 @@ func (r *recovery) dropStaleRecords() error {
 	return err
 }
 
-// restoreLines writes the epoch lines of compacted ranges to MANIFEST again. No chunk shows these lines.
-// It copies them from the checkpoint, because a truncation may remove that. It estimates those that no
-// file has.
+// restoreLines writes the epoch lines of compacted ranges to MANIFEST again.
+//
+// An epoch line says at which LSN a leader's epoch begins. Replicas compare their tables of lines
+// to find where their logs diverge. Usually a chunk shows the line, because each epoch begins with
+// a flagged chunk. But a follower never gets a compacted range: chunks without messages that its
+// leader had already compacted away. It gets only the lines of the epochs that begin there:
+//
+//	LSN     1  2  3  4  5  6  7
+//	epoch   1  1  1  2  2  2  2
+//	stored  x  x  ·  ·  ·  x  x     no stored chunk shows that epoch 2 begins at LSN 4
+//
+// Without that line, epoch 1 seems to go on. If this replica then led, a follower could keep its
+// uncommitted chunks of epoch 1 and take them for committed. So a lost line is estimated at the
+// start of its range, here LSN 3: an estimate may be early, but never late (FORMAT.md 9.8).
+//
+// A segment's footer and the checkpoint (a saved summary of the unsealed segment) hold copies of
+// the lines. Lines from the checkpoint go to MANIFEST too, because a truncation may remove it. Only
+// the lines that no file has are estimated. That means reading the segment's chunk headers, which
+// would slow down every start, so it happens only where a line may be missing.
 func (r *recovery) restoreLines() error {
+	// MANIFEST has lost records if it was rebuilt, if it was an old copy that lacked seals, or if
+	// the scan of the unsealed segment met an epoch without a line. Then any line may be missing.
 	recordsLost := r.ManifestRebuilt || r.Sealed > 0 || r.lineMissing
 	lines := r.segments.epochs()
 	restored := false
-	before := r.segments.state.Start.Line.Epoch
+	previousEpoch := r.segments.state.Start.Line.Epoch
 	for _, s := range append(slices.Clip(r.segments.state.Segments), r.progress.summary) {
-		suspect := recordsLost || manifest.LineAt(lines, s.LastLSN).Epoch < s.LastEpoch
-		if suspect && s.DroppedLSN > 0 && s.LastEpoch > before {
+		// An earlier start may have rebuilt MANIFEST and crashed before it got here. MANIFEST then
+		// looks whole, and the loss shows only in a segment that ends in an epoch without a line.
+		lacksLastEpoch := manifest.LineAt(lines, s.LastLSN).Epoch < s.LastEpoch
+		suspect := recordsLost || lacksLastEpoch
+		mayLackChunks := s.DroppedLSN > 0
+		beginsEpoch := s.LastEpoch > previousEpoch
+		if suspect && mayLackChunks && beginsEpoch {
 			lines = r.estimateLines(lines, &s)
 			restored = true
 		}
-		before = s.LastEpoch
+		previousEpoch = s.LastEpoch
 	}
 	if !restored {
 		return nil
 	}
-	if active := r.progress.summary; active.Size > 0 {
+	if active := r.progress.summary; active.Size > 0 { // for its next checkpoint and its footer
 		active.Lines = slices.Clone(lines[manifest.CountLines(lines, active.FirstLSN-1):])
 		r.progress.setSummary(active)
 	}
+	// The table in lines ends at the tail. dropStaleRecords decides about the lines above it.
 	aboveTail := r.segments.state.Lines[manifest.CountLines(r.segments.state.Lines, r.progress.tail.LSN):]
 	r.segments.state.Lines = slices.Concat(lines, aboveTail)
 	return r.segments.records.rewrite(r.segments.state.Records())
