@@ -76,28 +76,60 @@ func (r *Replica) assigned(now Tick, in *Input, out []Output) []Output {
 	return r.roleStep(now, in, r.leader.begin(now, a, left, out))
 }
 
+// startCheck returns why the replica must not lead as assigned, or 0.
+//
+// The coordinator chose this replica because its report showed the highest durable tail in a
+// majority, which proves that it had every committed chunk. But the assignment comes later, and may
+// come twice. Meanwhile the replica may have restarted, found damage or joined a later election. So
+// it leads only if the report still describes it. A refusal costs no more than another election.
 func (r *Replica) startCheck(a *Assignment) Reason {
 	switch {
+	// The assignment is for another stream, perhaps a deleted one of this name, or another node.
 	case a.Stream != r.stream:
 		return ReasonStream
 	case a.Node != r.self:
 		return ReasonOtherRun
+
+	// A later election has begun, and relies on this replica's promise.
 	case a.Epoch < r.journal.Promise:
 		return ReasonPromised
+
+	// A new coordinator repeats the assignment, and takes this answer for success. The case must
+	// precede those below: a leader has used up its report, so they would answer ReasonNoReport
+	// and cause a needless election.
 	case r.role == Leading:
 		return ReasonLeads
+
+	// A truncation or a reset is changing the log.
 	case r.busy:
 		return ReasonBusy
+
+	// An epoch never resumes. If its leader had lost chunks, it would write others under the same
+	// epoch and LSN, and replicas could not tell them apart. The next case is not enough, because a
+	// repeated fence makes a former leader report for its own epoch again.
 	case r.table.Last() >= a.Epoch: // it has led this epoch before
 		return ReasonNoReport
+
+	// A report holds only for its run, the replica's life between two starts, because a restart may
+	// find less on disk. Damage withdraws it too. The replica may have reported again after a
+	// restart, so the run that won must also be this one.
 	case r.reported.Epoch != a.Epoch:
 		return ReasonNoReport
 	case a.Run != r.run:
 		return ReasonOtherRun
+
+	// The election counted its majority in a configuration that has since been replaced.
 	case a.Replicas.Version < r.config.Version:
 		return ReasonStaleConfig
+
+	// A mark says how far the log was durable before it was damaged. Such a log may lack committed
+	// chunks, and only an operator may give those up (A9). A non-voting replica may lack some too,
+	// until a leader has refilled it. A sole voter without a mark leads all the same, because there
+	// is no other voter that could lead and refill it (A7).
 	case r.journal.Mark != chunk.Tail{}, r.journal.NonVoting && a.Replicas.Voters() != 1:
 		return ReasonNonVoting
+
+	// This is a safety net, in case the log has lost chunks in a way that no case above catches.
 	case r.tailOf(r.durable).Compare(r.reported.Tail) < 0:
 		return ReasonLostTail
 	}

@@ -206,6 +206,39 @@ func TestReplica_startCheck(t *testing.T) {
 	}
 }
 
+// A leader that steps down keeps its promise, so a repeated fence makes it report for its own epoch
+// again. The repeated assignment then matches that report and the run (A5).
+func TestReplica_leadsNoEpochTwice(t *testing.T) {
+	d, _ := leading(t, Limits{}, threeVoters)
+	d.want(d.say("b", Message{Kind: MsgRefuse, Promised: 2}), "deposed")
+	d.want(Input{Kind: InFence, Epoch: 1}, "report")
+	a := Assignment{Stream: 1, Epoch: 1, Node: "a", Run: 1, Replicas: threeVoters}
+	if out := d.want(Input{Kind: InAssign, Assignment: &a, Known: true}, "refuse"); out[0].Reason != ReasonNoReport {
+		t.Error(out[0].Reason)
+	}
+}
+
+// A non-voting replica leads only as the sole voter, and only if its log is not damaged (A7).
+func TestReplica_nonVotingLeadsOnlyAloneAndUndamaged(t *testing.T) {
+	for name, c := range map[string]struct {
+		replicas Configuration
+		mark     chunk.Tail
+		want     Reason
+	}{
+		"one of three":         {threeVoters, chunk.Tail{}, ReasonNonVoting},
+		"a sole voter":         {voters("a"), chunk.Tail{}, 0},
+		"a damaged sole voter": {voters("a"), chunk.Tail{Epoch: 1, LSN: 1}, ReasonNonVoting},
+	} {
+		d := following(t)
+		d.step(Input{Kind: InDamaged, Tail: c.mark})
+		id := d.want(Input{Kind: InFence, Epoch: 2}, "persist")[0].ID
+		d.want(Input{Kind: InPersisted, ID: id}, "report")
+		if got := d.r.startCheck(&Assignment{Stream: 1, Epoch: 2, Node: "a", Run: 1, Replicas: c.replicas}); got != c.want {
+			t.Errorf("%s: %v", name, got)
+		}
+	}
+}
+
 // TestReplica_unknownTrackingDoesNotLead is A6's net.
 func TestReplica_unknownTrackingDoesNotLead(t *testing.T) {
 	d := following(t)
