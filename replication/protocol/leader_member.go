@@ -79,18 +79,18 @@ func (l *Leader) caughtUp(p *Progress) bool {
 	return p.phase == phaseStreaming && barrier && p.acked >= l.commit
 }
 
-// transfer is a handover in progress (D4). Publishers are held only after the target has
-// reached the initial tail, which shows that it keeps up.
+// transfer is a handover in progress (D4). advanceHandover explains its stages.
 type transfer struct {
-	on        bool
-	target    NodeID
-	id        uint64
-	since     Tick
-	had       chunk.LSN // the tail when the handover began
-	held      bool      // publishers have been held since heldSince
+	on          bool
+	target      NodeID
+	id          uint64
+	since       Tick
+	tailAtStart chunk.LSN
+	// These become true in this order, and stay true until the handover ends.
+	held      bool // publishers and offset stores have been held since heldSince
+	flushed   bool // all that the leader took before is in its log
+	told      bool // the handover was reported as complete, so an election may begin
 	heldSince Tick
-	flushed   bool
-	told      bool
 }
 
 // handOver starts a handover. The leader waits for the target to catch up, holds
@@ -110,7 +110,7 @@ func (l *Leader) handOver(now Tick, in *Input, out []Output) []Output {
 	if why != 0 {
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: why, Epoch: l.epoch})
 	}
-	l.transfer = transfer{on: true, target: target, id: in.ID, since: now, had: l.tail}
+	l.transfer = transfer{on: true, target: target, id: in.ID, since: now, tailAtStart: l.tail}
 	return l.advanceHandover(now, out)
 }
 
@@ -137,32 +137,57 @@ func (l *Leader) successor() NodeID {
 	return best
 }
 
+// flushed notes that the driver, the code that performs the outputs, has carried out OutFlush. The
+// flush counts only while publishers are held. Otherwise it was for an abandoned handover.
 func (l *Leader) flushed(now Tick, out []Output) []Output {
 	l.transfer.flushed = l.transfer.held
 	return l.advanceHandover(now, out)
 }
 
-// advanceHandover moves a handover on or times it out. It is complete when the whole log is
-// committed and durable on the target.
+// advanceHandover moves a handover on or times it out.
+//
+// A handover ends in an ordinary election. The highest durable tail wins it, and the target is
+// preferred only among equals. So the target needs the whole log, and the log must stop growing:
+//
+//	stage    begins when                              and then
+//	on       the handover is requested                publishing goes on
+//	held     the target has acked tailAtStart         publishers and stores wait; OutFlush
+//	flushed  the driver has appended what it had in   the log has all that the leader took
+//	         memory: messages and stored offsets
+//	told     the tail is committed, and the target    OutTransfer asks for the election
+//	         has acked it
+//
+// Holding publishers from the start would stall them for as long as a slow target needs to catch
+// up. The flush follows the hold, because otherwise new offsets could arrive after it and be lost
+// with this leader's memory. The wait for the commit lets the leader confirm all that it has taken.
+//
+// Publishers stay held after told, until the election deposes this leader. HoldAfter limits only
+// the wait for the target, because a new chunk after told could make the target lose the election.
+// If no election comes, TransferAfter ends the handover, counted from the request.
 func (l *Leader) advanceHandover(now Tick, out []Output) []Output {
 	t := &l.transfer
 	if !t.on {
-		if l.settled && (!l.isMember || l.me.Learner) {
+		noLongerVoter := !l.isMember || l.me.Learner
+		if l.settled && noLongerVoter {
 			return l.leave(now, out)
 		}
 		return out
 	}
 	p := l.peer(t.target)
-	if !t.held && p != nil && p.phase == phaseStreaming && p.acked >= t.had {
+	streaming := p != nil && p.phase == phaseStreaming
+	if !t.held && streaming && p.acked >= t.tailAtStart {
 		t.held = true
 		t.heldSince = now
 		out = append(out, Output{Kind: OutFlush, Peer: t.target, ID: t.id})
 	}
-	if t.flushed && !t.told && l.commit == l.tail && p != nil && p.phase == phaseStreaming && p.acked == l.tail {
+	targetHasAll := streaming && p.acked == l.tail
+	if t.flushed && !t.told && l.commit == l.tail && targetHasAll {
 		t.told = true
 		out = append(out, Output{Kind: OutTransfer, Peer: t.target, ID: t.id, Epoch: l.epoch, LSN: l.tail})
 	}
-	if now-t.since >= l.limits.TransferAfter || t.held && !t.told && now-t.heldSince >= l.limits.HoldAfter {
+	timedOut := now-t.since >= l.limits.TransferAfter
+	heldTooLong := t.held && !t.told && now-t.heldSince >= l.limits.HoldAfter
+	if timedOut || heldTooLong {
 		return l.abandonHandover(out)
 	}
 	return out

@@ -294,6 +294,21 @@ func TestLeader_transferNeedsATarget(t *testing.T) {
 	}
 }
 
+// A handover needs a flush that follows the hold, and the commit of the whole log (D4).
+func TestLeader_transferKeepsItsOrder(t *testing.T) {
+	d, _ := leading(t, Limits{}, threeVoters)
+	d.step(d.next(1))
+	d.want(Input{Kind: InTransfer, Peer: "b"}, "")
+	d.want(Input{Kind: InFlushed}, "") // of an abandoned handover
+	d.step(Input{Kind: InDurable, LSN: 2})
+	d.want(d.say("b", Message{Kind: MsgAck, LSN: 2}), "commit commit>b commit>c flush")
+
+	d.step(d.next(1)) // the flush writes a chunk, which the target is first to sync
+	d.want(Input{Kind: InFlushed}, "")
+	d.want(d.say("b", Message{Kind: MsgAck, LSN: 3}), "")
+	d.want(Input{Kind: InDurable, LSN: 3}, "commit commit>b commit>c transfer")
+}
+
 // A new coordinator first repeats the assignment. It knows nothing of a handover, so the leader
 // must not wait for the coordinator to finish the handover (D4).
 func TestLeader_transferMeetsANewCoordinator(t *testing.T) {
