@@ -61,11 +61,12 @@ type Timekeeper struct {
 	since   int64 // the monotonic time of the first Look, or of the last clock change before the time was settled
 	settled bool  // a majority has agreed on the time, now or at some moment before
 
-	// At the monotonic time at, the median clock showed most, and the kept time was time.
+	// These describe the last Look, which was at the monotonic time at.
 	at           int64
-	most, time   chunk.Timestamp
-	asked        bool // a majority of the clocks was known then
-	isOnlyMember bool // there are no other members
+	medianClock  chunk.Timestamp // what most wall clocks showed; it may jump either way
+	kept         chunk.Timestamp // the kept time; above medianClock after the clocks were set back
+	hadMajority  bool            // the clocks of a majority were known
+	isOnlyMember bool            // there are no other members
 
 	// newest is the timestamp of the newest record that was found on disk.
 	newest chunk.Timestamp
@@ -138,16 +139,28 @@ func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, ne
 // Look takes the current readings of all clocks. Call it about once a second. With TimeSet,
 // by is how far the majority of the clocks was moved. With TimeOutvoted, it is how far the
 // kept time was moved.
+//
+// Look updates two times. The median clock is what most wall clocks show. The kept time, which Now
+// reports, follows the median forward but not back, because timestamps in a log must not decrease.
+// Here all clocks are set back by 10 s:
+//
+//	monotonic     0    1    11   21   22
+//	median clock  100  91   101  111  112
+//	kept time     100  101  106  111  112     at half speed until the median has caught up
+//
+// Before that, Look may replace the kept time with another node's, even with an earlier one: at the
+// start (settle), when this node can read a majority again (rejoin), or when a majority keeps
+// another time (yield).
 func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
 		k.begun = true
 		k.since = monotonic
 		k.at = monotonic
-		k.most = wall
-		k.time = wall
+		k.medianClock = wall
+		k.kept = wall
 	}
 	monotonic = max(monotonic, k.at)
-	asked := c.majority()
+	hasMajority := c.majority()
 	k.isOnlyMember = c.Members == 1
 	if !k.settled {
 		change = k.settle(wall, monotonic, &c)
@@ -155,41 +168,55 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 			return TimeGoesOn, 0
 		}
 	}
-	if asked && !k.asked && change == TimeGoesOn && k.rejoin(monotonic, &c) {
+	regainedMajority := hasMajority && !k.hadMajority
+	if regainedMajority && change == TimeGoesOn && k.rejoin(monotonic, &c) {
 		change = TimeTaken
 	}
-	moved := k.yield(wall, monotonic, &c)
+	outvotedBy := k.yield(wall, monotonic, &c)
+
 	now := k.Now(monotonic)
-	most := k.median(wall, monotonic, &c)
-	by = int64(most-k.most) - (monotonic - k.at)
+	median := k.median(wall, monotonic, &c)
+	// by is how far the median has moved beyond the time that has passed. That shows a change of
+	// the clocks only if the last median came from a majority's readings, and was not extrapolated.
+	by = int64(median-k.medianClock) - (monotonic - k.at)
 	switch {
-	case moved != 0:
+	case outvotedBy != 0:
 		change = TimeOutvoted
-		by = moved
-	case change == TimeGoesOn && k.asked && magnitude(by) > 2*ClockSlack:
+		by = outvotedBy
+	case change == TimeGoesOn && k.hadMajority && magnitude(by) > 2*ClockSlack:
 		change = TimeSet
 	}
-	time := max(now, most)
-	s := Shift{k.at, monotonic, int64(time-k.time) - (monotonic - k.at)}
-	switch {
-	case s.By > ClockSlack: // the clocks were set between two looks; assume the latest moment
-		k.push(Shift{monotonic, monotonic, s.By})
-	case time-most > ClockSlack: // the kept time is ahead of the clocks, so it runs slow
-		k.push(s)
-	default:
-		k.adjust(s)
-	}
+
+	kept := max(now, median)
+	k.recordShift(monotonic, kept, median)
 	k.at = monotonic
-	k.most = most
-	k.time = time
-	k.asked = asked
+	k.medianClock = median
+	k.kept = kept
+	k.hadMajority = hasMajority
+	// A node whose time lags writes timestamps that are too low, so its messages look too old.
 	for _, o := range c.keepers() {
-		if o.Time < time-apartMax {
+		if o.Time < kept-apartMax {
 			k.laggards.add(timelineOf(&o, monotonic))
 		}
 	}
 	k.learn(monotonic, &c)
 	return change, by
+}
+
+// recordShift records how much the kept time has gained on the monotonic clock since the last Look.
+// ForAge needs these shifts to work out what the time was at an earlier moment.
+func (k *Timekeeper) recordShift(monotonic int64, kept, median chunk.Timestamp) {
+	s := Shift{From: k.at, To: monotonic, By: int64(kept-k.kept) - (monotonic - k.at)}
+	switch {
+	case s.By > ClockSlack:
+		// The clocks were set forward between two looks. Until now this node has stamped messages
+		// with the old time, so an earlier date for the jump would let them expire too soon.
+		k.push(Shift{From: monotonic, To: monotonic, By: s.By})
+	case kept-median > ClockSlack: // the kept time is ahead of the clocks, so it runs slow
+		k.push(s)
+	default:
+		k.adjust(s)
+	}
 }
 
 // median returns the median of the members' clocks. If fewer than a majority are known, or newer
@@ -206,7 +233,7 @@ func (k *Timekeeper) median(wall chunk.Timestamp, monotonic int64, c *Clocks) ch
 		k.jumped.holds = false
 		return min(most, newer.most(wall, now))
 	}
-	return k.most + chunk.Timestamp(monotonic-k.at)
+	return k.medianClock + chunk.Timestamp(monotonic-k.at)
 }
 
 // yield adopts the cluster time of a majority that disagrees with this node, and returns how far
@@ -232,10 +259,10 @@ func (k *Timekeeper) yield(wall chunk.Timestamp, monotonic int64, c *Clocks) (mo
 // take adopts another node's time and its history of shifts.
 func (k *Timekeeper) take(keeper *OtherClock, monotonic int64) {
 	k.settled = true
-	k.asked = false
+	k.hadMajority = false
 	k.at = monotonic
-	k.most = keeper.Time
-	k.time = keeper.Time
+	k.medianClock = keeper.Time
+	k.kept = keeper.Time
 	k.shifts = nil
 	k.drift = Shift{}
 	k.jumped = suspicion{}
@@ -260,8 +287,8 @@ func (k *Timekeeper) rejoin(monotonic int64, c *Clocks) bool {
 // Now returns what time it is.
 func (k *Timekeeper) Now(monotonic int64) chunk.Timestamp {
 	passed := chunk.Timestamp(max(monotonic-k.at, 0))
-	now := max(k.most+passed, k.time+passed/slowness)
-	if !k.settled && !k.asked && k.newest > 0 && monotonic-k.since < ClocksWait {
+	now := max(k.medianClock+passed, k.kept+passed/slowness)
+	if !k.settled && !k.hadMajority && k.newest > 0 && monotonic-k.since < ClocksWait {
 		// No other node has confirmed this machine's clock yet, so count on from the newest known
 		// timestamp. Timestamps in a log never decrease, so one that is too high could not be
 		// corrected.
@@ -275,7 +302,7 @@ func (k *Timekeeper) Settled() bool { return k.settled }
 
 // Most returns the median of the clocks, or false if too few are known.
 func (k *Timekeeper) Most(monotonic int64) (chunk.Timestamp, bool) {
-	return k.most + chunk.Timestamp(max(monotonic-k.at, 0)), k.asked && (k.settled || k.dispute > 0)
+	return k.medianClock + chunk.Timestamp(max(monotonic-k.at, 0)), k.hadMajority && (k.settled || k.dispute > 0)
 }
 
 // Told returns this node's answer when another node reads its clock.
@@ -283,8 +310,8 @@ func (k *Timekeeper) Told(wall chunk.Timestamp, monotonic int64) OtherClock {
 	told := OtherClock{Wall: wall, Corrections: k.toTell(wall, monotonic), Dispute: k.Dispute()}
 	if k.settled {
 		told.Time = k.Now(monotonic)
-		told.Slow = k.time > k.most
-		told.Alone = !k.asked
+		told.Slow = k.kept > k.medianClock
+		told.Alone = !k.hadMajority
 		told.Outvoted = k.outvoted.holds
 		for _, s := range k.shifts {
 			told.Shifts = append(told.Shifts, Shift{monotonic - s.From, monotonic - s.To, s.By})

@@ -48,6 +48,17 @@ func read(ago int64, o OtherClock) OtherClock { o.Age = ago; return o }
 
 func others(list ...OtherClock) []OtherClock { return list }
 
+// A message that was stamped just before a look that finds the clocks set forward is still young.
+func TestTimekeeper_datesAJumpLate(t *testing.T) {
+	var k Timekeeper
+	k.Look(noon, 0, Clocks{Members: 1})
+	stamp := k.Now(900)
+	k.Look(noon+hour, second, Clocks{Members: 1})
+	if now, _ := k.ForAge(minute, minute+500); now-stamp > minute {
+		t.Errorf("a message expires before it is a minute old: it seems %s old", span(int64(now-stamp)))
+	}
+}
+
 func TestTimekeeper(t *testing.T) {
 	for _, c := range []struct {
 		name   string

@@ -36,7 +36,7 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, monotonic int64, c *Clocks) Ti
 		}
 	}
 	answered := c.answered()
-	if magnitude(int64(most-k.most)-(monotonic-k.at)) > 2*ClockSlack {
+	if magnitude(int64(most-k.medianClock)-(monotonic-k.at)) > 2*ClockSlack {
 		k.since = monotonic
 		k.heard = monotonic
 	}
@@ -46,9 +46,9 @@ func (k *Timekeeper) settle(wall chunk.Timestamp, monotonic int64, c *Clocks) Ti
 	k.answered = answered.majority()
 	k.settled = k.answered && k.dispute == 0 && (len(answered.Others)+1 >= c.Members || monotonic-k.heard >= ClocksWait)
 	k.at = monotonic
-	k.most = most
-	k.time = most
-	k.asked = c.majority()
+	k.medianClock = most
+	k.kept = most
+	k.hadMajority = c.majority()
 	return TimeBegins
 }
 
@@ -104,7 +104,7 @@ func (k *Timekeeper) Load(saved Corrections) { k.loaded = slices.Clone(saved) }
 
 // learn takes over the corrections from the disk and from other nodes, once the time is known.
 func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
-	k.corrections.adopt(k.loaded, k.most, monotonic)
+	k.corrections.adopt(k.loaded, k.medianClock, monotonic)
 	k.loaded = nil
 	for _, g := range k.guesses {
 		k.correct(g)
@@ -113,7 +113,7 @@ func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
 	for _, o := range c.Others {
 		reading := o.Wall
 		if o.Time == 0 {
-			reading = k.most
+			reading = k.medianClock
 		}
 		k.corrections.adopt(o.Corrections, reading-chunk.Timestamp(o.Age), monotonic-o.Age)
 	}
@@ -141,7 +141,7 @@ func (k *Timekeeper) ToSave() Corrections {
 		return list
 	}
 	list := slices.Clone(k.corrections)
-	own := timeline{k.at, k.time, k.shifts}
+	own := timeline{k.at, k.kept, k.shifts}
 	for _, s := range k.shifts {
 		if s.By > apartMax { // smaller ones follow the drift of the monotonic clock
 			list.add(Correction{Stamp: own.at(s.To) - chunk.Timestamp(s.By), Until: s.To})
@@ -150,5 +150,5 @@ func (k *Timekeeper) ToSave() Corrections {
 	for _, t := range k.laggards {
 		list.add(Correction{Stamp: t.time, Until: t.monotonic})
 	}
-	return list.dated(k.most, k.at)
+	return list.dated(k.medianClock, k.at)
 }
