@@ -13,8 +13,9 @@
 //     Elections remembers the answers to those steps. handovers.go and disks.go move leaders, and
 //     replica_removal.go empties the nodes that leave.
 //   - Planner.Balance adds the handovers that spread leaders evenly (leader_balancer.go).
-//   - Reconcile gives each stream its wanted replicas, and Reconciler times the nodes for it.
-//     It also plans the rebalancing of replicas (rebalance.go), by the measure in scale.go.
+//   - Reconcile gives each stream its wanted replicas (reconcile.go), and Reconciler times the
+//     nodes for it (reconcile_timers.go). Reconcile also plans the rebalancing of replicas
+//     (rebalance.go), by the measure in scale.go.
 //
 // On every node:
 //
