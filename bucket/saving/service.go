@@ -1,10 +1,11 @@
 // Package saving saves a cluster's streams to a bucket, and deletes what has expired there. It is the write path
 // of continuous backup and tiered storage.
 //
-// Every node runs one Service. It uploads the streams that the node leads (queue.go decides when, round.go does
-// it). On the metadata's leader it also renews the claim, which is the cluster's lease on its folder (claim.go,
-// statement.go), writes manifests of the definitions, and sweeps expired objects away (upkeep.go). resume.go
-// ends a halt, which stops uploads when the bucket contradicts the cluster. Package layout makes the decisions.
+// Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
+// round.go does it). On the metadata's leader it also renews the claim, which is the cluster's lease
+// on its folder (claim_renew.go, statement.go), writes manifests of the definitions, and sweeps
+// expired objects away (upkeep.go). resume.go ends a halt, which stops uploads when the bucket
+// contradicts the cluster. Package layout makes the decisions.
 //
 // The package reaches the metadata, the logs and the store through interfaces, so a simulation runs
 // it unchanged.
