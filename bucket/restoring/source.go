@@ -4,6 +4,7 @@
 // had at a time, and gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
 // plan.go decide from the keys alone, and complete.go from the last claim, in which the cluster
 // states what it had uploaded. adopt.go prepares a take-over, which leaves the parts where they are.
+// rewind.go moves stored offsets back to a time up to which every stream is complete.
 // ../FORMAT.md describes the keys.
 //
 // Invariants:
