@@ -78,7 +78,7 @@ func TestRemove_keepsTheMajority(t *testing.T) {
 }
 
 // A member that comes back with an empty disk is taken in again once the old one
-// is gone, and its replicas count for nothing (D1). While the old one runs, it
+// is gone, and its replicas are non-voting (D1). While the old one runs, it
 // is refused.
 func TestJoin_emptiedMember(t *testing.T) {
 	t.Parallel()

@@ -108,7 +108,7 @@ func (s *Stream) electable(a Assign) *Refusal {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, a.Node)
 	case !r.Voter || r.NonVoting && len(s.Voters()) > 1: // a sole voter may lead even while it is marked NonVoting
-		return refuse(ErrUnsafe, "the replica of %q on %q counts for nothing and can't lead", s.Name, a.Node)
+		return refuse(ErrUnsafe, "the replica of %q on %q is non-voting and can't lead", s.Name, a.Node)
 	}
 	return nil
 }
@@ -162,7 +162,7 @@ func (s *Stream) transferable(to protocol.NodeID) *Refusal {
 	case !ok:
 		return refuse(ErrReplicaMissing, "stream %q has none on %q", s.Name, to)
 	case !r.Voter || r.NonVoting || r.Leaving:
-		return refuse(ErrUnsafe, "the replica of %q on %q can't lead: it is a learner, set aside or on its way out", s.Name, to)
+		return refuse(ErrUnsafe, "the replica of %q on %q can't lead: it is a learner, non-voting or on its way out", s.Name, to)
 	}
 	return nil
 }

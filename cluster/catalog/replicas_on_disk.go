@@ -26,8 +26,8 @@ const (
 )
 
 // Residence decides how a node starts its replica. Only a replica that never existed may
-// start empty under its original registration. One that has lost acknowledged data must not
-// count (rule D1 in replication/PROTOCOL.md).
+// start empty under its original registration. One that has lost acknowledged data must be
+// non-voting (rule D1 in replication/PROTOCOL.md).
 func (s *Stream) Residence(node protocol.NodeID, f Found) Residence {
 	entry, _ := s.Replica(node)
 	switch {

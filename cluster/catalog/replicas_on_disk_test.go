@@ -6,7 +6,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// Only a replica that never existed may start empty and count (D1).
+// Only a replica that never existed may start empty and vote (D1).
 func TestStream_residence(t *testing.T) {
 	never := protocol.Registration(0)
 	for _, c := range []struct {

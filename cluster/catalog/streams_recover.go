@@ -11,10 +11,11 @@ import (
 // An operator can give these up, and continue the stream from the reachable copy whose log
 // ends highest, by epoch and then LSN (rule A9 in replication/PROTOCOL.md).
 //
-// Example: n1 and n2 have confirmed the messages before offset 120 and are lost, while n3 has those before 100.
-// PlanRecovery chooses n3, and can't call it Complete. RecoverStreams makes n3 the only voter of a new epoch, so n1 and
-// n2 count for nothing if they return. A consumer may have 119 in its database, and would skip new messages that
-// reused 100 to 119. So GapsAfterRecovery lets new messages begin far above them. With only two replicas, each confirm
+// Example: n1 and n2 have confirmed the messages before offset 120 and are lost, while n3 has those
+// before 100. PlanRecovery chooses n3, and can't call it Complete. RecoverStreams makes n3 the only
+// voter of a new epoch, so the replicas on n1 and n2 are removed or non-voting if these nodes return.
+// A consumer may have 119 in its database, and would skip new messages that reused 100 to 119. So
+// GapsAfterRecovery lets new messages begin far above them. With only two replicas, each confirm
 // needed both, so an intact survivor is Complete and needs no gap.
 
 // SelectLeader is protocol.SelectLeader with what the catalog knows about a sole voter.

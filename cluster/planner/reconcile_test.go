@@ -160,7 +160,7 @@ func TestReconcile_whenTheNewNodeIsLostToo(t *testing.T) {
 	e.begin()
 	e.set(NodeLost, "n4")
 	e.settle()
-	e.holds("s", "n1 n2 n3! n4l-") // the old replica stays until a new one counts
+	e.holds("s", "n1 n2 n3! n4l-") // the old replica stays until a new one votes
 	e.set(NodeReady, "n3")
 	e.settle()
 	e.holds("s", "n1 n2 n3")

@@ -92,7 +92,7 @@ func TestNextChange(t *testing.T) {
 		{"the leader goes", func(w *world) { w.retire("n1") }, "n1", nil, "n1", false},
 		{"not while one comes", func(w *world) { w.retire("n2"); w.add("n4") }, "n1", nil, "", false},
 		{"not if too few would count", func(w *world) { w.retire("n2"); w.ok(register(w.get("s"), "n3")) }, "n1", nil, "", false},
-		{"one that does not count first", func(w *world) { w.retire("n3"); w.ok(register(w.get("s"), "n3")) }, "n1", nil, "n3", false},
+		{"a non-voting one first", func(w *world) { w.retire("n3"); w.ok(register(w.get("s"), "n3")) }, "n1", nil, "n3", false},
 		{"not if too few would be there", func(w *world) { w.retire("n2") }, "n1", []protocol.NodeID{"n3"}, "", true},
 		{"not the leader either", func(w *world) { w.retire("n1") }, "n1", []protocol.NodeID{"n3"}, "", true},
 		{"one that is not there", func(w *world) { w.retire("n3") }, "n1", []protocol.NodeID{"n3"}, "n3", false},
