@@ -43,8 +43,12 @@ const (
 //	two in one rack, and a free one → move one there, unless they were placed by hand
 //	uneven nodes                    → move one, as far as RebalanceOptions allow (rebalance.go)
 //
-// The old replica of a move leaves only when the new one votes (NextChange). A stream without a
-// leader or a live majority is never touched. Streams with the fewest live replicas go first.
+// A new replica begins as a learner: it copies the leader's log, and becomes a voter when it has
+// caught up. The old replica of a move is marked as leaving, but goes only when the new one votes
+// (NextChange). A replica without that mark is staying.
+//
+// examine chooses among the mismatches of one stream. Only a few copies may run at once, so the
+// streams then take their turns by mismatchKind, and those with the fewest live voters go first.
 func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lookup catalog.Lookup, rebalance RebalanceOptions) Steps {
 	if s.Agreed() < catalog.Release03 {
 		return Steps{}
@@ -52,13 +56,13 @@ func Reconcile(s *catalog.State, eligibility map[protocol.NodeID]Eligibility, lo
 	r := newReconciler(s, eligibility, lookup, rebalance)
 	mismatches := r.mismatches()
 	cautious := r.looksPartitioned()
-	for _, g := range mismatches {
+	for _, m := range mismatches {
 		switch mayCopy := !cautious || r.copying == 0; {
-		case g.kind == surplus:
-			r.retire(g.stream, g.from)
-		case mayCopy && r.close(g):
-		case g.kind == overflow: // it fills the disk, so it can't wait for its turn
-			r.giveUp(g.stream, g.from)
+		case m.kind == surplus:
+			r.retire(m.stream, m.from)
+		case mayCopy && r.close(m):
+		case m.kind == overflow: // it fills the disk, so it can't wait for its turn
+			r.giveUp(m.stream, m.from)
 		}
 	}
 	if !cautious {
@@ -72,17 +76,18 @@ type mismatch struct {
 	stream *catalog.Stream
 	kind   mismatchKind
 	from   protocol.NodeID // the node whose replica should go, if any
-	live   int             // voters that count and are up
+	live   int             // replicaSummary.live
 }
 
-// mismatchKind orders gaps by urgency.
+// mismatchKind orders the mismatches of different streams by urgency. A surplus comes last, because
+// it needs no copy and so competes with no other stream for one.
 type mismatchKind int
 
 const (
-	overflow mismatchKind = iota
-	shortage
-	crowding
-	surplus
+	overflow mismatchKind = iota // a learner is on a full node
+	shortage                     // a replica is missing, or on a lost node
+	crowding                     // two replicas share a rack
+	surplus                      // there are more staying replicas than wanted
 )
 
 // reconciler collects the steps of one call.
@@ -130,11 +135,11 @@ func newReconciler(s *catalog.State, eligibility map[protocol.NodeID]Eligibility
 	return r
 }
 
-// mismatches returns the gaps that can be worked on, the most urgent first.
+// mismatches returns the mismatches that can be worked on, the most urgent first.
 func (r *reconciler) mismatches() (mismatches []mismatch) {
 	for stream := range r.state.Streams() {
-		if g, ok := r.examine(stream); ok {
-			mismatches = append(mismatches, g)
+		if m, ok := r.examine(stream); ok {
+			mismatches = append(mismatches, m)
 		}
 	}
 	slices.SortStableFunc(mismatches, func(a, b mismatch) int { return cmp.Or(cmp.Compare(a.kind, b.kind), cmp.Compare(a.live, b.live)) })
@@ -180,50 +185,88 @@ func (r *reconciler) looksPartitioned() bool {
 	return away > 1 && 3*away >= len(r.nodes)
 }
 
-// examine returns a stream's most urgent gap, if it has one that can be worked on.
+// examine returns the one mismatch of a stream that should be worked on now, if there is one. A
+// stream may have several, and the first of these rules that applies decides:
+//
+//  1. A replica on a node that is being removed is left to NextSteps, which replaces it.
+//  2. Without a live leader and a live majority, nothing is started. A learner copies from the
+//     leader, and each change of the voters needs both.
+//  3. A surplus is retired before anything is copied, because that may make the copy needless. If a
+//     stream wants three replicas and has four, one of them on a lost node, it just drops that one.
+//     It waits if too few good replicas would stay.
+//  4. A learner on a full node is moved or given up. It goes before rule 5, because its copy keeps
+//     filling that disk, and the stream would wait for a learner that may never catch up.
+//  5. While any other learner may still catch up, the stream waits for it. So a stream that lacks
+//     two replicas gets them one after the other.
+//  6. A replica on a lost node is replaced, and a missing one is added.
+//  7. Replicas that share a rack are spread, unless an operator has placed them. That repairs
+//     nothing, so it waits until all replicas are live voters and none is leaving.
 func (r *reconciler) examine(s *catalog.Stream) (mismatch, bool) {
-	g := mismatch{stream: s, kind: shortage}
-	joining := false
-	cramped := protocol.NodeID("")
+	replicas := r.summarize(s)
+	m := mismatch{stream: s, live: replicas.live}
+	hasLeader := s.Led() && r.up(s.Leader.Node)
+	switch {
+	case replicas.onLeavingNode:
+		return m, false
+	case !hasLeader || 2*replicas.live <= len(s.Voters()):
+		return m, false
+	case s.Staying() > s.WantedCopies():
+		findings, ok := r.lookup(s)
+		survey := catalog.Survey{Up: r.up, Findings: findings}
+		m.kind = surplus
+		m.from = r.missedLeast(s, survey)
+		return m, ok && r.state.CanShrink(s, survey) == nil
+	case replicas.fullLearner != "":
+		m.kind = overflow
+		m.from = replicas.fullLearner
+		return m, true
+	case replicas.catchingUp:
+		return m, false
+	case replicas.lost != "" || s.Staying() < min(s.WantedCopies(), len(r.nodes)):
+		m.kind = shortage
+		m.from = replicas.lost
+		return m, true
+	case r.spares(s) || replicas.live < len(s.Replicas) || !s.Stable():
+		return m, false
+	}
+	m.kind = crowding
+	m.from = r.mostCrowded(s)
+	return m, m.from != ""
+}
+
+// replicaSummary is what examine needs to know about the replicas of a stream. All fields but live
+// describe only the staying replicas.
+type replicaSummary struct {
+	// live counts the voters that are up, except those that are non-voting after a loss of data.
+	live          int
+	onLeavingNode bool            // a replica is on a node that is being removed
+	fullLearner   protocol.NodeID // a full node that has a learner, or ""
+	catchingUp    bool            // a learner is on a node that is neither full nor lost
+	lost          protocol.NodeID // the lost node whose replica should be replaced first, or ""
+}
+
+func (r *reconciler) summarize(s *catalog.Stream) (replicas replicaSummary) {
 	for _, x := range s.Replicas {
 		if x.Voter && !x.NonVoting && r.up(x.Node) {
-			g.live++
+			replicas.live++
 		}
-		switch {
+		switch learner := !x.Voter; {
 		case x.Leaving:
 		case r.nodes[x.Node].Leaving:
-			return g, false // NextSteps replaces that replica first
-		case r.eligibility[x.Node] == NodeFull && !x.Voter:
-			cramped = x.Node
-		case r.eligibility[x.Node] != NodeLost:
-			joining = joining || !x.Voter
-		case g.from == "" || !x.Voter: // a learner holds up every change of the voters
-			g.from = x.Node
+			replicas.onLeavingNode = true
+		case r.eligibility[x.Node] == NodeLost:
+			// A lost learner goes before a lost voter. NextChange lets no voter leave while a
+			// learner stays, so the voter's replacement could not finish before the learner's.
+			if learner || replicas.lost == "" {
+				replicas.lost = x.Node
+			}
+		case learner && r.eligibility[x.Node] == NodeFull:
+			replicas.fullLearner = x.Node
+		case learner:
+			replicas.catchingUp = true
 		}
 	}
-	switch {
-	case !s.Led() || !r.up(s.Leader.Node) || 2*g.live <= len(s.Voters()):
-		return g, false
-	case s.Staying() > s.WantedCopies():
-		found, ok := r.lookup(s)
-		survey := catalog.Survey{Up: r.up, Findings: found}
-		g.kind = surplus
-		g.from = r.missedLeast(s, survey)
-		return g, ok && r.state.CanShrink(s, survey) == nil
-	case cramped != "":
-		g.kind = overflow
-		g.from = cramped
-		return g, true
-	case joining:
-		return g, false
-	case g.from != "" || s.Staying() < min(s.WantedCopies(), len(r.nodes)):
-		return g, true
-	case r.spares(s) || g.live < len(s.Replicas) || !s.Stable():
-		return g, false
-	}
-	g.kind = crowding
-	g.from = r.mostCrowded(s)
-	return g, g.from != ""
+	return replicas
 }
 
 // rackmates counts a stream's staying replicas in a node's rack, apart from that on node but.
@@ -293,13 +336,13 @@ func (r *reconciler) mostCrowded(s *catalog.Stream) protocol.NodeID {
 	return r.missedLeast(s, catalog.Survey{Up: r.up})
 }
 
-// close starts the copy that closes a gap, if the limits on concurrent copies allow it.
-func (r *reconciler) close(g mismatch) (started bool) {
-	s := g.stream
-	candidates := r.candidates(g)
+// close starts the copy that resolves a mismatch, if the limits on concurrent copies allow it.
+func (r *reconciler) close(m mismatch) (started bool) {
+	s := m.stream
+	candidates := r.candidates(m)
 	if len(candidates) == 0 {
-		if g.kind == shortage && g.from != "" {
-			r.doWithout(s, g.from)
+		if m.kind == shortage && m.from != "" {
+			r.doWithout(s, m.from)
 		}
 		return false
 	}
@@ -309,7 +352,7 @@ func (r *reconciler) close(g mismatch) (started bool) {
 			return false
 		}
 	}
-	r.add(s, r.weigh().cheapest(s, candidates), g.from)
+	r.add(s, r.weigh().cheapest(s, candidates), m.from)
 	return true
 }
 
@@ -322,16 +365,16 @@ func (r *reconciler) add(s *catalog.Stream, to, instead protocol.NodeID) {
 
 // candidates returns the free nodes in the racks that have the fewest of a stream's replicas. A
 // copy waits for these nodes, because one in a worse rack would have to move again.
-func (r *reconciler) candidates(g mismatch) (nodes []*catalog.Node) {
-	fewest := len(g.stream.Replicas)
-	if g.kind == crowding {
-		fewest = r.rackmates(g.stream, r.nodes[g.from], g.from) - 1
+func (r *reconciler) candidates(m mismatch) (nodes []*catalog.Node) {
+	fewest := len(m.stream.Replicas)
+	if m.kind == crowding {
+		fewest = r.rackmates(m.stream, r.nodes[m.from], m.from) - 1
 	}
 	for _, n := range r.ready {
-		if g.stream.HasReplica(n.ID) || g.kind == crowding && n.Rack == "" {
+		if m.stream.HasReplica(n.ID) || m.kind == crowding && n.Rack == "" {
 			continue
 		}
-		switch mates := r.rackmates(g.stream, n, g.from); {
+		switch mates := r.rackmates(m.stream, n, m.from); {
 		case mates < fewest:
 			fewest = mates
 			nodes = append(nodes[:0], n)

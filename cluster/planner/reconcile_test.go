@@ -173,6 +173,28 @@ func TestReconcile_whenTheNewNodeIsLostToo(t *testing.T) {
 	e.holds("s", "n1 n2 n3")
 }
 
+func TestReconcile_replacesALostLearnerBeforeALostVoter(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3 n4 n5")
+	e.led("s", "n1", "n2", "n3")
+	e.want("s", 4)
+	learner := e.begin().Added[0].Node
+	e.set(NodeLost, "n3 "+string(learner))
+	if added := e.begin().Added; len(added) != 1 || added[0].Instead != learner {
+		t.Errorf("want a copy in place of the learner on %s: %+v", learner, added)
+	}
+}
+
+func TestReconcile_waitsForALearner(t *testing.T) {
+	e := newEstate(t, "n1 n2 n3")
+	e.led("s", "n1")
+	if added := e.begin().Added; len(added) != 1 {
+		t.Fatalf("want one copy: %+v", added)
+	}
+	if steps := e.begin(); !steps.Empty() {
+		t.Errorf("a second copy starts beside the first: %+v", steps)
+	}
+}
+
 func TestReconcile_whenTheNewNodeFillsUp(t *testing.T) {
 	for _, row := range []struct{ name, on, lost, spare, want string }{
 		{"another node takes the copy", "n1 n2", "", "n5", "n1 n2 n5"},
