@@ -10,6 +10,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// A mirror is a read-only stream that copies a stream of another cluster, its source, at the same
+// offsets. A feed says which cluster that is, and which of its streams are mirrored. This file only
+// records feeds and the states of mirrors. Package mirror does the copying, on each mirror's leader.
+
 // FeedsMax bounds the feeds of a cluster. The metadata's leader asks each source every 30 s.
 const FeedsMax = 100
 
@@ -259,10 +263,16 @@ func (e *edit) withFeed(m Mirror, feed string) Mirror {
 
 func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
 
-// MirrorStep is what a ChangeMirror does.
+// MirrorStep is what a ChangeMirror does. The steps move a stream between these states:
+//
+//	          demote           attach            halt
+//	ordinary ───────► mirror, ───────► mirror ──────────────────► halted
+//	 stream           no feed          of a feed ◄─────────────── mirror
+//	    ▲                │                │    resume, accept-gap    │
+//	    └────────────────┴─── promote ────┴──────────────────────────┘
 type MirrorStep string
 
-// The steps. Halting, promoting and MirrorGaps come from the stream's leader, and need its epoch.
+// The steps. Some need the stream's epoch; see comesFromLeader.
 const (
 	// MirrorAttach makes a mirror without a feed follow one.
 	MirrorAttach MirrorStep = "attach"
@@ -279,6 +289,14 @@ const (
 	// epoch, which ends the sessions of the stream's publishers.
 	MirrorDemote MirrorStep = "demote"
 )
+
+// comesFromLeader reports whether the stream's leader proposes the step, because of what it has
+// found in its own log. Such a step holds only in that leader's epoch, since a later leader may have
+// copied more. A late promotion, for example, would record an end and offset gaps that no longer
+// fit the log. The other steps come from an operator or a feed, and hold under any leader.
+func (step MirrorStep) comesFromLeader() bool {
+	return step == MirrorHalt || step == MirrorGaps || step == MirrorPromote
+}
 
 // ChangeMirror takes one step with one stream.
 type ChangeMirror struct {
@@ -325,63 +343,106 @@ func (c *ChangeMirror) apply(e *edit) []Outcome {
 	return singleResult(nil)
 }
 
+// change applies the step to s, which follows feed, or no feed if that is nil. s is a copy that apply
+// stores only if there is no refusal. So a step may change s first, and refuse afterwards.
 func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
-	m := &s.Mirror
 	switch {
-	case c.Step == MirrorDemote && s.Restoring():
-		return refuse(ErrUnsafe, "%q is being restored", s.Name)
-	case c.Step == MirrorDemote:
-		if !s.Mirrored() {
-			m.Since = max(e.at, 1)
-			s.Preferred = s.place()
-			s.Epoch++
-			s.Leader = Leader{}
-			m.Demoted = e.Agreed() >= Release04
-		}
-		m.Switched = m.Switched || c.Switched && m.Demoted
+	case c.Step == MirrorDemote: // the only step that takes an ordinary stream
+		return c.demote(e, s)
 	case !s.Mirrored():
 		return refuse(ErrNoMirror, "%q in virtual host %q", s.Name, s.VHost)
-	case (c.Step == MirrorHalt || c.Step == MirrorGaps || c.Step == MirrorPromote) && c.Epoch != s.Epoch:
+	case c.Step.comesFromLeader() && c.Epoch != s.Epoch:
 		return refuse(ErrStaleEpoch, "stream %q is at epoch %d, not %d", s.Name, s.Epoch, c.Epoch)
 	case c.Step == MirrorAttach:
-		*m = e.withFeed(*m, c.Feed)
-		if e.FeedOf(s) == nil {
-			return refuse(ErrFeedMissing, "%q in virtual host %q", c.Feed, s.VHost)
-		}
-		if feed != nil {
-			return refuse(ErrNameTaken, "%q follows feed %q", s.Name, feed.Name)
-		}
-	case c.Step == MirrorHalt && c.Halt.Reason != "":
-		m.Halt = c.Halt
-		m.GapAcceptedAt = Number{}
+		return c.attach(e, s, feed)
+	case c.Step == MirrorHalt && c.Halt.Reason != "": // Halted would not see a halt without a reason
+		s.Mirror.Halt = c.Halt
+		s.Mirror.GapAcceptedAt = Number{} // an earlier acceptance does not cover the new halt
+		return nil
 	case c.Step == MirrorResume:
-		m.Halt = Halt{}
-	case c.Step == MirrorAcceptGap && !m.Halt.Overtaken:
-		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
+		s.Mirror.Halt = Halt{}
+		return nil
 	case c.Step == MirrorAcceptGap:
-		m.GapAcceptedAt = Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
-		m.Halt = Halt{}
+		return s.acceptGap()
 	case c.Step == MirrorGaps && c.Gaps != nil:
 		return s.setGaps(*c.Gaps)
 	case c.Step == MirrorPromote:
-		if !m.Demoted && e.Agreed() >= Release06 {
-			s.Promotion = Promotion{Timeline: s.Timeline().ID, Next: c.Next}
-		}
-		if c.DeferMaxAge {
-			s.Promotion.AgeFrom = e.at
-		}
-		*m = Mirror{}
-		if c.Forced {
-			e.fork(s)
-		}
-		if c.LiftMaxAge {
-			*s = *s.With(RetentionChange{MaxAge: new("")})
-		}
-		if c.Gaps != nil {
-			return s.setGaps(*c.Gaps)
-		}
-	default:
-		return refuse(ErrBadArgument, "%q is no step of a mirror, or it lacks its reason", c.Step)
+		return c.promote(e, s)
+	}
+	return refuse(ErrBadArgument, "%q is no step of a mirror, or it lacks its reason", c.Step)
+}
+
+// demote makes an ordinary stream a mirror. It also accepts a mirror, so that it can be repeated.
+func (c *ChangeMirror) demote(e *edit, s *Stream) *Refusal {
+	if s.Restoring() {
+		return refuse(ErrUnsafe, "%q is being restored", s.Name)
+	}
+	m := &s.Mirror
+	if !s.Mirrored() {
+		m.Since = max(e.at, 1)
+		m.Demoted = e.Agreed() >= Release04
+		// A new epoch ends the publishers' sessions. Its election prefers the present leader's node.
+		s.Preferred = s.place()
+		s.Epoch++
+		s.Leader = Leader{}
+	}
+	// A switch moves the publishers to another cluster, which then continues this stream's offsets.
+	// A forced promotion here must know that, or it would give the same offsets out again. So a
+	// switch also marks a stream that was demoted earlier, and no later demotion removes the mark.
+	if c.Switched && m.Demoted {
+		m.Switched = true
+	}
+	return nil
+}
+
+// attach makes a mirror follow c.Feed, unless it follows a feed already.
+func (c *ChangeMirror) attach(e *edit, s *Stream, present *Feed) *Refusal {
+	s.Mirror = e.withFeed(s.Mirror, c.Feed) // first, so that FeedOf looks the new feed up
+	switch {
+	case e.FeedOf(s) == nil:
+		return refuse(ErrFeedMissing, "%q in virtual host %q", c.Feed, s.VHost)
+	case present != nil:
+		return refuse(ErrNameTaken, "%q follows feed %q", s.Name, present.Name)
+	}
+	return nil
+}
+
+// acceptGap ends the halt of a mirror whose source has deleted messages before they were copied. The
+// acceptance names the mirror's present end, so it permits one gap there and none later.
+func (s *Stream) acceptGap() *Refusal {
+	m := &s.Mirror
+	if !m.Halt.Overtaken {
+		return refuse(ErrUnsafe, "%q is not overtaken, so it has no gap to accept", s.Name)
+	}
+	m.GapAcceptedAt = Given(int64(min(m.Halt.Next, chunk.CopiedOffsetMax)))
+	m.Halt = Halt{}
+	return nil
+}
+
+// promote makes a mirror an ordinary stream.
+//
+// A mirror shares its source's timeline, the id by which clients know that their positions are still
+// valid. A forced promotion may lack messages of the source, so it forks a new timeline. The fork
+// must follow two other changes. Promotion has to record the old timeline, by which a feed
+// recognizes the source later. And Mirror has to be cleared, because fork does nothing to a stream
+// that still copies a source.
+func (c *ChangeMirror) promote(e *edit, s *Stream) *Refusal {
+	hasCopied := !s.Mirror.Demoted // otherwise the promotion only undoes a demotion
+	if hasCopied && e.Agreed() >= Release06 {
+		s.Promotion = Promotion{Timeline: s.Timeline().ID, Next: c.Next}
+	}
+	if c.DeferMaxAge {
+		s.Promotion.AgeFrom = e.at
+	}
+	s.Mirror = Mirror{}
+	if c.Forced {
+		e.fork(s)
+	}
+	if c.LiftMaxAge {
+		*s = *s.With(RetentionChange{MaxAge: new("")})
+	}
+	if c.Gaps != nil {
+		return s.setGaps(*c.Gaps)
 	}
 	return nil
 }

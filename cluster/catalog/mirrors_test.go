@@ -80,6 +80,21 @@ func TestMirrors_aGapIsAcceptedOnlyWhereTheyWereOvertaken(t *testing.T) {
 	if m := w.get("a").Mirror; m.Halted() || m.GapAcceptedAt != Given(0) {
 		t.Errorf("the mirror is %+v", m)
 	}
+	w.ok(halt)
+	if m := w.get("a").Mirror; m.GapAcceptedAt.Given {
+		t.Errorf("the acceptance outlasts the next halt: %+v", m)
+	}
+}
+
+func TestMirrors_aForcedPromotionForksTheTimelineAndRecordsTheOldOne(t *testing.T) {
+	w := mirrorWorld(t)
+	old := w.get("a").Timeline()
+	promote := w.step("a", MirrorPromote)
+	promote.Forced = true
+	w.ok(promote)
+	if s := w.get("a"); s.Timeline().ID == old.ID || !s.Timeline().Forked || s.Promotion.Timeline != old.ID {
+		t.Errorf("timeline %+v has become %+v, with the promotion %+v", old, s.Timeline(), s.Promotion)
+	}
 }
 
 func TestMirrors_passFromFeedToFeed(t *testing.T) {
