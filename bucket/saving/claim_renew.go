@@ -15,10 +15,18 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// claimer renews the cluster's claim while this node leads the metadata. A claim is an object that acts
-// as a lease on the cluster's folder, so that a cluster on a copy of the data directories does not write
-// there too. The claimer lists the claims, records a new one in the catalog, writes it, lists them again,
-// and deletes the older ones. Of two clusters that do so at once, at least one sees the other's claim.
+// claimer renews the cluster's claim while this node leads the metadata.
+//
+// A cluster that runs on a copy of the data directories, a clone, has the same folder in the bucket
+// as the original. If both wrote there, each could delete objects that the other needs. So a cluster
+// writes only while it keeps replacing its claim: an object with a rising serial number and a random
+// token, which acts as a lease on the folder. The catalog's record of the bucket names the held claim.
+// A listed claim that the record does not know, and whose number is not lower, is a rival's. The
+// cluster then halts, which means that no node writes to the bucket or deletes there.
+//
+// The claimer lists the claims, records a new one in the catalog, writes it, lists them again, holds
+// it, and deletes the older ones. Of two clusters that do so at once, at least one sees the other's
+// claim. So the store needs no conditional write.
 type claimer struct {
 	config  *Config
 	lease   *lease
@@ -27,7 +35,7 @@ type claimer struct {
 	failure failure
 	rivals  rivalWatch
 
-	started time.Time
+	started time.Time     // when this process began to watch the claim
 	drawn   catalog.Claim // the last claim that this process has recorded
 	// stated is the content of the last claim that this process has held.
 	stated   *Statement
@@ -69,14 +77,34 @@ func (c *claimer) run(ctx context.Context) {
 	}
 }
 
-// renew renews the cluster's claim. It returns the time from its start to the next call.
+// renew renews the cluster's claim, unless one of these checks says otherwise. Their order matters:
+//
+//  1. The record is read before the list, and from a majority. By an older record, a claim of
+//     this cluster's previous leader would look like a rival's.
+//  2. The URL is compared before the list, because a list of another store says nothing about the
+//     folder.
+//  3. A take-over, in which a new cluster has adopted the folder after a disaster, is looked for even
+//     during a halt. It supersedes any other reason, so the operator learns that this cluster was
+//     replaced. It also precedes check 5, which would take the successor for a clone.
+//  4. A halted cluster writes no claim. It still lists them, because a temporary halt ends when its
+//     claim is back, and because a resume must know whether a rival is still writing.
+//  5. A rival, or the absence of the held claim, halts the cluster before it writes. A clone that
+//     wrote first could halt the original too.
+//  6. A new process may be a clone that the list does not reveal yet, so it waits (firstClaimDelay).
+//
+// renew returns the time from its start to the next call. That is 0, and so the next tick, after an
+// attempt to begin or end a halt: the attempt may have failed, and a lifted halt needs a claim soon.
+// After a failure to claim it is a quarter of the interval, because the last claim permits writes for
+// only three intervals.
 func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	interval := c.config.Interval
 	b, err := c.record(ctx)
 	if err != nil {
 		return interval / 4, err
 	}
-	if b.Halt == "" && b.URL != c.config.URL {
+	halted := b.Halt != ""
+	sameStore := b.URL == c.config.URL
+	if !halted && !sameStore {
 		return 0, c.halt(ctx, b, nil, fmt.Sprintf("the cluster has uploaded to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
 	}
 	listed, err := listClaims(ctx, c.config.folder(b))
@@ -88,33 +116,59 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	if at, _ := c.config.replacedAt(ctx, b, listed); at != b.Replaced && c.config.Metadata.View().Agreed() >= catalog.Release06 {
 		return 0, c.haltBy(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: replacedError(at).Error(), Replaced: at})
 	}
-	if b.Halt != "" {
+	objection := layout.JudgeClaims(b, listed)
+	if halted {
 		c.upkeep.forget()
-		if b.Temporary && b.URL == c.config.URL && layout.JudgeClaims(b, listed) == "" {
+		if b.Temporary && sameStore && objection == "" {
 			return 0, c.lift(ctx, b)
 		}
 		return interval, nil
 	}
-	if why := layout.JudgeClaims(b, listed); why != "" {
-		return 0, c.halt(ctx, b, listed, why)
+	if objection != "" {
+		return 0, c.halt(ctx, b, listed, objection)
 	}
-	// This process may run on a copy of a data directory, whose claim is still the newest. So it waits
-	// long enough for a running original to renew that claim.
-	_, renewed := c.lease.look()
-	if wait := millis(b.IntervalMillis)*3/2 - time.Since(c.started); wait > 0 && renewed.IsZero() && b.Held.Random != 0 {
-		return wait + c.config.tick()/2, nil
+	if delay := c.firstClaimDelay(b); delay > 0 {
+		return delay + c.config.tick()/2, nil // run subtracts half a tick
 	}
 	if listed, err = c.claim(ctx, b, listed); err != nil {
 		return interval / 4, err
 	}
+	return interval, c.deleteOlder(ctx, b, listed)
+}
+
+// firstClaimDelay returns how much longer this process must wait before it writes a claim, if that
+// is positive.
+//
+// A clone that starts soon after it was copied finds its held claim still the newest, just as a
+// restarted cluster does. If it claimed at once, the original would be the one that halts. So a
+// process waits for one and a half intervals, in which a running original renews its claim:
+//
+//	original  ── holds 7 ──────────────────── writes 8 ───────────────────────
+//	clone          ╰─ copied ── lists 7, waits ──────────── lists 8, and halts
+//
+// No wait is needed once the process has seen its own cluster renew the claim, as a follower of the
+// metadata does. Nor is it needed if the held claim was never written, which is so when uploads have
+// just been turned on or resumed.
+func (c *claimer) firstClaimDelay(b *catalog.Bucket) time.Duration {
+	_, renewed := c.lease.look()
+	neverWritten := b.Held.Random == 0
+	if !renewed.IsZero() || neverWritten {
+		return 0
+	}
+	return millis(b.IntervalMillis)*3/2 - time.Since(c.started)
+}
+
+// deleteOlder deletes the listed claims before the new one. That one must be held by now, because
+// a list that lacks the held claim halts the cluster.
+func (c *claimer) deleteOlder(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) error {
 	for _, old := range listed {
 		if old.Serial < c.drawn.Serial {
 			if err := c.config.folder(b).Delete(ctx, layout.ClaimKey(old)); err != nil {
-				return interval, err
+				return err
 			}
 		}
 	}
-	return interval, nil
+	return nil
 }
 
 // record returns the catalog's current record. It turns saving on if there is none.
