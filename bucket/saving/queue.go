@@ -14,8 +14,22 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// The bucket holds a stream as parts and restore points. A part is an object with a run of messages.
+// A restore point holds the stored offsets, the publishers' sequences and the remainder, which is
+// the messages after the last part:
+//
+//	log      ├─────────────┼─────────────┼──────────┤
+//	bucket    [   part    ] [   part    ] [remainder, offsets, sequences]
+//	                                     ▲          ▲
+//	                      job.bytesInParts          Progress.Bytes
+//
+// A round is one upload pass over one stream. A part is due as soon as the log has enough data for a
+// full one. A restore point is due once in each interval, if the stream has changed. Thousands of
+// slow streams would then make many requests for little data. So a budget limits the rate of small
+// uploads, which are the restore points and the parts below the full size.
+
 const (
-	// roundsMax streams are saved at once. A round is one upload pass over one stream.
+	// roundsMax streams are saved at once.
 	roundsMax = 8
 	// SaveTimeout is how long a trim or a lower limit waits for the messages that it deletes to be saved.
 	SaveTimeout = 10 * time.Second
@@ -51,16 +65,21 @@ type job struct {
 	progress Progress
 	seen     bool // by the present scan
 
-	saved            mark      // what the bucket has
-	unsaved          time.Time // since when mark differs from it, or zero
-	whole            time.Time // when the bucket last lacked nothing, or zero if that was before this job
-	restorePointAt   time.Time
-	parted           int64     // the value of Progress.Bytes up to which the data is in parts
-	hasBacklog       bool      // the last round has left full parts
-	exemptFromBudget bool      // a full part was uploaded since the last restore point, which exempts the next from the budget
-	doomed           time.Time // since when a new limit waits for a round
-	warned           uint64    // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
-	waiters          []chan<- error
+	saved        mark      // what the bucket has
+	unsavedSince time.Time // since when the job's mark differs from saved, or zero
+	// completeAt is when the bucket last lacked nothing of the stream, or zero if that was before
+	// this job. The cluster's claim, its lease object in the bucket, passes this time on to a restore,
+	// which trusts it. So it may be earlier than the truth, but never later.
+	completeAt     time.Time
+	restorePointAt time.Time // when the round began that last uploaded a restore point
+	// bytesInParts estimates the value of Progress.Bytes up to which the data is in parts. From it,
+	// plan tells how many full parts wait, without reading the log.
+	bytesInParts     int64
+	hasBacklog       bool           // the last round may have left full parts
+	exemptFromBudget bool           // a full part was uploaded since the last restore point, which exempts the next from the budget
+	doomed           time.Time      // since when a new limit waits for a round
+	warned           uint64         // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
+	waiters          []chan<- error // calls of Flush that wait for the next round
 	running          bool
 	failures         int
 	retryAt          time.Time
@@ -160,11 +179,11 @@ func (q *queue) scan(ctx context.Context) {
 			q.warnOfLoss(j, barred)
 			expiries = append(expiries, expiry{s, j.log, j.progress.Expired})
 		}
-		if !j.unsaved.IsZero() {
-			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsaved), j.obstacle(barred)})
+		if !j.unsavedSince.IsZero() {
+			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsavedSince), j.obstacle(barred)})
 		}
-		if !j.whole.IsZero() {
-			report.lags = append(report.lags, Lag{Stream: s.Incarnation, Epoch: j.epoch, at: j.whole})
+		if !j.completeAt.IsZero() {
+			report.lags = append(report.lags, Lag{Stream: s.Incarnation, Epoch: j.epoch, at: j.completeAt})
 		}
 		if (barred == nil || len(j.waiters) > 0) && q.plan(j, now).due {
 			q.due = append(q.due, j)
@@ -225,7 +244,7 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 		return j
 	}
 	if j == nil {
-		j = &job{epochState: &epochState{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, parted: int64(progress.Bytes)}
+		j = &job{epochState: &epochState{incarnation: s.Incarnation, epoch: s.Epoch, log: log}, bytesInParts: int64(progress.Bytes)}
 		j.hasBacklog = s.Restoring() // it gets no restore point, whose round would find the parts that the last leader has left
 		q.jobs[s.Incarnation] = j
 	}
@@ -235,12 +254,12 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 	}
 	j.progress = progress
 	if !j.dirty() {
-		j.unsaved = time.Time{}
+		j.unsavedSince = time.Time{}
 		if !s.Restoring() {
-			j.whole = now
+			j.completeAt = now
 		}
-	} else if j.unsaved.IsZero() {
-		j.unsaved = now
+	} else if j.unsavedSince.IsZero() {
+		j.unsavedSince = now
 	}
 	return j
 }
@@ -316,7 +335,7 @@ func (q *queue) plan(j *job, now time.Time) plan {
 	if j.running || j.stream.Stored.Halt != "" || now.Before(j.retryAt) {
 		return plan{}
 	}
-	full := int(min((int64(j.progress.Bytes)-j.parted)/int64(q.config.PartBytes), roundPartsMax))
+	full := int(min((int64(j.progress.Bytes)-j.bytesInParts)/int64(q.config.PartBytes), roundPartsMax))
 	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
 	switch pointDue := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
 	case pointDue || urgent:
@@ -384,6 +403,7 @@ func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 	})
 }
 
+// finish takes the outcome of a round, and decides when the stream's next round may start.
 func (q *queue) finish(ctx context.Context, e *finishedRound) {
 	j := e.job
 	r := e.round
@@ -391,40 +411,77 @@ func (q *queue) finish(ctx context.Context, e *finishedRound) {
 	j.running = false
 	q.running--
 	if errors.Is(r.err, errAgain) {
-		r.err = nil
+		r.err = nil // it has not failed, but has learnt nothing about a backlog either
 	} else if r.err == nil {
-		j.hasBacklog = !r.ended && !r.saved && r.partsMax == roundPartsMax
+		// A limit below roundPartsMax was plan's estimate of all full parts, so a round that stops
+		// there leaves none behind.
+		stoppedEarly := !r.reachedEnd && !r.saved
+		j.hasBacklog = stoppedEarly && r.partsMax == roundPartsMax
 	}
 	if e.budgeted && r.err == nil {
-		q.budget += float64(1 - r.small)
+		// start has charged one small upload. The round may have made none, because nothing had
+		// changed, or two, because the remainder became a part.
+		q.budget += float64(1 - r.smallUploads)
 	}
-	j.parted += int64(r.parted)
-	j.exemptFromBudget = j.exemptFromBudget || r.full > 0 && r.parted > 0
-	if r.ended && r.err == nil {
-		j.parted = int64(e.bytes) - int64(r.unparted)
-	}
+	j.noteParts(e)
 	if r.saved {
-		j.saved = e.mark
-		j.unsaved = e.began
-		j.whole = e.began
-		j.exemptFromBudget = false
-		j.warned = 0
+		j.noteSaved(e)
 	}
-	if r.saved || r.err != nil { // later waiters get a round of their own
+	j.settleWaiters(e)
+	if expected := errors.Is(r.err, errMoved) || errors.Is(r.err, ErrStarting); !expected {
+		q.failure.set(ctx, q.config.Logger, "uploading streams", r.err)
+	}
+	j.err = r.err
+	q.reschedule(j, now)
+}
+
+// noteParts moves bytesInParts past the parts of a round.
+//
+// Adding up the parts is not enough. A new job does not know how much of the log is in parts, and
+// assumes that all is. If its rounds then upload older messages, the sum runs ahead of the log, and
+// plan would overlook full parts. So a round that has reached the end corrects the estimate: all that
+// the log had at the round's start is in parts, except for the remainder.
+func (j *job) noteParts(e *finishedRound) {
+	r := e.round
+	j.bytesInParts += int64(r.addedBytes)
+	if r.reachedEnd && r.err == nil {
+		j.bytesInParts = int64(e.bytes) - int64(r.remainderBytes)
+	}
+	if r.fullUploads > 0 && r.addedBytes > 0 {
+		j.exemptFromBudget = true
+	}
+}
+
+// noteSaved records that the bucket has all that the stream had when a round began. It uses the mark
+// and the time of that start, because the bucket may lack what has come since. If nothing has, the
+// next refresh finds that out.
+func (j *job) noteSaved(e *finishedRound) {
+	j.saved = e.mark
+	j.unsavedSince = e.began
+	j.completeAt = e.began
+	j.exemptFromBudget = false
+	j.warned = 0
+	if e.round.smallUploads > 0 { // otherwise the last restore point was still up to date
+		j.restorePointAt = e.began
+	}
+}
+
+// settleWaiters answers the calls of Flush that came before a round began, unless the round has neither
+// saved the stream nor failed. Later calls may wait for later changes, so they get a round of their own.
+func (j *job) settleWaiters(e *finishedRound) {
+	if r := e.round; r.saved || r.err != nil {
 		for _, w := range e.waiters {
 			w <- r.err
 		}
 	} else {
 		j.waiters = append(j.waiters, e.waiters...)
 	}
-	if r.saved && r.small > 0 {
-		j.restorePointAt = e.began
-	}
-	if !errors.Is(r.err, errMoved) && !errors.Is(r.err, ErrStarting) {
-		q.failure.set(ctx, q.config.Logger, "uploading streams", r.err)
-	}
-	j.err = r.err
-	if r.err != nil && len(j.waiters) == 0 {
+}
+
+// reschedule backs off after a failed round, unless a call of Flush waits. It makes the next round due
+// at once for waiters or a backlog. Any other round is left to scan.
+func (q *queue) reschedule(j *job, now time.Time) {
+	if j.err != nil && len(j.waiters) == 0 {
 		j.retryAt = now.Add(min(q.config.tick()<<min(j.failures, 8), q.config.Interval))
 		j.failures++
 		return

@@ -56,10 +56,13 @@ type epochState struct {
 type outcome struct {
 	err   error
 	saved bool // the bucket has all that the stream had when the round began
-	// ended means that the round has read to the end. unparted is then the data that is in no part.
-	ended            bool
-	parted, unparted uint64
-	full, small      int // uploads
+	// reachedEnd means that the round has read to the end of the log. remainderBytes is then the data
+	// that is in no part.
+	reachedEnd     bool
+	remainderBytes uint64
+	addedBytes     uint64 // the data in the parts that the round has uploaded and recorded
+	fullUploads    int    // of parts that have the full size
+	smallUploads   int    // of smaller parts, and of the restore point
 }
 
 // errAgain asks for another round at once.
@@ -92,7 +95,7 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	if refused := r.record(ctx, step); refused != nil {
-		r.parted = 0
+		r.addedBytes = 0
 		return cmp.Or(err, refused)
 	}
 	r.saved = step.RestorePoint.Epoch != 0
@@ -248,12 +251,12 @@ func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remaind
 	for _, u := range uploads {
 		if gap = cmp.Or(gap, <-u.done); gap == nil {
 			*stored = catalog.NewParts{From: from.Next, Next: u.part.Next, Digest: u.part.Digest, Totals: u.part.Totals}
-			r.parted += u.data
+			r.addedBytes += u.data
 		}
 	}
 	if remainder != nil {
-		r.ended = true
-		r.unparted = remainder.data
+		r.reachedEnd = true
+		r.remainderBytes = remainder.data
 	}
 	return remainder, cmp.Or(gap, err)
 }
@@ -282,10 +285,10 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	case f.empty():
 		return u, f, nil
 	case f.buffer.Len() >= fullBytes:
-		r.full++
+		r.fullUploads++
 	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax),
 		r.evictionWaits(last.Next), salvages:
-		r.small++
+		r.smallUploads++
 	default:
 		return u, f, nil
 	}
@@ -308,7 +311,9 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 }
 
 // evictionWaits reports whether a filling disk or a damaged log needs parts beyond an offset.
-func (r *round) evictionWaits(parted chunk.Offset) bool { return parted < r.log.Progress().Evicting }
+func (r *round) evictionWaits(partsEnd chunk.Offset) bool {
+	return partsEnd < r.log.Progress().Evicting
+}
 
 func (r *round) put(ctx context.Context, key string, data []byte) error {
 	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil {
@@ -342,7 +347,7 @@ func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *cat
 	}
 	r.clock = max(r.clock+1, b.ClockMillis)
 	r.mayHaveUnknownPoint = true
-	r.small++
+	r.smallUploads++
 	saved.ClockMillis = r.clock
 	key := layout.RestorePoint{
 		Stream: r.incarnation, Epoch: r.epoch, ClockMillis: r.clock, Time: saved.Time,
