@@ -15,6 +15,7 @@ import (
 
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -202,6 +203,36 @@ func TestRead_neverSkips(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The operator has accepted the loss of the first part. A reader skips it if it is missing, but not if it is archived.
+func TestRead_skipsNoArchivedPart(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 8*mib, func(w *world) {
+		w.fill(2, 20, 100)
+		s := streamWith(0, w.next())
+		s.Stored.SetDamage(catalog.BucketDamage{Accepted: chunk.Holes{{From: 0, To: 40}}})
+		w.known.Store(s)
+		w.fault.Store(new(func(context.Context) error { return objects.ErrArchived }))
+		r := w.open(0)
+		if _, _, err := r.Next(0); !errors.Is(err, objects.ErrArchived) || r.Offset() != 0 {
+			w.Errorf("an archived part leaves the reader at offset %d: %v", r.Offset(), err)
+		}
+		w.fault.Store(nil)
+		w.must(w.Delete(w.Context(), keyOf(w.parts[0])))
+		w.mustRead(w.open(0), 20, 40)
+	})
+}
+
+// The majority's catalog shows no part either, until the leader records where the stream begins.
+func TestRead_waitsForTheStreamsStart(t *testing.T) {
+	t.Parallel()
+	inWorld(t, 8*mib, func(w *world) {
+		w.fill(2, 20, 100)
+		w.known.Store(streamWith(0, 0))
+		time.AfterFunc(waitTimeout/2, func() { w.agreed.Store(streamWith(40, 80)) })
+		w.mustRead(w.open(0), 20, 40)
+	})
 }
 
 // The node's catalog is behind. Only the majority's may let a reader skip.

@@ -34,7 +34,8 @@ var (
 	errUnknown = errors.New("this node does not know yet what the bucket holds of the stream")
 )
 
-// request gets the block of chunks that one cursor missed in the cache, in a goroutine of its own.
+// request gets the block of chunks that one cursor missed in the cache, in a goroutine of its own. The
+// block comes from a part, which is an object in the bucket with a run of the stream's messages.
 type request struct {
 	stream *Stream
 	want   wantedChunk
@@ -59,7 +60,7 @@ func (h *Stream) ask(w wantedChunk, q *segstore.Demand, hint *part, bytes int64)
 	c := h.service.cache
 	c.waiting++
 	go func() {
-		b, err := r.persist()
+		b, err := r.fetch()
 		c.mu.Lock()
 		c.waiting--
 		r.ended = time.Now()
@@ -79,14 +80,34 @@ func (h *Stream) ask(w wantedChunk, q *segstore.Demand, hint *part, bytes int64)
 	return r
 }
 
-// persist tries until it has the block, or the catalog says that the offset is deleted, or it must give up.
-func (r *request) persist() (*block, error) {
+// fetch tries until it has the block, or must give up. It returns neither a block nor an error if the
+// catalog says that the bucket no longer keeps the offset, as after retention.
+//
+// A missing part does not prove that messages are lost. Retention first raises the stream's first
+// offset in the catalog, and the parts below it are deleted later. This node's copy of the catalog
+// may be behind, and still show such a part. Failing at once would end a reader for no reason, and
+// skipping would hide a real loss. So fetch updates its catalog from a majority, and tries again:
+//
+//	the attempt finds            fetch                                      and ends with
+//	a missing or damaged part    updates the catalog, and tries once more   a LackError
+//	an archived part             the same                                   a LackError
+//	no part in the catalog       updates it and retries for waitTimeout     a plain error
+//	the same, with no majority   tries once more                            a LackError
+//	no bucket.url on this node   gives up at once                           a LackError
+//	any other failure            retries for waitTimeout                    a plain error
+//
+// In the first two rows, the node goes by its own catalog if no majority answers. A LackError says
+// that a retry won't help, and which offsets are affected, but it is still an error for the reader.
+// Messages count as lost, so that the reader goes on after them, only in the first row and only if
+// the operator has accepted their loss. An archived part is never lost, because it can be restored
+// in the store.
+func (r *request) fetch() (*block, error) {
 	service := r.stream.service
 	ctx, cancel := wait.WithIdleTimeout(service.context, waitTimeout, errSilent, service.cache.received.Load)
 	defer cancel()
 	var last error
 	var failingSince time.Time
-	asked := false // set once another read of the metadata would tell nothing new
+	catalogChecked := false // another update of the catalog would tell nothing new
 	for attempt, pause := 1, pauseMin; ; attempt++ {
 		s := r.stream.known()
 		if !s.Saved() || r.want.from < s.Stored.First {
@@ -96,24 +117,28 @@ func (r *request) persist() (*block, error) {
 		if service.context.Err() != nil {
 			return nil, context.Cause(service.context)
 		}
-		denied := errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, objects.ErrArchived) || errors.Is(err, errDamaged)
+		archived := errors.Is(err, objects.ErrArchived)
+		unreadable := archived || errors.Is(err, errMissing) || errors.Is(err, objects.ErrNotFound) || errors.Is(err, errDamaged)
 		unknown := errors.Is(err, errUnknown)
+		catalogMayExplain := unreadable || unknown
+		failedTooLong := last != nil && time.Since(failingSince) >= waitTimeout
 		final := true
 		switch {
 		case err == nil:
-		case (denied || unknown) && asked, errors.Is(err, errNoStore):
+		case catalogMayExplain && catalogChecked, errors.Is(err, errNoStore):
 			lack := r.lack(err)
-			if denied && !errors.Is(err, objects.ErrArchived) && r.accept(lack, s) {
-				return nil, lack
+			if unreadable && !archived && r.accept(lack, s) {
+				return nil, lack // an accepted loss is no failure to report
 			}
 			err = lack
-		case ctx.Err() != nil, last != nil && time.Since(failingSince) >= waitTimeout:
-			err = cmp.Or(last, err)
+		case ctx.Err() != nil, failedTooLong:
+			err = cmp.Or(last, err) // the timeout may have cut this attempt short
 		default:
 			final = false
 		}
-		if final || attempt >= attemptsMin && !unknown {
-			service.note(s, r.want.from, err)
+		keepsFailing := attempt >= attemptsMin && !unknown
+		if final || keepsFailing {
+			service.note(s, r.want.from, err) // for the node's status and log; nil clears a failure
 		}
 		if final {
 			return b, err
@@ -122,10 +147,12 @@ func (r *request) persist() (*block, error) {
 			failingSince = time.Now()
 		}
 		last = err
-		r.hint = nil           // a later upload may have the offset too
-		if denied || unknown { // the bucket's cleanup may have deleted what this node still takes for the stream's start
-			alone := service.catchUp(ctx) != nil
-			asked = alone || denied
+		r.hint = nil // a later upload may have the offset too
+		if catalogMayExplain {
+			// A current catalog that shows no part may yet change: if a stream is older than its
+			// uploads, its leader has still to record where it begins. So that case keeps asking.
+			noMajority := service.catchUp(ctx) != nil
+			catalogChecked = noMajority || unreadable
 		}
 		wait.Sleep(ctx, pause)
 		pause = min(2*pause, pauseMax)
