@@ -13,8 +13,9 @@ import (
 )
 
 // member is a single active consumer: a subscription that belongs to a group. The catalog decides
-// which member is active. A turn is one period as the active member. Whenever the group changes,
-// reconcile moves the member towards its role:
+// which member is active, and so gives each a role. The member's stage says how far its client has
+// followed that decision. A turn is one period as the active member. Whenever the group changes,
+// reconcile moves the stage towards the role:
 //
 //	          role active: ConsumerUpdate(1)        answer: attach a reader
 //	waiting ──────────────────────────→ activating ────────────────────→ active
@@ -144,7 +145,32 @@ func (m *member) keepsTurnLocked(entry catalog.Member) bool {
 	return entry.Role == catalog.Active && entry.Revoked == m.revoked && !m.sub.use.reads.inEffect()
 }
 
-// reconcile takes the next step from the member's stage towards its role.
+// reconcile takes the next step from the member's stage towards its role. It compares only the present
+// states, so it may be called at any time, and misses nothing if the catalog skips a state.
+//
+//	stage                role Active         role Stopping       role Waiting
+//	waiting              ConsumerUpdate(1)   propose Stopped     nothing
+//	activating, active   nothing             ConsumerUpdate(0)   ConsumerUpdate(0)
+//	stopping             nothing, until the client has answered and the stage is waiting
+//
+// So a handover takes two calls. The first ends the deliveries and tells the client, which may then
+// store its offset. Only the second, after the client's answer, tells the catalog. If the catalog
+// heard first, it would activate the next member while this one still works on its messages.
+//
+// Four cases lie outside the table:
+//
+//   - The role is Active, but the catalog has revoked a turn since this one began. That happens when
+//     the group goes on without the member's answer, as while its node is cut off. Another member may
+//     have read meanwhile, so this one stops, and is then activated again to name a new position.
+//   - The member is paused, because its user has lost the permission to read. It stops, and then
+//     leaves the group, so that it does not keep the partition from a member that may read.
+//   - The catalog lacks the member, because it has removed or replaced it, or because a pause is over.
+//     The member stops if it has a turn, and joins again.
+//   - The member joined before all nodes could store its instance, the id of its running consumer. It
+//     joins again to add that.
+//
+// While a proposal is on its way, only a stop may begin. A delayed Stopped or Leave could otherwise
+// end a later turn while the member reads. A stop is always safe, and must not wait for the metadata.
 func (m *member) reconcile() {
 	var unused *segstore.Reader
 	var proposal catalog.GroupAct
@@ -156,14 +182,17 @@ func (m *member) reconcile() {
 	}
 	entry, present := m.entry()
 	paused := m.sub.use.reads.inEffect()
-	if !m.keepsTurnLocked(entry) {
+	inTurn := m.stage == activating || m.stage == active
+	keepsTurn := m.keepsTurnLocked(entry)
+	if !keepsTurn {
 		m.endAtJoin = route.AtEnd
 	}
 	switch {
-	case (m.stage == active || m.stage == activating) && !m.keepsTurnLocked(entry):
+	case inTurn && !keepsTurn:
 		unused = m.sendUpdateLocked(false)
 	case m.proposing || m.stage != waiting || !present:
-	case paused: // it has stopped, and must not keep the partition from a member that may read
+		// The remaining cases are for a waiting member of the group with no proposal on its way.
+	case paused:
 		proposal = catalog.Leave
 	case entry.Role == catalog.Active:
 		m.revoked = entry.Revoked
@@ -171,10 +200,9 @@ func (m *member) reconcile() {
 	case entry.Role == catalog.Stopping:
 		proposal = catalog.Stopped
 	}
-	// The catalog has removed or replaced a live member, its pause is over, or it joined before all nodes were upgraded.
-	unidentified := m.identifies() && entry.Instance.ID != m.instance.ID
-	if rejoins := !present || unidentified; rejoins && !m.proposing && !paused {
-		proposal = catalog.Join
+	lacksInstance := m.identifies() && entry.Instance.ID != m.instance.ID
+	if rejoins := !present || lacksInstance; rejoins && !m.proposing && !paused {
+		proposal = catalog.Join // if this replaces Stopped, the call after the answer proposes that
 	}
 	m.proposing = m.proposing || proposal != ""
 	m.mu.Unlock()
