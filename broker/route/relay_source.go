@@ -10,20 +10,21 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file changes a Relay's source: the replica from which this node's consumers read a stream.
-// Unless they say otherwise, its methods need relays.mu.
+// A Relay is how all consumers of this node read one stream. Its source is the replica from which it
+// reads, on this node or on another. This file changes the source. Unless they say otherwise, its
+// methods need relays.mu.
 
 // search is what a Relay knows about its possible sources.
 type search struct {
 	// attempt is the node that was asked to become the source, or "". The present source serves until it answers.
-	attempt   string
-	attempted time.Time
-	failures  map[string]failure
-	cleared   time.Time   // when clearFailures last emptied failures
-	orphaned  time.Time   // when the last source went
-	behind    time.Time   // since when the source lags behind its leader, or zero
-	recovered chunk.Epoch // the epoch of the last forced recovery that the catalog showed
-	timer     *time.Timer // of the next review, or nil
+	attempt         string
+	attempted       time.Time
+	failures        map[string]failure
+	cleared         time.Time   // when clearFailures last emptied failures
+	sourcelessSince time.Time   // when the last source went, or the Relay was opened
+	behindSince     time.Time   // since when the source lags behind its leader, or zero
+	recovered       chunk.Epoch // the epoch of the last forced recovery that the catalog showed
+	timer           *time.Timer // of the next review, or nil
 }
 
 const (
@@ -33,8 +34,26 @@ const (
 	leaveWithin = 3 * attemptTimeout
 )
 
-// review takes the next step towards the best source: the nearest replica that counts towards the
-// quorum and does not lag (see rank). It may be called at any time.
+// review takes the next step towards the best source: the nearest replica that votes and does not lag
+// (see rank). It may be called at any time. It runs every second, and after events such as a failure.
+//
+// The local replica becomes the source at once. Another node is first asked to announce the stream's
+// commits, which is an attempt, and becomes the source with its first answer (heard). The Relay's
+// state follows from its source and its attempt:
+//
+//	state       source         attempt   review
+//	settled     local, sound   ended     does nothing more, because no source is better
+//	reading     any other      none      begins an attempt if a replica has a better rank
+//	switching   still serves   pending   fails the attempt after attemptTimeout
+//	searching   none           maybe     tries one replica after another, and gives up in the end
+//
+// A Relay begins by searching, and returns to that when its source fails or is no longer usable. A
+// replica that has failed is shunned for a while (shunFor): it is asked only if there is no source,
+// and then last. Giving up sends the consumers to other nodes, but does not end the search. While
+// the Relay has users it goes on, and a new source clears the error.
+//
+// A source that lags behind its leader is kept until a better one answers, because it still serves
+// the older messages. If none does, Stuck reports that.
 func (r *Relay) review() {
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
 	if !ok {
@@ -45,16 +64,36 @@ func (r *Relay) review() {
 	s := r.source.Load()
 	open, _ := r.all.config.Replicas.Replica(r.stream)
 	own, _ := lookUp(stream.Replica, r.all.config.Node)
-	if s.isLocal() && s.replica == open && isSound(own, stream, r.all.behind) {
-		r.endAttempt() // no source is better, and thousands of Relays may be in this state
-		r.search.behind = time.Time{}
+	if settled := s.isLocal() && s.replica == open && isSound(own, stream, r.all.behind); settled {
+		// Thousands of Relays may be in this state, so they skip the list of candidates.
+		r.endAttempt()
+		r.search.behindSince = time.Time{}
 		return
 	}
 	list := r.candidates(stream)
 	now := time.Now()
-	if _, listed := findCandidate(list, r.Source()); !listed || s.isLocal() && s.replica != open {
+	_, usable := findCandidate(list, r.Source())
+	closed := s.isLocal() && s.replica != open // the node may have opened its replica anew
+	if !usable || closed {
 		r.dropSource()
 	}
+	r.tryBetterSource(list, now)
+	if fellBehind := r.noteLag(list, now); fellBehind && r.search.clearFailures(now) {
+		r.review() // to ask the shunned replicas; clearFailures won't report true again in that call
+		return
+	}
+	searching := r.source.Load() == nil
+	if searching {
+		r.giveUpIfDue(stream, list, now)
+	}
+	if searching || r.search.attempt != "" {
+		r.reviewSoon()
+	}
+}
+
+// tryBetterSource fails an overdue attempt, and turns to a better replica if there is one. Only one
+// attempt runs at a time, but the local replica need not wait for it.
+func (r *Relay) tryBetterSource(list []candidate, now time.Time) {
 	if node := r.search.attempt; node != "" && now.Sub(r.search.attempted) >= attemptTimeout {
 		r.noteFailure(node, errPeerTimeout)
 	}
@@ -65,31 +104,44 @@ func (r *Relay) review() {
 		r.search.attempted = now
 		r.all.upstream(node).watch(r.stream, true)
 	}
+}
+
+// noteLag records since when the source lags behind its leader. It reports whether that has just begun.
+func (r *Relay) noteLag(list []candidate, now time.Time) (fellBehind bool) {
 	if c, _ := findCandidate(list, r.Source()); !c.behind {
-		r.search.behind = time.Time{}
-	} else if r.search.behind.IsZero() {
-		r.search.behind = now
-		if r.search.clearFailures(now) {
-			r.review()
-			return
-		}
+		r.search.behindSince = time.Time{}
+	} else if r.search.behindSince.IsZero() {
+		r.search.behindSince = now
+		return true
 	}
-	orphan := r.source.Load() == nil
+	return false
+}
+
+// giveUpIfDue gives up for a Relay without a source. It waits for RequestTimeout, because a replica
+// may come back, unless this node has no replica and can't get chunks from another node.
+func (r *Relay) giveUpIfDue(stream *catalog.Stream, list []candidate, now time.Time) {
+	config := &r.all.config
+	noPeerRelays := config.Peers == nil || allOld(list, r.search.failures) // their release is too old
 	switch {
-	case !orphan:
-	case !HasReplica(stream, r.all.config.Node) && (r.all.config.Peers == nil || allOld(list, r.search.failures)):
+	case noPeerRelays && !HasReplica(stream, config.Node):
 		r.giveUp(ErrNoReplica)
-	case now.Sub(r.search.orphaned) >= r.all.config.RequestTimeout:
+	case now.Sub(r.search.sourcelessSince) >= config.RequestTimeout:
 		r.giveUp(ErrUnavailable)
 	}
-	if (orphan || r.search.attempt != "") && r.search.timer == nil {
-		r.search.timer = r.all.after(retryPause, func() {
-			r.search.timer = nil
-			if r.users > 0 {
-				r.review()
-			}
-		})
+}
+
+// reviewSoon schedules one more review, because no event marks the timeout of an attempt, or the
+// time at which a failed replica may be asked again.
+func (r *Relay) reviewSoon() {
+	if r.search.timer != nil {
+		return
 	}
+	r.search.timer = r.all.after(retryPause, func() {
+		r.search.timer = nil
+		if r.users > 0 {
+			r.review()
+		}
+	})
 }
 
 // clearFailures lets a Relay whose source is behind retry the replicas that have failed recently, because it would
@@ -178,7 +230,7 @@ func (r *Relay) adopt(s *source) {
 func (r *Relay) dropSource() {
 	if r.source.Load() != nil {
 		r.replaceSource(nil)
-		r.search.orphaned = time.Now()
+		r.search.sourcelessSince = time.Now()
 	}
 }
 
@@ -263,5 +315,5 @@ func (r *Relay) giveUp(cause error) {
 func (r *Relay) Stuck() bool {
 	r.all.mu.Lock()
 	defer r.all.mu.Unlock()
-	return !r.search.behind.IsZero() && (r.search.attempt == "" || time.Since(r.search.behind) >= leaveWithin)
+	return !r.search.behindSince.IsZero() && (r.search.attempt == "" || time.Since(r.search.behindSince) >= leaveWithin)
 }

@@ -83,7 +83,7 @@ func (rs *relays) open(stream *catalog.Stream) *Relay {
 	defer rs.unlock()
 	r := rs.byStream[stream.Incarnation]
 	if r == nil {
-		r = &Relay{all: rs, stream: stream.Incarnation, search: search{recovered: stream.Recovered, orphaned: time.Now()}}
+		r = &Relay{all: rs, stream: stream.Incarnation, search: search{recovered: stream.Recovered, sourcelessSince: time.Now()}}
 		r.watchers.Store(new([]*func()))
 		rs.byStream[r.stream] = r
 	}
