@@ -2,6 +2,16 @@ package client
 
 import "fmt"
 
+// A relay (Client.Relay) reads an input stream, and publishes a result for each message to an output
+// stream. A result's publishing id is its input's offset plus one. The output drops any id that is not
+// above the last one of that publisher name, so an input that comes again leaves no second result.
+//
+// That holds only while an offset means the same input, and the output keeps its results. So the relay
+// keeps a record of the timelines of both. A timeline is the id of a stream's history. It changes when
+// the stream is created again, and when a restore, a recovery or a forced promotion forks it. This file
+// compares the record with the streams at the start of a turn, which is one worker's time with one
+// input partition.
+
 // relayState is what a relay finds when it gets an input partition.
 type relayState struct {
 	partition, group  string
@@ -9,9 +19,9 @@ type relayState struct {
 	record            relayFields
 
 	input  timeline
-	kept   offsetRange // of the input
-	gapEnd uint64      // of the input
-	stored uint64      // the group's position
+	kept   offsetRange // the offsets that the input has; its next message gets kept.to
+	gapEnd uint64      // where the input's last offset gap ends, or 0; a fork may leave such a gap
+	stored uint64      // the group's position: the offset that it reads next
 
 	outputs         []int64 // the timelines of the recorded partitions
 	outputForked    bool
@@ -103,19 +113,55 @@ func (s *relayState) isNew() bool {
 	return !s.record.knowsName() && s.highest == 0
 }
 
-// reusesOffsets reports whether the results of new inputs could count as duplicates.
+// reusesOffsets reports whether new inputs may have offsets that the relay has used for other inputs.
+// The output would drop their results as duplicates, without any error. So the relay must stop.
+//
+// In these examples the output's highest id is 60, so the offsets up to 59 are used:
+//
+//	the record has   the input                                              reuses offsets
+//	timeline 7       is on timeline 7                                       no
+//	timeline 7       was created again, and begins at 0                     yes
+//	timeline 7       was restored up to 39, and continues at 40             yes
+//	timeline 7       was restored up to 39, and continues at 1000 (a gap)   no
+//	no timeline      has any timeline                                       see seemsReplaced
 func (s *relayState) reusesOffsets() bool {
-	switch used := max(s.highest, s.record.firstInput()); {
-	case used == 0, s.input.id == 0, s.record.input.matches(s.input.id), s.isNew():
+	// The offsets before the name's first input are used too, because the relay skips them.
+	usedBelow := max(s.highest, s.record.firstInput())
+	switch {
+	case usedBelow == 0, s.isNew():
+		return false
+	case s.input.id == 0: // the broker reports no timeline, so there is nothing to compare
+		return false
+	case s.record.input.matches(s.input.id):
 		return false
 	case s.record.input != 0:
-		return !s.input.forked || used > s.gapEnd
+		continuesAboveUsed := s.input.forked && s.gapEnd >= usedBelow
+		return !continuesAboveUsed
+	}
+	return s.seemsReplaced()
+}
+
+// seemsReplaced judges the input by weaker signs, for a used publisher name whose record lacks the
+// input's timeline. The record may be lost, or date from a broker without timelines, or come from the
+// recipe: the code that the guide of release 0.6 gave for a relay. With a highest id of 60 again, the
+// first row that fits decides:
+//
+//	the input ends at 49, and is no mirror          yes: its next messages get 50 to 59
+//	the recipe has recorded this timeline           no
+//	the recipe has recorded another one, no fork    yes: the input was created again
+//	the recipe has recorded another one, a fork     no: the recipe may have passed that fork
+//	the group's position is past the input's start  no
+//	the group's position is not                     yes
+func (s *relayState) seemsReplaced() bool {
+	switch {
 	case s.highest > s.kept.to && !s.input.mirror: // a mirror may still catch up
 		return true
-	case s.record.recipe != 0: // the recipe has not recorded the forks that it has passed
+	case s.record.recipe != 0: // the recipe records only the first timeline, and no later fork
 		return s.record.recipe != uint64(s.input.id) && !s.input.forked
 	}
-	return s.stored <= s.kept.from // the record is lost, so only the group's progress ties the results to this stream
+	// Only the group's progress ties the results to this stream. A stream that was created again has no
+	// stored offsets, so results without any progress probably belong to an earlier stream.
+	return s.stored <= s.kept.from
 }
 
 func (s *relayState) mayLackResults() bool {

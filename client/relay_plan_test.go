@@ -67,6 +67,8 @@ func TestPlanTurn(t *testing.T) {
 		"recipe, new output":         {func(s *relayState) { unused(s); s.record = relayFields{recipe: 7} }, 0},
 		"lost record":                {func(s *relayState) { s.record = relayFields{} }, 50},
 		"lost record, short input":   {func(s *relayState) { s.record = relayFields{}; s.kept.to = 59 }, stops},
+		"lost record, short mirror":  {func(s *relayState) { s.record = relayFields{}; s.kept.to = 59; s.input.mirror = true }, 50},
+		"lost record, no progress":   {func(s *relayState) { s.record = relayFields{}; s.stored = 0 }, stops},
 		"lost record, forked output": {func(s *relayState) { s.record = relayFields{}; s.outputForked = true }, 20},
 		"corrupt input field":        {func(s *relayState) { s.record.input++ }, stops},
 		"corrupt output field":       {func(s *relayState) { s.record.output++ }, 20},
