@@ -103,76 +103,126 @@ func (r *reader) insteadOfNext(ctx context.Context, conn *client.Conn) (wire.Off
 	return client.Next(), err
 }
 
-// start finds out where to begin, and where to end.
+// start finds out where the reader begins, and where it ends. The consumer calls it before its first
+// subscription. It returns errNothing if there is nothing to read, which ends the reader without an
+// error.
+//
+// The stored offset of --name wins over --offset, --since and --last. So those options apply only to
+// a name's first run, and a repeated command continues where the last one ended.
 func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec, error) {
-	spec := r.spec
-	back := r.o.last
-	r.position.Started(spec)
-	newName := false
-	if r.o.name != "" {
-		if err := r.refuseGroupName(ctx, conn); err != nil {
-			return spec, err
-		}
-		stored, known, err := conn.QueryPosition(ctx, r.o.name, r.name)
-		if err != nil {
-			return spec, err
-		}
-		spec, newName = r.position.Resume(stored, known)
-		if known {
-			back = 0
-			r.noteIgnoredStart()
-		}
-		if newName && spec.Type == wire.OffsetNext && back == 0 {
-			if spec, err = r.insteadOfNext(ctx, conn); err != nil {
-				return spec, err
-			}
-		}
+	from, err := r.chooseStart(ctx, conn)
+	spec := from.spec
+	if err != nil {
+		return spec, err
 	}
 	if spec.Type == wire.OffsetTimestamp {
 		r.notBefore = spec.Timestamp
 	}
-	stats, err := conn.Stats(ctx, r.name)
-	if err != nil && (back > 0 || !r.o.follow) { // -f needs the stats only for notes
+	end, err := queryEnd(ctx, conn, r.name)
+	needsEnd := from.countsBack || !r.o.follow // otherwise it serves only for notes and checks
+	if err != nil && needsEnd {
 		return spec, err
 	}
-	last, told := stats[wire.StatCommittedOffset]
-	told = told && err == nil
-	next := uint64(last + 1)
 	switch {
-	case back > 0 && !told:
+	case from.countsBack && !end.known:
 		return spec, terminal.Fail(terminal.Failed, "--last needs the stream's last offset, which this broker does not report").Suggest("--offset last    read the last chunk")
-	case back > 0:
-		if spec, err = r.beforeEnd(ctx, conn, stats, next); err != nil {
+	case from.countsBack:
+		if spec, err = r.beforeEnd(ctx, conn, end.stats, end.next); err != nil {
 			return spec, err
 		}
-	case told && spec.Type == wire.OffsetAt:
-		r.noteOutside(spec.Offset, stats[wire.StatFirstChunkID], next)
+	case end.known && spec.Type == wire.OffsetAt:
+		r.noteOutside(spec.Offset, end.stats[wire.StatFirstChunkID], end.next)
 	}
-	if newName && r.notBefore <= time.Now().UnixMilli() { // a future time has no offset yet
+	// A new name stores its start before it reads. If this run printed nothing, the next one would
+	// otherwise work out "next" or --since anew, and miss the messages in between. A time in the
+	// future has no offset yet.
+	if from.newName && r.notBefore <= time.Now().UnixMilli() {
 		if spec, err = conn.StoreStart(ctx, r.o.name, r.name, spec); err != nil {
 			return spec, err
 		}
 	}
 	r.position.Started(spec)
+	return spec, r.chooseEnd(ctx, conn, spec, end)
+}
+
+// chosenStart is where a reader should begin, before the stream's end is known.
+type chosenStart struct {
+	spec       wire.OffsetSpec
+	countsBack bool // --last applies, so spec is only a placeholder
+	newName    bool // --name has no stored offset yet
+}
+
+// chooseStart decides between the options and the stored offset of --name.
+func (r *reader) chooseStart(ctx context.Context, conn *client.Conn) (chosenStart, error) {
+	from := chosenStart{spec: r.spec, countsBack: r.o.last > 0}
+	r.position.Started(r.spec) // Resume returns this for a new name
+	if r.o.name == "" {
+		return from, nil
+	}
+	if err := r.refuseGroupName(ctx, conn); err != nil {
+		return from, err
+	}
+	stored, known, err := conn.QueryPosition(ctx, r.o.name, r.name)
+	if err != nil {
+		return from, err
+	}
+	from.spec, from.newName = r.position.Resume(stored, known)
+	if known {
+		from.countsBack = false
+		r.noteIgnoredStart()
+	}
+	if from.newName && from.spec.Type == wire.OffsetNext && !from.countsBack {
+		from.spec, err = r.insteadOfNext(ctx, conn)
+	}
+	return from, err
+}
+
+// streamEnd is where a stream ends when the reader starts.
+type streamEnd struct {
+	next  uint64 // the offset after the last committed message, if known
+	known bool   // false if the request has failed, or the broker does not report that offset
+	stats map[string]int64
+}
+
+func queryEnd(ctx context.Context, conn *client.Conn, stream string) (streamEnd, error) {
+	stats, err := conn.Stats(ctx, stream)
+	last, reported := stats[wire.StatCommittedOffset] // -1 in an empty stream
+	return streamEnd{next: uint64(last + 1), known: reported && err == nil, stats: stats}, err
+}
+
+// chooseEnd decides when a reader that begins at spec stops, or returns errNothing:
+//
+//	with -f                     never
+//	without -f                  at the end that the stream has now
+//	without -f, end not known   when the messages stop coming (r.sparse)
+//
+// An offset in --until stops each of them earlier. r.end is the offset at which the reader stops.
+// r.due is another limit, below which the messages exist already. Until the node has read that far, a
+// silence means that the node is slow, and not that the stream is quiet. So -f needs it too.
+func (r *reader) chooseEnd(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, end streamEnd) error {
+	startsAtOrAfter := func(offset uint64) bool { return spec.Type == wire.OffsetAt && spec.Offset >= offset }
+	onlyNew := spec.Type == wire.OffsetNext
 	if until := r.o.end.offset; until != noLimit.offset {
-		if until == 0 || spec.Type == wire.OffsetAt && spec.Offset >= until || spec.Type == wire.OffsetNext && told && next >= until {
-			return spec, errNothing
+		newComeTooLate := onlyNew && end.known && end.next >= until
+		if until == 0 || startsAtOrAfter(until) || newComeTooLate {
+			return errNothing
 		}
 		r.end = until
 	}
-	if told && spec.Type != wire.OffsetNext && (spec.Type != wire.OffsetAt || spec.Offset < next) {
-		r.due = min(next, r.o.end.offset)
+	if hasBacklog := end.known && !onlyNew && !startsAtOrAfter(end.next); hasBacklog {
+		r.due = min(end.next, r.o.end.offset)
 	}
+	empty := end.stats[wire.StatCommittedChunkID] < 0
 	switch {
 	case r.o.follow:
-	case stats[wire.StatCommittedChunkID] < 0, spec.Type == wire.OffsetNext:
-		return spec, errNothing
-	case !told:
+		return nil
+	case empty, onlyNew:
+		return errNothing
+	case !end.known:
 		r.sparse = true
-	default:
-		return spec, r.endAt(ctx, conn, spec, next)
+		return nil
 	}
-	return spec, nil
+	return r.endAt(ctx, conn, spec, end.next)
 }
 
 // refuseGroupName fails if a running consumer has the reader's name. It would skip the printed
@@ -227,6 +277,8 @@ func (r *reader) noteOutside(offset uint64, first int64, next uint64) {
 var errNothing = errors.New("nothing to read")
 
 // endAt makes the reader stop before next, which follows the last committed record, or before --until.
+// A filter, or a start time that the broker can't turn into an offset, may keep the last record from
+// being delivered. The reader is then sparse: it also stops once the node has read to the end.
 func (r *reader) endAt(ctx context.Context, conn *client.Conn, spec wire.OffsetSpec, next uint64) error {
 	if spec.Type == wire.OffsetTimestamp && resolvesOffsets(conn) {
 		if offset, err := conn.ResolveOffset(ctx, r.name, spec); err == nil {
