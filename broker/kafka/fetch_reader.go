@@ -18,17 +18,27 @@ import (
 // firstOffsetEvery is how old the log start offset in an answer may get. Clients only show it.
 const firstOffsetEvery = 10 * time.Second
 
-// stop is why a reader's turn has ended.
+// stop is why a reader's turn has ended. A turn is its chance to add records to an answer.
 type stop int
 
 const (
-	caughtUp stop = iota
-	loading       // it waits for the disk, the bucket or another node
-	atLimit       // it could go on at once
+	caughtUp stop = iota // it has read all that is committed here
+	loading              // it waits for the disk, the bucket or another node
+	atLimit              // the answer or the turn is full, or memory is short
 )
 
 // reader keeps a connection's place in a partition from one Fetch to the next. The writer goroutine uses it, but
 // whatever waits for other nodes runs in the background. So a partition without a leader delays no other.
+//
+// It reads through a route.Relay, which follows one replica of the stream, on this node or another.
+// That replica may lag, so its end does not prove where the stream ends:
+//
+//	first                    relay.Committed()       the leader's end
+//	  ├── can be read now ──────────┼── is yet to arrive ───┤ out of range
+//
+// A client that is wrongly told "out of range" applies its auto.offset.reset, and so skips or
+// repeats records. Therefore a reader gives that error only after it has asked the leader: see
+// open for an offset beyond the end, and checkJump for one before the first.
 type reader struct {
 	client *broker.Client
 	stream *catalog.Stream
@@ -38,12 +48,12 @@ type reader struct {
 	served uint64    // orders the readers by when they last had records
 
 	// The goroutine of open owns these until opened is set.
-	relay    *route.Relay
-	unfollow func()
-	cursor   cursor.Cursor
-	next     chunk.Offset // where the client goes on
-	endMin   chunk.Offset // the confirmed end when it was opened, or 0
-	err      error        // ends the reader
+	relay        *route.Relay
+	unfollow     func()
+	cursor       cursor.Cursor
+	next         chunk.Offset // where the client goes on
+	confirmedEnd chunk.Offset // the leader's end when the reader was opened, or 0
+	err          error        // ends the reader
 
 	stop       stop
 	jump       *jump // the last one that was checked, or nil
@@ -59,29 +69,44 @@ type reader struct {
 
 func (r *reader) isOpen() bool { return r.opened.Load() }
 
-// reads reports whether the reader's place, and the check of it, still hold for a stream.
-func (r *reader) reads(stream *catalog.Stream) bool {
+// isValidFor reports whether the reader may go on in a stream. It may not if its offsets can mean
+// other records now, because the stream was created again (a new incarnation), or was restored or
+// recovered (a new timeline). Nor may it once a mirror is promoted, because open has not checked
+// its offset against the end.
+func (r *reader) isValidFor(stream *catalog.Stream) bool {
 	return stream.Incarnation == r.stream.Incarnation && stream.Timeline() == r.stream.Timeline() && stream.Mirrored() == r.stream.Mirrored()
 }
 
-// open places the cursor at next.
+// open places the cursor at next. It runs in the background.
+//
+// If next lies beyond the replica's end, only the leader can tell a wrong offset from lag, so open
+// fails without its answer. Two kinds of offsets need no such check. One is in an offset gap, the
+// range that a restore or recovery skips, even if no message follows the gap yet. The other is
+// beyond a mirror's end, because the mirror may still copy it from its source.
+//
+// In all other cases open asks the leader too, but only for the bounds that answers report. If that
+// fails, the client still gets what the replica has.
+//
+// An offset that retention has deleted passes here. The cursor then begins at a later message, and
+// addRecords notices the jump.
 func (r *reader) open() (err error) {
 	c := r.client
 	if r.relay, err = c.OpenRelay(r.stream.Name); err != nil {
 		return err
 	}
-	if now, ok := c.Directory().View().Stream(r.stream.VHost, r.stream.Name); !ok || !r.reads(now) {
-		r.relay.Release()
+	if now, ok := c.Directory().View().Stream(r.stream.VHost, r.stream.Name); !ok || !r.isValidFor(now) {
+		r.relay.Release() // it was opened by name, which may have meant another stream by then
 		return route.ErrUnavailable
 	}
 	r.unfollow = c.Follow(r.stream.Incarnation, r.relay, &broker.ConsumerHooks{Advanced: r.cursor.Wake, Changed: r.cursor.Wake})
 	_, committed := r.relay.Committed()
-	if r.next > max(committed, r.stream.Gaps.End()) && !r.stream.Mirrored() { // a mirror may get there yet
+	mayBeBeyondEnd := r.next > max(committed, r.stream.Gaps.End()) && !r.stream.Mirrored()
+	if mayBeBeyondEnd {
 		if err := (&leaders{client: c}).ask(r.stream, r.checkEnd); err != nil {
 			return err
 		}
 	} else {
-		_ = askLeader(c, r.stream, r.learnRange) // without a leader, the client still gets what is here
+		_ = askLeader(c, r.stream, r.learnRange)
 	}
 	start := route.Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: r.next}, Ahead: r.next >= committed}
 	return r.cursor.Open(r.relay, start, r.next)
@@ -89,10 +114,10 @@ func (r *reader) open() (err error) {
 
 // checkEnd tells an offset beyond the stream's end from a replica that lags.
 func (r *reader) checkEnd(leader *route.Target) error {
-	if err := r.learnRange(leader); err != nil || r.next <= max(r.endMin, leader.Stream.Gaps.End()) {
+	if err := r.learnRange(leader); err != nil || r.next <= max(r.confirmedEnd, leader.Stream.Gaps.End()) {
 		return err
 	}
-	r.client.ReportStartAhead(r.stream, "", r.next, r.endMin)
+	r.client.ReportStartAhead(r.stream, "", r.next, r.confirmedEnd)
 	return errOutOfRange
 }
 
@@ -101,7 +126,7 @@ func (r *reader) learnRange(leader *route.Target) error {
 	first, end, err := confirmedRange(leader)
 	if err == nil {
 		r.first.Store(uint64(first))
-		r.endMin = end
+		r.confirmedEnd = end
 	}
 	return err
 }
@@ -125,7 +150,7 @@ func (r *reader) bounds() (first, end int64) {
 		r.tasks.Go(r.learnFirst)
 	}
 	_, committed := r.relay.Committed()
-	end = int64(max(committed, r.endMin, r.next))
+	end = int64(max(committed, r.confirmedEnd, r.next))
 	return min(int64(r.first.Load()), end), end
 }
 
@@ -140,6 +165,11 @@ func (r *reader) read(t *cursor.Turn, to *records) {
 	}
 }
 
+// addRecords adds messages until the turn is over, or the answer takes no more.
+//
+// A cursor skips missing offsets in silence, but a client must be told if retention has deleted its
+// records. So each jump is checked with the leader before the reader passes it. If a message follows
+// the jump, it shows here, as a chunk that starts after next. Otherwise explainEnd finds it.
 func (r *reader) addRecords(t *cursor.Turn, to *records) (stop, error) {
 	_, committed := r.relay.Committed()
 	for !t.Over() {
@@ -147,7 +177,7 @@ func (r *reader) addRecords(t *cursor.Turn, to *records) (stop, error) {
 		if err != nil {
 			return caughtUp, err
 		}
-		if m.Records == 0 {
+		if m.Records == 0 { // no message, as at the end of a chunk
 			continue
 		}
 		header := r.cursor.Header()
@@ -175,18 +205,23 @@ func (r *reader) addRecords(t *cursor.Turn, to *records) (stop, error) {
 	return r.explainEnd(t, committed)
 }
 
-// explainEnd says why a turn has ended by itself. committed is the stream's end from before the turn.
+// explainEnd says why a turn has ended by itself.
+//
+// A cursor that has caught up should stand at the replica's end. If next is lower, the offsets in
+// between have no messages, which is a jump. That holds only for the end from before the turn, so
+// the caller passes it as committed. The present end may include records that were committed just
+// after the cursor caught up, and checkJump would report those as lost.
 func (r *reader) explainEnd(t *cursor.Turn, committed chunk.Offset) (stop, error) {
 	switch {
 	case !t.AtEnd: // it has done a turn's work, or waits for memory
 		return atLimit, nil
-	case !t.CaughtUp:
+	case !t.CaughtUp: // the next chunk is committed, but not in memory yet
 		return loading, r.relay.Err()
-	case r.next < committed: // the stream's last messages are gone, so no later one shows the jump
+	case r.next < committed:
 		if checked, err := r.checkJump(committed); err != nil || !checked {
 			return loading, err
 		}
-	case t.Counts.Messages == 0 && r.relay.Stuck():
+	case t.Counts.Messages == 0 && r.relay.Stuck(): // empty answers would hide that the stream goes on
 		return caughtUp, errBehind
 	}
 	return caughtUp, r.relay.Err()

@@ -45,7 +45,7 @@ func newReaders(c *broker.Client, out *output, memory *charge) *readers {
 // at returns a partition's reader at an offset. It may not be open yet.
 func (rs *readers) at(p topicPartition, stream *catalog.Stream, offset chunk.Offset) (*reader, error) {
 	r := rs.open[p]
-	if r == nil || !r.reads(stream) || r.next != offset {
+	if r == nil || !r.isValidFor(stream) || r.next != offset {
 		if !rs.close(p) {
 			return nil, errOpening
 		}
