@@ -10,18 +10,34 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A cursor skips offsets that have no messages. If retention has deleted them, the client must get "out of range", and
-// apply its auto.offset.reset. But an offset gap never had messages, and a reset to the latest offset would then skip
-// all that follow it. Only the leader knows where the stream begins, tiered storage included.
+// A cursor skips offsets that have no messages in the replica that it reads. What the client must
+// be told of such a jump depends on its cause:
+//
+//	retention has deleted the messages on the leader     "out of range"
+//	retention has deleted them only in this replica      a temporary error
+//	an operator has accepted them as lost                nothing, but the node logs it
+//	it is an offset gap, which never had messages        nothing
+//
+// An offset gap is a range that a restore or a recovery has skipped, and the catalog lists those.
+//
+// "Out of range" makes the client apply its auto.offset.reset, as it expects after retention. But
+// for the other causes, a reset to the latest offset would skip all records that follow the jump.
+// Only the leader knows where the stream begins, tiered storage included, so each jump asks it.
 
 // jump is the check of one range of offsets without messages.
 type jump struct {
-	from, to chunk.Offset
-	err      error // valid once done is set
+	from, to chunk.Offset // the reader is at from, and would go on at to
+	err      error        // valid once done is set
 	done     atomic.Bool
 }
 
-// checkJump says whether the reader may go on at an offset. Until it is checked, the caller must wait to be woken.
+// checkJump says whether the reader may go on at an offset. It never waits: the first call for a
+// range starts the check in the background, and checked is false until that has ended. The caller
+// must stay where it is, and call again once the cursor is woken. If checked is true, a nil error
+// lets it pass, and any other ends the reader.
+//
+// A reader runs one check at a time. The end of its range can move meanwhile, as when retention
+// deletes more. A check that has passed says nothing about the added offsets, so it is repeated.
 func (r *reader) checkJump(to chunk.Offset) (checked bool, err error) {
 	if last := r.jump; last != nil {
 		if !last.done.Load() {
@@ -41,6 +57,8 @@ func (r *reader) checkJump(to chunk.Offset) (checked bool, err error) {
 	return false, nil
 }
 
+// check finds the cause, in the order of the table above, because one jump may have several.
+// tracking.Expired counts the offsets between two positions that are not in a gap.
 func (j *jump) check(c *broker.Client, relay *route.Relay, leader *route.Target) error {
 	first, _, err := confirmedRange(leader)
 	switch gaps := leader.Stream.Gaps; {
@@ -56,7 +74,9 @@ func (j *jump) check(c *broker.Client, relay *route.Relay, leader *route.Target)
 	return nil
 }
 
-// isExpiredHere reports whether the retention of this node's replica is a moment ahead of the leader's.
+// isExpiredHere reports whether retention is a moment ahead of the leader's in the replica that
+// this node reads. The records still exist then, so the client must neither skip them nor reset its
+// offset. It tries again, until it gets them or the leader has deleted them too.
 func (j *jump) isExpiredHere(relay *route.Relay, gaps chunk.Holes) bool {
 	start, err := relay.Attach(segstore.Spec{Kind: segstore.First})
 	if err != nil {
