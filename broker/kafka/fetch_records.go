@@ -19,15 +19,25 @@ const (
 
 // records holds the record batches of one answer, within the node's memory budget.
 //
-// A small answer needs no reservation. One that outgrows that reserves fetchBytesMax, and ends if it can't have them
-// at once. So under pressure consumers get smaller answers, and none waits for memory while it holds some. A first
-// record that does not fit is reserved together with its chunk, and travels alone.
+// An answer's size is not known in advance, and connections that each wait for more memory while
+// they hold some could block each other. So only an empty answer may wait for memory. An answer is
+// of one of three kinds:
+//
+//	kind        its memory                                   if the node has none to spare
+//	small       is only counted (see Account.Large)          the limit for "small" is lower
+//	large       fetchBytesMax, reserved through claim        it takes no more records
+//	oversized   its only record, reserved with its chunk     it waits in the queue for memory
+//
+// An answer is oversized if its first record is not small, and either exceeds fetchBytesMax or
+// finds no memory for a large answer. So under pressure consumers get smaller answers, but each of
+// them still advances. That reservation belongs to the cursor's turn, which is one partition's
+// chance to add records, and the caller keeps it until the answer is written.
 type records struct {
 	kafka.Builder
 	budget  *admission.Budget
 	account *admission.Account
-	claim   *admission.Claim
-	large   *[]byte // the reserved buffer, or nil
+	claim   *admission.Claim // the reservation of a large answer
+	large   *[]byte          // the reserved buffer, or nil
 
 	answerEnd, partitionEnd int  // the lengths of Buf that the client allows
 	full                    bool // no partition may add more
@@ -44,13 +54,16 @@ func (r *records) limit(answerBytes, partitionBytes int) {
 	r.partitionEnd = len(r.Buf) + partitionBytes
 }
 
-// makeRoom reports whether a message may be added. The client's limits don't hold for the first one, or it could never pass that.
+// makeRoom reports whether a message may be added. The client's limits don't hold for an answer's
+// first message, or the client could never get past a larger one. At a partition's limit the answer
+// is not full yet, because other partitions may still add to it.
 func (r *records) makeRoom(message []byte, c *cursor.Cursor, t *cursor.Turn) bool {
 	size := len(r.Buf) + len(message) + recordBytes
+	isFirst := len(r.Buf) == 0
 	switch {
-	case len(r.Buf) == 0 && r.grow(size):
+	case isFirst && r.grow(size):
 		return true
-	case len(r.Buf) == 0:
+	case isFirst:
 		r.oversized = c.Reserve(t, size)
 		r.full = r.oversized
 		return r.oversized
@@ -62,6 +75,10 @@ func (r *records) makeRoom(message []byte, c *cursor.Cursor, t *cursor.Turn) boo
 }
 
 // grow reports whether Buf may reach a size. It moves Buf into reserved memory once that size needs it.
+//
+// It reserves the most that an answer can take, and not just size. Growing in steps is not safe,
+// because each Reserve replaces the one before: a step that failed would leave the records so far
+// without any reservation.
 func (r *records) grow(size int) bool {
 	switch {
 	case r.large != nil, size > fetchBytesMax:
@@ -72,7 +89,7 @@ func (r *records) grow(size int) bool {
 		}
 		return true
 	case !r.claim.Reserve(nil, fetchBytesMax):
-		r.claim.Release()
+		r.claim.Release() // the failed Reserve has queued the claim, but this answer won't wait
 		return false
 	}
 	small := r.Buf
@@ -82,7 +99,11 @@ func (r *records) grow(size int) bool {
 	return true
 }
 
-// hold counts the records while the fetch waits for more. It returns false if the node needs their memory.
+// hold is called before the fetch waits for more records. It returns false if the node needs the
+// memory of those so far, and the caller must then answer at once.
+//
+// When memory is short, the node closes connections whose reservations make no progress. A long
+// poll is not a stalled client, so it reports progress, and in return yields to anyone who waits.
 func (r *records) hold() bool {
 	switch {
 	case len(r.Buf) == 0:
@@ -110,7 +131,8 @@ func (r *records) release() {
 	r.oversized = false
 }
 
-// send adds a piece to the output without copying it.
+// send adds a piece to the output without copying it. Reserved bytes go through Writer.Send, so
+// that the budget does not count them twice, and in parts, so that a slow client shows progress.
 func (r *records) send(w *socket.Writer, p piece) error {
 	data := r.Buf[p.from:p.to]
 	if r.large == nil && !w.Reserved() {
