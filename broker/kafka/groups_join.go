@@ -12,6 +12,21 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
+// On Kafka, all members join together, and one of them computes the assignment. Here the catalog,
+// which is the cluster's replicated metadata, assigns the partitions, and each member joins alone.
+// A member holds a partition from the join that gives it until the join that gives it up. This is
+// how a newcomer b gets partition 1 from an eager member a:
+//
+//	b: JoinGroup     enter         the catalog chooses b for partition 1, but a holds it
+//	                 awaitOthers
+//	a: Heartbeat       ┆           a is told to join again
+//	a: JoinGroup       ┆           a's own enter gives partition 1 up
+//	b:               assign        b holds partition 1, and its JoinGroup is answered
+//	b: SyncGroup                   b learns what it holds
+//
+// The wait only saves time. If it ends too early, the join succeeds without that partition, and a
+// heartbeat asks b for another join once the partition is free.
+
 const (
 	// These are Kafka's defaults for group.min.session.timeout.ms and group.max.session.timeout.ms.
 	sessionTimeoutMin = 6 * time.Second
@@ -54,6 +69,10 @@ func newJoining(q *kmsg.JoinGroupRequest, clientID string) *joining {
 
 func (j *joining) session() time.Duration { return time.Duration(j.sessionMS) * time.Millisecond }
 
+// isAnonymous reports whether the request has neither a member id nor a static member's instance
+// id. If its client tried again, nothing would tie the two requests to one member.
+func (j *joining) isAnonymous() bool { return j.memberID == "" && j.instanceID == nil }
+
 // joinGroup fills in the answer. It returns errSendAway if the connection must end after that.
 func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards error) {
 	a.Generation = -1
@@ -63,7 +82,7 @@ func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards 
 	if j.memberID == "" {
 		id = newMemberID(h.client.Login().Identity().Name, j.instanceID)
 	}
-	if j.invalid == nil && j.memberID == "" && j.instanceID == nil && j.asksForID {
+	if j.invalid == nil && j.isAnonymous() && j.asksForID {
 		// A client that abandons a join repeats it with this id, so it leaves no member behind that holds partitions.
 		a.ErrorCode = memberIDRequired
 		a.MemberID = id.String()
@@ -77,7 +96,7 @@ func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards 
 		a.Protocol = new(m.Assignor)
 		a.LeaderID = groupLeader
 		a.MemberID = memberID{id: m.ID, nonce: m.Nonce}.String()
-	case errors.Is(err, catalog.ErrUnsafe): // a switch; only a new connection can lead to the other site
+	case errors.Is(err, catalog.ErrUnsafe): // the topic has moved to another site, which takes a new connection
 		afterwards = errSendAway
 	}
 	a.ErrorCode = groupCodeOf(err)
@@ -96,6 +115,19 @@ func isWorthLogging(code int16) bool {
 }
 
 // join takes three steps. The member gives up partitions, waits a moment for others to do so, and gets its own.
+//
+// The wait takes at most half of the session timeout, because the join does not renew the session
+// while it waits.
+//
+// A member outlives its connection, so a join that fails must decide whether the member stays. It
+// stays if its client will join again under the same id, because a removed member loses its
+// partitions and its positions in them. Otherwise it would only keep partitions from the others:
+//
+//	enter fails for the moment (notCoordinator)     it stays, and the client tries again
+//	enter is refused, as for a permission           it is removed
+//	the connection ends during the wait             it stays, unless the request is anonymous
+//
+// If a removal fails, or the client does not come back, the session timeout removes the member.
 func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 	c := h.caller(j.group, id)
 	switch {
@@ -107,10 +139,11 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 	if err := c.catchUp(); err != nil { // for a topic or a permission that was just made
 		return nil, err
 	}
-	atJoin := h.client.Directory().View()
+	atJoin := h.client.Directory().View() // withheld compares the topics with this view
 	if err := h.enter(c, j, id); err != nil {
-		if m, missing := c.findIn(h.client.Directory().View()); missing == nil && groupCodeOf(err) != notCoordinator {
-			_ = c.leave(m) // it must not keep partitions from the others; failing this, its session ends
+		isFinal := groupCodeOf(err) != notCoordinator
+		if m, missing := c.findIn(h.client.Directory().View()); missing == nil && isFinal {
+			_ = c.leave(m)
 		}
 		return nil, err
 	}
@@ -119,7 +152,7 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 		return nil, err
 	}
 	if err := h.awaitOthers(c.ref, min(joinWaitMax, j.session()/2)); err != nil {
-		if j.memberID == "" && j.instanceID == nil { // the client does not know the id, and will join under another
+		if j.isAnonymous() {
 			_ = c.leave(m)
 		}
 		return nil, err
@@ -128,6 +161,9 @@ func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
 }
 
 // enter checks the member's permissions, and proposes the first half of the join.
+//
+// It proposes nothing once the connection is ending. The client may have joined through another
+// connection by then, and this older request would take the partitions of that join away again.
 func (h *handlers) enter(c *caller, j *joining, id memberID) error {
 	view := h.client.Directory().View()
 	if name := h.firstUnreadable(view, j.subscription.topics); name != "" {
@@ -147,7 +183,7 @@ func (h *handlers) enter(c *caller, j *joining, id memberID) error {
 		command.UserMax = new(int(left))
 	}
 	select {
-	case <-h.client.Waiter().Stopping: // the client has given this join up, and its next one must not be undone
+	case <-h.client.Waiter().Stopping:
 		return wait.ErrClosed
 	default:
 		return c.propose(command)
@@ -175,7 +211,9 @@ func (h *handlers) firstUnreadable(view *catalog.State, topics []string) string 
 	return ""
 }
 
-// awaitOthers spares a member a second join, which an eager client pays for with a pause of all its partitions.
+// awaitOthers waits until the other members have given up the partitions that are meant for this
+// one. That spares it a second join, which an eager client pays for with a pause of all its
+// partitions. Reaching the limit is not an error.
 func (h *handlers) awaitOthers(member catalog.KafkaMemberRef, limit time.Duration) error {
 	directory := h.client.Directory()
 	changed := make(chan struct{}, 1)
