@@ -13,6 +13,16 @@ func (h *handlers) heartbeat(q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse
 	a.ErrorCode = codeOf(h.checkHeartbeat(q), coordinatorNotAvailable)
 }
 
+// checkHeartbeat answers from this node's view of the catalog, which keeps the groups.
+//
+// Unlike on Kafka, a rebalance does not involve the whole group. Each member has the generation of
+// its own last join, and is told to join again only if it is not settled: its join is unfinished, or
+// it must give up a partition, or it can get another one.
+//
+// The catalog raises the generation when a join begins, but the client learns it only from that
+// join's answer. So while the member is joining, an older generation is no fault. The heartbeat
+// renews the session and gets errRebalancing, whereas errGeneration would tell the client that it
+// has lost its partitions.
 func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 	// Without contact, this node can neither pass the heartbeat on nor hear of a rebalance. It stops delivering to
 	// stream consumers after the same time.
@@ -33,9 +43,18 @@ func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 }
 
 // keepAlive renews a member's session, and reports whether the member may go on without a join.
+//
+// The metadata's leader keeps two timers for a member, and NoteHeartbeat feeds both. The session
+// timeout runs from the last heartbeat. The rebalance timeout, which is often minutes, runs from
+// the first heartbeat that was told to join.
+//
+// A member that has lost a read permission gets no records from a partition that it still holds. If
+// another member could read that partition, this one must go. So it is told to join, and that join
+// is refused and removes it. Its session is not renewed either, so that a client which does not
+// join is removed at the session timeout already.
 func (h *handlers) keepAlive(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) (settled bool) {
 	if name := h.firstUnreadable(view, m.Topics); name != "" && mayBlockOthers(view, ref, m, name) {
-		return false // its join will be refused; if it makes none, its session ends
+		return false
 	}
 	settled = h.isSettled(view, ref, m)
 	h.config.NoteHeartbeat(ref, !settled)
@@ -45,6 +64,9 @@ func (h *handlers) keepAlive(view *catalog.State, ref catalog.KafkaMemberRef, m 
 // mayBlockOthers reports whether a member that may not read a stream shares its group with one that perhaps may.
 // Otherwise a rebalance would gain nothing. It would only stop the applications that outlast a refused Fetch, but
 // not a refused join.
+//
+// Only another Kafka member of the same user surely lacks the permission too, and only if neither
+// has logged in with a token, because two tokens of one user may grant different permissions.
 func mayBlockOthers(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember, stream string) bool {
 	if g, ok := view.Group(ref.VHost, stream, ref.Group); ok && slices.ContainsFunc(g.Members, func(e catalog.Member) bool { return !e.Kafka }) {
 		return true
@@ -62,7 +84,7 @@ func (h *handlers) leaveGroup(q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupRespo
 		a.ErrorCode = groupCodeOf(h.leave(h.caller(q.Group, parseMemberID(q.MemberID))))
 		return
 	}
-	catchUp := h.caller(q.Group, memberID{}).catchUp
+	catchUp := h.caller(q.Group, memberID{}).catchUp // once for all members of the request
 	for _, named := range q.Members {
 		c := h.caller(q.Group, parseMemberID(named.MemberID))
 		c.catchUp = catchUp
@@ -85,8 +107,8 @@ func (h *handlers) leave(c *caller) error {
 	if err == nil {
 		err = c.leave(m)
 	}
-	if errors.Is(err, catalog.ErrStaleVersion) { // a join has overtaken it; the client may try again
-		return errOutOfContact
+	if errors.Is(err, catalog.ErrStaleVersion) { // a join has overtaken it
+		return errOutOfContact // for its code, notCoordinator, at which the client may try again
 	}
 	return err
 }
