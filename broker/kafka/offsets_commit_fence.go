@@ -21,6 +21,19 @@ const renewEvery = time.Second
 //
 // Many applications commit every partition that they ever held. An error would make them join again for ever. For the
 // same reason, a living member's commit of a deleted partition is dropped too.
+//
+// Kafka fences commits by the group's generation. Here each member joins alone, so a generation
+// does not tell who has a partition, and an old one is not refused. It only shows whether this node
+// must catch up with the client's last join. What counts is who holds the partition: a member does
+// from the join that gives it the partition until the join that gives it up. In a handover:
+//
+//	                                                  a's commit     b's commit
+//	the catalog has chosen b, but a still holds it    stored         dropped
+//	a has given it up in a join                       dropped        dropped
+//	b has got it in a join                            dropped        stored
+//
+// So a can commit its last work, and b can't overwrite it with a position from an earlier time
+// when it had the partition.
 type committer struct {
 	*caller
 	isMember bool  // the request has a member id
@@ -41,10 +54,16 @@ func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 	return c
 }
 
-// mayStore must be called anew for each leader that is found. The catalog removes a member in the very step that
-// makes its position void, so a member that is still there has read the timeline of that leader.
+// mayStore applies the first table to one partition. False without an error means "dropped".
+//
+// Call it after the partition's leader is found, and again for each further attempt. A restore or a
+// recovery starts a new timeline, in which the client's position may mean other records. Storing
+// that position there would make the group skip them. The catalog removes the partition's holder in
+// the very command that starts the timeline. So if a view from after the leader was found still
+// shows the member as the holder, the member has read that leader's timeline. An earlier check could
+// pass just before that command, and the store would then reach the new timeline's leader.
 func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, error) {
-	hasMembers := func() bool {
+	hasMembers := func() bool { // of either protocol; each call takes the newest view
 		_, exists := c.client.Directory().View().Group(stream.VHost, stream.Name, c.ref.Group)
 		return exists
 	}
