@@ -14,6 +14,9 @@ import (
 // failed. If batch 10–19 fails and 20–29 is stored, the resent 10–19 would be acknowledged as a duplicate, and lost. So
 // no batch may pass that begins beyond the next sequence. One that begins below it does pass, because a new leader
 // may hold only its first half.
+//
+// Two goroutines share the work. The reader decides in checkSequence whether a batch goes to the
+// leader. The writer decides in resends.review what the client is told of a refused one.
 
 var (
 	errSequenceGap     = refuse(outOfOrderSequenceNumber, "the batch does not follow the producer's last one")
@@ -24,7 +27,9 @@ var (
 // distance returns how far a sequence lies after another, or before it if negative. Sequences wrap at 31 bits.
 func distance(from, to int32) int64 { return int64((to - from) << 1 >> 1) }
 
-// widen returns the number nearest to next that ends in the 31 bits of sequence.
+// widen returns the number nearest to next that ends in the 31 bits of sequence. Publishing ids
+// have 64 bits and must keep rising, so they can't wrap with the sequences. If the nearest number is
+// negative, it returns the sequence itself, which then lies ahead of next.
 func widen(sequence int32, next uint64) uint64 {
 	if wide := int64(next) + distance(int32(next), sequence); wide >= 0 {
 		return uint64(wide)
@@ -33,17 +38,30 @@ func widen(sequence int32, next uint64) uint64 {
 }
 
 // checkSequence returns a batch's widened sequence, unless the batch would leave a gap or be dropped wrongly.
+//
+//	the batch begins
+//	  at next                             it passes
+//	  below next, and may be a resend     it passes, and the leader drops the records that it has
+//	  below next, but can't be a resend   errSequenceReused
+//	  beyond next, and next is 0          errUnknownProducer
+//	  beyond next                         errSequenceGap
+//
+// A batch can't be a resend if it does not fit the producer's last batches that this node remembers.
+// Its client then uses old sequences for new records, which the leader would confirm and drop.
+//
+// p.next is only a lower bound, so checkSequence asks the leader before it reports a gap. The leader
+// returns the last publishing id, or 0. Because ids are sequences plus 1, that is the next sequence.
 func (p *producer) checkSequence(sequence int32, count int) (first uint64, err error) {
 	if p.key.id == noProducer {
 		return p.next, nil
 	}
 	if widen(sequence, p.next) > p.next { // the batches between may have come through another connection
-		stored, err := p.leader.Sequence(p.name)
+		leaderNext, err := p.leader.Sequence(p.name)
 		if err != nil {
-			p.failed.Store(true)
+			p.failed.Store(true) // this leader may be gone, so the next batch looks for the present one
 			return 0, err
 		}
-		p.next = max(p.next, stored)
+		p.next = max(p.next, leaderNext)
 	}
 	switch first = widen(sequence, p.next); {
 	case first < p.next && p.recent.contradict(sequenceRange{first: first, end: first + uint64(count)}):
@@ -81,11 +99,27 @@ const (
 	topicBytesMax = 255
 )
 
-// review takes the results of batches in their order, and returns what the client is told. When the sequence goes
-// back, the client has begun to resend from its oldest batch, so that one gets its true result. Otherwise a producer
-// that has given a batch up, or that the leader has forgotten, would retry for ever.
+// review takes the results of batches in their order, and returns what the client is told.
+//
+// It can't hide every gap after a failure, because the missing batch may never come: the client may
+// have given it up, or the leader may have forgotten the producer. The client would then retry for
+// ever. So review hides gaps only while the sequences rise. When they stop rising, the client has
+// begun to resend from its oldest batch, and that one gets its true result:
+//
+//	sequence   result          the client is told   remembered
+//	10         a timeout       a timeout            10
+//	20         a gap           errPredecessor       20
+//	30         a gap           errPredecessor       30
+//	then either
+//	10         stored          stored               nothing
+//	or, if the client has given 10 up
+//	20         a gap           errSequenceGap       nothing
+//
+// That is why it remembers the last failed sequence, and not the first: 20 always lies after 10.
 func (r resends) review(key producerKey, sequence int32, result error) error {
-	if last, ok := r[key]; ok && distance(last, sequence) > 0 && result != nil {
+	last, hasFailed := r[key]
+	followsFailure := hasFailed && distance(last, sequence) > 0
+	if followsFailure && result != nil {
 		r[key] = sequence
 		if errors.Is(result, errSequenceGap) || errors.Is(result, errUnknownProducer) {
 			return errPredecessor
@@ -94,12 +128,14 @@ func (r resends) review(key producerKey, sequence int32, result error) error {
 	}
 	delete(r, key)
 	switch codeOf(result, notLeaderOrFollower) {
-	case notLeaderOrFollower, requestTimedOut, unknownTopicOrPartition:
+	case notLeaderOrFollower, requestTimedOut, unknownTopicOrPartition: // clients may resend after these
 		r.add(key, sequence)
 	}
 	return result
 }
 
+// add remembers a sequence. A full table first drops an arbitrary entry, whose producer may then be
+// told of a gap.
 func (r resends) add(key producerKey, sequence int32) {
 	if key.id == noProducer || len(key.topic) > topicBytesMax {
 		return
