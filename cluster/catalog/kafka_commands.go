@@ -5,6 +5,26 @@ import (
 	"slices"
 )
 
+// A Kafka member's join is two commands. The first frees what the member gives up, and makes the
+// other members stop where this one should take over. The second gives it what is free by then.
+// Between them the Kafka port waits a moment for the others. With a single command, a newcomer would
+// find its partitions still taken, and would always need a second join.
+//
+// Two things are recorded for a member and a partition. Its role (Waiting, Active or Stopping) is the
+// catalog's choice, and can change at any time. Held says that the client may be reading, and
+// changes only in the member's own joins. While it is set, another member can become active only if
+// this one is removed. This is how partition 1 moves from a cooperative member a to a newcomer b:
+//
+//	                                  a                 b
+//	                                  active, held
+//	b: Join                           stopping, held    waiting
+//	a: Join, with 1 in Owned          stopping, held    waiting
+//	a: Assign                         stopping, held    waiting    a's assignment lacks 1
+//	a: Join, without 1 in Owned       waiting           active
+//	b: Assign                         waiting           active, held
+//
+// An eager member owns nothing during a join, so its first Join frees the partition.
+
 const (
 	// kafkaGroupSubscriptionsMax bounds a group's entries, because each of its commands walks them all.
 	kafkaGroupSubscriptionsMax = 25_000
@@ -29,12 +49,26 @@ type JoinKafkaGroup struct {
 
 func (*JoinKafkaGroup) kind() string { return "kafka.join" }
 
+// apply tells the processes that have had one ID apart by their nonces:
+//
+//	the group has the ID         New                              not New
+//	not at all                   a new member                     missing: it was removed
+//	for another user             missing                          missing
+//	with the same nonce          it joins again                   it joins again
+//	with another nonce           a static member has restarted    ErrMemberReplaced
+//
+// A removed member is not simply added again, because its client must learn that it has lost its
+// partitions. A restarted one keeps the roles of the earlier process, so nothing moves. But it holds
+// nothing until AssignKafkaMember, because the new process has not read anything yet.
+//
+// The limits apply only to a join that adds subscriptions, so that lowering a limit stops no member
+// that is running. g is a copy, so a refusal changes nothing.
 func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
 	if r := c.check(&e.State); r != nil {
 		return singleResult(r)
 	}
 	g := e.modifyKafkaGroup(c.VHost, c.Group)
-	g.Generation = g.Generation%math.MaxInt32 + 1
+	g.Generation = g.Generation%math.MaxInt32 + 1 // it wraps to 1, because clients take -1 for "none"
 	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: g.Generation, Joining: true}
 	topics := newKafkaTopics(&e.State)
 	joined.Subscriptions = topics.subscriptions(c.VHost, joined.Topics)
@@ -90,7 +124,9 @@ func (c *JoinKafkaGroup) check(s *State) *Refusal {
 	return nil
 }
 
-// kept returns the held partitions that the member goes on reading.
+// kept returns the held partitions that the member goes on reading. Owned alone is not enough,
+// because a client may list a partition that it has lost to another member. A deleted partition is
+// not kept either, or the member would need one more join to give it up.
 func (c *JoinKafkaGroup) kept(held KafkaPartitions, topics *kafkaTopics) KafkaPartitions {
 	kept := KafkaPartitions{}
 	for _, topic := range c.Consumer.Topics {
@@ -131,7 +167,8 @@ func missingKafkaMember(group string) *Refusal {
 	return refuse(ErrGroupMissing, "the Kafka group %q has no such member", group)
 }
 
-// AssignKafkaMember ends a join. From here on, the member holds the partitions in which it is active.
+// AssignKafkaMember ends a join. The member goes on holding what it has kept, even where it is
+// stopping. It also gets the partitions in which it is active, except for the withheld ones.
 type AssignKafkaMember struct {
 	Member     KafkaMemberRef `json:"member"`
 	Generation int32          `json:"generation"`

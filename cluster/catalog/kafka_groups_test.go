@@ -142,6 +142,45 @@ func TestKafkaGroup_handsOverBetweenProtocols(t *testing.T) {
 	w.want("its role afterwards", role(second), Active)
 }
 
+// This is the example at the top of kafka_commands.go.
+func TestKafkaGroup_movesACooperativeMembersPartitionInTwoJoins(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 2))
+	w.settle(kafkaJoin("a", "cooperative-sticky", "x"))
+	join := func(id string, owned ...int32) {
+		c := kafkaJoin(id, "cooperative-sticky", "x")
+		c.Owned = KafkaPartitions{"x": owned}
+		w.ok(c)
+	}
+	wantEntries := func(when string, a Role, aHolds bool, b Role, bHolds bool) {
+		t.Helper()
+		g, _ := w.state.Group("/", "x-1", "app")
+		got := fmt.Sprint(g.Members[0].Role, g.Members[0].Held, g.Members[1].Role, g.Members[1].Held)
+		w.want(when, got, fmt.Sprint(a, aHolds, b, bHolds))
+	}
+	join("b")
+	wantEntries("after b's join", Stopping, true, Waiting, false)
+	join("a", 0, 1)
+	w.assign("a", nil)
+	wantEntries("after a's first join", Stopping, true, Waiting, false)
+	assigned, settled := w.state.KafkaAssignment(appMember("a"), nil)
+	w.want("a's assignment", fmt.Sprint(assigned, settled), "map[x:[0]] false")
+	join("a", 0)
+	wantEntries("after a's second join", Waiting, false, Active, false)
+	w.assign("b", nil)
+	wantEntries("at the end", Waiting, false, Active, true)
+}
+
+func TestKafkaGroup_dropsADeletedPartitionInOneJoin(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 1))
+	join := kafkaJoin("a", "cooperative-sticky", "x")
+	w.settle(join)
+	w.ok(&DeleteSuperStream{VHost: "/", Name: "x"})
+	join.Owned = KafkaPartitions{"x": {0}}
+	w.want("the assignment", w.settle(join), "[]")
+}
+
 func TestKafkaGroup_removesMembersWhosePositionsAreVoid(t *testing.T) {
 	for name, row := range map[string]struct {
 		change func(w *kafkaWorld)
