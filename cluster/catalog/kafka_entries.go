@@ -7,6 +7,10 @@ import (
 
 // This file keeps the Kafka members' entries in the groups of their partitions. Invariant: after each command, a
 // member has an entry for each partition of its topics and for no other, and the entry's Held agrees with the member's.
+//
+// A KafkaGroup lists members with their topics, but partitions are assigned in a Group, of which each
+// stream has its own. An entry is the Member that stands for a Kafka member there. A join or a leave
+// changes only the KafkaGroup, and putKafkaGroup then derives the entries anew.
 
 // rangeAssignor is the one that promises co-partitioning: the same partition of all topics goes to one member.
 const rangeAssignor = "range"
@@ -50,32 +54,39 @@ func (ts *kafkaTopics) subscriptions(vhost string, topics []string) (n int) {
 
 // kafkaEntries is what the group of one partition should have.
 type kafkaEntries struct {
-	partition int             // for a new group
-	slot      int             // see Group.Slot
+	partition int             // Group.Partition, if the group must be created
+	slot      int             // Group.Slot; see entries
 	members   map[string]bool // by ID; the partitions of a topic share it
-	holder    string
+	holder    string          // the ID of the member that may be reading the partition, or ""
 }
 
 // entries returns the entries by stream.
+//
+// Each partition's Group chooses its active member alone: with n members in the order of their IDs,
+// it takes number (slot-1) mod n. So the slots decide how the work is spread. With the members a and
+// b, and the topics x, y and z:
+//
+//	partition                        x/0    y/0    y/1    y/2    z/0
+//	slots run on across the topics   1: a   2: b   3: a   4: b   5: a
+//	slots restart in each topic      1: a   1: a   2: b   3: a   1: a
+//
+// The first row is the default, because the second gives one member every topic that has a single
+// partition. But only the second is co-partitioned, so it applies once any member uses the range
+// assignor. A group with only one topic has no slots (0), and chooses as stream consumers do.
+//
+// Two topics can lead to one stream. A partition such as orders-eu belongs to the topic orders, and
+// is also a topic of its own. Such a stream gets the subscribers of both, and its slot from the
+// topic whose name sorts first.
 func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
-	subscribers := map[string]map[string]bool{}
-	copartitioned := false
-	for i := range g.Members {
-		m := &g.Members[i]
-		copartitioned = copartitioned || m.Assignor == rangeAssignor
-		for _, topic := range m.Topics {
-			if subscribers[topic] == nil {
-				subscribers[topic] = map[string]bool{}
-			}
-			subscribers[topic][m.ID] = true
-		}
-	}
+	subscribers := g.subscribersByTopic()
+	hasOneTopic := len(subscribers) == 1
+	copartitioned := slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return m.Assignor == rangeAssignor })
 	all := map[string]*kafkaEntries{}
 	for _, name := range slices.Sorted(maps.Keys(subscribers)) {
 		topic := topics.find(g.VHost, name)
 		for i, stream := range topic.Streams {
-			if shared := all[stream]; shared != nil { // two topics have this stream
-				shared.members = maps.Clone(shared.members)
+			if shared := all[stream]; shared != nil {
+				shared.members = maps.Clone(shared.members) // or the first topic's other partitions would change too
 				maps.Copy(shared.members, subscribers[name])
 				continue
 			}
@@ -84,15 +95,36 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 				next.partition = i
 			}
 			switch {
-			case len(subscribers) == 1: // the group behaves as one of stream consumers
+			case hasOneTopic:
 			case copartitioned:
 				next.slot = 1 + i
-			default: // number on across the topics, or one member would get every topic that has a single partition
+			default:
 				next.slot = 1 + len(all)
 			}
 			all[stream] = next
 		}
 	}
+	g.markHolders(all, topics)
+	return all
+}
+
+// subscribersByTopic returns the IDs of the members that subscribe to each topic.
+func (g *KafkaGroup) subscribersByTopic() map[string]map[string]bool {
+	subscribers := map[string]map[string]bool{}
+	for i := range g.Members {
+		m := &g.Members[i]
+		for _, topic := range m.Topics {
+			if subscribers[topic] == nil {
+				subscribers[topic] = map[string]bool{}
+			}
+			subscribers[topic][m.ID] = true
+		}
+	}
+	return subscribers
+}
+
+// markHolders sets the holder of each stream. It skips held partitions that have been deleted.
+func (g *KafkaGroup) markHolders(all map[string]*kafkaEntries, topics *kafkaTopics) {
 	for i := range g.Members {
 		for topic, partitions := range g.Members[i].Held { // order-free: all name the same holder
 			for _, partition := range partitions {
@@ -102,22 +134,24 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 			}
 		}
 	}
-	return all
 }
 
-// putKafkaGroup stores a group, or drops it with its last member, and updates the groups of its partitions. The
-// present entries were made with the topics in before.
+// putKafkaGroup stores a group, or drops it with its last member, and updates the groups of its partitions.
+//
+// It must also clear the streams that the group has left. A command may have changed which streams a
+// topic means, so it finds those with before, the topics with which the present entries were made.
+// A command that changes no topic passes the same value twice.
 func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	wanted := g.entries(now)
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {
 		for stream := range old.entries(before) { // order-free: it fills a map
 			if wanted[stream] == nil {
-				wanted[stream] = &kafkaEntries{}
+				wanted[stream] = &kafkaEntries{} // no Kafka members and no slot; stream consumers stay
 			}
 		}
 	}
 	for _, stream := range slices.Sorted(maps.Keys(wanted)) {
-		if _, exists := e.Stream(g.VHost, stream); exists {
+		if _, exists := e.Stream(g.VHost, stream); exists { // a deleted stream's groups went with it
 			e.putKafkaEntries(g, stream, wanted[stream])
 		}
 	}
@@ -128,6 +162,8 @@ func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	}
 }
 
+// putKafkaEntries makes one stream's group match wanted. The entries that stay keep their roles, new
+// ones begin as Waiting, and putGroup then changes the roles as far as is safe.
 func (e *edit) putKafkaEntries(of *KafkaGroup, stream string, wanted *kafkaEntries) {
 	g, exists := e.Group(of.VHost, stream, of.Name)
 	if !exists {
