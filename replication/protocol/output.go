@@ -189,7 +189,7 @@ const (
 )
 
 var reasonNames = [...]string{"", "a higher epoch is promised", "already leads", "not the leader",
-	"no report in this run", "another run", "set aside", "durable tail below the report",
+	"no report in this run", "another run", "non-voting", "durable tail below the report",
 	"stale configuration", "target can't take over", "busy", "another incarnation", "out of order",
 	"run is over", "two leaders in one epoch", "would cut committed chunks", "would drop committed chunks",
 	"gap above the commit", "tracking unknown", "storage failed"}

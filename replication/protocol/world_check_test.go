@@ -131,8 +131,8 @@ func (w *world) decide(p *peer, l *Leader, n chunk.LSN) {
 }
 
 // rotted reports whether a replica acknowledged a chunk in the current session and then
-// lost it to damage, unknown to the leader. The commit is still safe: the replica is set
-// aside, so it cannot help a node without the chunk to win.
+// lost it to damage, unknown to the leader. The commit is still safe: the replica is
+// non-voting, so it cannot help a node without the chunk to win.
 func (w *world) rotted(l *Leader, id NodeID, n chunk.LSN) bool {
 	q, ack := w.node(string(id)), w.acks[id]
 	p := l.peer(id)
