@@ -84,7 +84,7 @@ var kafkaHeadlines = []headline{
 	{"P6", rate, "read 100 B"},
 	{"P6", cpu, "… broker CPU per record"},
 	{"P7", rate, "read 100 B with a key and three headers"},
-	{"P8", rate, "commits of a member that awaits each"},
+	{"P8", rate, "synchronous offset commits of one consumer"},
 }
 
 // kafkaPage returns the part of docs/performance.md that has these results.
