@@ -193,7 +193,7 @@ type headline struct {
 }
 
 var headlines = []headline{
-	{"S1", messagesLeft, "messages left after 40 s of 10,000 stored offsets a second"},
+	{"S1", messagesLeft, "messages that survive when consumers commit 10,000 times a second"},
 	{"S2", rate, "store offsets over 20 connections"},
 	{"S3", confirmP50, "median confirm time, with 500 consumers that commit every message"},
 	{"K1", rate, "publish 100 B in batches"},
@@ -201,13 +201,13 @@ var headlines = []headline{
 	{"K2", rate, "publish 100 B on three nodes"},
 	{"K3", rate, "publish 1 KiB in batches"},
 	{"K3", cpu, "broker CPU per message of 1 KiB"},
-	{"N8", rate, "publish one message a frame, with RabbitMQ's Go client"},
+	{"N8", rate, "publish without batching, with RabbitMQ's Go client"},
 	{"N1", rate, "the same with millrace bench"},
 	{"N3", rate, "replay batches"},
 	{"D1", distantRate, "replay single messages over a 2 ms link, with small chunks merged"},
 	{"D1", rate, "the same on loopback"},
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
-	{"T0", confirmP999, "p99.9 of confirms over a minute, at 1,000 messages of 3 KB a second"},
+	{"T0", confirmP999, "p99.9 confirm time for 3 KB messages, at 1,000/s for one minute"},
 	{"L6", cpu, "CPU per message on 1,000 quiet streams"},
 }
