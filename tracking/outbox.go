@@ -416,9 +416,12 @@ func (r *route) earliest(at Nanos) uint64 {
 //	Unanswered  resent after a pause (1)   resent as late  resent after a pause (2)
 //	Refused     -                          resent as late  dropped
 //
-// Cleared stores go on to the next leader. (1) So do these, as soon as one is known, but they are
-// not cleared. (2) These go only to the same leader, and only if waitingStore.after dates them.
-// Next drops the rest.
+// Cleared stores go on to the next leader.
+//
+// (1) Once a newer leader is known, the stores go to that one, without being cleared.
+//
+// (2) A store is resent only to the same leader, and only if waitingStore.after dates it. Otherwise
+// Next drops it.
 //
 // A fresh batch can't simply be repeated, because the leader may have taken it, and another node
 // may have changed the reference since. So batch clears freshIn when it sends a store, which makes

@@ -16,9 +16,12 @@ import (
 //	retention has deleted the messages on the leader     "out of range"
 //	retention has deleted them only in this replica      a temporary error
 //	an operator has accepted them as lost                nothing, but the node logs it
-//	it is an offset gap, which never had messages        nothing
+//	it is an offset gap that no chunk shows              nothing
 //
-// An offset gap is a range that a restore or a recovery has skipped, and the catalog lists those.
+// An offset gap is a range that the stream has skipped on purpose, as after a restore, a recovery
+// or a forced promotion. Usually it causes no jump, because the next chunk starts where the gap
+// begins (Header.Start). The catalog lists these gaps too, so that a check does not count their
+// offsets as messages.
 //
 // "Out of range" makes the client apply its auto.offset.reset, as it expects after retention. But
 // for the other causes, a reset to the latest offset would skip all records that follow the jump.

@@ -71,8 +71,8 @@ func (r *reader) isOpen() bool { return r.opened.Load() }
 
 // isValidFor reports whether the reader may go on in a stream. It may not if its offsets can mean
 // other records now, because the stream was created again (a new incarnation), or was restored or
-// recovered (a new timeline). Nor may it once a mirror is promoted, because open has not checked
-// its offset against the end.
+// recovered (a new timeline). Nor may it once the stream is promoted or demoted, because open
+// checks no offset against a mirror's end.
 func (r *reader) isValidFor(stream *catalog.Stream) bool {
 	return stream.Incarnation == r.stream.Incarnation && stream.Timeline() == r.stream.Timeline() && stream.Mirrored() == r.stream.Mirrored()
 }
@@ -80,9 +80,10 @@ func (r *reader) isValidFor(stream *catalog.Stream) bool {
 // open places the cursor at next. It runs in the background.
 //
 // If next lies beyond the replica's end, only the leader can tell a wrong offset from lag, so open
-// fails without its answer. Two kinds of offsets need no such check. One is in an offset gap, the
-// range that a restore or recovery skips, even if no message follows the gap yet. The other is
-// beyond a mirror's end, because the mirror may still copy it from its source.
+// fails without its answer. Two kinds of offsets need no such check. One lies at or below the end
+// of the last offset gap, the range that a restore, a recovery or a forced promotion skips, even if
+// no message follows the gap yet. The other is beyond a mirror's end, because the mirror may still
+// copy it from its source.
 //
 // In all other cases open asks the leader too, but only for the bounds that answers report. If that
 // fails, the client still gets what the replica has.

@@ -30,8 +30,8 @@ const (
 //
 // An answer is oversized if its first record is not small, and either exceeds fetchBytesMax or
 // finds no memory for a large answer. So under pressure consumers get smaller answers, but each of
-// them still advances. That reservation belongs to the cursor's turn, which is one partition's
-// chance to add records, and the caller keeps it until the answer is written.
+// them still advances. An oversized answer's reservation belongs to the cursor's turn, which is one
+// partition's chance to add records. The caller keeps it until the answer is written.
 type records struct {
 	kafka.Builder
 	budget  *admission.Budget

@@ -16,8 +16,9 @@ func (h *handlers) heartbeat(q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse
 // checkHeartbeat answers from this node's view of the catalog, which keeps the groups.
 //
 // Unlike on Kafka, a rebalance does not involve the whole group. Each member has the generation of
-// its own last join, and is told to join again only if it is not settled: its join is unfinished, or
-// it must give up a partition, or it can get another one.
+// its own last join, and is told to join again if it is not settled: its join is unfinished, or it
+// must give up a partition, or it can get another one. keepAlive has one more case, for a member
+// that has lost a permission.
 //
 // The catalog raises the generation when a join begins, but the client learns it only from that
 // join's answer. So while the member is joining, an older generation is no fault. The heartbeat

@@ -115,7 +115,8 @@ const (
 //	or, if the client has given 10 up
 //	20         a gap           errSequenceGap       nothing
 //
-// That is why it remembers the last failed sequence, and not the first: 20 always lies after 10.
+// That is why it remembers the last failed sequence. If it kept the first, 10, each resent 20 would
+// look like a further batch behind the failure, and would never get its true result.
 func (r resends) review(key producerKey, sequence int32, result error) error {
 	last, hasFailed := r[key]
 	followsFailure := hasFailed && distance(last, sequence) > 0

@@ -68,7 +68,7 @@ func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
 		return singleResult(r)
 	}
 	g := e.modifyKafkaGroup(c.VHost, c.Group)
-	g.Generation = g.Generation%math.MaxInt32 + 1 // it wraps to 1, because clients take -1 for "none"
+	g.Generation = g.Generation%math.MaxInt32 + 1 // it never gets negative; clients take -1 for "none"
 	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: g.Generation, Joining: true}
 	topics := newKafkaTopics(&e.State)
 	joined.Subscriptions = topics.subscriptions(c.VHost, joined.Topics)

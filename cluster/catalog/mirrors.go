@@ -290,10 +290,10 @@ const (
 	MirrorDemote MirrorStep = "demote"
 )
 
-// comesFromLeader reports whether the stream's leader proposes the step, because of what it has
-// found in its own log. Such a step holds only in that leader's epoch, since a later leader may have
+// comesFromLeader reports whether the stream's leader proposes the step. Such a step depends on
+// where the leader's log ends, so it holds only in that leader's epoch: a later leader may have
 // copied more. A late promotion, for example, would record an end and offset gaps that no longer
-// fit the log. The other steps come from an operator or a feed, and hold under any leader.
+// fit the log. The other steps don't depend on the log, and hold under any leader.
 func (step MirrorStep) comesFromLeader() bool {
 	return step == MirrorHalt || step == MirrorGaps || step == MirrorPromote
 }

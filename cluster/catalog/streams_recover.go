@@ -13,7 +13,7 @@ import (
 //
 // Example: n1 and n2 have confirmed the messages before offset 120 and are lost, while n3 has those
 // before 100. PlanRecovery chooses n3, and can't call it Complete. RecoverStreams makes n3 the only
-// voter of a new epoch, so the replicas on n1 and n2 are removed or non-voting if these nodes return.
+// voter of a new epoch, and drops the replicas on n1 and n2, so they have no vote if they return.
 // A consumer may have 119 in its database, and would skip new messages that reused 100 to 119. So
 // GapsAfterRecovery lets new messages begin far above them. With only two replicas, each confirm
 // needed both, so an intact survivor is Complete and needs no gap.

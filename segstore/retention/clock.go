@@ -148,9 +148,9 @@ func (k *Timekeeper) Found(newest chunk.Timestamp) { k.newest = max(k.newest, ne
 //	median clock  100  91   101  111  112
 //	kept time     100  101  106  111  112     at half speed until the median has caught up
 //
-// Before that, Look may replace the kept time with another node's, even with an earlier one: at the
-// start (settle), when this node can read a majority again (rejoin), or when a majority keeps
-// another time (yield).
+// Before it updates the two times, Look may replace the kept time with another node's, even with an
+// earlier one: at the start (settle), when this node can read a majority again (rejoin), or when a
+// majority keeps another time (yield).
 func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (change TimeChange, by int64) {
 	if !k.begun {
 		k.begun = true
