@@ -202,7 +202,7 @@ var headlines = []headline{
 	{"K3", rate, "publish 1 KiB in batches"},
 	{"K3", cpu, "broker CPU per message of 1 KiB"},
 	{"N8", rate, "publish without batching, with RabbitMQ's Go client"},
-	{"N1", rate, "the same with millrace bench"},
+	{"N1", rate, "publish without batching, with Millrace's benchmark client"},
 	{"N3", rate, "replay batches"},
 	{"D1", distantRate, "replay single messages over a 2 ms link, with small chunks merged"},
 	{"D1", rate, "the same on loopback"},
