@@ -204,7 +204,7 @@ var headlines = []headline{
 	{"N8", rate, "publish without batching, with RabbitMQ's Go client"},
 	{"N1", rate, "publish without batching, with Millrace's benchmark client"},
 	{"N3", rate, "replay batches"},
-	{"D1", distantRate, "replay single messages over a 2 ms link, with small chunks merged"},
+	{"D1", distantRate, "replay messages that were published one by one, over a 2 ms link"},
 	{"D1", rate, "the same on loopback"},
 	{"D2", rate, "scan with a filter that selects 1 %"},
 	{"N4", p50, "median time from publisher to consumer, at 1,000/s"},
