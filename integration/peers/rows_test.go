@@ -195,7 +195,7 @@ type headline struct {
 var headlines = []headline{
 	{"S1", messagesLeft, "messages that survive when consumers commit 10,000 times a second"},
 	{"S2", rate, "store offsets over 20 connections"},
-	{"S3", confirmP50, "median confirm time, with 500 consumers that commit every message"},
+	{"S3", confirmP50, "median time to publish, while 500 consumers commit every message"},
 	{"K1", rate, "publish 100 B in batches"},
 	{"K1", cpu, "broker CPU per message of 100 B"},
 	{"K2", rate, "publish 100 B on three nodes"},
