@@ -405,7 +405,7 @@ func (r *route) earliest(at Nanos) uint64 {
 }
 
 // Answered takes the receipt of a batch from Next. A store that the receipt lists as overtaken is
-// dropped. What becomes of the others depends on the verdict, and on whether all nodes know late
+// dropped. The outbox handles the others by the verdict, and by whether all nodes know late
 // batches:
 //
 //	verdict     late batch                 fresh batch     fresh, with a node before 0.3

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// A cursor skips offsets that have no messages in the replica that it reads. What the client must
-// be told of such a jump depends on its cause:
+// A cursor skips offsets that have no messages in the replica that it reads. The cause of such a
+// jump decides what the reader tells the client:
 //
 //	retention has deleted the messages on the leader     "out of range"
 //	retention has deleted them only in this replica      a temporary error

@@ -24,8 +24,8 @@ const renewEvery = time.Second
 //
 // Kafka fences commits by the group's generation. Here each member joins alone, so a generation
 // does not tell who has a partition, and an old one is not refused. It only shows whether this node
-// must catch up with the client's last join. What counts is who holds the partition: a member does
-// from the join that gives it the partition until the join that gives it up. In a handover:
+// must catch up with the client's last join. The node stores only the holder's commit. A member holds
+// a partition from the join that assigns it until the join that gives it up. In a handover:
 //
 //	                                                  a's commit     b's commit
 //	the catalog has chosen b, but a still holds it    stored         dropped

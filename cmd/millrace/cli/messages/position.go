@@ -148,7 +148,7 @@ func (r *reader) start(ctx context.Context, conn *client.Conn) (wire.OffsetSpec,
 // chosenStart is where a reader should begin, before the stream's end is known.
 type chosenStart struct {
 	spec       wire.OffsetSpec
-	countsBack bool // --last applies, so spec is only a placeholder
+	countsBack bool // --last applies, so start replaces spec by counting back from the end
 	newName    bool // --name has no stored offset yet
 }
 
