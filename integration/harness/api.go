@@ -150,10 +150,15 @@ func (n *Node) Metric(path, series string) (float64, error) {
 	if err != nil {
 		return 0, err
 	}
-	for line := range strings.Lines(string(text)) {
+	return MetricIn(string(text), series)
+}
+
+// MetricIn returns the value of a series in the text of a scrape.
+func MetricIn(scrape, series string) (float64, error) {
+	for line := range strings.Lines(scrape) {
 		if value, ok := strings.CutPrefix(line, series+" "); ok {
 			return strconv.ParseFloat(strings.TrimSpace(value), 64)
 		}
 	}
-	return 0, fmt.Errorf("%s has no series %s", path, series)
+	return 0, fmt.Errorf("the scrape has no series %s", series)
 }

@@ -161,7 +161,15 @@ func TestAlerts_firstScrapeHasTheTieredAge(t *testing.T) {
 	s.awaitHistory(s.Node, "orders")
 	s.Restart(s.Node.Kill)
 	least := time.Since(published).Truncate(time.Millisecond).Seconds()
-	if age, err := s.Node.Metric("/metrics/streams", `millrace_consumer_lag_seconds{vhost="/",stream="orders",reference="away"}`); age < least/2 {
+	// The node is ready once the leader is elected, but may omit the stream until that leader's first sync has ended.
+	var scrape string
+	rig.Eventually(t, "a scrape with the stream", func() bool {
+		text, err := s.Node.Get("/metrics/streams")
+		harness.Must(t, err)
+		scrape = string(text)
+		return strings.Contains(scrape, `stream="orders"`)
+	})
+	if age, err := harness.MetricIn(scrape, `millrace_consumer_lag_seconds{vhost="/",stream="orders",reference="away"}`); age < least/2 {
 		t.Errorf("the age is %v s, want about %v: %v", age, least, err)
 	}
 }
