@@ -14,8 +14,7 @@ import (
 // resends an id, so that wait ends with the pause. If 5 comes after that and 6 has passed, it gets an error instead of a confirm.
 
 const (
-	// refusedRangesMax bounds a publisher's memory. Consecutive ids need one range. An id that finds no room is left
-	// to the leader, which can only report it (replication.LateIDs).
+	// refusedRangesMax bounds a publisher's memory. Consecutive ids need one range.
 	refusedRangesMax = 1024
 	refusedIDsBytes  = 16 * refusedRangesMax
 )
@@ -24,12 +23,17 @@ const (
 type refusedIDs struct {
 	ranges []idRange // sorted and disjoint
 	next   uint64    // follows the highest id that has passed
+	unseen uint64    // follows the highest id that was refused
+	// doubtful covers the ids that may have been refused, but are not in ranges. It never shrinks, because a false
+	// error only makes the publisher store a message twice, while a false confirm loses one.
+	doubtful *idRange
 }
 
 type idRange struct{ first, last uint64 }
 
 // idsOf returns the ids of an entry's messages. A sub-batch carries only its last id, and a resend may pack the messages
-// differently. So it stands for the preceding ids too, which is exact if they are consecutive.
+// differently. So it stands for the preceding ids too. That is exact if they are consecutive. If they have gaps, as in
+// one partition of a super stream, some of its ids are lower.
 func idsOf(e wire.Entry) idRange {
 	return idRange{first: e.PublishingID - min(e.PublishingID, uint64(e.Records-1)), last: e.PublishingID}
 }
@@ -42,15 +46,39 @@ func (r *refusedIDs) judge(ids idRange, state pauseState) wire.ResponseCode {
 	switch {
 	case state == forbidden, tooEarly:
 		if !isDuplicate {
-			r.add(idRange{first: max(ids.first, r.next), last: ids.last}) // lower ids may be stored already
+			r.refuse(ids)
 		}
 		return wire.CodeAccessRefused
-	case isDuplicate && r.hasAny(ids):
+	case isDuplicate && r.mayHaveRefused(ids):
 		return wire.CodePreconditionFailed
 	}
 	r.next = max(r.next, ids.last+1)
 	r.remove(ids)
 	return wire.CodeOK
+}
+
+func (r *refusedIDs) refuse(ids idRange) {
+	r.unseen = max(r.unseen, r.next)
+	if isSubBatch := ids.first < ids.last; isSubBatch && ids.first > r.unseen {
+		r.doubt(idRange{first: r.unseen, last: ids.first - 1})
+	}
+	r.unseen = max(r.unseen, ids.last+1)
+	r.add(idRange{first: max(ids.first, r.next), last: ids.last}) // lower ids may be stored already
+}
+
+// mayHaveRefused reports whether an entry may have a message that was refused and is not stored.
+func (r *refusedIDs) mayHaveRefused(ids idRange) bool {
+	if isSubBatch := ids.first < ids.last; isSubBatch {
+		ids.first = 0
+	}
+	return r.hasAny(ids) || r.doubtful != nil && r.doubtful.first <= ids.last && ids.first <= r.doubtful.last
+}
+
+func (r *refusedIDs) doubt(ids idRange) {
+	if r.doubtful != nil {
+		ids = idRange{first: min(ids.first, r.doubtful.first), last: max(ids.last, r.doubtful.last)}
+	}
+	r.doubtful = &ids
 }
 
 // overlap returns the bounds of the ranges that have any of the ids. If there are none, the ids belong at from.
@@ -97,8 +125,10 @@ func (r *refusedIDs) replace(from, end int, with ...idRange) {
 	switch {
 	case len(r.ranges) <= refusedRangesMax:
 	case r.ranges[0].last < r.next: // the skipped ids of an earlier pause must not crowd out those that are due
+		r.doubt(r.ranges[0])
 		r.ranges = slices.Delete(r.ranges, 0, 1)
 	default:
+		r.doubt(r.ranges[refusedRangesMax])
 		r.ranges = r.ranges[:refusedRangesMax]
 	}
 }

@@ -11,7 +11,7 @@ import (
 func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		var refused refusedIDs
+		refused := refusedIDs{next: 1}
 		var state pauseState
 		var newest, sequence uint64
 		stored := map[uint64]bool{}
@@ -23,8 +23,12 @@ func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 			ids := idRange{first: first, last: first + random.Uint64N(1+seed%5)}
 			newest = max(newest, ids.last)
 			isNew := ids.last > sequence
+			lowest := ids.first
+			if isSubBatch := ids.first < ids.last; isSubBatch {
+				lowest = 1 // the node can't know that its ids are consecutive
+			}
 			allStored := true
-			for id := ids.first; id <= ids.last; id++ {
+			for id := lowest; id <= ids.last; id++ {
 				allStored = allStored && stored[id]
 			}
 			tooLate := !isNew && !allStored
@@ -56,10 +60,51 @@ func TestRefusedIDs_areBounded(t *testing.T) {
 		if len(refused.ranges) != refusedRangesMax {
 			t.Fatalf("pause %d leaves %d ranges", pause, len(refused.ranges))
 		}
-		got := [...]wire.ResponseCode{judge(id, resuming), judge(id, permitted), judge(first, permitted)}
-		if got != [...]wire.ResponseCode{wire.CodeAccessRefused, wire.CodeOK, wire.CodePreconditionFailed} {
+		got := [...]wire.ResponseCode{judge(id, resuming), judge(id, permitted), judge(first, permitted), judge(id-2, permitted)}
+		if got != [...]wire.ResponseCode{wire.CodeAccessRefused, wire.CodeOK, wire.CodePreconditionFailed, wire.CodePreconditionFailed} {
 			t.Errorf("pause %d gives the codes %d", pause, got)
 		}
+		if judge(id+1, permitted) != wire.CodeOK || judge(id+1, permitted) != wire.CodeOK {
+			t.Errorf("after pause %d, a later id or its duplicate fails", pause)
+		}
 		id += 2
+	}
+}
+
+// On a super stream, a partition gets only some of a publisher's ids. The node then can't tell which ids a sub-batch has.
+func TestRefusedIDs_withGapsEveryConfirmedIDIsStored(t *testing.T) {
+	for seed := range uint64(400) {
+		random := rand.New(rand.NewPCG(seed, 0))
+		all := []uint64{random.Uint64N(3)}
+		for len(all) < 3000 {
+			all = append(all, all[len(all)-1]+1+random.Uint64N(2+seed%4)*random.Uint64N(2))
+		}
+		var refused refusedIDs
+		var state pauseState
+		var sent int
+		var next uint64
+		stored := map[uint64]bool{}
+		for range 500 {
+			if random.IntN(20) == 0 {
+				state = (state + 1) % 3
+			}
+			from := sent - random.IntN(2)*min(sent, random.IntN(30))
+			batch := all[from : from+1+random.IntN(1+int(seed%5))]
+			sent = max(sent, from+len(batch))
+			last := batch[len(batch)-1]
+			isNew := last >= next
+			if refused.judge(idsOf(wire.Entry{PublishingID: last, Records: uint32(len(batch))}), state) != wire.CodeOK {
+				if isNew && state == permitted {
+					t.Fatalf("seed %d: the new ids %v fail after the pause", seed, batch)
+				}
+				continue
+			}
+			next = max(next, last+1)
+			for _, id := range batch {
+				if stored[id] = stored[id] || isNew; !stored[id] {
+					t.Fatalf("seed %d: the ids %v are confirmed, but %d is not stored", seed, batch, id)
+				}
+			}
+		}
 	}
 }
