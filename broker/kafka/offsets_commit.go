@@ -93,6 +93,11 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64) (err
 	case offset < 0:
 		return errOutOfRange
 	}
+	if stored := tracking.Before(next); !tracking.ReplacesStart(stored) {
+		if err := moveStart(leader, group, stored); err != nil {
+			return err
+		}
+	}
 	name := offsetName{stream: leader.Stream.Incarnation, timeline: leader.Stream.Timeline().ID, group: group}
 	if !h.names.has(name) {
 		if err := leader.StoreIfAbsent(group, tracking.Before(next)); err != nil {
@@ -101,4 +106,14 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64) (err
 		h.names.add(name)
 	}
 	return leader.StoreNow(group, tracking.Before(next))
+}
+
+// moveStart moves a group's remembered start, if it has one. A commit of 1 needs that: it stores the offset 0, which
+// leaves the start in force.
+func moveStart(leader *route.Target, group string, to chunk.Offset) error {
+	name := tracking.StartName(group)
+	if start, remembered, err := leader.QueryOffset(name); err != nil || !remembered || start == to {
+		return err
+	}
+	return leader.StoreNow(name, to)
 }

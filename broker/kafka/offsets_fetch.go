@@ -72,7 +72,8 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 	p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 }
 
-// position returns where a group goes on: after its stored offset, or else at its remembered start.
+// position returns where a group goes on: after its stored offset, or else at its remembered start. A stored 0 may be
+// the one that Java's stream client stores by itself, so the start overrules it (see commit).
 func (h *handlers) position(leader *route.Target, group string) (int64, error) {
 	if err := confirm(leader); err != nil {
 		return noOffset, err
@@ -82,7 +83,7 @@ func (h *handlers) position(leader *route.Target, group string) (int64, error) {
 		return noOffset, err
 	}
 	stored, known, err := leader.QueryOffset(group)
-	if !known && remembered && !h.client.Broker().Untracked(group) {
+	if replaced := known && tracking.ReplacesStart(stored); remembered && !replaced && !h.client.Broker().Untracked(group) {
 		stored = start
 		known = true
 	}

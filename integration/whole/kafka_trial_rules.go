@@ -211,24 +211,33 @@ func (t *trial) severalTopics() {
 	}
 }
 
-// rememberedStart lets a Kafka member follow a stream consumer that began at "next", and has stored no offset.
+// rememberedStart lets a Kafka member follow a Java stream consumer that began at "next", and has handled no message.
 func (t *trial) rememberedStart() {
 	start := topicPartition{topic: plainTopic}.at(7)
+	t.storeAtLeader(tracking.StartName(t.group), tracking.Before(chunk.Offset(start.offset)))
+	t.expectOffset("with only a remembered start", start)
+	t.storeAtLeader(t.group, 0)
+	t.expectOffset("after Java's automatic 0", start)
+	m := t.newMember(rangeAssignor, plainTopic)
+	t.share(m)
+	for _, offset := range []int64{1, 9, 1} { // a commit of 1 stores a 0 too
+		t.expect("a commit", m.commit(start.partition.at(offset)), nil)
+		t.expectOffset("after a commit", start.partition.at(offset))
+	}
+	m.leave()
+}
+
+// storeAtLeader stores an offset in plainTopic.
+func (t *trial) storeAtLeader(name string, offset chunk.Offset) {
 	for stored := false; !stored; time.Sleep(spreadTime) {
 		for _, n := range t.nodes {
 			parts := n.AdminParts()
 			stream, _ := parts.Cluster.View().Stream(t.app.vhost, plainTopic)
 			if replica, ok := parts.Replicas.Running.Replica(stream.Incarnation); ok && stream.Leader.Node == parts.Cluster.Node() {
-				stored = replica.StoreOffset(tracking.StartName(t.group), tracking.Before(chunk.Offset(start.offset))) == nil
+				stored = replica.StoreOffset(name, offset) == nil
 			}
 		}
 	}
-	t.expectOffset("with only a remembered start", start)
-	m := t.newMember(rangeAssignor, plainTopic)
-	t.share(m)
-	t.expect("a commit", m.commit(start.partition.at(9)), nil)
-	t.expectOffset("after the first commit", start.partition.at(9))
-	m.leave()
 }
 
 func (t *trial) refusedJoins() {

@@ -77,6 +77,13 @@ func TestOffsets_ofStreamConsumers(t *testing.T) {
 	c.store("orders", "c")
 	c.wantPosition("late", "orders", 2) // its remembered start
 	c.wantPosition("live", "orders", -1)
+	harness.Must(t, stream.StoreOffset("late", "orders-0", 0)) // as Java's manual tracking does by itself
+	if stored, err := stream.QueryOffset(bounded(t), "late", "orders-0"); stored != 0 || err != nil {
+		t.Fatalf("the stored offset is %d: %v", stored, err)
+	}
+	c.wantPosition("late", "orders", 2)
+	c.want(0, commit("late", "orders", 1))
+	c.wantPosition("late", "orders", 1)
 
 	q := commit("app", "orders", 0)
 	c.want(25, q)
