@@ -48,6 +48,9 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 		return nil, err
 	}
 	defer w.source.close()
+	if !q.Undo {
+		_ = r.Report(admin.KafkaSwitchFindings(r.View)...) // a note never fails
+	}
 	switch {
 	case q.Undo:
 		opened, err := w.undo()

@@ -42,7 +42,11 @@ func TestMirror_throughASwitch(t *testing.T) {
 	member := dial(t, primary).member("running", "range", "orders")
 	member.wantJoin("orders/0")
 	reader := dial(t, primary)
-	standby.Run("mirror switch dr")
+	for _, args := range [][]string{{"--dry-run"}, nil} {
+		result := standby.Node.Run(t, append([]string{"mirror", "switch", "dr"}, args...)...)
+		result.Want(0)
+		says(t, new(result.Text()), "restart Kafka's clients")
+	}
 	member.want(25, member.heartbeat())
 	member.wantClosed()
 	member.conn = dial(t, primary)

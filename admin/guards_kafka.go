@@ -1,0 +1,32 @@
+package admin
+
+import "github.com/millrace/millrace/cluster/catalog"
+
+// KafkaGapFindings are the notes of a change that leaves an offset gap in a cluster. A caller without the catalog passes
+// nil, once it knows that the Kafka port is on.
+func KafkaGapFindings(view *catalog.State) []Finding {
+	if view != nil && !hasKafkaPort(view) {
+		return nil
+	}
+	return []Finding{note(FindingKafka, "Kafka's tools count an offset gap as lag until a group has read past it; "+
+		"a Spark job with maxOffsetsPerTrigger stalls in the gap, so run it once without that option")}
+}
+
+// KafkaSwitchFindings are the notes of a switch to this cluster. Kafka's clients return to their bootstrap address
+// only when none of the brokers that they know answers, and the former primary keeps answering.
+func KafkaSwitchFindings(view *catalog.State) []Finding {
+	if !hasKafkaPort(view) {
+		return nil
+	}
+	return []Finding{note(FindingKafka, "after the switch, restart Kafka's clients with this cluster's address; "+
+		"they follow by themselves only if both sites advertise one Kafka address, and you move that address")}
+}
+
+func hasKafkaPort(view *catalog.State) bool {
+	for n := range view.Nodes() {
+		if n.Kafka != "" || n.KafkaTLS != "" {
+			return true
+		}
+	}
+	return false
+}
