@@ -32,22 +32,30 @@ type memberID struct {
 }
 
 const (
-	staticPrefix = "static-" // sorts after every time
+	clientPrefix = "client-" // sorts after every time
+	staticPrefix = "static-" // likewise
 	newSuffix    = "new"
 	nonceLength  = 8
 )
 
-// newMemberID returns the id for a first join. A dynamic member's id begins with the time, as a stream consumer's
-// does, so that the newest member sorts last in every partition.
+// newMemberID returns the id for a first join. The catalog deals out the partitions in the order of these ids.
+//
+// A dynamic member's id has the time, as a stream consumer's does, so that a new member sorts last and takes nothing
+// from a group that has enough members. But Spring runs several consumers in a process, and numbers their client ids
+// in the same way in each. By time alone, the oldest process would get all partitions. So the client id decides first,
+// as on Kafka, unless the assignor is sticky. The order is then the first consumer of each process, the second, and so on.
 //
 // No node remembers the ids that it has handed out. So they are marked as new, and the answer to the join removes the
 // mark. That tells a newcomer from a member that was removed, whose client must be told.
-func newMemberID(user string, instanceID *string) memberID {
+func newMemberID(user string, j *joining) memberID {
 	m := memberID{nonce: rand.Text()[:nonceLength], isNew: true}
-	if instanceID != nil {
-		m.id = staticID(user, *instanceID)
-	} else {
-		m.id = time.Now().UTC().Format("20060102T150405.000000Z-") + rand.Text()[:nonceLength]
+	if j.instanceID != nil {
+		m.id = staticID(user, *j.instanceID)
+		return m
+	}
+	m.id = time.Now().UTC().Format("20060102T150405.000000Z-") + rand.Text()[:nonceLength]
+	if !j.subscription.isSticky() {
+		m.id = fmt.Sprintf("%s%.4x-%s", clientPrefix, sha256.Sum256([]byte(j.clientID)), m.id)
 	}
 	return m
 }

@@ -80,7 +80,7 @@ func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards 
 	a.MemberID = j.memberID
 	id := parseMemberID(j.memberID)
 	if j.memberID == "" {
-		id = newMemberID(h.client.Login().Identity().Name, j.instanceID)
+		id = newMemberID(h.client.Login().Identity().Name, j)
 	}
 	if j.invalid == nil && j.isAnonymous() && j.asksForID {
 		// A client that abandons a join repeats it with this id, so it leaves no member behind that holds partitions.

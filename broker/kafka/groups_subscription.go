@@ -27,6 +27,10 @@ type subscription struct {
 	owned    catalog.KafkaPartitions
 }
 
+func (s subscription) isSticky() bool {
+	return s.assignor == "sticky" || s.assignor == cooperativeAssignor
+}
+
 // readSubscription reads the protocol that the client prefers.
 func readSubscription(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) (subscription, error) {
 	switch {

@@ -57,7 +57,10 @@ func FuzzSubscription(f *testing.F) {
 }
 
 func FuzzMemberID(f *testing.F) {
-	for _, id := range []memberID{newMemberID("ada", nil), newMemberID("ada", new("pod-1")), {id: "a", nonce: "AAAAAAAA"}} {
+	for _, id := range []memberID{
+		newMemberID("ada", &joining{clientID: "a: \xff"}), newMemberID("ada", &joining{subscription: subscription{assignor: cooperativeAssignor}}),
+		newMemberID("ada", &joining{instanceID: new("pod-1")}), {id: "a", nonce: "AAAAAAAA"},
+	} {
 		if parsed := parseMemberID(id.String()); parsed != id {
 			f.Errorf("%q is read as %+v", id, parsed)
 		}

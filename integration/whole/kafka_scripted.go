@@ -33,8 +33,12 @@ type scriptedMember struct {
 const anyNode = -1
 
 func (t *trial) newMember(assignor string, topics ...string) *scriptedMember {
+	return t.newMemberOn(t.open(), assignor, topics...)
+}
+
+func (t *trial) newMemberOn(client *kgo.Client, assignor string, topics ...string) *scriptedMember {
 	return &scriptedMember{
-		trial: t, client: t.open(), assignor: assignor, topics: topics, session: lastingSession, rebalance: lastingSession, via: anyNode, generation: -1,
+		trial: t, client: client, assignor: assignor, topics: topics, session: lastingSession, rebalance: lastingSession, via: anyNode, generation: -1,
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -24,6 +25,7 @@ func (w *world) runTrials() {
 		"eager": (*trial).eagerHandover, "cooperative": (*trial).cooperativeHandover, "silent": (*trial).silentMember,
 		"stubborn": (*trial).stubbornMember, "replaced": (*trial).staticMember, "topics": (*trial).severalTopics,
 		"refused": (*trial).refusedJoins, "described": (*trial).descriptions, "started": (*trial).rememberedStart,
+		"threads": (*trial).threadsOfTwoProcesses,
 	} {
 		t := w.newTrial(name)
 		defer t.close()
@@ -206,6 +208,28 @@ func (t *trial) severalTopics() {
 	subscribe(roundRobinAssignor, plainTopic, kafkaTopic)
 	subscribe(roundRobinAssignor, plainTopic, narrowTopic, kafkaTopic)
 	subscribe(rangeAssignor, narrowTopic, kafkaTopic)
+	for _, m := range members {
+		m.leave()
+	}
+}
+
+// threadsOfTwoProcesses starts two processes in turn that name their consumers as Spring does. Both must get work.
+func (t *trial) threadsOfTwoProcesses() {
+	const threads = 5
+	var members []*scriptedMember
+	for range 2 {
+		for thread := range threads {
+			members = append(members, t.newMemberOn(t.open(kgo.ClientID(fmt.Sprint("consumer-", thread))), rangeAssignor, kafkaTopic))
+		}
+		t.share(members...)
+	}
+	var held [2]int
+	for i, m := range members {
+		held[i/threads] += len(m.held)
+	}
+	if max(held[0], held[1])-min(held[0], held[1]) > 1 {
+		t.fail("two processes with %d consumers each hold %v partitions", threads, held)
+	}
 	for _, m := range members {
 		m.leave()
 	}
