@@ -1,6 +1,10 @@
 package admin
 
-import "github.com/millrace/millrace/cluster/catalog"
+import (
+	"slices"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
 
 // KafkaGapFindings are the notes of a change that leaves an offset gap in a cluster. A caller without the catalog passes
 // nil, once it knows that the Kafka port is on.
@@ -12,11 +16,15 @@ func KafkaGapFindings(view *catalog.State) []Finding {
 		"a Spark job with maxOffsetsPerTrigger stalls in the gap, so run it once without that option")}
 }
 
-// KafkaSwitchFindings are the notes of a switch to this cluster. Kafka's clients return to their bootstrap address
-// only when none of the brokers that they know answers, and the former primary keeps answering.
-func KafkaSwitchFindings(view *catalog.State) []Finding {
-	if !hasKafkaPort(view) {
+// KafkaSwitchFindings are the notes of a switch from a source with these members. Kafka's clients return to their
+// bootstrap address only when none of the brokers that they know answers, and the former primary keeps answering.
+func KafkaSwitchFindings(view *catalog.State, source []Member) []Finding {
+	switch {
+	case !slices.ContainsFunc(source, func(m Member) bool { return m.Addresses["kafka"] != "" || m.Addresses["kafka_tls"] != "" }):
 		return nil
+	case !hasKafkaPort(view):
+		return []Finding{note(FindingKafka, "the source has a Kafka port and this cluster has none, "+
+			"so Kafka's clients can't move here; set kafka.addr or kafka.tls.addr on each node")}
 	}
 	return []Finding{note(FindingKafka, "after the switch, restart Kafka's clients with this cluster's address; "+
 		"they follow by themselves only if both sites advertise one Kafka address, and you move that address")}

@@ -74,3 +74,16 @@ func TestMirror_throughASwitch(t *testing.T) {
 	})
 	dial(t, primary).wantLog("orders", 0, "0:a 1:b 2:c 3:d")
 }
+
+func TestMirror_switchToASiteWithoutThePort(t *testing.T) {
+	primary, c := start(t)
+	standby := rig.Site{T: t, Node: harness.Start(t)}
+	rig.Site{T: t, Node: primary}.Run("user add mover --tags administrator")
+	c.create("orders", 1)
+	c.store("orders", "a")
+	standby.Run("mirror create dr --all --from-http", strings.Replace(primary.HTTP, "//", "//mover@", 1))
+	standby.Await("orders-0", mirror.CaughtUp, 1)
+	result := standby.Node.Run(t, "mirror", "switch", "dr", "--dry-run")
+	result.Want(0)
+	says(t, new(result.Text()), "this cluster has none")
+}
