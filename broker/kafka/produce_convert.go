@@ -20,6 +20,8 @@ const (
 	batchBytesMin = 8 << 20
 	// idBytes is what a record adds to a batch on its way to another node, and entryBytes what it adds in memory.
 	idBytes, entryBytes = 8, 12
+	// The same two figures for a record's filter value, without the value's own bytes.
+	filterLengthBytes, filterEntryBytes = 2, 24
 	// The first attempt to unpack a batch has unpackGrowth times its size, at least unpackBytesMin. Each further
 	// attempt has unpackGrowth times more.
 	unpackGrowth   = 8
@@ -119,16 +121,24 @@ func (c *converter) attempt(v *conversion) (*replication.Batch, error) {
 
 func (c *converter) toEntries(v *conversion, records []byte) (b *replication.Batch, err error) {
 	count := min(v.batch.Count, len(records))
-	dataBytes := v.batch.EntriesBytesMax(records)
-	if dataBytes+idBytes*count > c.batchBytesMax {
+	dataBytes, filterBytes := v.batch.BytesMax(records)
+	forwarded := dataBytes + idBytes*count
+	v.entries = dataBytes + entryBytes*count
+	if filterBytes > 0 {
+		forwarded += filterBytes + filterLengthBytes*count
+		v.entries += filterBytes + filterEntryBytes*count
+	}
+	if forwarded > c.batchBytesMax {
 		return nil, batchTooLarge(c.batchBytesMax)
 	}
-	v.entries = dataBytes + entryBytes*count
 	if !c.reserve(v) {
 		return nil, errMoreMemory
 	}
 	b = route.EmptyBatch()
 	b.Data, b.Ends, err = v.batch.AppendEntries(slices.Grow(b.Data, dataBytes), slices.Grow(b.Ends, count), records, c.client.MessageBytesMax())
+	if err == nil && filterBytes > 0 {
+		b.Filters, err = v.batch.FilterValues(records)
+	}
 	if err != nil {
 		route.FreeBatch(b)
 		return nil, err

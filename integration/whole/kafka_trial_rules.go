@@ -34,6 +34,7 @@ func (w *world) runTrials() {
 	w.conduct(parts...)
 	w.tryPermissions()
 	w.tryDeletion()
+	w.tryFilterValues()
 }
 
 // challenge lets a second member join beside one that has all partitions, and returns once the first has been told.

@@ -43,7 +43,8 @@ func BenchmarkConversions(b *testing.B) {
 		b.Run("in/"+name, func(b *testing.B) {
 			for i := 0; i < b.N; i += count {
 				parsed, _ := ParseBatch(batch)
-				data = slices.Grow(data[:0], parsed.EntriesBytesMax(parsed.Records))
+				size, _ := parsed.BytesMax(parsed.Records)
+				data = slices.Grow(data[:0], size)
 				data, ends, _ = parsed.AppendEntries(data, ends[:0], parsed.Records, math.MaxInt)
 			}
 		})

@@ -9,6 +9,8 @@
 //	headers      application properties, likewise; headers.go says when x-kafka-headers joins them
 //	timestamp    creation-time, unless it is -1
 //
+// The header x-stream-filter-value also gives the entry's filter value (filter.go).
+//
 // A message from another port may hold more. Kafka's readers then get this:
 //
 //	no creation-time                     the time of storing

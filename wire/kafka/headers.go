@@ -58,6 +58,15 @@ func (p *properties) put(h header) {
 	p.headers[i] = h
 }
 
+func (p *properties) value(name string) []byte {
+	for _, h := range p.headers[:p.count] {
+		if string(h.name) == name {
+			return h.value
+		}
+	}
+	return nil
+}
+
 func (p *properties) appendSection(dst []byte) []byte {
 	dst, start := amqp10.BeginMap(dst, amqp10.SectionApplicationProperties)
 	for _, h := range p.headers[:p.count] {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math"
@@ -22,16 +23,18 @@ const (
 	textHeadBytes  = 5 // a type code and a length, at most
 )
 
-// EntriesBytesMax returns how much AppendEntries can append to data, even if it then fails.
-// The records must be uncompressed.
-func (b *Batch) EntriesBytesMax(records []byte) int {
+// BytesMax returns how much AppendEntries can append to data, even if it then fails, and how much
+// FilterValues can copy. The records must be uncompressed.
+func (b *Batch) BytesMax(records []byte) (entries, filterValues int) {
 	all := reader{data: records}
 	var r record
-	size := 0
 	for i := 0; i < b.Count && all.record(&r); i++ {
-		size += r.entryBytesMax()
+		entries += r.entryBytesMax()
+		if len(r.headers) > len(filterHeader) && bytes.Contains(r.headers, []byte(filterHeader)) {
+			filterValues += min(len(r.headers), filterValueMax)
+		}
 	}
-	return size
+	return entries, filterValues
 }
 
 // entryBytesMax assumes that headers are stored twice, because finding out costs as much as storing them.

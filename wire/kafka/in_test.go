@@ -136,11 +136,13 @@ func FuzzAppendEntries(f *testing.F) {
 		f.Add(encode(0, s, s)[headBytes:], int32(2), s.millis)
 	}
 	f.Add(encode(0, sample{}), int32(1), int64(0))
+	f.Add(encode(0, sample{headers: pairs(filterHeader, "eu")})[headBytes:], int32(1), int64(0))
 	f.Fuzz(func(t *testing.T, records []byte, count int32, millis int64) {
 		_, _ = produce(t, records, math.MaxInt) // as a whole batch, it must not panic
 		batch := seal(head{Magic: 2, Count: count, LastDelta: count - 1, Base: millis}, records)
 		if _, err := produce(t, batch, math.MaxInt); !errors.Is(err, ErrInvalid) {
 			checkRoundTrip(t, batch)
+			_, _ = filterValues(t, batch)
 		}
 	})
 }

@@ -115,7 +115,8 @@ func produce(t testing.TB, batch []byte, messageBytesMax int) (messages [][]byte
 		return nil, err
 	}
 	start := uint32(3) // of an earlier entry
-	space := make([]byte, start, int(start)+b.EntriesBytesMax(b.Records))
+	bound, _ := b.BytesMax(b.Records)
+	space := make([]byte, start, int(start)+bound)
 	data, ends, err := b.AppendEntries(space, []uint32{start}, b.Records, messageBytesMax)
 	if cap(data) != cap(space) || cap(space) > 20*len(batch) {
 		t.Fatalf("%d bytes became %d, with a bound of %d", len(batch), len(data), cap(space))
