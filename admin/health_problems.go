@@ -304,7 +304,7 @@ var nodeConditions = []condition[Health]{{
 	text: func(h *Health) string {
 		return because("Kafka groups or clients use names that are not valid topics, so they get nothing from those", strings.Join(h.InvalidTopics, "; "))
 	},
-	remedy: "if a partition was deleted, run millrace stream undelete; if it was unbound, unbind the later ones too, and bind all of them again in order; if the name is a partition of a topic that is no longer used, delete that topic; otherwise correct the subscription",
+	remedy: "if a partition was deleted, run millrace stream undelete; if it was unbound, unbind the later ones too, and bind all of them again in order; if the name collides with a stream or topic that is no longer used, delete that one; otherwise correct the subscription",
 }, {
 	kind: "permission_missing", level: LevelWarning, subjects: noticed("permission_missing"),
 	text: func(h *Health) string {
