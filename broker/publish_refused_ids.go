@@ -23,7 +23,6 @@ const (
 type refusedIDs struct {
 	ranges []idRange // sorted and disjoint
 	next   uint64    // follows the highest id that has passed
-	unseen uint64    // follows the highest id that was refused
 	// doubtful covers the ids that may have been refused, but are not in ranges. It never shrinks, because a false
 	// error only makes the publisher store a message twice, while a false confirm loses one.
 	doubtful *idRange
@@ -31,9 +30,11 @@ type refusedIDs struct {
 
 type idRange struct{ first, last uint64 }
 
+func (ids idRange) isSubBatch() bool { return ids.first < ids.last }
+
 // idsOf returns the ids of an entry's messages. A sub-batch carries only its last id, and a resend may pack the messages
-// differently. So it stands for the preceding ids too. That is exact if they are consecutive. If they have gaps, as in
-// one partition of a super stream, some of its ids are lower.
+// differently. So it stands for the preceding ids too. That is a guess: its ids have gaps in one partition of a super
+// stream, or if it mixes resent messages with new ones. The guess may delay an entry, but never justifies a confirm.
 func idsOf(e wire.Entry) idRange {
 	return idRange{first: e.PublishingID - min(e.PublishingID, uint64(e.Records-1)), last: e.PublishingID}
 }
@@ -46,29 +47,26 @@ func (r *refusedIDs) judge(ids idRange, state pauseState) wire.ResponseCode {
 	switch {
 	case state == forbidden, tooEarly:
 		if !isDuplicate {
-			r.refuse(ids)
+			r.add(idRange{first: max(ids.first, r.next), last: ids.last}) // lower ids may be stored already
+			if ids.isSubBatch() {
+				r.doubt(idRange{first: r.next, last: ids.last})
+			}
 		}
 		return wire.CodeAccessRefused
 	case isDuplicate && r.mayHaveRefused(ids):
 		return wire.CodePreconditionFailed
 	}
 	r.next = max(r.next, ids.last+1)
+	if ids.isSubBatch() && r.hasAny(ids) {
+		r.doubt(ids)
+	}
 	r.remove(ids)
 	return wire.CodeOK
 }
 
-func (r *refusedIDs) refuse(ids idRange) {
-	r.unseen = max(r.unseen, r.next)
-	if isSubBatch := ids.first < ids.last; isSubBatch && ids.first > r.unseen {
-		r.doubt(idRange{first: r.unseen, last: ids.first - 1})
-	}
-	r.unseen = max(r.unseen, ids.last+1)
-	r.add(idRange{first: max(ids.first, r.next), last: ids.last}) // lower ids may be stored already
-}
-
 // mayHaveRefused reports whether an entry may have a message that was refused and is not stored.
 func (r *refusedIDs) mayHaveRefused(ids idRange) bool {
-	if isSubBatch := ids.first < ids.last; isSubBatch {
+	if ids.isSubBatch() {
 		ids.first = 0
 	}
 	return r.hasAny(ids) || r.doubtful != nil && r.doubtful.first <= ids.last && ids.first <= r.doubtful.last

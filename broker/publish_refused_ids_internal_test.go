@@ -11,7 +11,7 @@ import (
 func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 	for seed := range uint64(200) {
 		random := rand.New(rand.NewPCG(seed, 0))
-		refused := refusedIDs{next: 1}
+		var refused refusedIDs
 		var state pauseState
 		var newest, sequence uint64
 		stored := map[uint64]bool{}
@@ -23,18 +23,16 @@ func TestRefusedIDs_everyConfirmedIDIsStored(t *testing.T) {
 			ids := idRange{first: first, last: first + random.Uint64N(1+seed%5)}
 			newest = max(newest, ids.last)
 			isNew := ids.last > sequence
-			lowest := ids.first
-			if isSubBatch := ids.first < ids.last; isSubBatch {
-				lowest = 1 // the node can't know that its ids are consecutive
-			}
 			allStored := true
-			for id := lowest; id <= ids.last; id++ {
+			for id := ids.first; id <= ids.last; id++ {
 				allStored = allStored && stored[id]
 			}
 			tooLate := !isNew && !allStored
 			tooEarly := state == resuming && ids.first > sequence+1
 			passes := refused.judge(ids, state) == wire.CodeOK
-			if mustFail := state == forbidden || tooLate || tooEarly; passes == mustFail {
+			mustFail := state == forbidden || tooLate || tooEarly
+			mayFail := mustFail || !isNew && seed%5 > 0 // the node can't know which ids a sub-batch has stored
+			if passes && mustFail || !passes && !mayFail {
 				t.Fatalf("seed %d: in state %d, the ids %v after %d pass: %t", seed, state, ids, sequence, passes)
 			}
 			for id := ids.first; id <= ids.last && passes && isNew; id++ {
@@ -71,7 +69,8 @@ func TestRefusedIDs_areBounded(t *testing.T) {
 	}
 }
 
-// On a super stream, a partition gets only some of a publisher's ids. The node then can't tell which ids a sub-batch has.
+// On a super stream, a partition gets only some of a publisher's ids. A sub-batch may also mix resent messages with new
+// ones. The node can't tell which ids it has then.
 func TestRefusedIDs_withGapsEveryConfirmedIDIsStored(t *testing.T) {
 	for seed := range uint64(400) {
 		random := rand.New(rand.NewPCG(seed, 0))
@@ -91,6 +90,9 @@ func TestRefusedIDs_withGapsEveryConfirmedIDIsStored(t *testing.T) {
 			from := sent - random.IntN(2)*min(sent, random.IntN(30))
 			batch := all[from : from+1+random.IntN(1+int(seed%5))]
 			sent = max(sent, from+len(batch))
+			if from > 0 && random.IntN(4) == 0 {
+				batch = append([]uint64{all[from-1-random.IntN(min(from, 5))]}, batch...)
+			}
 			last := batch[len(batch)-1]
 			isNew := last >= next
 			if refused.judge(idsOf(wire.Entry{PublishingID: last, Records: uint32(len(batch))}), state) != wire.CodeOK {
