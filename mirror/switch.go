@@ -48,6 +48,10 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 		return nil, err
 	}
 	defer w.source.close()
+	var source admin.Cluster
+	if !q.Undo && w.source.getList(r.Context(), "/api/v1/cluster", &source) == nil { // a missing note must not stop the switch
+		_ = r.Report(admin.KafkaSwitchFindings(r.View, source.Members)...) // a note never fails
+	}
 	switch {
 	case q.Undo:
 		opened, err := w.undo()
@@ -115,10 +119,6 @@ func (w *switcher) rehearse() (*Promotion, error) {
 	}
 	if err := w.checkOrigin(p.streams); err != nil {
 		return nil, err
-	}
-	var source admin.Cluster
-	if w.source.getList(w.r.Context(), "/api/v1/cluster", &source) == nil { // a missing note must not stop the switch
-		_ = w.r.Report(admin.KafkaSwitchFindings(w.r.View, source.Members)...) // a note never fails
 	}
 	report := p.report()
 	if report.Refusal() == nil {
