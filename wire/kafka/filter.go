@@ -6,7 +6,7 @@ import (
 )
 
 const (
-	// filterHeader gives a record its filter value, as on the AMQP port. Without one, consumers that filter by value skip it.
+	// filterHeader gives a record its filter value, as on the AMQP port. Consumers that filter by value skip a record without one.
 	filterHeader = "x-stream-filter-value"
 	// filterValueMax is what a Publish frame can carry to another node.
 	filterValueMax = math.MaxInt16
