@@ -94,7 +94,8 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64) (err
 		return errOutOfRange
 	}
 	if stored := tracking.Before(next); !tracking.ReplacesStart(stored) {
-		if err := moveStart(leader, group, stored); err != nil {
+		// A commit of 1 stores a 0, which any remembered start overrules, even a later one. So it becomes the start too.
+		if err := leader.StoreNow(tracking.StartName(group), stored); err != nil {
 			return err
 		}
 	}
@@ -106,14 +107,4 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64) (err
 		h.names.add(name)
 	}
 	return leader.StoreNow(group, tracking.Before(next))
-}
-
-// moveStart moves a group's remembered start, if it has one. A commit of 1 needs that: it stores the offset 0, which
-// leaves the start in force.
-func moveStart(leader *route.Target, group string, to chunk.Offset) error {
-	name := tracking.StartName(group)
-	if start, remembered, err := leader.QueryOffset(name); err != nil || !remembered || start == to {
-		return err
-	}
-	return leader.StoreNow(name, to)
 }

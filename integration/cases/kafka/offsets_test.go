@@ -84,6 +84,9 @@ func TestOffsets_ofStreamConsumers(t *testing.T) {
 	c.wantPosition("late", "orders", 2)
 	c.want(0, commit("late", "orders", 1))
 	c.wantPosition("late", "orders", 1)
+	c.want(0, commit("slow", "orders", 1))
+	harness.Must(t, subscribe(map[string]string{"name": "slow"}).Close(bounded(t))) // Java takes the 0 for no offset
+	c.wantPosition("slow", "orders", 1)
 
 	q := commit("app", "orders", 0)
 	c.want(25, q)
