@@ -40,10 +40,10 @@ const (
 
 // newMemberID returns the id for a first join. The catalog deals out the partitions in the order of these ids.
 //
-// A dynamic member's id has the time, as a stream consumer's does, so that a new member sorts last and takes nothing
-// from a group that has enough members. But Spring runs several consumers in a process, and numbers their client ids
-// in the same way in each. By time alone, the oldest process would get all partitions. So the client id decides first,
-// as on Kafka, unless the assignor is sticky. The order is then the first consumer of each process, the second, and so on.
+// With a sticky assignor, a dynamic member's id begins with the time, as a stream consumer's does. So a new member sorts
+// last, and takes nothing from a group that has enough members. But then a process with many consumers gets all
+// partitions if it starts first. So for other assignors, a hash of the client id precedes the time. Spring uses the same
+// series of client ids in each process, so the processes then take turns, as on Kafka.
 //
 // No node remembers the ids that it has handed out. So they are marked as new, and the answer to the join removes the
 // mark. That tells a newcomer from a member that was removed, whose client must be told.

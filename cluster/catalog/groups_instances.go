@@ -9,7 +9,7 @@ import (
 // An Instance is the running consumer that a subscription belongs to. It stays the same on all partitions and
 // through reconnects, apart from Joins. It is zero unless the client has sent a member id.
 type Instance struct {
-	// ID begins with the consumer's start time, so that a new member sorts last.
+	// ID orders the members. A stream consumer's begins with its start time, so that a new one sorts last.
 	ID      string `json:"id"`
 	User    string `json:"user"`
 	ByToken bool   `json:"by_token,omitempty"` // User is a token's subject, and not a local user
