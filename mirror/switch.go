@@ -19,6 +19,7 @@ const (
 	// and nothing changes. It also bounds an undo's wait for the leaders. Publishers are refused on both sides
 	// meanwhile.
 	switchTimeout = time.Minute
+	noteTimeout   = 3 * time.Second
 	// namesMax bounds the streams of one request, which the source must answer within sourceTimeout.
 	namesMax = 512
 )
@@ -48,9 +49,8 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 		return nil, err
 	}
 	defer w.source.close()
-	var source admin.Cluster
-	if !q.Undo && w.source.getList(r.Context(), "/api/v1/cluster", &source) == nil { // a missing note must not stop the switch
-		_ = r.Report(admin.KafkaSwitchFindings(r.View, source.Members)...) // a note never fails
+	if !q.Undo {
+		w.noteKafka()
 	}
 	switch {
 	case q.Undo:
@@ -76,6 +76,17 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 		return nil, fmt.Errorf("the switch is unfinished, and its streams may take no messages on either side: %w", err)
 	}
 	return report, nil
+}
+
+// noteKafka says what the switch means for Kafka's clients. It gives up on a slow source, because a note must neither
+// stop nor delay the switch.
+func (w *switcher) noteKafka() {
+	ctx, cancel := context.WithTimeout(w.r.Context(), noteTimeout)
+	defer cancel()
+	var source admin.Cluster
+	if body, err := w.source.get(ctx, "/api/v1/cluster"); decodeAnswer(body, err, &source) == nil {
+		_ = w.r.Report(admin.KafkaSwitchFindings(w.r.View, source.Members)...) // a note never fails
+	}
 }
 
 // refuseDuringSwitch keeps other commands from ending a feed whose source a switch may have demoted.
