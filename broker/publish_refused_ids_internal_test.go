@@ -62,8 +62,10 @@ func TestRefusedIDs_areBounded(t *testing.T) {
 		if got != [...]wire.ResponseCode{wire.CodeAccessRefused, wire.CodeOK, wire.CodePreconditionFailed, wire.CodePreconditionFailed} {
 			t.Errorf("pause %d gives the codes %d", pause, got)
 		}
-		if judge(id+1, permitted) != wire.CodeOK || judge(id+1, permitted) != wire.CodeOK {
-			t.Errorf("after pause %d, a later id or its duplicate fails", pause)
+		for _, what := range []string{"a later id", "its duplicate"} {
+			if judge(id+1, permitted) != wire.CodeOK {
+				t.Errorf("after pause %d, %s fails", pause, what)
+			}
 		}
 		id += 2
 	}
