@@ -51,6 +51,7 @@ func TestStatus_reportsPausedJavaClients(t *testing.T) {
 	remedy = rig.AwaitProblem(t, site.Node, "permission_missing")
 	wantNoted("publisher", `"guest" may not write to "orders"`)
 	publishers := rig.GetJSON[struct{ Items []struct{ Connection string } }](t, site.Node, "/api/v1/publishers")
-	remedy.Run("connection close "+strings.Fields(publishers.Items[0].Connection)[0], "")
+	remedy.Names("stop the application")
+	site.Run("connection close " + strings.Fields(publishers.Items[0].Connection)[0]) // this client does not reconnect, so that stops it
 	remedy.Ends()
 }
