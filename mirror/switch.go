@@ -19,7 +19,9 @@ const (
 	// and nothing changes. It also bounds an undo's wait for the leaders. Publishers are refused on both sides
 	// meanwhile.
 	switchTimeout = time.Minute
-	noteTimeout   = 3 * time.Second
+	// noteTimeout bounds a request that only leads to a note. It exceeds hedgeAfter, so that a second node of the source
+	// can answer in place of a frozen one.
+	noteTimeout = 3 * time.Second
 	// namesMax bounds the streams of one request, which the source must answer within sourceTimeout.
 	namesMax = 512
 )
@@ -78,13 +80,13 @@ func (s *Service) switchOver(r *admin.Request, q Request) (_ any, err error) {
 	return report, nil
 }
 
-// noteKafka says what the switch means for Kafka's clients. It gives up on a slow source, because a note must neither
-// stop nor delay the switch.
+// noteKafka says what the switch means for Kafka's clients. It gives up on a slow source, because a note must not
+// stop the switch or delay it for long.
 func (w *switcher) noteKafka() {
 	ctx, cancel := context.WithTimeout(w.r.Context(), noteTimeout)
 	defer cancel()
 	var source admin.Cluster
-	if body, err := w.source.get(ctx, "/api/v1/cluster"); decodeAnswer(body, err, &source) == nil {
+	if w.source.getJSON(ctx, "/api/v1/cluster", &source) == nil {
 		_ = w.r.Report(admin.KafkaSwitchFindings(w.r.View, source.Members)...) // a note never fails
 	}
 }
