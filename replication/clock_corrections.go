@@ -18,6 +18,8 @@ type correctionsFile struct {
 	store  *segstore.Store
 	clock  Clock
 	failed func(error) // may be nil
+	// running counts the writes in progress. Add is called under mu and never after close, so wait misses none.
+	running sync.WaitGroup
 
 	mu      sync.Mutex            // guards the fields below
 	saved   retention.Corrections // on disk
@@ -55,12 +57,14 @@ func (f *correctionsFile) schedule(after time.Duration) {
 
 func (f *correctionsFile) write() {
 	f.mu.Lock()
-	list := f.wanted
-	closed := f.closed
-	f.mu.Unlock()
-	if closed {
+	if f.closed {
+		f.mu.Unlock()
 		return
 	}
+	list := f.wanted
+	f.running.Add(1)
+	defer f.running.Done()
+	f.mu.Unlock()
 	err := f.store.SaveCorrections(list)
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -86,3 +90,6 @@ func (f *correctionsFile) close() {
 	defer f.mu.Unlock()
 	f.closed = true
 }
+
+// wait returns when a write that began before close has ended.
+func (f *correctionsFile) wait() { f.running.Wait() }

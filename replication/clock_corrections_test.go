@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"context"
 	"errors"
 	"sync/atomic"
 	"testing"
@@ -54,4 +55,29 @@ func TestRetention_correctionsOutlastAPowerLoss(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Once a node has stopped, its owner may delete the directory or start another node in it.
+func TestClose_waitsForAWriteOfTheCorrections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := vfstest.NewFaulty(vfstest.NewMem())
+		hang := make(chan struct{})
+		disk.Add(vfstest.Rule{Ops: vfstest.OpWrite, Path: "CLOCK*", Fault: vfstest.Fault{Hang: hang}})
+		f := newFixture(t, disk, "/data")
+		f.node.time.file.save(retention.UnknownCorrections())
+		synctest.Wait()
+		if err := f.node.Close(f.context()); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("Close returns %v while the write hangs", err)
+		}
+		select {
+		case <-f.node.Stopped():
+			t.Error("the node counts as stopped during the write")
+		default:
+		}
+		close(hang)
+		<-f.node.Stopped()
+		if list, err := f.store.Corrections(); err != nil || len(list) == 0 {
+			t.Errorf("the stopped node has left %v, %v", list, err)
+		}
+	})
 }

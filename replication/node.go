@@ -229,7 +229,7 @@ func (n *Node) EachReplica(f func(*Replica)) {
 }
 
 // Close flushes and closes all replicas and ends the workers. As far as the context allows,
-// it first commits all that was accepted. If the context ends first, turns may still be running;
+// it first commits all that was accepted. If the context ends first, the store may still be in use;
 // see Stopped.
 func (n *Node) Close(ctx context.Context) error {
 	n.mu.Lock()
@@ -248,6 +248,7 @@ func (n *Node) Close(ctx context.Context) error {
 	go func() {
 		n.config.Scheduler.Close()
 		<-n.compaction.ended
+		n.time.file.wait()
 		close(n.stopped)
 	}()
 	select {
@@ -258,8 +259,8 @@ func (n *Node) Close(ctx context.Context) error {
 	return err
 }
 
-// Stopped is closed after Close, once no turn and no compaction uses a log any more. The Store
-// must stay open until then.
+// Stopped is closed after Close, once no turn, compaction or write of the clock corrections is running.
+// The Store must stay open until then.
 func (n *Node) Stopped() <-chan struct{} { return n.stopped }
 
 func (n *Node) closeReplicas(ctx context.Context) error {
