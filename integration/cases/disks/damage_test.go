@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -33,7 +34,7 @@ type tail struct {
 func (r *tail) harm(where func(end []int64) int64, do func(file string, at int64) error) {
 	r.t.Helper()
 	file := r.files(".seg")[0]
-	list, mark := r.chunks(file), r.mark()
+	list, mark := r.chunks(file), r.journaled().Mark
 	var end []int64
 	for _, c := range list {
 		end = append(end, c.end)
@@ -206,11 +207,17 @@ func TestDamage_sharedLogMissing(t *testing.T) {
 	r := newDamagedStream(t, n, "orders")
 	r.publish(3, 100)
 	n.Kill()
+	before := r.journaled()
 	harness.Must(t, os.Remove(filepath.Join(n.DataDir, "journal/WAL.0")))
 	n.Restart()
 	if log := n.LogSinceStart(); !strings.Contains(log, "a file of the write-ahead log is missing") {
 		t.Errorf("the log does not name the loss:\n%s", log)
 	}
+	// The replica registers again (D1). If it leads by then, that starts a new epoch, which ends its publishers.
+	rig.Eventually(t, "the replica has registered", func() bool { return r.journaled().Registration > before.Registration })
+	rig.Eventually(t, "the replica leads", func() bool {
+		return rig.GetJSON[[]admin.Replica](t, n, "/api/v1/streams/%2F/orders/replicas")[0].State == "leads"
+	})
 	r.publish(1, 100)
 	r.wantAll()
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -200,8 +201,9 @@ func (r *damagedStream) incarnation() chunk.Incarnation {
 	return inc
 }
 
-// mark is the durable mark that the node's journal holds, read from a copy.
-func (r *damagedStream) mark() chunk.LSN {
+// journaled is the stream's state in the node's journal, read from a copy. The copy lacks the shared log,
+// so it always says that the replica is non-voting.
+func (r *damagedStream) journaled() journal.StreamState {
 	r.t.Helper()
 	const name = "journal/JOURNAL"
 	b, err := os.ReadFile(filepath.Join(r.node.DataDir, name))
@@ -216,7 +218,7 @@ func (r *damagedStream) mark() chunk.LSN {
 		r.t.Fatalf("the journal knows nothing of %s: %v", r.stream, err)
 	}
 	harness.Must(r.t, store.Close())
-	return state.Mark
+	return state
 }
 
 // checkpoint empties the shared log of a killed node, and keeps the journal's marks as they are.
@@ -224,11 +226,11 @@ func (r *damagedStream) mark() chunk.LSN {
 func (r *damagedStream) checkpoint() {
 	r.t.Helper()
 	file := filepath.Join(r.node.DataDir, "journal/JOURNAL")
-	journal := rig.ReadFile(r.t, file)
+	content := rig.ReadFile(r.t, file)
 	store, err := segstore.NewStore(segstore.Options{Dir: r.node.DataDir})
 	harness.Must(r.t, err)
 	harness.Must(r.t, store.Close())
-	harness.Must(r.t, os.WriteFile(file, journal, 0o600))
+	harness.Must(r.t, os.WriteFile(file, content, 0o600))
 }
 
 // waitForMark waits until the journal covers all that was published, as it does
@@ -237,7 +239,7 @@ func (r *damagedStream) waitForMark() {
 	r.t.Helper()
 	list := r.chunks(r.files(".seg")[0])
 	last := list[len(list)-1].lsn
-	rig.Eventually(r.t, fmt.Sprintf("the mark of %s is at LSN %d", r.stream, last), func() bool { return r.mark() >= last })
+	rig.Eventually(r.t, fmt.Sprintf("the mark of %s is at LSN %d", r.stream, last), func() bool { return r.journaled().Mark >= last })
 }
 
 // with is the same stream under a subtest.
