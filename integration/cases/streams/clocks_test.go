@@ -3,6 +3,8 @@
 package streams
 
 import (
+	"encoding/json"
+	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -49,12 +51,19 @@ func (c *clockTest) lead(stream string, node *harness.Node) {
 	rig.Eventually(c.T, node.Name+" leads "+stream, func() bool { return c.Cluster.Leader(stream) == node })
 }
 
-// retained runs retention on the leader, and returns the result.
+// retained runs retention on the leader, and returns the result. Around an election, the metadata can name a node
+// that does not lead, so it asks again if the answer says so.
 func (c *clockTest) retained(stream string) (r admin.Retention) {
 	c.T.Helper()
-	if err := c.Cluster.Leader(stream).Call("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil, &r); err != nil {
-		c.T.Fatal(err)
-	}
+	var answer harness.Answer
+	rig.Retry(c.T, rig.UsableWithin, func() error {
+		answer = c.Cluster.Leader(stream).Request("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil)
+		if strings.Contains(answer.Body, `"code":"elsewhere"`) || strings.Contains(answer.Body, `"code":"not_led"`) {
+			return answer.Failure()
+		}
+		return nil
+	})
+	harness.Must(c.T, json.Unmarshal([]byte(answer.Want(c.T, http.StatusOK)), &r))
 	return r
 }
 
