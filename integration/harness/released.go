@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,7 +30,8 @@ var (
 	Release06 = newRelease("0.6", "e13fa8ea")
 	Release07 = newRelease("0.7", "32a0f6ec")
 	Release08 = newRelease("0.8", "49786e65")
-	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07, Release08}
+	Release09 = newRelease("0.9", "12048815")
+	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07, Release08, Release09}
 )
 
 // LastRelease is the newest of the releases.
@@ -37,6 +39,11 @@ var LastRelease = Releases[len(Releases)-1]
 
 func newRelease(name, commit string) *Release {
 	return &Release{Name: name, commit: commit, binary: sync.OnceValues(func() (string, error) { return BuildCommit(commit) })}
+}
+
+// Since reports whether a release is the other one, or newer.
+func (r *Release) Since(other *Release) bool {
+	return slices.Index(Releases, r) >= slices.Index(Releases, other)
 }
 
 // ReleaseBinary builds the release of a name such as 0.2. It returns no path if there is none.

@@ -34,7 +34,7 @@ func prepareReleased(t *testing.T) (n *harness.Node, store objects.Config, folde
 	dir := t.TempDir()
 	harness.Must(t, os.Mkdir(filepath.Join(dir, "bucket"), 0o700))
 	store.URL = "file://" + filepath.Join(dir, "bucket")
-	n = harness.NewCluster(t, 1, saverFlags(store, smallDisk...)...).Nodes[0]
+	n = harness.NewCluster(t, 1, append(saverFlags(store, smallDisk...), harness.WithKafka)...).Nodes[0]
 	return n, store, []string{"-C", dir, "bucket", "-C", filepath.Dir(n.DataDir), n.Name}
 }
 
@@ -60,13 +60,16 @@ func TestFormats_record(t *testing.T) {
 	s := saverOf(t, n, store)
 	s.create("orders")
 	s.run(0, "vhost add shop")
+	rig.WriteKafkaSample(t, n)
 	for next := 100; next < releasedMessages; next += 100 {
 		s.resend("orders", next)
 		s.awaitSaved("orders")
 	}
 	s.resend("orders", releasedMessages) // too few for a part, so only the restore point has them
 	s.storeOffset("orders", releasedOffset)
-	s.awaitManifest(1, "shop")
+	s.awaitSaved(rig.SampleTopic + "-0")
+	s.awaitSaved(rig.SampleTopic + "-1")
+	s.awaitManifest(3, "shop")
 	s.awaitHistory(n, "orders")
 	n.Stop()
 	runTar(t, folders, "-czf", archive, "--numeric-owner")
@@ -88,15 +91,17 @@ func TestFormats_bucketsOfAllReleases(t *testing.T) {
 func openReleased(t *testing.T, release *harness.Release) {
 	n, store, folders := prepareReleased(t)
 	runTar(t, folders, "-xzf", releasedArchive(release), "--no-same-owner")
-	restored := saverOf(t, harness.Start(t), store)
+	restored := saverOf(t, harness.Start(t, harness.WithKafka), store)
 	// The recorded offset may be newer than the last claim. Only a restore of the stream alone keeps it then.
 	var plan struct {
 		Streams []struct{ Incarnation string }
 	}
 	harness.Must(t, json.Unmarshal([]byte(restored.restore(store, "", "--dry-run -o json").Want(0)), &plan))
-	restored.restore(store, "", "--no-gap --incarnation "+plan.Streams[0].Incarnation).Want(0)
+	for _, stream := range plan.Streams {
+		restored.restore(store, "", "--no-gap --incarnation "+stream.Incarnation).Want(0)
+	}
 	restored.restore(store, "", "").Want(0)
-	restored.wantReleased()
+	restored.wantReleased(release)
 
 	harness.Must(t, n.TryRestart())
 	upgraded := saverOf(t, n, store)
@@ -105,7 +110,7 @@ func openReleased(t *testing.T, release *harness.Release) {
 	if history := upgraded.Describe("orders").History.Messages; history < releasedMessages/2 {
 		t.Fatalf("only %d messages are in the history", history)
 	}
-	upgraded.wantReleased()
+	upgraded.wantReleased(release)
 	upgraded.fill("orders", 1)
 	upgraded.run(0, "bucket verify --read")
 
@@ -115,11 +120,14 @@ func openReleased(t *testing.T, release *harness.Release) {
 
 // wantReleased checks the recorded definitions, messages and stored offset. To check the
 // publisher's sequence, it resends all messages with a new one, and only that one may be stored.
-func (s *saver) wantReleased() {
+func (s *saver) wantReleased(release *harness.Release) {
 	s.T.Helper()
 	s.run(0, "vhost list", "shop")
 	s.want("orders", 0, releasedMessages, releasedOffset)
 	s.resend("orders", releasedMessages+1)
 	s.want("orders", 0, releasedMessages+1, releasedOffset)
 	s.wantWhole(s.Node, "orders", 0)
+	if release.Since(harness.Release09) {
+		rig.WantKafkaSample(s.T, s.Node)
+	}
 }

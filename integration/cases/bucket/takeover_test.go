@@ -151,13 +151,17 @@ func TestTakeOver_bucketsOfAllReleases(t *testing.T) {
 	for _, release := range harness.Releases[slices.Index(harness.Releases, harness.Release04):] {
 		_, store, folders := prepareReleased(t)
 		runTar(t, folders, "-xzf", releasedArchive(release), "--no-same-owner")
-		s := startSaver(t, store, smallDisk...)
+		s := startSaver(t, store, append([]string{harness.WithKafka}, smallDisk...)...)
 		s.run(0, "policy set short ^orders --max-age 10m")
 		s.restore(store, "", takeOver).Want(7, "shorter retention")
-		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, "took over 1 stream")
+		took := "took over 1 stream"
+		if release.Since(harness.Release09) {
+			took = "took over 3 streams"
+		}
+		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, took)
 		rig.WantData(t, s.Node, "V13", "tracking list orders", "billing")
 		s.storeOffset("orders", releasedOffset) // the recorded one may be newer than the last claim, and is then rewound
-		s.wantReleased()
+		s.wantReleased(release)
 		s.fill("orders", 1)
 		s.run(0, "bucket verify --read")
 	}

@@ -68,7 +68,7 @@ func TestFormats_record(t *testing.T) {
 	}
 	for layout, nodes := range releasedLayouts {
 		// Nodes dial the addresses in their data at a start. No other test listens on this host.
-		c := harness.NewClusterAt(t, "127.0.77.1", nodes, rig.TrackingSettings...)
+		c := harness.NewClusterAt(t, "127.0.77.1", nodes, recordedSettings...)
 		for _, n := range c.Nodes {
 			n.Use(release.Binary(t))
 		}
@@ -76,6 +76,7 @@ func TestFormats_record(t *testing.T) {
 		newReleasedData(t, c.Nodes[0]).fill()
 		d := ordersOf(t, c)
 		d.joinGroup()
+		d.joinKafkaGroup()
 		if err := os.WriteFile(filepath.Join(into, layout+".json"), []byte(d.lookAsJSON()), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -108,7 +109,7 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 	for _, release := range harness.Releases[1:] { // 0.1 makes no backups
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
 		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
-		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y")
+		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y", harness.WithKafka)
 		n.Run(t, "restore", "--no-gap", filepath.Join(dir, "backup")).Want(0)
 		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
 		var want, got map[string]any
@@ -147,7 +148,7 @@ func openRecorded(t *testing.T, path string, nodes int) {
 		t.Fatal(err)
 	}
 	// Retention has passed the recorded offsets, so they would expire after the usual grace.
-	c := harness.NewCluster(t, nodes, "MILLRACE_TRACKING__GRACE=10Y")
+	c := harness.NewCluster(t, nodes, "MILLRACE_TRACKING__GRACE=10Y", harness.WithKafka)
 	runTar(t, "-xzf", path+".tar.gz", "--no-same-owner", "-C", filepath.Dir(c.Nodes[0].DataDir))
 	start := func() *releasedData {
 		c.Restart(c.Nodes...)

@@ -9,8 +9,11 @@ import (
 	"fmt"
 	"net/http"
 	"reflect"
+	"slices"
 	"sync"
 	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
@@ -21,6 +24,8 @@ import (
 
 // releasedRounds publish more than the stream's limit allows.
 const releasedRounds = 20
+
+var recordedSettings = append([]string{harness.WithKafka}, rig.TrackingSettings...)
 
 // A node opens the data directories that the last release left after a stop and after a kill. It
 // must find all their contents.
@@ -33,10 +38,11 @@ func TestUpgrade_releasedData(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			n := harness.LastRelease.Start(t, rig.TrackingSettings...)
+			n := harness.LastRelease.Start(t, recordedSettings...)
 			d := newReleasedData(t, n)
 			d.fill()
 			d.joinGroup() // and is in it at the end
+			d.joinKafkaGroup()
 			before := d.look()
 			end(n)
 			if err := n.TryUpgrade(); err != nil {
@@ -80,6 +86,7 @@ func (d *releasedData) fill() {
 		d.Store()
 	}
 	d.publishAs("writer", 100)
+	rig.WriteKafkaSample(t, d.Node)
 	for _, change := range []struct {
 		method, path string
 		body         any
@@ -92,6 +99,11 @@ func (d *releasedData) fill() {
 		harness.Must(t, d.Node.Request(change.method, change.path, change.body).Failure())
 	}
 	d.Until("all is written", func(s *admin.Stream) bool { return s.StoredOffsetsPending == 0 && s.FirstOffset > 0 })
+	rig.Eventually(t, "Kafka's commits are written", func() bool {
+		return !slices.ContainsFunc(samplePartitions, func(path string) bool {
+			return rig.GetJSON[admin.Stream](t, d.Node, "/api/v1/"+path).StoredOffsetsPending > 0
+		})
+	})
 }
 
 // publishAs publishes messages 1 to n under a name. A second call repeats their publishing ids.
@@ -129,6 +141,17 @@ func (d *releasedData) joinGroup() {
 	}
 }
 
+// joinKafkaGroup has a Kafka consumer wait for its first record. It commits nothing.
+func (d *releasedData) joinKafkaGroup() {
+	d.T.Helper()
+	ctx, cancel := context.WithTimeout(d.T.Context(), rig.UsableWithin)
+	defer cancel()
+	member := rig.KafkaClient(d.T, d.Node, kgo.ConsumeTopics(rig.SampleTopic), kgo.ConsumerGroup("ledger"), kgo.InstanceID("one"), kgo.DisableAutoCommit())
+	if err := member.PollFetches(ctx).Err(); err != nil {
+		d.T.Fatalf("V10: the member of the Kafka group reads nothing: %v", err)
+	}
+}
+
 // look collects what must be the same in each release.
 func (d *releasedData) look() map[string]any {
 	d.T.Helper()
@@ -163,8 +186,17 @@ func (d *releasedData) look() map[string]any {
 	}
 	seen["log-in"] = fmt.Sprint(err)
 	seen["messages"] = d.messages(ctx)
+	if hasKafka := d.Node.Request(http.MethodGet, "/api/v1/"+samplePartitions[0], nil).Failure() == nil; hasKafka { // from 0.9 on
+		rig.WantKafkaSample(d.T, d.Node)
+		for _, path := range samplePartitions {
+			partition := d.answer(path).(map[string]any)
+			seen[path] = []any{partition["messages"], partition["stored_offsets"], partition["publisher_sequences"]}
+		}
+	}
 	return seen
 }
+
+var samplePartitions = []string{"streams/%2F/" + rig.SampleTopic + "-0", "streams/%2F/" + rig.SampleTopic + "-1"}
 
 func (d *releasedData) answer(path string) any {
 	d.T.Helper()
