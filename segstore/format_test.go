@@ -93,7 +93,7 @@ func TestFormat_raiseFails(t *testing.T) {
 
 func TestFormat_futureDirectoryStaysUntouched(t *testing.T) {
 	f := memFixture(t)
-	f.must(f.store.Journal().Raise(journal.Format{Version: 9, Release: [3]uint8{1, 4, 0}}))
+	f.must(f.store.Journal().Raise(journal.Format{Version: journal.Newest.Version + 1, Release: [3]uint8{1, 4, 0}}))
 	f.must(f.store.Close())
 	f.must(vfs.WriteFileSynced(f.fs, f.dir+"/streams/of-a-later-release", []byte("x"), 0o600))
 	files := func() map[string]string {

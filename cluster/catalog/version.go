@@ -14,17 +14,18 @@ import (
 // version stands for all commands, fields and meanings that came with it, and
 // for the frames that nodes send each other.
 const (
-	Release01 = 2
-	Release02 = 3
-	Release03 = 4
-	Release04 = 5
-	Release05 = 6
-	Release06 = 7
-	Release07 = 8
-	Release09 = 9
+	Release01  = 2
+	Release02  = 3
+	Release03  = 4
+	Release04  = 5
+	Release05  = 6
+	Release06  = 7
+	Release07  = 8
+	Release09  = 9
+	Release010 = 10
 
 	// Version is the newest version that this program knows.
-	Version = Release09
+	Version = Release010
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -41,6 +42,7 @@ var releases = []struct {
 	{Release06, "0.6.0"},
 	{Release07, "0.7.0"},
 	{Release09, "0.9.0"},
+	{Release010, "0.10.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

@@ -80,8 +80,8 @@ func TestBackup_release03GetsNoWiderPermission(t *testing.T) {
 	}
 }
 
-// A cluster that can no longer roll back can still return to 0.8 through a backup or its bucket.
-func TestBackup_release08RestoresAnUpgradedCluster(t *testing.T) {
+// A cluster that can no longer roll back can still return to 0.8 or 0.9 through a backup or its bucket.
+func TestBackup_recentReleasesRestoreAnUpgradedCluster(t *testing.T) {
 	t.Parallel()
 	backup := t.TempDir()
 	url := "file://" + t.TempDir()
@@ -95,12 +95,16 @@ func TestBackup_release08RestoresAnUpgradedCluster(t *testing.T) {
 		return len(status.Streams) == 1 && status.Streams[0].State == bucket.Saved
 	})
 	n.Stop()
-	for _, source := range []string{backup, url} {
-		old := harness.Release08.Start(t)
-		restore := exec.Command(harness.Release08.Binary(t), "restore", source, "--addr", old.HTTP)
-		restore.Env = []string{"MILLRACE_PROFILE=none"}
-		if out, err := restore.CombinedOutput(); err != nil || !strings.Contains(string(out), "1 stream, 2 messages") {
-			t.Errorf("restore %s: %v: %s", source, err, out)
-		}
+	for _, release := range []*harness.Release{harness.Release08, harness.Release09} {
+		t.Run(release.Name, func(t *testing.T) {
+			for _, source := range []string{backup, url} {
+				old := release.Start(t)
+				restore := exec.Command(release.Binary(t), "restore", source, "--addr", old.HTTP)
+				restore.Env = []string{"MILLRACE_PROFILE=none"}
+				if out, err := restore.CombinedOutput(); err != nil || !strings.Contains(string(out), "1 stream, 2 messages") {
+					t.Errorf("restore %s: %v: %s", source, err, out)
+				}
+			}
+		})
 	}
 }
