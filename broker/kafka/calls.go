@@ -12,7 +12,7 @@ import (
 
 // call is a kind of request that the port serves.
 type call struct {
-	oldest, newest int16 // versions; the next ones need topic ids, or add nothing that the port has
+	oldest, newest int16 // versions; the next ones name topics by id, or add nothing that the port has
 	// handle runs in the writer goroutine. It is nil for the calls that session.accept takes itself.
 	handle func(*handlers, kmsg.Request) kmsg.Response
 }
@@ -25,7 +25,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.Fetch:            {oldest: 4, newest: 12},
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
 
-	kmsg.Metadata:         handled(0, 9, (*handlers).metadata),
+	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),

@@ -17,6 +17,8 @@ const (
 	produceBytesMax = 100 << 20
 	// requestBytesMax bounds the other calls, which are decoded whole. It holds a Fetch of 7,000 partitions.
 	requestBytesMax = 256 << 10
+	// metadataBytesMax leaves room for as many topics as before version 10, which adds an id of 16 bytes to each name.
+	metadataBytesMax = 2 * requestBytesMax
 	// decodedWeight is about the most memory that kmsg allocates for one byte of a request.
 	decodedWeight = 48
 	// idleTimeout is Kafka's connections.max.idle.ms.
@@ -70,12 +72,16 @@ func (in *input) limit(bytesMax int) {
 	}
 }
 
-// header begins the next request. bytesMax is the limit for calls other than Produce.
+// header begins the next request. bytesMax is the limit for calls without one of their own.
 func (in *input) header(bytesMax int) (h header) {
 	in.begin()
 	in.limit(produceBytesMax)
 	h.key = kmsg.Key(in.int16())
-	if h.key != kmsg.Produce {
+	switch h.key {
+	case kmsg.Produce:
+	case kmsg.Metadata:
+		in.limit(metadataBytesMax)
+	default:
 		in.limit(bytesMax)
 	}
 	h.version = in.int16()

@@ -82,7 +82,8 @@ func TestHeader_refusesAtOnce(t *testing.T) {
 	for _, c := range []struct{ sent, want string }{
 		{sent: "\xff\xff\xff\xff", want: "the limit is 104857600"},
 		{sent: "\x06\x40\x00\x01", want: "the limit is 104857600"},
-		{sent: "\x00\x05\x00\x00\x00\x03", want: "the limit is 262144"},
+		{sent: "\x00\x05\x00\x00\x00\x02", want: "the limit is 262144"},
+		{sent: "\x00\x09\x00\x00\x00\x03", want: "the limit is 524288"},
 		{sent: "\x00\x00\x00\x01", want: "truncated"},
 		{sent: "\x00\x00\x00\x20\x00\x1d\x00\x01\x00\x00\x00\x01", want: "DescribeACLs (call 29) in version 1"},
 		{sent: "\x00\x00\x00\x20\x00\x01\x00\x0d\x00\x00\x00\x01", want: "Fetch (call 1) in version 13"},

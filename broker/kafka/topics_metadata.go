@@ -25,6 +25,7 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		names = h.topics.all()
 	}
 	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // older versions have no such field
+	view := h.client.Directory().View()
 	for _, name := range names {
 		t, err := h.topics.visible(name)
 		if t.Invalid != "" { // librdkafka then joins no group, so only this request shows that it is stuck
@@ -36,11 +37,20 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		answer := kmsg.NewMetadataResponseTopic()
 		answer.Topic = &name
 		answer.ErrorCode = codeOf(err, leaderNotAvailable)
+		if err == nil {
+			answer.TopicID = topicID(view, name)
+		}
 		standIn := brokers.standIn(name)
 		for i := range t.Streams {
 			answer.Partitions = append(answer.Partitions, h.describePartition(t, int32(i), brokers, standIn))
 		}
 		a.Topics = append(a.Topics, answer)
+	}
+	if slices.ContainsFunc(q.Topics, func(t kmsg.MetadataRequestTopic) bool { return t.Topic == nil }) {
+		byID := kmsg.NewMetadataResponseTopic() // version 10 has a field for that, but Kafka refuses it too
+		byID.Topic = new("")
+		byID.ErrorCode = invalidRequest
+		a.Topics = append(a.Topics, byID)
 	}
 	if slices.ContainsFunc(a.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.ErrorCode == invalidTopic }) {
 		_, _ = wait.For(h.client.Waiter(), time.After(invalidTopicPause), nil) // a node that stops answers at once

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"crypto/sha256"
 	"regexp"
 	"slices"
 	"strings"
@@ -8,7 +9,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file has the rules for the names of topics. catalog.State.KafkaTopic decides which streams a name means.
+// This file has the rules for the names and ids of topics. catalog.State.KafkaTopic decides which streams a name means.
 
 type topic = catalog.KafkaTopic
 
@@ -17,6 +18,21 @@ var legalTopic = regexp.MustCompile(`^[\w.-]{1,249}$`)
 // isLegalTopic is Kafka's rule for names.
 func isLegalTopic(name string) bool {
 	return legalTopic.MatchString(name) && name != "." && name != ".."
+}
+
+// topicID returns the id of a topic that exists. Every call that has such a field must use it.
+//
+// Some clients tell topics apart by their ids alone. But franz-go gives a topic up for good when its id changes, so
+// the id can't come from the incarnation, which a restore and a switch replace. It depends only on the name.
+//
+// franz-go's consumers also ignore the new leaders in an answer that lacks an id which they have seen. So the id is
+// zero, which means "none", until no node of 0.9 can answer them again.
+func topicID(view *catalog.State, name string) (id [16]byte) {
+	if view.Agreed() >= catalog.Release010 {
+		sum := sha256.Sum256([]byte(name))
+		copy(id[:], sum[:])
+	}
+	return id
 }
 
 func partitionName(topic, key string) string { return topic + "-" + key }

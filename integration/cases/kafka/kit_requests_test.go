@@ -22,7 +22,7 @@ import (
 const latest, earliest = -1, -2
 
 func metadata(topics ...string) *kmsg.MetadataRequest {
-	q := &kmsg.MetadataRequest{Version: 9}
+	q := &kmsg.MetadataRequest{Version: 10}
 	for _, name := range topics {
 		q.Topics = append(q.Topics, kmsg.MetadataRequestTopic{Topic: &name})
 	}

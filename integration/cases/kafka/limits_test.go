@@ -53,7 +53,7 @@ func (c *conn) claiming(size uint32, q kmsg.Request) []byte {
 func TestLimits_ofRequests(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 1)
-	for limit, q := range map[uint32]kmsg.Request{100 << 20: produce("orders", batch("a")), 256 << 10: metadata("orders")} {
+	for limit, q := range map[uint32]kmsg.Request{100 << 20: produce("orders", batch("a")), 512 << 10: metadata("orders"), 256 << 10: listOffsets("orders", latest)} {
 		c := dial(t, n)
 		frame := c.claiming(limit, q)
 		c.write(frame)

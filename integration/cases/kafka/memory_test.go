@@ -124,8 +124,10 @@ func TestMemory_withManyHighlyCompressedBatches(t *testing.T) {
 // Each of these requests takes about 40 times its size when it is decoded, so they must take turns.
 func TestMemory_withManyDenseRequests(t *testing.T) {
 	underPressure(t, func(t *testing.T, n *harness.Node) {
+		names := metadata(make([]string, 120_000)...)
+		names.Version = 9 // without ids, it is denser
 		frames := [][]byte{
-			new(conn).frame(metadata(make([]string, 120_000)...)),
+			new(conn).frame(names),
 			new(conn).frame(offsetFetch("app", "missing", make([]int32, 60_000)...)),
 		}
 		together(t, scaletest.Pick(16, 60), func(t *testing.T, i int) {
