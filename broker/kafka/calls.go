@@ -40,6 +40,9 @@ var calls = map[kmsg.Key]call{
 	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
 	kmsg.DeleteTopics:     handled(0, 5, (*handlers).deleteTopics),
 	kmsg.DescribeConfigs:  handled(0, 4, (*handlers).describeConfigs),
+
+	kmsg.AlterPartitionAssignments:  handled(0, 0, (*handlers).alterReassignments),
+	kmsg.ListPartitionReassignments: handled(0, 0, (*handlers).listReassignments),
 }
 
 // handled returns a call whose handler fills in an answer of the request's version.

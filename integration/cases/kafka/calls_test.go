@@ -46,6 +46,9 @@ var calls = map[kmsg.Key]call{
 	kmsg.CreatePartitions: {request: func(t string) kmsg.Request { return createPartitions(t, 9) }, done: 44, missing: 3, needs: []string{"R", "W"}},
 	kmsg.CreateTopics:     {request: func(t string) kmsg.Request { return createTopic(t, 1) }, done: 36, needs: []string{"CRcw"}},
 	kmsg.DeleteTopics:     {request: func(t string) kmsg.Request { return deleteTopic(t) }, missing: 3, needs: []string{"CRcw"}},
+
+	kmsg.AlterPartitionAssignments:  {request: func(t string) kmsg.Request { return reassign(t, 1) }, done: 38, missing: 38},
+	kmsg.ListPartitionReassignments: {request: func(string) kmsg.Request { return &kmsg.ListPartitionReassignmentsRequest{} }},
 }
 
 var loginCalls = []kmsg.Key{kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate}

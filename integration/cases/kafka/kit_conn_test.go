@@ -186,6 +186,10 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.ErrorCode
 	case *kmsg.ListGroupsResponse:
 		return a.ErrorCode
+	case *kmsg.AlterPartitionAssignmentsResponse:
+		return a.ErrorCode
+	case *kmsg.ListPartitionReassignmentsResponse:
+		return a.ErrorCode
 	case *kmsg.DescribeGroupsResponse:
 		return a.Groups[0].ErrorCode
 	case *kmsg.CreateTopicsResponse:

@@ -69,6 +69,15 @@ func createPartitions(topic string, count int32) *kmsg.CreatePartitionsRequest {
 	return &kmsg.CreatePartitionsRequest{Version: 3, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}}
 }
 
+// reassign asks for one replica of each of a topic's first partitions.
+func reassign(topic string, partitions int32) *kmsg.AlterPartitionAssignmentsRequest {
+	t := kmsg.AlterPartitionAssignmentsRequestTopic{Topic: topic}
+	for i := range partitions {
+		t.Partitions = append(t.Partitions, kmsg.AlterPartitionAssignmentsRequestTopicPartition{Partition: i, Replicas: []int32{1}})
+	}
+	return &kmsg.AlterPartitionAssignmentsRequest{Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{t}}
+}
+
 func describeConfigs(topic string, names ...string) *kmsg.DescribeConfigsRequest {
 	r := kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: names}
 	return &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{r}}

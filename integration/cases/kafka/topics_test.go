@@ -168,3 +168,24 @@ func TestTopics_anInvalidOneIsReportedWithoutAGroup(t *testing.T) {
 	remedy.Run("stream undelete orders-0", "orders-0")
 	remedy.Ends()
 }
+
+// Terraform's provider replaces a topic whose replication factor differs from its file, unless both calls are announced.
+func TestTopics_refuseAReassignment(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	c.store("orders", "a")
+	for _, key := range []kmsg.Key{kmsg.AlterPartitionAssignments, kmsg.ListPartitionReassignments} {
+		_, announced := c.announced()[key]
+		same(t, key.Name()+" is announced", announced, true)
+	}
+	a := c.want(38, reassign("orders", 2)).(*kmsg.AlterPartitionAssignmentsResponse)
+	says(t, a.ErrorMessage, "declare the replication factor that the topic has")
+	same(t, "the refused partitions", len(a.Topics[0].Partitions), 2)
+	for i, p := range a.Topics[0].Partitions {
+		same(t, "the partition", p.Partition, int32(i))
+		same(t, "its code", p.ErrorCode, 38)
+	}
+	awaitLog(t, n, "reassigns no partition")
+	same(t, "reassignments", len(c.want(0, &kmsg.ListPartitionReassignmentsRequest{}).(*kmsg.ListPartitionReassignmentsResponse).Topics), 0)
+	c.wantLog("orders", 0, "0:a")
+}
