@@ -29,7 +29,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
-	kmsg.OffsetCommit:     handled(2, 8, (*handlers).offsetCommit),
+	kmsg.OffsetCommit:     handled(1, 8, (*handlers).offsetCommit),
 	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
 	kmsg.SyncGroup:        handled(0, 5, (*handlers).syncGroup),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),

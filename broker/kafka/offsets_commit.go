@@ -27,6 +27,7 @@ func checkGroupID(id string) error {
 }
 
 // offsetCommit stores offsets under the group's id. It drops their metadata, for which the log has no place.
+// It ignores the timestamp of version 1 and the retention of versions 2 to 4, because offsets don't expire by them.
 func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	leaders := &leaders{client: h.client}
 	committer := h.committer(q)

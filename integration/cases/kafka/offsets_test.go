@@ -55,6 +55,22 @@ func TestOffsets_commits(t *testing.T) {
 	dial(t, n).wantPosition("new", "orders", 3)
 }
 
+// Older releases of sarama send version 1 whatever the broker announces, and hide the error if it disconnects them.
+func TestOffsets_commitInVersion1(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b", "c")
+	m := c.member("app", "range", "orders")
+	m.wantJoin("orders/0")
+	for i, timestamp := range []int64{-1, 1} {
+		q := m.commit("orders", 0, int64(2+i))
+		q.Version = 1
+		q.Topics[0].Partitions[0].Timestamp = timestamp
+		c.want(0, q)
+		c.wantPosition("app", "orders", int64(2+i))
+	}
+}
+
 func TestOffsets_ofStreamConsumers(t *testing.T) {
 	n, c := start(t, "--stream-untracked-consumers=^live$")
 	c.create("orders", 2)
