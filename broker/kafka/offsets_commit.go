@@ -32,6 +32,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 	leaders := &leaders{client: h.client}
 	committer := h.committer(q)
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
+	var skips skips
 	var tasks []func()
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
@@ -50,7 +51,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 						if stores, err := committer.mayStore(at, leader.Stream); !stores {
 							return err
 						}
-						return h.commit(leader, q.Group, p.Offset)
+						return h.commit(leader, q.Group, p.Offset, &skips)
 					})
 				}
 				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
@@ -61,6 +62,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 		}
 	}
 	runAll(tasks)
+	skips.log(h.client, q.Group)
 }
 
 // surelyToRead catches up with the metadata before it calls a partition unknown, because clients take that as final here.
@@ -74,26 +76,28 @@ func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catal
 	return h.topics.toRead(at)
 }
 
-// commit makes a group go on at an offset.
-//
-// Stores are paced, so a crash can lose the last ones, and the group then repeats records. But if it lost a group's
-// first store, the group would have no offset, and skip to the end. So a connection's first commit waits until
-// the name has a durable value.
-func (h *handlers) commit(leader *route.Target, group string, offset int64) (err error) {
-	next := chunk.Offset(offset)
+// commit stores an offset as the client has sent it, which may be one of the two special values.
+func (h *handlers) commit(leader *route.Target, group string, offset int64, skips *skips) error {
 	switch {
 	case leader.Stream.Mirror.Switched, leader.DropsStores(group):
 		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
 		return errStandby
 	case offset == earliest:
-		next = 0
+		return h.storePosition(leader, group, 0)
 	case offset == latest:
-		if _, next, err = confirmedRange(leader); err != nil {
-			return err
-		}
+		return h.commitEnd(leader, group, skips)
 	case offset < 0:
 		return errOutOfRange
 	}
+	return h.storePosition(leader, group, chunk.Offset(offset))
+}
+
+// storePosition makes a group go on at an offset.
+//
+// Stores are paced, so a crash can lose the last ones, and the group then repeats records. But if it lost a group's
+// first store, the group would have no offset, and skip to the end. So a connection's first commit waits until
+// the name has a durable value.
+func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset) error {
 	if stored := tracking.Before(next); !tracking.ReplacesStart(stored) {
 		// A commit of 1 stores a 0, which any remembered start overrules, even a later one. So it becomes the start too.
 		if err := leader.StoreNow(tracking.StartName(group), stored); err != nil {

@@ -55,6 +55,29 @@ func TestOffsets_commits(t *testing.T) {
 	dial(t, n).wantPosition("new", "orders", 3)
 }
 
+// OffsetFetch gives -1 for "no offset", so a script that copies a group's offsets commits that number.
+func TestOffsets_commitOfMinusOne(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 3)
+	c.want(0, produce("orders", batch("a", "b", "c"), batch("d", "e"), batch("f", "g", "h", "i")))
+	commitAll := func(group string, offsets ...int64) {
+		q := commit(group, "orders", 0)
+		q.Topics[0].Partitions = nil
+		for i, offset := range offsets {
+			q.Topics[0].Partitions = append(q.Topics[0].Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: int32(i), Offset: offset})
+		}
+		for _, p := range c.ask(q).(*kmsg.OffsetCommitResponse).Topics[0].Partitions {
+			same(t, "the code", p.ErrorCode, 0)
+		}
+	}
+	commitAll("copy", 2, latest, 0)
+	same(t, "K3: the offsets of a copy", c.allPositions("copy"), "orders/0=2 orders/2=0")
+
+	commitAll("copy", latest, latest, latest)
+	same(t, "the offsets after a reset", c.allPositions("copy"), "orders/0=3 orders/2=4")
+	awaitLog(t, n, "a commit of -1", "group=copy", "orders-0 2..2, orders-2 0..3")
+}
+
 // Older releases of sarama send version 1 whatever the broker announces, and hide the error if it disconnects them.
 func TestOffsets_commitInVersion1(t *testing.T) {
 	_, c := start(t)
