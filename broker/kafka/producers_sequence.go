@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file keeps an idempotent producer's batches in order.
@@ -43,7 +44,7 @@ func widen(sequence int32, next uint64) uint64 {
 //	  at next                             it passes
 //	  below next, and may be a resend     it passes, and the leader drops the records that it has
 //	  below next, but can't be a resend   errSequenceReused
-//	  beyond next, and next is 0          errUnknownProducer
+//	  beyond next, and next is 0          see refuseFirstBatch
 //	  beyond next                         errSequenceGap
 //
 // A batch can't be a resend if it does not fit the producer's last batches that this node remembers.
@@ -69,9 +70,38 @@ func (p *producer) checkSequence(sequence int32, count int) (first uint64, err e
 	case first <= p.next:
 		return first, nil
 	case p.next == 0:
-		return 0, errUnknownProducer
+		return 0, p.refuseFirstBatch()
 	}
 	return 0, errSequenceGap
+}
+
+// earlierEpochsMax bounds the queries of refuseFirstBatch. Only a long outage raises an epoch further.
+const earlierEpochsMax = 64
+
+// refuseFirstBatch chooses the error for an epoch that begins above sequence 0. librdkafka ends for good at the wrong one:
+//
+//	its records have timed out, and it has raised its epoch    it survives only errSequenceGap
+//	the partition has forgotten it                             it survives only errUnknownProducer
+//
+// It raises its epoch in the second case too, so the epoch does not tell the cases apart when it is forgotten again.
+// As on Kafka, it is a gap if the partition knows an earlier epoch.
+//
+// A producer whose very first records time out looks like a forgotten one, and ends. Storing its batch would be worse,
+// because a resent predecessor would then count as a duplicate.
+func (p *producer) refuseFirstBatch() error {
+	if p.key.epoch > earlierEpochsMax {
+		return errSequenceGap
+	}
+	for epoch := p.key.epoch; epoch > 0; epoch-- {
+		switch last, err := p.leader.Sequence(tracking.KafkaProducerName(p.key.id, epoch-1, p.key.topic, p.key.partition)); {
+		case err != nil:
+			p.failed.Store(true)
+			return err
+		case last > 0:
+			return errSequenceGap
+		}
+	}
+	return errUnknownProducer
 }
 
 // number gives a checked batch its publishing ids. The batch must then be published or failed.

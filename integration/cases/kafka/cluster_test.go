@@ -26,6 +26,7 @@ func TestCluster(t *testing.T) {
 		"--bucket-url=file://"+t.TempDir(), "--bucket-streams=^tiered$", "--bucket-interval=500ms", "--bucket-uploads-per-second=50", "--bucket-local-max-bytes=131072")
 	t.Run("records come back", func(t *testing.T) { recordsComeBack(t, cluster.Nodes) })
 	t.Run("sequences are checked", func(t *testing.T) { sequencesAreChecked(t, cluster.Nodes) })
+	t.Run("raised epochs are checked", func(t *testing.T) { raisedEpochsAreChecked(t, cluster.Nodes) })
 	t.Run("nodes agree", func(t *testing.T) { nodesAgree(t, cluster) })
 	t.Run("tiered messages and sub-batches", func(t *testing.T) { readsTiered(t, cluster) })
 	t.Run("an offset gap", func(t *testing.T) { readsAcrossAGap(t, cluster) })

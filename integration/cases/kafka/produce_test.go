@@ -127,10 +127,36 @@ func sequencesAreChecked(t *testing.T, nodes []*harness.Node) {
 	}
 }
 
+// raisedEpochsAreChecked begins epochs above sequence 0. librdkafka does that after timeouts, and then survives only 45.
+// If the partition has forgotten it, it survives only 59.
+func raisedEpochsAreChecked(t *testing.T, nodes []*harness.Node) {
+	const known, forgotten = 7, 8
+	from := func(producer int64, epoch int16, sequence int32, value string) kmsg.Request {
+		b := sequenced(producer, sequence, value)
+		b.ProducerEpoch = epoch
+		return produce("epochs", b)
+	}
+	first := dial(t, nodes[0])
+	first.create("epochs", 1)
+	first.want(0, from(known, 0, 0, "a"))
+	for _, n := range nodes {
+		c := dial(t, n)
+		c.await(0, listOffsets("epochs", latest))
+		for _, epoch := range []int16{1, 2, 64} {
+			c.want(45, from(known, epoch, 3, "early"))
+			c.want(59, from(forgotten, epoch, 3, "early"))
+		}
+		c.want(45, from(forgotten, 65, 3, "early"))
+	}
+	first.want(0, from(known, 3, 0, "b"))
+	first.wantLog("epochs", 0, "0:a 1:b")
+}
+
 func TestProduce_onOneNode(t *testing.T) {
 	n, _ := start(t)
 	t.Run("records come back", func(t *testing.T) { recordsComeBack(t, []*harness.Node{n}) })
 	t.Run("sequences are checked", func(t *testing.T) { sequencesAreChecked(t, []*harness.Node{n}) })
+	t.Run("raised epochs are checked", func(t *testing.T) { raisedEpochsAreChecked(t, []*harness.Node{n}) })
 }
 
 // lossy drops the next answer and its connection, once it is armed.
