@@ -1,8 +1,10 @@
 package broker
 
 import (
+	"net"
 	"net/netip"
 	"slices"
+	"strconv"
 
 	"github.com/millrace/millrace/broker/socket"
 )
@@ -32,6 +34,18 @@ func (n *ContainerNetwork) advertised(conn *socket.Conn, host string, port int) 
 		return host, port
 	}
 	return local.String(), int(conn.Local.Port())
+}
+
+// AddressForPeer returns the host:port at which this client reaches a node in a container. usual is the address that
+// the client's port advertises otherwise.
+func (c *Client) AddressForPeer(usual string) string {
+	host, service, _ := net.SplitHostPort(usual)
+	port, err := strconv.Atoi(service)
+	if err != nil {
+		return usual
+	}
+	host, port = c.config.Container.advertised(c.conn, host, port)
+	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
 func (n *ContainerNetwork) attached(address netip.Addr) bool {

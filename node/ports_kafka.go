@@ -94,6 +94,7 @@ func (n *Node) openKafka() error {
 		ClusterID:     n.cluster.View().UniqueID(n.cluster.ID()),
 		AutoCreate:    n.config.KafkaAutoCreate == "on",
 		AnonymousUser: n.config.KafkaAnonymousUser,
+		AddressByPeer: n.ports.kafkaByPeer,
 		NoteHeartbeat: n.cluster.NoteHeartbeat,
 		ConsumerNames: n.http.api.Peers.ConsumerNames,
 	})

@@ -17,6 +17,8 @@ func (l *portSet) advertiseKafka(c *config.Config) (err error) {
 	tlsHost := cmp.Or(c.AdvertisedTLSHost, c.AdvertisedHost, specificHost(c.KafkaTLSAddr))
 	// Clients on a container's host can't resolve its generated name, and no certificate covers that name.
 	if c.Broker.Container != nil {
+		namedHost, _, _ := net.SplitHostPort(c.KafkaAdvertised)
+		l.kafkaByPeer = namedHost == ""
 		host = "localhost"
 		tlsHost = cmp.Or(c.AdvertisedTLSHost, host)
 	}

@@ -138,10 +138,11 @@ func speaksKafka(address string) bool {
 	return askKafka(address, apiVersions, "") != ""
 }
 
-// Only the development image serves a Kafka client that comes from outside without a login.
+// Only the development image serves a Kafka client that comes from outside without a login. The test is no gateway of
+// the container, so it is sent to the container's own address, as another container is.
 func TestImage_devWithKafka(t *testing.T) {
 	t.Parallel()
-	const metadata, topics, broker = 3, "\x00\x00\x00\x01\x00\x06orders", "\x00\x09localhost\x00\x00\x23\x84" // port 9092
+	const metadata, topics, port9092 = 3, "\x00\x00\x00\x01\x00\x06orders", "\x00\x00\x23\x84"
 	for suffix, served := range map[string]bool{"-development": true, "": false} {
 		m, config := container(t, "0123456789ab", "localhost/millrace:"+versionOf(t)+suffix)
 		introduce([]*machine{m}, "")
@@ -152,7 +153,7 @@ func TestImage_devWithKafka(t *testing.T) {
 			t.Fatalf("the image %q does not open the Kafka port to the outside", suffix)
 		}
 		if answer := askKafka(m.ip+":9092", metadata, topics); served {
-			contains(t, answer, broker)
+			contains(t, answer, m.ip+port9092)
 			m.await("millrace", "check", "stream", "orders-0")
 		} else if answer != "" {
 			t.Errorf("the regular image answers a stranger: %q", answer)

@@ -100,12 +100,12 @@ func TestDocker_kafkaServer(t *testing.T) {
 	s.wantPaid(withLogin(t), 1)
 	s.wantStrangersRefused()
 
-	// The same volume, for a client in another container.
+	// The same volume, for a client in another container and for one on the host.
 	s.run("docker stop millrace; docker rm millrace; docker network create shop")
-	flags := "--network shop " + documented(t, "install.md", "`(--env MILLRACE_KAFKA__ADVERTISED=.*?)`")
 	start, _, _ = strings.Cut(start, "docker exec millrace millrace super")
-	s.run(strings.Replace(start, "--detach", "--detach "+flags, 1))
+	s.run(strings.Replace(start, "--detach", "--detach --network shop", 1))
 	s.wantPaid(s.kcatOnNetwork("shop")+strings.ReplaceAll(withLogin(t), "localhost", "millrace"), 2)
+	s.wantPaid(withLogin(t), 3)
 }
 
 func TestDocker_kafkaCompose(t *testing.T) {

@@ -105,6 +105,8 @@ func (h *handlers) brokers() brokers {
 		m := member{name: string(n.ID), rack: n.Rack, address: n.Kafka, up: h.isUp(string(n.ID)), drained: n.Draining}
 		if h.client.Conn().Secure() {
 			m.address = n.KafkaTLS
+		} else if h.config.AddressByPeer && m.name == h.client.Config().NodeName {
+			m.address = h.client.AddressForPeer(m.address)
 		}
 		members = append(members, m)
 	}

@@ -42,6 +42,9 @@ func (s Side) Command(words ...string) *exec.Cmd {
 	return exec.Command("nsenter", s.Line(words...)[1:]...)
 }
 
+// Dial connects from this side.
+func (s Side) Dial(address string) (net.Conn, error) { return openOn(s, net.Dial, address) }
+
 // StartContainer runs a stage of the Containerfile, server or development, with further variables.
 // It waits until the node has printed the text ready, and skips the test if namespaces are unavailable.
 func StartContainer(t testing.TB, stage, ready string, variables ...string) *Container {
@@ -55,7 +58,7 @@ func StartContainer(t testing.TB, stage, ready string, variables ...string) *Con
 		c.Host.configure(t, fmt.Sprintf("link add cable%d up master lan type veth peer eth0 netns %s", i, side.path))
 		side.configure(t, "link set eth0 up", fmt.Sprintf("address add 192.0.2.%d/24 dev eth0", i+2), "route add default via 192.0.2.1")
 	}
-	for _, port := range []string{":5552", ":5672", ":15672"} {
+	for _, port := range []string{":5552", ":5672", ":9092", ":15672"} {
 		c.Host.forward(t, "127.0.0.1"+port, c.Neighbour.Address+port)
 	}
 	program, err := Binary()
