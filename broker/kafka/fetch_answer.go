@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"encoding/binary"
+	"slices"
 
 	"github.com/millrace/millrace/broker/socket"
 )
@@ -17,6 +18,7 @@ import (
 // write sends the answer.
 func (f *fetch) write(w *socket.Writer, r *records) error {
 	frame, places := f.encode()
+	w.Buf = slices.Grow(w.Buf, len(frame))
 	from := 0
 	for i, p := range f.partitions {
 		w.Buf = append(w.Buf, frame[from:places[i]]...)
@@ -34,7 +36,9 @@ func (f *fetch) write(w *socket.Writer, r *records) error {
 // encode returns the answer without its records, and where those of each partition belong.
 func (f *fetch) encode() (frame []byte, places []int) {
 	e := encoder{flexible: f.version >= 12}
-	e.buf = appendAnswerHeader(nil, f.correlation, e.flexible)
+	topics := f.byTopic()
+	e.buf = appendAnswerHeader(make([]byte, 0, encodedBytesMax(topics)), f.correlation, e.flexible)
+	places = make([]int, 0, len(f.partitions))
 	e.int32(0)
 	if f.version >= 7 {
 		code := int16(0)
@@ -45,7 +49,6 @@ func (f *fetch) encode() (frame []byte, places []int) {
 		e.int32(0)
 	}
 	size := 0
-	topics := f.byTopic()
 	e.length(len(topics))
 	for _, partitions := range topics {
 		e.text(partitions[0].topic)
@@ -61,6 +64,16 @@ func (f *fetch) encode() (frame []byte, places []int) {
 	e.tags()
 	binary.BigEndian.PutUint32(e.buf, uint32(len(e.buf)-4+size))
 	return e.buf, places
+}
+
+// encodedBytesMax lets encode allocate once. Growing an answer of megabytes would leave several times its size as garbage.
+func encodedBytesMax(topics [][]*fetched) int {
+	const ofAnswer, ofTopic, ofPartition = 32, 8, 48
+	n := ofAnswer
+	for _, partitions := range topics {
+		n += ofTopic + len(partitions[0].topic) + ofPartition*len(partitions)
+	}
+	return n
 }
 
 func (p *fetched) encode(e *encoder, version int16) {

@@ -1,10 +1,6 @@
 package kafka
 
-import (
-	"time"
-
-	"github.com/twmb/franz-go/pkg/kmsg"
-)
+import "time"
 
 const (
 	// fetchBytesMax bounds an answer's records, unless its first one is larger. Clients ask for 50 MB.
@@ -13,6 +9,10 @@ const (
 	fetchWaitMax = idleTimeout / 2
 	// fetchedBytes is the memory for one partition of a Fetch, without its records.
 	fetchedBytes = 256
+	// nameCopies counts a topic's name in the request, in the encoded answer and in the socket's buffer.
+	nameCopies = 3
+	// fetchedMax bounds the partitions of one Fetch, and with fetchRequestBytesMax its memory.
+	fetchedMax = 20_000
 )
 
 // fetch is a Fetch request, and its answer so far.
@@ -23,6 +23,7 @@ type fetch struct {
 	waitMax            time.Duration
 	bytesMin, bytesMax int
 	partitions         []*fetched // in the request's order
+	bytes              int        // the request's memory
 }
 
 // fetched is one partition of a fetch.
@@ -44,28 +45,91 @@ type piece struct{ from, to int }
 
 var errFetchedTwice = refuse(invalidRequest, "the request names this partition twice")
 
-// newFetch keeps only what it needs of a request, because a long poll holds that for a while.
-func newFetch(q *kmsg.FetchRequest, correlation int32) *fetch {
-	f := &fetch{
-		version: q.Version, correlation: correlation, incremental: q.SessionID != 0 && q.SessionEpoch > 0,
-		waitMax:  min(time.Duration(q.MaxWaitMillis)*time.Millisecond, fetchWaitMax),
-		bytesMin: int(q.MinBytes), bytesMax: min(int(q.MaxBytes), fetchBytesMax),
+// fetchBytesBound is the most memory that a Fetch takes whose body has that size.
+func fetchBytesBound(size int) int {
+	const partitionBytesMin = 16
+	return nameCopies*size + fetchedBytes*min(size/partitionBytesMin, fetchedMax)
+}
+
+// readFetch reads the body of a Fetch field by field. Java repeats a topic's name at each change of topic, and mixes
+// the topics more the longer it runs. So its request can have megabytes, for which kmsg would allocate decodedWeight
+// times as much.
+//
+//	replica i32 │ max wait i32 │ min bytes i32 │ max bytes i32 │ isolation i8 │ from version 7: session i32, its epoch i32 │
+//	topics: name │ partitions; see readFetched │
+//	from version 7: forgotten topics: name │ partitions i32 │ from version 11: rack
+func readFetch(in *input, h header) *fetch {
+	f := &fetch{version: h.version, correlation: h.correlation}
+	in.skip(4)
+	f.waitMax = min(time.Duration(in.int32())*time.Millisecond, fetchWaitMax)
+	f.bytesMin = int(in.int32())
+	f.bytesMax = min(int(in.int32()), fetchBytesMax)
+	in.skip(1)
+	if f.version >= 7 {
+		session := in.int32()
+		epoch := in.int32()
+		f.incremental = session != 0 && epoch > 0
 	}
+	f.readTopics(in)
+	if f.version >= 7 {
+		for forgotten := in.length(); forgotten > 0 && in.err == nil; forgotten-- {
+			in.text()
+			in.skip(4 * in.length())
+			in.skipTags()
+		}
+	}
+	if f.version >= 11 {
+		in.text()
+	}
+	in.skipTags()
 	if f.incremental {
-		return f
+		f.partitions = nil
 	}
+	return f
+}
+
+func (f *fetch) readTopics(in *input) {
 	named := map[topicPartition]bool{}
-	for _, t := range q.Topics {
-		for _, asked := range t.Partitions {
-			p := &fetched{topicPartition: topicPartition{topic: t.Topic, partition: asked.Partition}, from: asked.FetchOffset, bytesMax: int(asked.PartitionMaxBytes)}
+	for topics := in.length(); topics > 0 && in.err == nil; topics-- {
+		name := in.text()
+		count := in.length()
+		if count > fetchedMax-len(f.partitions) {
+			in.fail("a Fetch has more than %d partitions", fetchedMax)
+		}
+		if count > 0 {
+			f.bytes += nameCopies*len(name) + fetchedBytes*count
+		}
+		for ; count > 0 && in.err == nil; count-- {
+			p := readFetched(in, f.version, name)
 			if named[p.topicPartition] {
 				p.err = errFetchedTwice
 			}
 			named[p.topicPartition] = true
 			f.partitions = append(f.partitions, p)
 		}
+		in.skipTags()
 	}
-	return f
+}
+
+// readFetched reads one partition:
+//
+//	number i32 │ from version 9: leader epoch i32 │ offset i64 │ from version 12: last epoch i32 │
+//	from version 5: log start offset i64 │ max bytes i32
+func readFetched(in *input, version int16, topic string) *fetched {
+	p := &fetched{topicPartition: topicPartition{topic: topic, partition: in.int32()}}
+	if version >= 9 {
+		in.skip(4)
+	}
+	p.from = in.int64()
+	if version >= 12 {
+		in.skip(4)
+	}
+	if version >= 5 {
+		in.skip(8)
+	}
+	p.bytesMax = int(in.int32())
+	in.skipTags()
+	return p
 }
 
 // byTopic splits the partitions where the topic changes.
@@ -78,12 +142,4 @@ func (f *fetch) byTopic() (topics [][]*fetched) {
 		}
 	}
 	return topics
-}
-
-// bytes returns the request's memory.
-func (f *fetch) bytes() (n int) {
-	for _, partitions := range f.byTopic() {
-		n += len(partitions[0].topic) + fetchedBytes*len(partitions)
-	}
-	return n
 }

@@ -15,7 +15,9 @@ import (
 const (
 	// produceBytesMax is Kafka's socket.request.max.bytes. franz-go and sarama fill a request up to it.
 	produceBytesMax = 100 << 20
-	// requestBytesMax bounds the other calls, which are decoded whole. It holds a Fetch of 7,000 partitions.
+	// fetchRequestBytesMax holds 14,000 partitions even if the longest name precedes each, as it can in Java's Fetch.
+	fetchRequestBytesMax = 4 << 20
+	// requestBytesMax bounds the other calls, which are decoded whole.
 	requestBytesMax = 256 << 10
 	// metadataBytesMax leaves room for as many topics as before version 10, which adds an id of 16 bytes to each name.
 	metadataBytesMax = 2 * requestBytesMax
@@ -41,6 +43,7 @@ type input struct {
 	frames       *socket.Reader
 	account      *admission.Account // nil before the login, when no field is large
 	frameTimeout time.Duration      // for the next bytes of a request that has begun
+	body         []byte             // the unread bytes, if frames is nil; see rest
 
 	size     int     // of the request
 	left     int     // the unread bytes of the request
@@ -79,6 +82,8 @@ func (in *input) header(bytesMax int) (h header) {
 	h.key = kmsg.Key(in.int16())
 	switch h.key {
 	case kmsg.Produce:
+	case kmsg.Fetch:
+		in.limit(fetchRequestBytesMax)
 	case kmsg.Metadata:
 		in.limit(metadataBytesMax)
 	default:
@@ -103,10 +108,22 @@ func (h header) request() kmsg.Request {
 	return q
 }
 
+// rest waits for the rest of the request, and returns an input that reads it from memory, and so never waits.
+// That one is valid until in reads on.
+func (in *input) rest() *input {
+	body := in.take(in.left)
+	return &input{body: body, left: len(body), flexible: in.flexible, err: in.err}
+}
+
 // take returns the next n bytes, which are valid until the next field is read.
 func (in *input) take(n int) []byte {
 	if !in.advance(n) {
 		return nil
+	}
+	if in.frames == nil {
+		field := in.body[:n:n]
+		in.body = in.body[n:]
+		return field
 	}
 	if len(in.frames.Held()) < n && in.account.Large(n) {
 		return in.takeLarge(n)
@@ -136,7 +153,9 @@ func (in *input) takeLarge(n int) []byte {
 
 // skip drops the next n bytes as they arrive.
 func (in *input) skip(n int) {
-	if in.advance(n) {
+	if in.frames == nil {
+		in.take(n)
+	} else if in.advance(n) {
 		in.eachPiece(n, func([]byte) {})
 	}
 }
@@ -183,6 +202,11 @@ func (in *input) unsigned(bytes int) (n uint32) {
 func (in *input) int16() int16 { return int16(in.unsigned(2)) }
 func (in *input) int32() int32 { return int32(in.unsigned(4)) }
 
+func (in *input) int64() int64 {
+	high := in.unsigned(4)
+	return int64(high)<<32 | int64(in.unsigned(4))
+}
+
 func (in *input) varint() (n int) {
 	for i := range binary.MaxVarintLen32 {
 		b := in.unsigned(1)
@@ -217,7 +241,7 @@ func (in *input) text() string {
 	return string(in.take(n))
 }
 
-// tagsMax bounds the tagged fields of one structure. The versions that input reads define none.
+// tagsMax bounds the tagged fields of one structure. The versions that input reads define at most one.
 const tagsMax = 16
 
 func (in *input) skipTags() {

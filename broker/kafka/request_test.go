@@ -152,11 +152,13 @@ func TestReadProduce_boundsItsPartitions(t *testing.T) {
 	}
 }
 
-// FuzzRequest reads a header and its body. kmsg must find the same batches in a Produce.
+// FuzzRequest reads a header and its body. kmsg must find the same batches in a Produce, and the same partitions in a Fetch.
 func FuzzRequest(f *testing.F) {
 	eachServed(func(q kmsg.Request) { f.Add(frameOf(q), uint8(200)) })
 	f.Add(frameOf(produceOf(3, []byte("a"), nil)), uint8(0))
 	f.Add(frameOf(produceOf(9, []byte("a"), []byte("bc"))), uint8(2))
+	f.Add(frameOf(mixedFetch(4, 2)), uint8(0))
+	f.Add(frameOf(mixedFetch(12, 3)), uint8(9))
 	f.Fuzz(func(t *testing.T, sent []byte, piece uint8) {
 		in, _ := inputOf(sent, int(piece)+1)
 		h := in.header(requestBytesMax)
@@ -168,7 +170,15 @@ func FuzzRequest(f *testing.F) {
 		decodes := end <= len(sent) && q.ReadFrom(sent[end-in.left:end]) == nil
 		switch q := q.(type) {
 		case *kmsg.FetchRequest:
-			newFetch(q, h.correlation).encode()
+			in = in.rest()
+			bound := fetchBytesBound(in.left)
+			f := readFetch(in, h)
+			if frame, _ := f.encode(); len(frame) > encodedBytesMax(f.byTopic()) || in.err == nil && f.bytes > bound {
+				t.Errorf("it takes %d bytes, and its answer %d", f.bytes, len(frame))
+			}
+			if decodes && in.err == nil && !f.incremental && !slices.Equal(readPartitions(f), askedPartitions(q)) {
+				t.Errorf("got %q, and kmsg has %q", readPartitions(f), askedPartitions(q))
+			}
 		case *kmsg.ProduceRequest:
 			var got, want []string
 			p := readProduce(in, h.version, len(sent), func(o *outcome, batch []byte) error {

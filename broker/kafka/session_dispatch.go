@@ -75,6 +75,8 @@ func (s *session) accept(h header) (job, error) {
 			return job{}, err
 		}
 		return job{bytes: p.bytes, run: func() error { return p.answer(s.out, h.correlation, s.resends) }}, nil
+	case h.key == kmsg.Fetch:
+		return s.acceptFetch(h)
 	}
 	weight := decodedWeight * s.in.left
 	q, err := s.decode(h)
@@ -99,15 +101,29 @@ func (s *session) accept(h header) (job, error) {
 			afterwards := s.handlers.joinGroup(j, a)
 			return cmp.Or(s.out.answer(h.correlation, a), afterwards)
 		}}, nil
-	case *kmsg.FetchRequest:
-		f := newFetch(q, h.correlation)
-		s.decoded.Release() // a long poll keeps only f
-		return job{bytes: f.bytes(), run: func() error { return s.fetches.handle(f) }}, nil
 	}
 	return job{bytes: weight, run: func() error {
 		a := calls[h.key].handle(&s.handlers, q)
 		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
 	}}, nil
+}
+
+func (s *session) acceptFetch(h header) (job, error) {
+	in := s.in.rest()
+	if in.err != nil {
+		return job{}, in.err
+	}
+	var f *fetch
+	err := s.runDecoder(fetchBytesBound(in.left), func() error {
+		f = readFetch(in, h)
+		return in.err
+	})
+	s.decoded.Release() // a long poll keeps only f
+	s.in.release()
+	if err != nil {
+		return job{}, err
+	}
+	return job{bytes: f.bytes, run: func() error { return s.fetches.handle(f) }}, nil
 }
 
 // ready returns the job of an answer that is known already. There is none for nil.
@@ -123,19 +139,26 @@ func (s *session) ready(h header, a kmsg.Response) job {
 func (s *session) decode(h header) (kmsg.Request, error) {
 	q := h.request()
 	body := s.in.take(s.in.left)
-	decode := func() error {
+	if s.in.err != nil {
+		return nil, s.in.err
+	}
+	return q, s.runDecoder(decodedWeight*len(body), func() error {
 		if q.ReadFrom(body) != nil {
 			s.in.fail("%s is truncated or malformed", h.key.Name())
 		}
 		return s.in.err
+	})
+}
+
+// runDecoder calls decode, which may allocate that many bytes. Large requests take turns.
+func (s *session) runDecoder(bytes int, decode func() error) error {
+	if bytes <= admission.LargeBytes {
+		return decode()
 	}
-	if s.in.err == nil && decodedWeight*len(body) > admission.LargeBytes {
-		if err := s.reserveDecoded(decodedWeight * len(body)); err != nil {
-			return nil, err
-		}
-		return q, s.decoders.run(s.client.Waiter(), decode)
+	if err := s.reserveDecoded(bytes); err != nil {
+		return err
 	}
-	return q, decode()
+	return s.decoders.run(s.client.Waiter(), decode)
 }
 
 // reserveDecoded waits for the memory of a large decoded request, which serve keeps until the queue has room again.

@@ -26,7 +26,7 @@ func TestHeader_waitsTenMinutesForASilentClient(t *testing.T) {
 
 func TestFetch_waitsAtMostFiveMinutes(t *testing.T) {
 	topics := []kmsg.FetchRequestTopic{{Topic: "orders", Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
-	f := newFetch(&kmsg.FetchRequest{MaxWaitMillis: math.MaxInt32, MinBytes: 1, Topics: topics}, 1)
+	f, _ := fetchOf(&kmsg.FetchRequest{Version: 4, MaxWaitMillis: math.MaxInt32, MinBytes: 1, Topics: topics})
 	began := time.Now()
 	if wait := (fetchState{}).answerAt(f, began).Sub(began); wait != 5*time.Minute {
 		t.Errorf("it waits for %v", wait)

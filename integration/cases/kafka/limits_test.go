@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"math"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -53,7 +54,9 @@ func (c *conn) claiming(size uint32, q kmsg.Request) []byte {
 func TestLimits_ofRequests(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 1)
-	for limit, q := range map[uint32]kmsg.Request{100 << 20: produce("orders", batch("a")), 512 << 10: metadata("orders"), 256 << 10: listOffsets("orders", latest)} {
+	waitless := fetch("orders", 0)
+	waitless.MaxWaitMillis = 0
+	for limit, q := range map[uint32]kmsg.Request{100 << 20: produce("orders", batch("a")), 4 << 20: waitless, 512 << 10: metadata("orders"), 256 << 10: listOffsets("orders", latest)} {
 		c := dial(t, n)
 		frame := c.claiming(limit, q)
 		c.write(frame)
@@ -63,7 +66,38 @@ func TestLimits_ofRequests(t *testing.T) {
 		c.wantClosed()
 	}
 	awaitLog(t, n, "the limit is")
-	same(t, "partitions of a Fetch", len(fetched(c.want(0, fetch("orders", make([]int64, 7000)...)))), 7000)
+	same(t, "partitions of a Fetch", len(fetched(c.want(0, fetch("orders", make([]int64, 20_000)...)))), 20_000)
+	c.send(fetch("orders", make([]int64, 20_001)...))
+	c.wantClosed()
+}
+
+// Java repeats a topic's name at each change of topic, so a wide consumer's Fetch grows as its partitions mix.
+func TestLimits_ofAFetchWithMixedTopics(t *testing.T) {
+	const named = 7000
+	_, c := start(t)
+	topics := []string{strings.Repeat("a", 240), strings.Repeat("b", 240)}
+	for _, topic := range topics {
+		c.create(topic, 2)
+		c.want(0, produce(topic, batch(topic[:1]+"0"), batch(topic[:1]+"1")))
+	}
+	q := fetch("")
+	q.Topics = nil
+	for i := range int32(named) { // only the last four partitions exist
+		asked := fetch(topics[i%2], 0).Topics[0]
+		asked.Partitions[0].Partition = (named - 1 - i) / 2
+		q.Topics = append(q.Topics, asked)
+	}
+	rig.Eventually(t, "the last partitions have their records", func() bool {
+		answers := c.ask(q).(*kmsg.FetchResponse).Topics
+		same(t, "the answered partitions", len(answers), named)
+		var got []string
+		for _, a := range answers[named-4:] {
+			if a.Partitions[0].ErrorCode == 0 {
+				got = append(got, listed(recordsOf(t, a.Partitions[0])))
+			}
+		}
+		return slices.Equal(got, []string{"0:a1", "0:b1", "0:a0", "0:b0"})
+	})
 }
 
 // Further requests wait, and are answered in order. Only a client's own pause counts towards its timeout.

@@ -4,9 +4,11 @@ package kafka
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math"
 	"net"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -136,6 +138,26 @@ func TestMemory_withManyDenseRequests(t *testing.T) {
 			_, err := c.read(hangs)
 			harness.Must(t, err)
 		})
+	})
+}
+
+// Each of these requests takes 15 MB until it is answered, so the node may close some of their connections.
+func TestMemory_withManyWideFetches(t *testing.T) {
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		q := fetch("")
+		q.Topics = nil
+		for i := range 20_000 {
+			q.Topics = append(q.Topics, fetch(fmt.Sprintf("%0170d", i), 0).Topics[0])
+		}
+		frame := new(conn).frame(q)
+		together(t, scaletest.Pick(16, 60), func(t *testing.T, _ int) {
+			c := dial(t, n)
+			c.write(frame)
+			if _, err := c.read(hangs); errors.Is(err, os.ErrDeadlineExceeded) {
+				t.Error(err)
+			}
+		})
+		dial(t, n).want(3, q)
 	})
 }
 
