@@ -182,6 +182,9 @@ func (h *handlers) enter(c *caller, j *joining, id memberID) error {
 	if left, limited := h.client.Quota().ChannelsLeft(view); limited {
 		command.UserMax = new(int(left))
 	}
+	if refused := command.CheckShare(view); refused != nil {
+		return refused
+	}
 	select {
 	case <-h.client.Waiter().Stopping:
 		return wait.ErrClosed

@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -180,6 +181,27 @@ func TestGroups_refusals(t *testing.T) {
 	}
 	c.member("app", "range", "orders").getID() // and abandons the join
 	same(t, "groups", c.groups(), "")
+}
+
+// Topics that don't exist count as one subscription each, so ten joins could take all 250,000.
+func TestGroups_leaveAShareToOtherVirtualHosts(t *testing.T) {
+	n, greedy := start(t)
+	run(t, n, "vhost add shop")
+	addUser(t, n, "app")
+	permit(t, n, "shop", "app", everything)
+	topics := make([]string, 25_000)
+	for i := range topics {
+		topics[i] = fmt.Sprint("t", i)
+	}
+	var last *member
+	for i := range 9 {
+		last = greedy.member(fmt.Sprint("wide", i), "range", topics...)
+		last.wantJoin("")
+	}
+	greedy.want(81, joinGroup("more", firstJoin, "range", "orders"))
+	awaitLog(t, n, "one of several virtual hosts")
+	last.wantJoin("")
+	login(t, n, "shop:app").member("app", "range", topics...).wantJoin("")
 }
 
 func TestGroups_countTowardsTheQuota(t *testing.T) {

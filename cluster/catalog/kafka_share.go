@@ -1,0 +1,41 @@
+package catalog
+
+// One of several virtual hosts may take only this much of the totals. Members outlive their connections by up to 30
+// minutes, so it could otherwise keep all others from joining.
+const (
+	kafkaVHostSubscriptionsMax = kafkaSubscriptionsMax / 10 * 9
+	kafkaVHostMembersMax       = kafkaMembersMax / 10 * 9
+)
+
+// CheckShare refuses a join that would leave the other virtual hosts less than a tenth of the members or
+// subscriptions. A join that adds nothing always passes.
+//
+// Call it before proposing the join. It is no part of apply, because nodes of two releases must decide a command
+// alike. So joins at the same moment can exceed the share a little.
+func (c *JoinKafkaGroup) CheckShare(s *State) *Refusal {
+	if s.VHostCount() == 1 {
+		return nil
+	}
+	more := newKafkaTopics(s).subscriptions(c.VHost, c.Consumer.Topics)
+	earlier, known := s.KafkaMember(KafkaMemberRef{VHost: c.VHost, Group: c.Group, ID: c.Consumer.ID})
+	if known {
+		more -= earlier.Subscriptions
+	}
+	if more <= 0 {
+		return nil
+	}
+	var members, subscriptions int
+	for g := range s.KafkaGroups() {
+		if g.VHost == c.VHost {
+			members += len(g.Members)
+			subscriptions += g.subscriptions()
+		}
+	}
+	switch {
+	case subscriptions+more > kafkaVHostSubscriptionsMax:
+		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may subscribe to %d partitions together", kafkaVHostSubscriptionsMax)
+	case !known && members >= kafkaVHostMembersMax:
+		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may have %d members together", kafkaVHostMembersMax)
+	}
+	return nil
+}
