@@ -16,9 +16,9 @@ const (
 	cooperativeAssignor = "cooperative-sticky"
 )
 
-// assignors are those whose promises the catalog's assignment keeps, apart from stickiness and racks. The last two
-// are KafkaJS's and kafka-go's. Any other may be the application's own, and must not be ignored in silence.
-var assignors = []string{"range", "roundrobin", "sticky", cooperativeAssignor, "RoundRobinAssigner", "rack-affinity"}
+// assignors are those whose promises the catalog's assignment keeps, apart from stickiness and racks. The last three
+// are KafkaJS's, kafka-go's and brod's. Any other may be the application's own, and must not be ignored in silence.
+var assignors = []string{"range", "roundrobin", "sticky", cooperativeAssignor, "RoundRobinAssigner", "rack-affinity", "roundrobin_v2"}
 
 // subscription is what a member asks for.
 type subscription struct {

@@ -204,6 +204,14 @@ func TestGroups_leaveAShareToOtherVirtualHosts(t *testing.T) {
 	login(t, n, "shop:app").member("app", "range", topics...).wantJoin("")
 }
 
+func TestGroups_takeTheDefaultAssignorOfEachLibrary(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 2)
+	for _, assignor := range []string{"range", "roundrobin", "sticky", cooperative, "RoundRobinAssigner", "rack-affinity", "roundrobin_v2"} {
+		c.member("of-"+assignor, assignor, "orders").wantJoin("orders/0 orders/1")
+	}
+}
+
 func TestGroups_countTowardsTheQuota(t *testing.T) {
 	n, owner := start(t)
 	owner.create("orders", 2)
