@@ -74,7 +74,7 @@ func newSuperStream(t *kmsg.CreateTopicsRequestTopic) (*catalog.SuperStream, err
 	}
 	switch _, err := catalog.StreamName(t.Topic); {
 	case !isLegalTopic(t.Topic):
-		return nil, refuse(invalidTopic, "a topic's name has 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
+		return nil, errIllegalTopic
 	case err != nil:
 		return nil, refuse(invalidTopic, "%v", err)
 	case len(t.ReplicaAssignment) > 0:

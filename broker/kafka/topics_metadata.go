@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -25,9 +26,13 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 		names = h.topics.all()
 	}
 	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // older versions have no such field
+	catchUp := sync.OnceValue(h.client.CatchUp)
 	view := h.client.Directory().View()
 	for _, name := range names {
 		t, err := h.topics.visible(name)
+		if errors.Is(err, errUnknownTopic) && !isLegalTopic(name) {
+			t, err = h.findIllegal(name, catchUp)
+		}
 		if t.Invalid != "" { // librdkafka then joins no group, so only this request shows that it is stuck
 			h.client.ReportInvalidTopic(name)
 		}
@@ -70,6 +75,19 @@ func namedTopics(q *kmsg.MetadataRequest) (names []string, all bool) {
 		return names, len(q.Topics) == 0
 	}
 	return names, q.Topics == nil
+}
+
+// findIllegal looks again for a name that Kafka forbids. Clients would retry an unknown topic for ever, but they take
+// errIllegalTopic as final. So it first catches up, because another port may just have created a stream of that name.
+func (h *handlers) findIllegal(name string, catchUp func() error) (topic, error) {
+	if err := catchUp(); err != nil {
+		return topic{}, err
+	}
+	t, err := h.topics.find(name)
+	if errors.Is(err, errUnknownTopic) {
+		err = h.topics.explain(fmt.Errorf("%.255q: %w", name, errIllegalTopic))
+	}
+	return t, err
 }
 
 // autoCreate leaves a topic unknown that it can't create, so that the client waits for somebody else to do so.

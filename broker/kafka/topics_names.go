@@ -15,6 +15,8 @@ type topic = catalog.KafkaTopic
 
 var legalTopic = regexp.MustCompile(`^[\w.-]{1,249}$`)
 
+var errIllegalTopic = refuse(invalidTopic, "a topic's name has 1 to 249 ASCII letters, digits, dots, underscores and hyphens")
+
 // isLegalTopic is Kafka's rule for names.
 func isLegalTopic(name string) bool {
 	return legalTopic.MatchString(name) && name != "." && name != ".."

@@ -189,3 +189,15 @@ func TestTopics_refuseAReassignment(t *testing.T) {
 	same(t, "reassignments", len(c.want(0, &kmsg.ListPartitionReassignmentsRequest{}).(*kmsg.ListPartitionReassignmentsResponse).Topics), 0)
 	c.wantLog("orders", 0, "0:a")
 }
+
+// Clients retry an unknown topic, so a name that no Kafka client can create must get another code.
+func TestTopics_withAnIllegalName(t *testing.T) {
+	n, c := start(t, "--kafka-auto-create=off")
+	c.want(3, metadata("missing"))
+	for _, name := range []string{"my orders", "", "..", strings.Repeat("t", 250)} {
+		c.want(17, metadata(name))
+	}
+	awaitLog(t, n, "my orders", "1 to 249")
+	harness.Must(t, rig.Dial(t, n).Create(bounded(t), "my orders", nil))
+	c.want(0, metadata("my orders"))
+}
