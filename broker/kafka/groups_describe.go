@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"net"
 	"slices"
@@ -10,7 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -75,18 +78,21 @@ func (g runningGroup) state() string {
 	return stateStable
 }
 
-// storedGroups returns the names that have an offset in a readable stream. It fails if a leader is silent, because a
-// lag monitor would otherwise drop a group just when that has stopped.
+// storedGroups returns the names that have an offset in a readable stream. It waits a moment for elections, such as a
+// new stream's. It then fails if a leader is silent, because a lag monitor would otherwise drop a group just when that
+// has stopped.
 func (h *handlers) storedGroups(view *catalog.State) (map[string]bool, error) {
-	var readable []*catalog.Stream
+	var readable []chunk.Incarnation
 	for stream := range view.StreamsOf(h.client.VHost()) {
 		if h.client.May(catalog.Read, stream.Name) {
-			readable = append(readable, stream)
+			readable = append(readable, stream.Incarnation)
 		}
 	}
-	ctx, cancel := h.client.RequestContext()
-	defer cancel()
-	names, err := h.config.ConsumerNames(ctx, readable)
+	var names []string
+	err := (&leaders{client: h.client}).retry(func() (err error) {
+		names, err = h.consumerNames(readable)
+		return err
+	})
 	groups := map[string]bool{}
 	for _, name := range names {
 		consumer, isStart := tracking.ConsumerOf(name)
@@ -95,6 +101,24 @@ func (h *handlers) storedGroups(view *catalog.State) (map[string]bool, error) {
 		}
 	}
 	return groups, err
+}
+
+// consumerNames asks the present leaders of those streams that still exist. Each of its errors is retriable.
+func (h *handlers) consumerNames(of []chunk.Incarnation) ([]string, error) {
+	view := h.client.Directory().View()
+	var streams []*catalog.Stream
+	for _, incarnation := range of {
+		if stream, exists := view.Incarnation(incarnation); exists {
+			streams = append(streams, stream)
+		}
+	}
+	ctx, cancel := h.client.RequestContext()
+	defer cancel()
+	names, err := h.config.ConsumerNames(ctx, streams)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", route.ErrUnavailable, err)
+	}
+	return names, nil
 }
 
 func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {

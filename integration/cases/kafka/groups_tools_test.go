@@ -138,3 +138,22 @@ func TestGroups_activateRemovesAMemberThatHangs(t *testing.T) {
 	hung.want(25, hung.commit("orders", 1, 1))
 	next.wantJoin("orders/0 orders/1")
 }
+
+// A new stream has no leader for a moment, which must not fail the tools of every other topic.
+func TestGroups_areDescribedWhileTopicsComeAndGo(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.want(0, commit("app", "orders", 0))
+	changes := dial(t, n)
+	for i := range 10 {
+		topic := fmt.Sprint("new", i)
+		for _, change := range []kmsg.Request{createTopic(topic, 4), deleteTopic(topic)} {
+			changes.send(change)
+			for range 3 {
+				same(t, "the state", c.described("app").State, "Empty")
+				same(t, "the groups", c.groups(), "app=Empty")
+			}
+			same(t, "the code of the change", codeOf(changes.receive(change)), 0)
+		}
+	}
+}
