@@ -22,7 +22,7 @@ soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzz
 	scripts/soak.sh
 bench: build ## measure this machine: OF=node (the default), or another of those that scripts/bench.sh lists
 	scripts/bench.sh $(OF)
-bench-peers: build ## measure beside RabbitMQ, Kafka and NATS: all rows of docs/performance.md (RECORD=1 writes them there), or ROWS=K1,L4
+bench-peers: build ## measure beside RabbitMQ and NATS: the first table of docs/performance.md (RECORD=1 writes them there), or ROWS=K1,L4
 	scripts/bench.sh peers
 clients: ## test the official Go client (SKIP=pattern), then install and test the others: all, or some, as in CLIENTS=java,pika,spring,tools
 	go -C integration/goclient test -count 1 -timeout 20m -v -skip '^TestPipeline_$(if $(value SKIP),|$(value SKIP))' ./... && CLIENTS=$(or $(CLIENTS),all) go test ./integration/clients -count 1 -timeout 30m -v

@@ -2,7 +2,7 @@
 # Measures bin/millrace on this machine. The argument chooses what:
 #
 #   node      publish, consume and end to end on one node, beside the disk's own speed
-#   peers     one and three nodes beside RabbitMQ, Kafka and NATS; docs/internals/benchmarks.md has the options
+#   peers     one and three nodes beside RabbitMQ and NATS; docs/internals/benchmarks.md has the options
 #   guard     fails if a path has lost a quarter of its speed; RECORD=1 writes new baselines
 #   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second

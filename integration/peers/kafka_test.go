@@ -10,24 +10,6 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
 
-// kafkaDriver drives one partition with franz-go, without compression.
-type kafkaDriver struct{}
-
-// kafkaWarmUps is how many times longer Kafka's warm-up is than the others', because Java compiles as it runs.
-const kafkaWarmUps = 4
-
-func (kafkaDriver) publish(r *round, l bench.Load) work {
-	p := &kafkaProducer{
-		client:  r.kafkaClient(producerOptions(r.newTopic(), kgo.NoCompression(), l.Window)...),
-		samples: []kgo.Record{{Value: make([]byte, l.Size)}},
-	}
-	p.awaitTopic(r)
-	if r.isWarmUp {
-		l.Time *= kafkaWarmUps
-	}
-	return func() (bench.Result, error) { return p.send(r.ctx, l.Time, roundBytesMax/uint64(l.Size)) }
-}
-
 // producerOptions leave the size of the batches to the client.
 func producerOptions(topic string, codec kgo.CompressionCodec, window int) []kgo.Opt {
 	return []kgo.Opt{

@@ -57,7 +57,7 @@ func startKafka(t *testing.T, run *run, s *subject) *broker {
 func startKafkaWith(t *testing.T, nodes int, moreSettings string) *broker {
 	classPath, err := kafkaClassPath()
 	check(t, err)
-	b := &broker{driver: kafkaDriver{}}
+	b := new(broker)
 	var controllers, voters []string
 	for id := range nodes {
 		b.addrs = append(b.addrs, loopback(freePort(t)))

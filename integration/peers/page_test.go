@@ -124,5 +124,8 @@ func TestPage_showsWinsAndLosses(t *testing.T) {
 	if strings.Contains(text, "Millrace 0.") {
 		t.Errorf("the page compares with an earlier release:\n%s", text)
 	}
+	if strings.Contains(text, "Kafka") {
+		t.Errorf("the page compares with a Kafka that is not warm:\n%s", text)
+	}
 	check(t, xml.Unmarshal([]byte(chart(bars)), new(struct{})))
 }

@@ -61,6 +61,9 @@ var (
 // D for delivery, L for live traffic and many streams, T for the latency tail, F for floods of small frames,
 // R for other comparisons with a release, and N or X for the rest.
 //
+// Kafka is in none of these rows. Each round starts its broker anew, and Kafka needs most of a minute
+// to reach its speed. kafkaRows compare with a warm one.
+//
 // L1, L2, L4 and K5 compare no latency with RabbitMQ. A second client on an idle machine measured
 // about 1 ms where L1 and L4 gave RabbitMQ about 50 ms, and the difference is not explained.
 var pageRows = []row{
@@ -80,11 +83,11 @@ var pageRows = []row{
 	{"N8", "publish 100 B, one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, []line{
 		{rate, rabbit1, ratioAtLeast(1)}, {cpu, rabbit1, noGoal}, {clientCPU, rabbit1, noGoal}, {segments, rabbit1, noGoal}}},
 	{"K1", "publish 100 B", millrace1, publish(small), []line{
-		{rate, rabbit1, noGoal}, {rate, kafka1, noGoal}, {cpu, rabbit1, noGoal}, {cpu, kafka1, noGoal}, {clientCPU, kafka1, noGoal}}},
+		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}}},
 	{"K2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{
 		{rate, rabbit3, noGoal}}},
 	{"K3", "publish 1 KiB", millrace1, publish(large), []line{
-		{rate, rabbit1, noGoal}, {rate, kafka1, noGoal}, {cpu, rabbit1, noGoal}, {cpu, kafka1, noGoal}, {clientCPU, kafka1, noGoal}}},
+		{rate, rabbit1, noGoal}, {cpu, rabbit1, noGoal}}},
 	{"N3", "read 100 B", millrace1, read(small), []line{
 		{rate, rabbit1, withinNoise}}},
 	{"N4", "publisher to consumer, 1,000/s", millrace1, endToEnd(single, 1000), []line{

@@ -244,9 +244,6 @@ func (run *run) page() string {
 	for _, name := range slices.Sorted(maps.Keys(run.versions)) {
 		text += fmt.Sprintf(" %s is version %s.", name, run.versions[name])
 	}
-	if err := kafka1.unavailable(); err != nil {
-		text += fmt.Sprintf(" Kafka was skipped, because %v.", err)
-	}
 	if *span != defaultSpan {
 		text += fmt.Sprintf(" All times are scaled: a minute lasted %v.", scaled(time.Minute).Round(time.Second))
 	}

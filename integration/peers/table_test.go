@@ -184,9 +184,6 @@ func TestTable_skipsKafkaWithoutJava(t *testing.T) {
 	if !slices.Equal(r.subjects(), []*subject{millrace1, rabbit1}) || r.verdict(r.lines[0]) != "skipped" {
 		t.Errorf("the row is\n%s", r.markdown())
 	}
-	if page := new(run).page(); !strings.Contains(page, "Kafka was skipped, because it needs Java") {
-		t.Errorf("the page is\n%s", page)
-	}
 }
 
 func TestWithinNoise(t *testing.T) {
