@@ -36,10 +36,10 @@ func startsAsOffsets(offsets []archive.Offset) []archive.Offset {
 			continue
 		}
 		o.ConsumerName, _ = tracking.ConsumerOf(o.ConsumerName)
-		if at, stored := indexes[o.ConsumerName]; !stored {
+		if at, stored := indexes[o.ConsumerName]; stored {
+			list[at].Offset, _ = tracking.Position{Offset: list[at].Offset, Stored: true, Start: o.Offset, Remembered: true}.WithStart()
+		} else {
 			list = append(list, o)
-		} else if !tracking.ReplacesStart(list[at].Offset) {
-			list[at] = o
 		}
 	}
 	return list

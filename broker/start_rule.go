@@ -9,6 +9,7 @@ import (
 )
 
 // This file decides where a named consumer starts, on both ports. docs/reference/compatibility.md has the same table.
+// tracking.Position decides what counts as stored if the name has a remembered start too.
 //
 //	kind           a new name's start is stored for    stored 3, asks next   stored 3, asks first
 //	PlainConsumer  nothing                             end                   0
@@ -69,7 +70,7 @@ func DecideStart(kind ConsumerKind, asked segstore.SpecKind, stored chunk.Offset
 		return StartAfterStored
 	case kind == javaConsumerOf06 && !known:
 		return StoreStart
-	case kind != JavaConsumer, known && tracking.ReplacesStart(stored):
+	case kind != JavaConsumer, !tracking.Position{Offset: stored, Stored: known}.NeedsStart():
 		return StartAsAsked
 	}
 	return StartAtRemembered

@@ -72,29 +72,21 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 	p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 }
 
-// position returns where a group goes on: after its stored offset, or else at its remembered start. A stored 0 may be
-// the one that Java's stream client stores by itself, so the start overrules it (see commit).
+// position returns where a group goes on; see tracking.Position.
 func (h *handlers) position(leader *route.Target, group string) (int64, error) {
 	if err := confirm(leader); err != nil {
 		return noOffset, err
 	}
-	start, remembered, err := leader.QueryOffset(tracking.StartName(group)) // first, because a store replaces the start
-	if err != nil {
-		return noOffset, err
-	}
-	stored, known, err := leader.QueryOffset(group)
-	if replaced := known && tracking.ReplacesStart(stored); remembered && !replaced && !h.client.Broker().Untracked(group) {
-		stored = start
-		known = true
-	}
-	switch {
+	p, err := tracking.QueryPosition(leader.QueryOffset, group, h.client.Broker().Untracked(group))
+	switch stored, known := p.WithStart(); {
 	case err != nil, !known, tracking.After(stored) > math.MaxInt64: // operators exempt a partition with the highest number
 		return noOffset, err
 	case stored == tracking.AtStart: // retention may have deleted offset 0, and "out of range" would skip the rest too
 		first, err := leader.Resolve(segstore.Spec{Kind: segstore.First})
 		return int64(first), err
+	default:
+		return int64(tracking.After(stored)), nil
 	}
-	return int64(tracking.After(stored)), nil
 }
 
 // failTogether spreads a temporary failure to the whole answer. Some clients read only its code, and others only the

@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
@@ -96,8 +97,9 @@ func (r *reader) insteadOfNext(ctx context.Context, conn *client.Conn) (wire.Off
 	if conn.Server.Properties[wire.PropertyExtensions] != "true" {
 		return client.Next(), nil
 	}
-	start, known, err := conn.QueryPosition(ctx, tracking.StartName(r.o.name), r.name)
-	if known && start == 0 {
+	next, remembered, err := conn.QueryPosition(ctx, tracking.StartName(r.o.name), r.name)
+	p := tracking.Position{Start: tracking.Before(chunk.Offset(next)), Remembered: remembered}
+	if _, atFirst := p.WithFirst(); atFirst {
 		return client.First(), nil
 	}
 	return client.Next(), err
