@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -134,18 +135,45 @@ func (a *streamAudit) offsets() {
 	}
 }
 
-// withStarts returns a copy in which a remembered start at the first message is the offset of a consumer that has none.
+// position returns what a stored name's consumer holds. The audit does not know which names are untracked, so it
+// counts every remembered start.
+func (o storedOffsets) position(name string) (consumerName string, p tracking.Position) {
+	consumerName, isStart := tracking.ConsumerOf(name)
+	if !isStart {
+		name = tracking.StartName(name)
+	}
+	p.Offset, p.Stored = o[consumerName]
+	p.Start, p.Remembered = o[name]
+	return consumerName, p
+}
+
+// withStarts returns a copy in which a start that tracking.Position.WithFirst takes is merged into its consumer's offset.
+// Other starts keep their own names.
 func (o storedOffsets) withStarts() storedOffsets {
 	result := storedOffsets{}
 	for name, offset := range o {
-		consumerName, isStart := tracking.ConsumerOf(name)
-		if !isStart || offset != tracking.AtStart {
+		consumerName, p := o.position(name)
+		startAlone := tracking.Position{Start: p.Start, Remembered: p.Remembered}
+		if _, applies := startAlone.WithFirst(); applies {
+			result[consumerName], _ = p.WithFirst()
+		} else {
 			result[name] = offset
-		} else if _, stored := o[consumerName]; !stored {
-			result[consumerName] = offset
 		}
 	}
 	return result
+}
+
+// readersBefore returns the consumers that may still read a message before an offset, in order. That includes those
+// with the highest number, because Kafka's groups and Java's consumers may then begin anew.
+func (o storedOffsets) readersBefore(end chunk.Offset) []string {
+	readers := map[string]bool{}
+	for name := range o {
+		consumerName, p := o.position(name)
+		if earliest, _, _ := p.Span(); earliest < end || p.Offset == lag.Exempt {
+			readers[consumerName] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(readers))
 }
 
 func (o storedOffsets) text(consumerName string) string {
@@ -185,12 +213,7 @@ func (a *streamAudit) retention() (lifts bool) {
 	if g.messages == 0 {
 		return lifts
 	}
-	var readers []string
-	for _, consumerName := range slices.Sorted(maps.Keys(a.here.offsets)) {
-		if o := a.here.offsets[consumerName]; o == tracking.AtStart || o+1 < g.before {
-			readers = append(readers, consumerName)
-		}
-	}
+	readers := a.here.offsets.readersBefore(g.before)
 	text := fmt.Sprintf("%s deletes %s before offset %d", g.limit, counted(g.messages, "message"), g.before)
 	if len(readers) > 0 {
 		text += ", unread by " + quoted(readers)

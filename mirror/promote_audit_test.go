@@ -77,6 +77,20 @@ func TestStreamAudit(t *testing.T) {
 			a.going = old
 			a.here.offsets["new"] = tracking.AtStart
 		}, []string{`refuses retention: unread by "new"`}},
+		"a consumer with only a remembered start": {func(a *streamAudit) {
+			a.going = old
+			a.here.offsets[tracking.StartName("java")] = 11
+			a.there.offsets = a.here.offsets
+		}, []string{`refuses retention: unread by "java"`}},
+		"a start that an offset has replaced": {func(a *streamAudit) {
+			a.going = old
+			a.here.offsets[tracking.StartName("c")] = tracking.AtStart
+		}, []string{"note retention: max-age deletes 5 messages"}},
+		"the highest number": {func(a *streamAudit) {
+			a.going = old
+			a.here.offsets["c"] = 1<<64 - 1
+			a.there.offsets = a.here.offsets
+		}, []string{`refuses retention: unread by "c"`}},
 		"lifted, and still too large": {func(a *streamAudit) {
 			a.going = expiringRange{10, 20, "max-age"}
 			a.goingLifted = expiringRange{7, 17, "max-length-bytes"}
