@@ -92,7 +92,7 @@ func (g offsetGuards) delete(r *Request, stream *catalog.Stream) (any, error) {
 		return passToLeader[any](g.peers, r, nil)
 	}
 	return unlessRestoring(func(r *Request) (any, error) {
-		entry, err := fetch[TrackingEntry](g.peers, r, leader, streamPath(stream)+"/tracking/"+router.Escape(name)+"?kind="+kind)
+		entry, err := fetch[TrackingEntry](g.peers, r, leader, streamPath(stream)+"/tracking/"+router.Escape(name)+"?remembered=true&kind="+kind)
 		if err == nil && entry.Sessions > 0 {
 			err = fmt.Errorf("%w: %q", replication.ErrReferenceInUse, name)
 		}

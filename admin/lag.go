@@ -75,8 +75,11 @@ func (l *Lags) lastSample() lag.Report { return *cmp.Or(l.sample.Load(), new(lag
 
 // hasSubscribed reports whether a subscription may decide a lag.
 func (l *Lags) hasSubscribed() bool {
+	decides := func(c lag.Consumer) bool {
+		return c.Subscribed || c.Remembered || l.subscribers.broker.Untracked(c.Name)
+	}
 	for _, result := range l.lastSample() {
-		if slices.ContainsFunc(result.Consumers, func(c lag.Consumer) bool { return c.Subscribed || l.subscribers.broker.Untracked(c.Name) }) {
+		if slices.ContainsFunc(result.Consumers, decides) {
 			return true
 		}
 	}
@@ -135,14 +138,14 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 // TrackingEntryOf formats a consumer's lag for the API, without the time of its last store.
 func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	out := TrackingEntry{
-		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere,
+		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere, Remembered: c.Remembered,
 		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal,
 	}.Named(c.Name)
 	if c.AgeKnown {
 		out.LagMS = new(int64(c.AgeMS))
 	}
 	o := c.Stored
-	if scanned := o != nil && c.Position > tracking.After(o.Offset); scanned || c.Subscribed {
+	if scanned := o != nil && c.Position > tracking.After(o.Offset); scanned || c.Subscribed || c.Remembered {
 		out.Position = uint64(c.Position)
 	}
 	if o != nil && o.Offset != tracking.AtStart {

@@ -1024,7 +1024,7 @@ paths:
       parameters:
         - {name: subscribed, in: query, description: 'if no offset is stored, answer with the subscription of that name', schema: {type: boolean, default: false}}
         - {name: remembered, in: query, description: 'show the remembered start of a consumer that has no offset, as if it were one', schema: {type: boolean, default: false}}
-        - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag of a consumer that has read nothing', schema: {type: boolean, default: false}}
+        - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag from the remembered start, or else from the first message', schema: {type: boolean, default: false}}
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:
         '200':
@@ -2394,8 +2394,9 @@ components:
         expired_messages: {type: integer, description: deleted messages after the stored offset}
         expired_messages_total: {type: integer, description: 'also those that the consumer has moved past, since the election of the leader'}
         subscribed: {type: boolean, description: 'the consumer has stored nothing, and is known only by its subscription'}
-        elsewhere: {type: boolean, description: 'the consumer has neither an offset nor a subscription in this stream, so every message is unread'}
-        position: {type: integer, description: 'where the lag counts from, if a subscription or its filter decides that'}
+        elsewhere: {type: boolean, description: 'the consumer has no offset, remembered start or subscription in this stream, so every message is unread'}
+        remembered: {type: boolean, description: 'a remembered start decides where some kind of consumer goes on under this name; the lag then counts from position, which is absent for 0'}
+        position: {type: integer, description: 'where the lag counts from, if a remembered start, a subscription or its filter decides that'}
         stale: {type: boolean, description: retention has taken messages that were not read}
         ahead: {type: boolean, description: 'the stored offset is above that of the next message, and the stream is neither a mirror nor being restored'}
         lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}

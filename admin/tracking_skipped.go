@@ -8,18 +8,14 @@ import (
 )
 
 // skippedBy counts the messages that a move takes from a consumer's lag, so it leaves out gaps, deleted messages and
-// offsets beyond the end. before is zero for a new name. It returns nil unless the move goes forward.
-func skippedBy(replica *replication.Replica, before *TrackingEntry, m *MovedOffset, to chunk.Offset) (*uint64, error) {
-	var from chunk.Offset
-	if m.Before != nil {
-		from = tracking.After(chunk.Offset(*m.Before))
-	} else if start, remembered, err := replica.QueryOffset(tracking.StartName(m.Name)); err != nil {
+// offsets beyond the end. It counts for the kind of consumer that skips most. before is zero for a name without an
+// offset. It returns nil unless the move goes forward.
+func skippedBy(replica *replication.Replica, before *TrackingEntry, name string, target tracking.Position) (*uint64, error) {
+	current, err := tracking.QueryPosition(replica.QueryOffset, name, target.Untracked)
+	from, _, _ := current.Span()
+	_, to, _ := target.Span()
+	if err != nil || to <= from || current == target {
 		return nil, err
-	} else if remembered {
-		from = tracking.After(start)
-	}
-	if m.Removed || to <= from {
-		return nil, nil
 	}
 	stream := lag.Stream{Replica: replica, Subscribed: Positions{"from": max(from, chunk.Offset(before.Position)), "to": to}}
 	lags := stream.Measure(&replication.Tracked{}, "", nil) // in the order of the names

@@ -220,6 +220,37 @@ func TestTracking_countsOnlyTheMessagesThatAMoveSkips(t *testing.T) {
 	}
 }
 
+// With a 0 beside a remembered start, a move counts for the consumers that go on at offset 1.
+func TestTracking_aMoveCountsFromTheEarliestPosition(t *testing.T) {
+	h := newFixture(t)
+	h.fill("s")
+	h.hold("app", held{"offset": 0, "start": 19})
+	if m := ask[MovedOffset](h, "PUT", trackingPath+"/app", SetOffset{Offset: new(uint64(9)), DryRun: true}); m.Skipped == nil || *m.Skipped != 9 {
+		t.Errorf("P3: the move is %+v, and must skip 9 messages", m)
+	}
+	h.hold("twin", held{"offset": 0, "start": 19})
+	if m := ask[MovedOffset](h, "POST", trackingPath+"/copy", CopyOffset{From: "app", To: "twin", Overwrite: true}); m.Skipped != nil {
+		t.Errorf("a copy that changes nothing skips %d messages", *m.Skipped)
+	}
+}
+
+// A list has a name with only a remembered start. It has no offset to show, but something to delete.
+func TestTracking_aRememberedStartAlone(t *testing.T) {
+	h := newFixture(t)
+	h.fill("s")
+	h.hold("java", held{"start": 19})
+	if e := h.references()["offset java"]; e.State != StateUnstored || !e.Remembered || e.Position != 20 || *e.Lag != 5 {
+		t.Errorf("the list has %+v", e)
+	}
+	handler := h.server().Handler()
+	if res, body := call(t, handler, "root", "GET", trackingPath+"/java", nil); res.StatusCode != 404 {
+		t.Errorf("its offset: %d %s", res.StatusCode, body)
+	}
+	if res, body := call(t, handler, "root", "DELETE", trackingPath+"/java?dry_run=true", nil); res.StatusCode == 404 {
+		t.Errorf("a dry run of its deletion: %d %s", res.StatusCode, body)
+	}
+}
+
 // The Java client takes a stored 0 for none, and then begins at its remembered start.
 func TestTracking_aMoveToZeroMovesTheRememberedStart(t *testing.T) {
 	h := newFixture(t)

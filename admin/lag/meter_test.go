@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -290,16 +291,30 @@ func TestMeter_offsetAhead(t *testing.T) {
 func TestMeasure_whichPositionCounts(t *testing.T) {
 	start := tracking.StoredOffset{Name: tracking.StartName("app"), Offset: 59}
 	stored := func(o chunk.Offset) tracking.StoredOffset { return tracking.StoredOffset{Name: "app", Offset: o} }
-	connected := map[string]chunk.Offset{"app": 90}
+	atFirst := tracking.StoredOffset{Name: start.Name, Offset: tracking.AtStart}
+	long := strings.Repeat("a", tracking.ReferenceLengthMax)
+	abridged := tracking.StoredOffset{Name: tracking.StartName(long), Offset: 59}
+	at := func(o chunk.Offset) map[string]chunk.Offset { return map[string]chunk.Offset{"app": o} }
+	connected := at(90)
 	all := func(string) bool { return true }
 	for name, c := range map[string]struct {
 		stream  Stream
 		offsets []tracking.StoredOffset
 		want    string
 	}{
-		"a remembered start is no consumer": {Stream{}, []tracking.StoredOffset{start}, ""},
-		"unless it is asked for":            {Stream{WithRemembered: true}, []tracking.StoredOffset{start}, "app 40"},
-		"it counts instead of 0":            {Stream{WithRemembered: true}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
+		"a remembered start alone":          {Stream{}, []tracking.StoredOffset{start}, "app 40"},
+		"as if it were an offset":           {Stream{WithRemembered: true}, []tracking.StoredOffset{start}, "app 40"},
+		"of an expected consumer":           {Stream{Expected: SuperConsumers{"app"}}, []tracking.StoredOffset{start}, "app 40"},
+		"of an untracked consumer":          {Stream{Untracked: all}, []tracking.StoredOffset{start}, ""},
+		"of one that has asked for first":   {Stream{Subscribed: at(0)}, []tracking.StoredOffset{start}, "app 100"},
+		"of an abridged name":               {Stream{}, []tracking.StoredOffset{abridged}, ""},
+		"unless the whole name is known":    {Stream{Expected: SuperConsumers{long}}, []tracking.StoredOffset{abridged}, long + " 40"},
+		"beside a 0, and away":              {Stream{}, []tracking.StoredOffset{start, stored(0)}, "app 99"},
+		"connected at the start":            {Stream{Subscribed: at(60)}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
+		"connected beyond the start":        {Stream{Subscribed: connected}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
+		"connected after the 0":             {Stream{Subscribed: at(1)}, []tracking.StoredOffset{start, stored(0)}, "app 99"},
+		"message 0 may come again":          {Stream{}, []tracking.StoredOffset{atFirst, stored(0)}, "app 100"},
+		"but not to a running subscription": {Stream{Subscribed: at(0)}, []tracking.StoredOffset{atFirst, stored(0)}, "app 99"},
 		"tracked and connected":             {Stream{Subscribed: connected}, []tracking.StoredOffset{stored(9)}, "app 90"},
 		"untracked and connected":           {Stream{Subscribed: connected, Untracked: all}, []tracking.StoredOffset{stored(9)}, "app 10"},
 		"untracked and away":                {Stream{Untracked: all}, []tracking.StoredOffset{stored(9)}, "app 90"},

@@ -1,7 +1,6 @@
 package lag
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -11,69 +10,81 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// positions lists each consumer once, by name and without its lag. Its stored offset counts first, then its
-// subscription. An expected consumer without either has the whole stream to read.
+// positions lists each consumer once, by name and without its lag.
 func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
-	stored, remembered := splitRemembered(slices.Concat(tracked.Offsets, tracked.Starts))
-	if m.WithRemembered {
-		stored = withRemembered(stored, remembered)
+	all := slices.Concat(tracked.Offsets, tracked.Starts)
+	entries := make(map[string]*tracking.StoredOffset, len(all))
+	names := slices.AppendSeq(slices.Clone(m.Expected), maps.Keys(m.Subscribed))
+	for i, o := range all {
+		entries[o.Name] = &all[i]
+		name, isStart := tracking.ConsumerOf(o.Name)
+		if abridged := isStart && len(o.Name) == tracking.ReferenceLengthMax; !abridged {
+			names = append(names, name)
+		}
 	}
-	slices.SortFunc(stored, func(a, b tracking.StoredOffset) int { return cmp.Compare(a.Name, b.Name) })
-	list := make([]Consumer, len(stored))
+	slices.Sort(names)
+	list := make([]Consumer, 0, len(names))
 	end := sync.OnceValue(m.end)
-	for i, o := range stored {
-		progress := tracked.Progress[o.Name]
-		at := progress.Position(o.Offset)
-		if start, ok := remembered[o.Name]; ok && !tracking.ReplacesStart(o.Offset) {
-			at = max(at, tracking.After(start.Offset))
+	for _, name := range slices.Compact(names) {
+		c, listed := m.position(name, entries[name], entries[tracking.StartName(name)], tracked.Progress)
+		if o := c.Stored; o != nil {
+			c.Ahead = o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end()
 		}
-		if delivered, ok := m.Subscribed[o.Name]; ok && m.Untracked != nil && m.Untracked(o.Name) {
-			at = delivered
-			progress.Expired = 0
-		}
-		list[i] = Consumer{
-			Name: o.Name, Position: at, Stored: &stored[i], Expired: tracking.Expired(at, m.first, m.gaps), ExpiredTotal: progress.Expired,
-			Ahead: o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end(),
+		if listed {
+			list = append(list, c)
 		}
 	}
-	withOffset := Result{Consumers: list}
-	for name, at := range m.Subscribed {
-		if _, ok := withOffset.Find(name); !ok {
-			expired := tracking.Expired(at, m.first, m.gaps)
-			list = append(list, Consumer{Name: name, Position: at, Subscribed: true, Expired: expired, ExpiredTotal: expired})
-		}
-	}
-	for _, name := range m.Expected {
-		_, subscribed := m.Subscribed[name]
-		if _, ok := withOffset.Find(name); !ok && !subscribed {
-			list = append(list, Consumer{Name: name, Position: m.first, Elsewhere: true})
-		}
-	}
-	slices.SortFunc(list, func(a, b Consumer) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 
-// splitRemembered separates the consumers' offsets from the remembered starts, which it returns by consumer name.
-func splitRemembered(all []tracking.StoredOffset) (stored []tracking.StoredOffset, remembered map[string]tracking.StoredOffset) {
-	remembered = map[string]tracking.StoredOffset{}
-	for _, o := range all {
-		if name, isStart := tracking.ConsumerOf(o.Name); isStart {
-			o.Name = name
-			remembered[name] = o
-		} else {
-			stored = append(stored, o)
+// position decides where a name's lag counts from. Its offset and its remembered start may be nil.
+//
+// A lag must hide no message that the consumer will still get, so it counts from the earliest offset of
+// tracking.Position.Span. But that is the whole stream for a Java consumer that has stored only its automatic 0, although
+// it has begun at the end. So a subscription, which shows where the consumer really is, may move the position up
+// within that span. Without a stored offset, the subscription alone counts. An expected consumer that has nothing
+// here has the whole stream to read.
+func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress) (_ Consumer, listed bool) {
+	if m.WithRemembered && offset == nil && start != nil {
+		offset = new(*start)
+		offset.Name = name
+		start = nil
+	}
+	p := tracking.Position{Stored: offset != nil, Remembered: start != nil, Untracked: m.Untracked != nil && m.Untracked(name)}
+	if p.Stored {
+		p.Offset = offset.Offset
+	}
+	if p.Remembered {
+		p.Start = start.Offset
+	}
+	earliest, latest, known := p.Span()
+	subscription, connected := m.Subscribed[name]
+	startAlone := known && !p.Stored
+	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
+	switch {
+	case connected && !p.Stored:
+		c.Position = subscription
+		c.Subscribed = true
+		c.ExpiredTotal = tracking.Expired(subscription, m.first, m.gaps)
+	case connected && p.Untracked:
+		c.Position = subscription
+		c.ExpiredTotal = 0
+	case connected:
+		c.Position = max(min(subscription, latest), progress[name].Position(p.Offset))
+	case startAlone:
+		c.Position = earliest
+		c.ExpiredTotal = progress[start.Name].Expired
+	case known:
+		c.Position = max(earliest, progress[name].Scanned)
+	default:
+		c.Position = m.first
+		c.Elsewhere = true
+		if _, expected := slices.BinarySearch(m.Expected, name); !expected {
+			return Consumer{}, false
 		}
 	}
-	return stored, remembered
-}
-
-// withRemembered adds the starts of the consumers that have no offset.
-func withRemembered(stored []tracking.StoredOffset, remembered map[string]tracking.StoredOffset) []tracking.StoredOffset {
-	alone := maps.Clone(remembered)
-	for _, o := range stored {
-		delete(alone, o.Name)
-	}
-	return slices.AppendSeq(stored, maps.Values(alone))
+	c.Expired = tracking.Expired(c.Position, m.first, m.gaps)
+	return c, true
 }
 
 // end returns the offset of the stream's next message. It asks again, because a consumer may have read and
@@ -87,7 +98,7 @@ func (m *measurement) end() chunk.Offset {
 //
 // This is the one rule for their lag, which the API, the metrics, the console and the commands
 // follow. A consumer with a stored offset in one partition is expected to read all of them. Where
-// it has neither an offset nor a subscription, every message is unread. A stored start at offset 0 counts as an offset.
+// it has no offset, remembered start or subscription, every message is unread. A stored start at offset 0 counts as an offset.
 type SuperConsumers []string
 
 // ConsumersOf takes the consumer names that have a stored offset in each partition.

@@ -36,6 +36,8 @@ type Consumer struct {
 	Stored     *tracking.StoredOffset // nil if nothing is stored
 	Subscribed bool                   // nothing is stored, and Position is that of its subscription
 	Elsewhere  bool                   // it is listed only because Stream.Expected has it
+	// Remembered means that a remembered start decides where some kind of consumer goes on under this name.
+	Remembered bool
 	// Ahead means that the stored offset is beyond the stream's end, so the consumer will skip new messages. An
 	// offset that equals the end is not ahead, because some clients store the offset to read next.
 	Ahead bool

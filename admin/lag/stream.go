@@ -24,9 +24,10 @@ type Stream struct {
 	Replica Replica
 	// Subscribed has the first unprocessed offset of the subscriptions on all nodes, by name.
 	Subscribed map[string]chunk.Offset
-	// Untracked may be nil. It selects the names whose subscription counts even if they have a stored offset.
+	// Untracked may be nil. It selects the names whose subscription counts even if they have a stored offset,
+	// and whose remembered start does not count.
 	Untracked func(consumerName string) bool
-	// WithRemembered lists a consumer that has only a remembered start, as if that were its stored offset.
+	// WithRemembered shows the remembered start of a consumer that has no stored offset, as if it were one.
 	WithRemembered bool
 	// Expected are the consumers of the super streams that have the stream as a partition.
 	Expected               SuperConsumers

@@ -32,14 +32,15 @@ func consumerLag(t *terminal.Terminal) *cobra.Command {
 	var sum bool
 	cmd := &cobra.Command{
 		Use: "lag", Short: "show consumer lag on all streams, the largest first", Args: command.Arguments(0, 0),
-		Long: `Lists every consumer name that has stored an offset, connected or not, and every named
-subscription that has stored none. The consumer that is furthest behind comes first. LAG is
+		Long: `Lists every consumer name that has a stored offset or a remembered start, connected or not, and
+every named subscription. The consumer that is furthest behind comes first. LAG is
 how many messages it can still read, and BEHIND is how old the first of them is. Up to EXPIRED
 messages were deleted before it had read them; its client may have read ahead. A new leader
 counts only those after the stored offset. Exits with 8 if a stream has no leader.
 
 A consumer of a super stream is listed for each partition that has messages. Its state is
-unstored where it has no offset. Unless it is subscribed there, all messages count as unread.`,
+unstored where it has no offset. Unless it is subscribed there or has a remembered start, all
+messages count as unread.`,
 		Example: command.Examples(
 			"millrace consumer lag", "all virtual hosts",
 			"millrace consumer lag --group billing", "one consumer name",

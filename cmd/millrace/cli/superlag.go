@@ -57,7 +57,7 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		}
 		l.SuperStream = cmp.Or(l.SuperStream, super.Name)
 		listed[l.Stream] = append(listed[l.Stream], l.Name)
-		if !l.Elsewhere && !l.Subscribed {
+		if hasStored(&l.TrackingEntry) {
 			stored[l.Stream] = append(stored[l.Stream], l.Name)
 		}
 	}
@@ -66,7 +66,7 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		if p.Messages == 0 && p.StatsOf != "" || !answered(&p) {
 			continue
 		}
-		var r admin.TrackingEntry // all consumers without an offset have the same lag, so one is asked for
+		var r admin.TrackingEntry // all consumers that are not listed have the same lag, so one is asked for
 		slices.Sort(listed[p.Name])
 		for _, name := range consumers {
 			if _, ok := slices.BinarySearch(listed[p.Name], name); ok {
@@ -86,6 +86,12 @@ func (q *vhostCall) withUnstored(ctx context.Context, list []readerLag, super *a
 		}
 	}
 	return list, nil
+}
+
+// hasStored reports whether a consumer has stored an offset, or its start at offset 0, in the entry's stream.
+func hasStored(r *admin.TrackingEntry) bool {
+	onlyRemembered := r.Remembered && r.State == admin.StateUnstored
+	return !r.Elsewhere && !r.Subscribed && !onlyRemembered
 }
 
 // stateSum is the state of a row that stands for all partitions.

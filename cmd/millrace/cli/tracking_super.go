@@ -218,6 +218,7 @@ func (c *confirmedCall) expireSuper(ctx context.Context, super *admin.SuperStrea
 		if err != nil {
 			return nil, err
 		}
+		list = slices.DeleteFunc(list, func(l readerLag) bool { return !hasStored(&l.TrackingEntry) }) // a remembered start has no age
 		kept, err := c.keptByExpire(ctx, list, age)
 		return slices.DeleteFunc(list, func(l readerLag) bool { return kept[l.Name] > 0 }), err
 	}

@@ -18,10 +18,13 @@ import (
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // The metrics, the API, the commands and the console give the lag that the test counts itself. The streams and partitions
-// have random lengths, a restore's offset gap, deleted messages, filtered consumers and random offsets. SEED picks others.
+// have random lengths, a restore's offset gap, deleted messages, filtered consumers, and random offsets and remembered
+// starts. SEED picks others.
 func TestLag_randomStreams(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, 3)
@@ -149,12 +152,18 @@ func (w *lagWorld) publish(s *countedStream, chunks int) {
 }
 
 func (w *lagWorld) addConsumers(s *countedStream, conn *client.Conn) {
-	store := func(name string, offset uint64) {
-		harness.Must(w.t, w.conn.StoreOffset(name, s.name, offset))
-		w.want[lagKey{s.name, name}] = s.countFrom(offset + 1)
-		if s.deleted > 0 && offset < s.offsets[s.deleted-1] {
+	goesOnAt := func(name string, next uint64) {
+		w.want[lagKey{s.name, name}] = s.countFrom(next)
+		if s.deleted > 0 && next <= s.offsets[s.deleted-1] {
 			w.checkLevel = 1
 		}
+	}
+	store := func(name string, offset uint64) {
+		harness.Must(w.t, w.conn.StoreOffset(name, s.name, offset))
+		goesOnAt(name, offset+1)
+	}
+	remember := func(name string, next uint64) {
+		harness.Must(w.t, w.conn.StoreOffset(tracking.StartName(name), s.name, uint64(tracking.Before(chunk.Offset(next)))))
 	}
 	end := s.offsets[len(s.offsets)-1] + 1
 	for _, name := range []string{"v", "w", "x", "y", "z"} {
@@ -165,6 +174,20 @@ func (w *lagWorld) addConsumers(s *countedStream, conn *client.Conn) {
 			store(name, w.random.Uint64N(end)) // in the gap, if there is one
 		case 3:
 			store(name, end)
+		}
+	}
+	for _, name := range []string{"j", "k"} {
+		start := []uint64{0, w.random.Uint64N(end), end}[w.random.IntN(3)]
+		key := lagKey{s.name, name}
+		_, storedElsewhere := w.totals()[key.parent()]
+		listedEverywhere := key == key.parent() || storedElsewhere
+		if listedEverywhere && w.random.IntN(3) > 0 {
+			remember(name, start)
+			goesOnAt(name, start)
+		} else { // some kinds of consumers go on after the 0, and others at the start
+			store(name, 0)
+			remember(name, start)
+			goesOnAt(name, min(start, 1))
 		}
 	}
 	if n := len(s.matches); n > 0 && s.matches[n-1] >= s.offsets[s.deleted] {

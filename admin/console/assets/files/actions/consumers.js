@@ -21,11 +21,17 @@ function positionOf(text) {
   return { at: "time", timestamp_ms: ms };
 }
 
+/** @param {{state?: string, value: number, position?: number, remembered?: boolean}} reader @returns {string} the text that keeps it where it is */
+function currentPositionOf({ state, value, position, remembered }) {
+  if (state !== "unstored") return String(value);
+  return remembered && position ? String(position - 1) : "first";
+}
+
 export const setOffset = (reader) => ({
   label: "Set offset",
   title: `Set the offset of ${reader.reference} on ${reader.stream}`,
   fields: [{
-    key: "to", label: "New position", value: reader.state === "unstored" ? "first" : String(reader.value), required: true,
+    key: "to", label: "New position", value: currentPositionOf(reader), required: true,
     hint: "The offset of the last message read, or first, last, next or @TIME. Stop the consumer first, or it overwrites the offset.",
   }],
   command: (v) => commandFor("tracking set", reader, v.to),
@@ -54,8 +60,9 @@ export const deleteOffset = (reader) => ({
   command: () => commandFor("tracking delete", reader),
   async preview(_, guard) {
     await guard.check("DELETE", pathOf(reader));
-    const { value, state } = await get(pathOf(reader));
-    const what = state === "unstored" ? "the start at offset 0" : `the stored offset ${count(value)}`;
+    const { value, state, remembered } = await get(`${pathOf(reader)}&unstored=true`);
+    const start = remembered ? "the remembered start" : "the start at offset 0";
+    const what = state === "unstored" ? start : `the stored offset ${count(value)}`;
     return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
   },
   run: (_, guard) => guard.call("DELETE", pathOf(reader)),

@@ -10,10 +10,10 @@ import { isRelayed } from "./cause.js";
 import { ProblemMarks } from "./health.js";
 
 export const readersOf = (streams) => streams.flatMap((s) => (s.readers ?? []).map((r) => ({ ...r, vhost: s.vhost, stream: s.name })));
-/** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer that begins at offset 0 */
+/** @param {{state?: string, value: number}} r @returns {number | undefined} nothing for a consumer without a stored offset */
 export const storedOf = (r) => (r.state === "unstored" ? undefined : r.value);
-/** @param {{state?: string, value: number, position?: number}} r @returns {number} the offset that the consumer reads next */
-export const nextOf = (r) => r.position ?? (storedOf(r) ?? -1) + 1;
+/** @param {{state?: string, value: number, position?: number, remembered?: boolean}} r @returns {number} the offset that the consumer reads next */
+export const nextOf = (r) => r.position ?? (r.remembered ? 0 : (storedOf(r) ?? -1) + 1);
 export const streamColumn = text("Stream", (r) => r.stream, (stream, r) => streamLink(r.vhost, stream));
 
 /**
