@@ -8,13 +8,13 @@ import (
 )
 
 // skippedBy counts the messages that a move takes from a consumer's lag, so it leaves out gaps, deleted messages and
-// offsets beyond the end. It counts for the kind of consumer that skips most. before is zero for a name without an
-// offset. It returns nil unless the move goes forward.
+// offsets beyond the end. before is zero for a name without an offset.
+// It returns nil unless the move goes forward.
 func skippedBy(replica *replication.Replica, before *TrackingEntry, name string, target tracking.Position) (*uint64, error) {
 	current, err := tracking.QueryPosition(replica.QueryOffset, name, target.Untracked)
-	from, _, _ := current.Span()
-	_, to, _ := target.Span()
-	if err != nil || to <= from || current == target {
+	from, _ := current.Next()
+	to, _ := target.Next()
+	if err != nil || to <= from {
 		return nil, err
 	}
 	stream := lag.Stream{Replica: replica, Subscribed: Positions{"from": max(from, chunk.Offset(before.Position)), "to": to}}

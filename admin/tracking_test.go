@@ -220,13 +220,13 @@ func TestTracking_countsOnlyTheMessagesThatAMoveSkips(t *testing.T) {
 	}
 }
 
-// With a 0 beside a remembered start, a move counts for the consumers that go on at offset 1.
-func TestTracking_aMoveCountsFromTheEarliestPosition(t *testing.T) {
+// With a 0 beside a remembered start, a move counts from the start, as the lag does.
+func TestTracking_aMoveCountsFromTheRememberedStart(t *testing.T) {
 	h := newFixture(t)
 	h.fill("s")
 	h.hold("app", held{"offset": 0, "start": 19})
-	if m := ask[MovedOffset](h, "PUT", trackingPath+"/app", SetOffset{Offset: new(uint64(9)), DryRun: true}); m.Skipped == nil || *m.Skipped != 9 {
-		t.Errorf("P3: the move is %+v, and must skip 9 messages", m)
+	if m := ask[MovedOffset](h, "PUT", trackingPath+"/app", SetOffset{Offset: new(uint64(22)), DryRun: true}); m.Skipped == nil || *m.Skipped != 3 {
+		t.Errorf("P3: the move is %+v, and must skip 3 messages", m)
 	}
 	h.hold("twin", held{"offset": 0, "start": 19})
 	if m := ask[MovedOffset](h, "POST", trackingPath+"/copy", CopyOffset{From: "app", To: "twin", Overwrite: true}); m.Skipped != nil {

@@ -60,8 +60,17 @@ func (p Position) WithFirst() (stored chunk.Offset, known bool) {
 	return p.Offset, p.Stored
 }
 
-// Span returns the lowest and the highest offset at which some kind of consumer goes on. A name does not tell its
-// kind. So whatever counts unread messages takes the earliest, and whatever warns of skipped ones takes the latest.
+// Next returns the offset from which the lag of a stopped consumer counts. It follows WithStart, because a start
+// beyond offset 1 is remembered only for a Java consumer outside a group. Counting from that consumer's automatic 0
+// would give it the whole stream as its lag.
+func (p Position) Next() (next chunk.Offset, known bool) {
+	if stored, known := p.WithStart(); known {
+		return After(stored), true
+	}
+	return 0, false
+}
+
+// Span returns the lowest and the highest offset at which some kind of consumer goes on.
 func (p Position) Span() (earliest, latest chunk.Offset, known bool) {
 	one, known := p.WithStart()
 	if !known {

@@ -49,6 +49,9 @@ func TestPosition_table(t *testing.T) {
 				if earliest, latest, known := p.Span(); known {
 					span = fmt.Sprint(earliest, "..", latest)
 				}
+				if next, known := p.Next(); known == (span == "-") || known && fmt.Sprint(next) != goesOn(p.WithStart()) {
+					t.Errorf("%+v: the lag counts from %d (%v)", p, next, known)
+				}
 				want := row.tracked
 				if untracked {
 					want = row.untracked

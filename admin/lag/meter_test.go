@@ -309,7 +309,7 @@ func TestMeasure_whichPositionCounts(t *testing.T) {
 		"of one that has asked for first":   {Stream{Subscribed: at(0)}, []tracking.StoredOffset{start}, "app 100"},
 		"of an abridged name":               {Stream{}, []tracking.StoredOffset{abridged}, ""},
 		"unless the whole name is known":    {Stream{Expected: SuperConsumers{long}}, []tracking.StoredOffset{abridged}, long + " 40"},
-		"beside a 0, and away":              {Stream{}, []tracking.StoredOffset{start, stored(0)}, "app 99"},
+		"beside a 0, and away":              {Stream{}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
 		"connected at the start":            {Stream{Subscribed: at(60)}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
 		"connected beyond the start":        {Stream{Subscribed: connected}, []tracking.StoredOffset{start, stored(0)}, "app 40"},
 		"connected after the 0":             {Stream{Subscribed: at(1)}, []tracking.StoredOffset{start, stored(0)}, "app 99"},

@@ -39,11 +39,9 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 
 // position decides where a name's lag counts from. Its offset and its remembered start may be nil.
 //
-// A lag must hide no message that the consumer will still get, so it counts from the earliest offset of
-// tracking.Position.Span. But that is the whole stream for a Java consumer that has stored only its automatic 0, although
-// it has begun at the end. So a subscription, which shows where the consumer really is, may move the position up
-// within that span. Without a stored offset, the subscription alone counts. An expected consumer that has nothing
-// here has the whole stream to read.
+// A stopped consumer goes on at tracking.Position.Next. A subscription shows which kind of consumer runs, so it
+// chooses the position within tracking.Position.Span, but none before the stored offset. Without a stored offset, the
+// subscription alone counts. An expected consumer that has nothing here has the whole stream to read.
 func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress) (_ Consumer, listed bool) {
 	if m.WithRemembered && offset == nil && start != nil {
 		offset = new(*start)
@@ -57,7 +55,8 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	if p.Remembered {
 		p.Start = start.Offset
 	}
-	earliest, latest, known := p.Span()
+	next, known := p.Next()
+	earliest, latest, _ := p.Span()
 	subscription, connected := m.Subscribed[name]
 	startAlone := known && !p.Stored
 	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
@@ -72,10 +71,10 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	case connected:
 		c.Position = max(min(subscription, latest), progress[name].Position(p.Offset))
 	case startAlone:
-		c.Position = earliest
+		c.Position = next
 		c.ExpiredTotal = progress[start.Name].Expired
 	case known:
-		c.Position = max(earliest, progress[name].Scanned)
+		c.Position = max(next, progress[name].Scanned)
 	default:
 		c.Position = m.first
 		c.Elsewhere = true

@@ -96,7 +96,8 @@ func (h *handlers) storedGroups(view *catalog.State) (map[string]bool, error) {
 	groups := map[string]bool{}
 	for _, name := range names {
 		consumer, isStart := tracking.ConsumerOf(name)
-		if ignored := isStart && h.client.Broker().Untracked(consumer); !ignored && checkGroupID(consumer) == nil {
+		p := tracking.Position{Stored: !isStart, Remembered: isStart, Untracked: h.client.Broker().Untracked(consumer)}
+		if _, known := p.WithStart(); known && checkGroupID(consumer) == nil {
 			groups[consumer] = true
 		}
 	}

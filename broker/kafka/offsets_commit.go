@@ -98,7 +98,7 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64, skip
 // first store, the group would have no offset, and skip to the end. So a connection's first commit waits until
 // the name has a durable value.
 func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset) error {
-	if stored := tracking.Before(next); !tracking.ReplacesStart(stored) {
+	if stored := tracking.Before(next); (tracking.Position{Offset: stored, Stored: true}).NeedsStart() {
 		// A commit of 1 stores a 0, which any remembered start overrules, even a later one. So it becomes the start too.
 		if err := leader.StoreNow(tracking.StartName(group), stored); err != nil {
 			return err

@@ -28,7 +28,7 @@ import (
 )
 
 // The lag, `tracking list` and the ports agree on where a name goes on, in every combination of a stored offset and a
-// remembered start. Where the kinds of consumers differ, the lag is that of the kind with the most to read, unless
+// remembered start. Where the kinds of consumers differ, the lag is that of Kafka's and Java's consumers, unless
 // a subscription shows which kind runs.
 func TestPositions_agreeEverywhere(t *testing.T) {
 	n, _ := start(t, "--stream-untracked-consumers=/untracked$", "--amqp-addr=localhost:0")
@@ -90,8 +90,8 @@ func positionRows() (rows []positionRow) {
 		{"none", "2"}:       {3, asAsked, asAsked, 3},
 		{"none", "7"}:       {8, asAsked, asAsked, 8},
 		{"0", "AtStart"}:    {0, 1, 1, 0},
-		{"0", "2"}:          {3, 1, 1, 1},
-		{"0", "7"}:          {8, 1, 1, 1},
+		{"0", "2"}:          {3, 1, 1, 3},
+		{"0", "7"}:          {8, 1, 1, 8},
 	}
 	for offset, next := range map[string]uint64{"none": asAsked, "AtStart": 0, "0": 1, "5": 6, "highest": beyondAll} {
 		for _, start := range []string{"none", "AtStart", "0", "2", "7"} {

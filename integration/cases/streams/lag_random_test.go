@@ -181,14 +181,11 @@ func (w *lagWorld) addConsumers(s *countedStream, conn *client.Conn) {
 		key := lagKey{s.name, name}
 		_, storedElsewhere := w.totals()[key.parent()]
 		listedEverywhere := key == key.parent() || storedElsewhere
-		if listedEverywhere && w.random.IntN(3) > 0 {
-			remember(name, start)
-			goesOnAt(name, start)
-		} else { // some kinds of consumers go on after the 0, and others at the start
-			store(name, 0)
-			remember(name, start)
-			goesOnAt(name, min(start, 1))
+		if !listedEverywhere || w.random.IntN(3) == 0 {
+			harness.Must(w.t, w.conn.StoreOffset(name, s.name, 0)) // as Java does by itself
 		}
+		remember(name, start)
+		goesOnAt(name, start)
 	}
 	if n := len(s.matches); n > 0 && s.matches[n-1] >= s.offsets[s.deleted] {
 		_, err := conn.Subscribe(w.t.Context(), client.ConsumerConfig{
