@@ -1,6 +1,7 @@
 package output
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -164,28 +165,45 @@ func printYAML(w io.Writer, value any) error {
 	return enc.Close()
 }
 
-// asYAML encodes value as JSON and parses that as YAML, which keeps the field names and order.
+// asYAML returns a tree with the field names and the order of value's JSON. A YAML parser can't read that
+// JSON, because it refuses some control characters and long keys.
 func asYAML(value any) (*yaml.Node, error) {
 	text, err := json.Marshal(value)
 	if err != nil {
 		return nil, err
 	}
-	var document yaml.Node
-	if err := yaml.Unmarshal(text, &document); err != nil {
-		return nil, err
-	}
-	plain(&document)
-	return &document, nil
+	tokens := json.NewDecoder(bytes.NewReader(text))
+	tokens.UseNumber()
+	return nextNode(tokens)
 }
 
-// plain takes JSON's braces and quotes away where YAML needs none.
-func plain(n *yaml.Node) {
-	if len(n.Content) > 0 || n.Kind == yaml.ScalarNode {
-		n.Style = 0
+// nextNode reads one JSON value. The content of a mapping is its keys and values in turn.
+func nextNode(tokens *json.Decoder) (*yaml.Node, error) {
+	token, err := tokens.Token()
+	if err != nil {
+		return nil, err
 	}
-	for _, inner := range n.Content {
-		plain(inner)
+	switch token := token.(type) {
+	case nil:
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: "null"}, nil
+	case bool, json.Number:
+		return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(token)}, nil
+	case string: // the tag puts quotes around a text that looks like another type
+		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: token}, nil
 	}
+	n := &yaml.Node{Kind: yaml.SequenceNode}
+	if token == json.Delim('{') {
+		n.Kind = yaml.MappingNode
+	}
+	for tokens.More() {
+		inner, err := nextNode(tokens)
+		if err != nil {
+			return nil, err
+		}
+		n.Content = append(n.Content, inner)
+	}
+	_, err = tokens.Token() // the closing bracket
+	return n, err
 }
 
 // printFields writes a single value as CSV, one line per field. Nested fields get dotted names.
