@@ -294,3 +294,19 @@ func TestLoad_passwordIsNeverShown(t *testing.T) {
 		}
 	}
 }
+
+// The example in a refusal has the usual port of that setting.
+func TestLoad_adviceOnAnAddress(t *testing.T) {
+	for flag, port := range map[string]string{
+		"stream-addr": "5552", "stream-tls-addr": "5551", "amqp-addr": "5672", "amqp-tls-addr": "5671",
+		"kafka-addr": "9092", "kafka-tls-addr": "9093", "kafka-advertised": "9092", "kafka-tls-advertised": "9093",
+		"http-addr": "7080", "http-tls-addr": "7443", "management-addr": "15672", "management-tls-addr": "15671",
+		"node-addr": "7081", "node-advertised": "7081", "join": "7081", "gossip-addr": "7946",
+	} {
+		for value, want := range map[string]string{"a": "such as localhost:" + port, "tcp://a:1": "leave out the scheme"} {
+			if _, err := load(t, "", nil, "--"+flag, value); err == nil || !strings.Contains(err.Error(), want) {
+				t.Errorf("--%s %s: %v, want %q", flag, value, err, want)
+			}
+		}
+	}
+}

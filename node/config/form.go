@@ -34,8 +34,6 @@ var (
 	filePath     = form{path: true}
 	anyURL       = form{url: true}
 	folderPath   = form{path: true, check: checked(checkFolder).check}
-	address      = checked(checkAddress)
-	addressOrOff = form{respell: spelled(synonyms{"none": ""}).respell, check: orEmpty(address).check}
 	password     = form{secret: true, check: checked(checkPassword).check}
 	port         = checked(checkPort)
 	verification = orEmpty(oneOf(nil, verifications...))
@@ -177,29 +175,47 @@ func checkFolder(dir string, bad complain) {
 	}
 }
 
-func checkAddress(addr string, bad complain) {
-	_, port, err := net.SplitHostPort(addr)
-	if err != nil {
-		bad("%q is not a host:port, such as localhost:5552 or :5552", addr)
-	} else if n, err := strconv.Atoi(port); err != nil || n < 0 || n > 65535 {
-		bad("%q has no port from 0 to 65535 (0 = any free one)", addr)
+// address is a host:port. A refusal gives an example with the setting's usual port.
+func address(usual int) form { return checked(checkAddress(usual)) }
+
+func addressOrOff(usual int) form {
+	return form{respell: spelled(synonyms{"none": ""}).respell, check: orEmpty(address(usual)).check}
+}
+
+func checkAddress(usual int) func(string, complain) {
+	return func(addr string, bad complain) {
+		_, port, err := net.SplitHostPort(addr)
+		switch n, notNumber := strconv.Atoi(port); {
+		case notNumber == nil && n >= 0 && n <= 65535:
+		case strings.Contains(addr, "://"):
+			bad("%q is not a host:port; leave out the scheme, as in localhost:%d", addr, usual)
+		case err != nil:
+			bad("%q is not a host:port, such as localhost:%[2]d or :%[2]d", addr, usual)
+		default:
+			bad("%q has no port from 0 to 65535 (0 = any free one)", addr)
+		}
 	}
 }
 
-func checkAdvertised(addr string, bad complain) {
-	if _, port, _ := net.SplitHostPort(addr); port == "0" {
-		bad("%q has no port", addr)
-	} else if addr != "" {
-		checkAddress(addr, bad)
-	}
+// advertised is an address that others connect to. It may be empty.
+func advertised(usual int) form {
+	return checked(func(addr string, bad complain) {
+		if _, port, _ := net.SplitHostPort(addr); port == "0" {
+			bad("%q has no port", addr)
+		} else if addr != "" {
+			checkAddress(usual)(addr, bad)
+		}
+	})
 }
 
-// checkAdvertisedToClients also refuses 0.0.0.0, which would send each client to its own machine.
-func checkAdvertisedToClients(addr string, bad complain) {
-	checkAdvertised(addr, bad)
-	if host, _, _ := net.SplitHostPort(addr); net.ParseIP(host).IsUnspecified() {
-		bad("%q stands for all interfaces; name a host that clients can reach", addr)
-	}
+// advertisedToClients also refuses 0.0.0.0, which would send each client to its own machine.
+func advertisedToClients(usual int) form {
+	return checked(func(addr string, bad complain) {
+		advertised(usual).check(&addr, bad)
+		if host, _, _ := net.SplitHostPort(addr); net.ParseIP(host).IsUnspecified() {
+			bad("%q stands for all interfaces; name a host that clients can reach", addr)
+		}
+	})
 }
 
 func checkPort(n int, bad complain) {

@@ -28,14 +28,16 @@ func TestKafka_onlyDevIsLenient(t *testing.T) {
 
 func TestKafka_wrongSettings(t *testing.T) {
 	for variable, want := range map[string]string{
-		"ADDR=9092":                     "kafka.addr: ",
-		"TLS__ADDR=:9093":               "kafka.tls.addr: it needs tls.cert",
-		"ADVERTISED=a":                  "not a host:port",
-		"ADVERTISED=PLAINTEXT://a:9092": "not a host:port",
-		"ADVERTISED=a:0":                "has no port",
-		"ADVERTISED=0.0.0.0:9092":       "all interfaces",
-		"TLS__ADVERTISED=[::]:9093":     "all interfaces",
-		"AUTO_CREATE=maybe":             "none of on, off",
+		"ADDR=9092":                          `kafka.addr: "9092" is not a host:port, such as localhost:9092`,
+		"TLS__ADDR=:9093":                    "kafka.tls.addr: it needs tls.cert",
+		"ADVERTISED=a":                       "not a host:port",
+		"ADVERTISED=PLAINTEXT://a:9092":      "leave out the scheme",
+		"ADDR=PLAINTEXT://:9092,SSL://:9093": "leave out the scheme",
+		"ADDR=PLAINTEXT://a":                 "leave out the scheme",
+		"ADVERTISED=a:0":                     "has no port",
+		"ADVERTISED=0.0.0.0:9092":            "all interfaces",
+		"TLS__ADVERTISED=[::]:9093":          "all interfaces",
+		"AUTO_CREATE=maybe":                  "none of on, off",
 	} {
 		if _, err := Load(Server(), "", []string{"MILLRACE_KAFKA__" + variable}, new(pflag.FlagSet)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", variable, err, want)
