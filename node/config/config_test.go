@@ -310,3 +310,13 @@ func TestLoad_adviceOnAnAddress(t *testing.T) {
 		}
 	}
 }
+
+// The node adds brackets itself when it joins an IPv6 address and a port.
+func TestLoad_advertisedHostLosesItsBrackets(t *testing.T) {
+	for given, want := range map[string]string{"[::1]": "::1", "::1": "::1", "[fe80::1%eth0]": "fe80::1%eth0", "[a]": "[a]", "[::1": "[::1", "a": "a"} {
+		c, err := load(t, "", nil, "--advertised-host", given, "--advertised-tls-host", given)
+		if err != nil || c.AdvertisedHost != want || c.AdvertisedTLSHost != want {
+			t.Errorf("%s is read as %s, and for TLS as %s (%v), want %s", given, c.AdvertisedHost, c.AdvertisedTLSHost, err, want)
+		}
+	}
+}

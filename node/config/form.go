@@ -2,6 +2,7 @@ package config
 
 import (
 	"net"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -34,6 +35,7 @@ var (
 	filePath     = form{path: true}
 	anyURL       = form{url: true}
 	folderPath   = form{path: true, check: checked(checkFolder).check}
+	hostOrIP     = form{respell: withoutBrackets}
 	password     = form{secret: true, check: checked(checkPassword).check}
 	port         = checked(checkPort)
 	verification = orEmpty(oneOf(nil, verifications...))
@@ -173,6 +175,15 @@ func checkFolder(dir string, bad complain) {
 	if dir == "" {
 		bad("must name a folder")
 	}
+}
+
+// withoutBrackets takes an IPv6 address out of the brackets that it has in a URL. The node would add a second pair.
+func withoutBrackets(host string) string {
+	inner := strings.Trim(host, "[]")
+	if _, err := netip.ParseAddr(inner); err == nil && host == "["+inner+"]" {
+		return inner
+	}
+	return host
 }
 
 // address is a host:port. A refusal gives an example with the setting's usual port.
