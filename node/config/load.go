@@ -27,6 +27,7 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 	if err != nil {
 		return Config{}, err
 	}
+	c.Warnings = append(misspeltVariables(environ), l.withoutPort(&c)...)
 	return c, l.located(c.Validate())
 }
 

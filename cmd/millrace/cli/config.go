@@ -36,6 +36,7 @@ Exits with 2 and lists all problems if there are any.`,
 		Example: command.Examples("millrace config validate millrace.toml", "before a restart"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			c, err := config.Load(config.Server(), args[0], packagedDefaults(args[0]), pflag.NewFlagSet("", pflag.ContinueOnError))
+			printWarnings(t, &c)
 			if err == nil {
 				err = node.CheckFiles(c)
 			}
@@ -85,9 +86,17 @@ each setting comes from. It does not ask a running node.`,
 		if err != nil {
 			return configProblem(err)
 		}
-		return nil
+		c, err := config.Load(config.Server(), file, os.Environ(), cmd.Flags())
+		printWarnings(t, &c)
+		return err
 	}
 	return cmd
+}
+
+func printWarnings(t *terminal.Terminal, c *config.Config) {
+	for _, warning := range c.Warnings {
+		fmt.Fprint(t.Err, terminal.Sprintf("warning: %s\n", warning))
+	}
 }
 
 func showSettings(w io.Writer, format string, list []config.Effective, all bool) error {

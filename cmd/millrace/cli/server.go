@@ -123,6 +123,9 @@ func runNode(ctx context.Context, c config.Config, log hclog.Logger, ready func(
 	running, stopped := context.WithCancel(context.Background())
 	defer stopped()
 	go service.KeepAlive(running)
+	for _, warning := range c.Warnings {
+		log.Warn(warning)
+	}
 	n, err := node.Start(ctx, c, Version, log)
 	if err != nil {
 		return startProblem(err, c)

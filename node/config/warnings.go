@@ -1,0 +1,58 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// This file finds what a user has set without effect. None of it stops the start, because such a node works, and
+// may have run so for long.
+
+// misspeltVariables names the variables that would be settings with two underscores in place of one. readEnvironment
+// must ignore those. Their values stay out of the warning, because one may be a password.
+func misspeltVariables(environ []string) (warnings []string) {
+	meant := map[string]string{}
+	for _, s := range new(Config).settings() {
+		for _, name := range []string{s.variable(envPrefix), s.variable(defaultPrefix)} {
+			meant[strings.ReplaceAll(name, "__", "_")] = name
+		}
+	}
+	for _, line := range environ {
+		name, value, _ := strings.Cut(line, "=")
+		if right, near := meant[name]; near && right != name && value != "" {
+			warnings = append(warnings, fmt.Sprintf("the variable %s has no effect; did you mean %s?", name, right))
+		}
+	}
+	return warnings
+}
+
+// kafkaPortsOf has the settings that act only on Kafka's ports, each with the addresses of those ports.
+var kafkaPortsOf = map[string][]string{
+	"kafka.advertised":     {"kafka.addr"},
+	"kafka.tls.advertised": {"kafka.tls.addr"},
+	"kafka.auto_create":    {"kafka.addr", "kafka.tls.addr"},
+	"kafka.anonymous_user": {"kafka.addr", "kafka.tls.addr"},
+}
+
+// withoutPort names the settings that are given for a port that is off. It leaves out a port that a source has turned
+// off, because that is no oversight.
+func (l layers) withoutPort(c *Config) (warnings []string) {
+	byKey := map[string]setting{}
+	for _, s := range c.settings() {
+		byKey[s.key] = s
+	}
+	decided := func(port string) bool {
+		_, given := l.of(byKey[port])
+		return given || byKey[port].shown() != ""
+	}
+	for _, s := range c.settings() {
+		ports := kafkaPortsOf[s.key]
+		g, given := l.of(s)
+		inUse := given && s.shown() != "" && s.shown() != "off"
+		if ports != nil && inUse && !slices.ContainsFunc(ports, decided) {
+			warnings = append(warnings, fmt.Sprintf("%s has no effect, because the port is off: set %s (%s)", s.key, strings.Join(ports, " or "), g.place))
+		}
+	}
+	return warnings
+}
