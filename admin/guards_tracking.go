@@ -162,25 +162,37 @@ func (g offsetGuards) reportConnected(r *Request, stream *catalog.Stream, name s
 }
 
 // ConnectedFindings says whether one of the consumers would undo a change of a stored offset.
-func ConnectedFindings(consumers []Consumer, vhost, stream, name string) (list []Finding) {
+//
+// A Kafka Fetch names no group, so each active member accounts for one reader without a name. Any further
+// one belongs to a consumer with assigned partitions, which may commit under any name.
+func ConnectedFindings(consumers []Consumer, vhost, stream, name string) []Finding {
+	var unnamed, fetches, members int
 	for _, c := range consumers {
 		if c.VHost != vhost || c.Stream != stream {
 			continue
 		}
-		switch cmp.Or(Exact(c.Reference, c.ReferenceBase64), c.ImpliedReference) {
-		case name:
-			if c.Protocol == broker.ProtocolKafka {
+		isKafka := c.Protocol == broker.ProtocolKafka
+		switch reference := cmp.Or(Exact(c.Reference, c.ReferenceBase64), c.ImpliedReference); {
+		case reference == name:
+			if isKafka {
 				return []Finding{blocking(FindingConnected, "stop the group first; a static or killed member stays until its session timeout",
 					"the Kafka group %q has members, so its next commit would undo this change", name).in(vhost, stream)}
 			}
 			return []Finding{blocking(FindingConnected, "stop the consumer first; if it is stuck and stores nothing, accept this and restart it afterwards",
 				"the consumer %q is connected, so it would not move, and its next store would undo this change", name).in(vhost, stream)}
-		case "":
-			list = []Finding{note(FindingConnected, "a subscription without a name reads %q; if that is %q, stop it and repeat this change, because its next store undoes it",
-				stream, name).in(vhost, stream)}
+		case reference == "" && isKafka:
+			fetches++
+		case reference == "":
+			unnamed++
+		case isKafka && c.Activity != "waiting":
+			members++
 		}
 	}
-	return list
+	if unnamed == 0 && fetches <= members {
+		return nil
+	}
+	return []Finding{note(FindingConnected, "a subscription without a name reads %q; if that is %q, stop it and repeat this change, because its next store undoes it",
+		stream, name).in(vhost, stream)}
 }
 
 // BeyondEndFindings says whether a stored offset would make a consumer skip new messages.

@@ -34,7 +34,7 @@ lag. ACTIVITY is for single active consumers, and -o wide says why each is activ
 SOURCE is the node whose replica the consumer reads. With a FILTER, CONSUMED counts the
 matches and SKIPPED the other messages. OLDEST UNACKED is the first offset that an AMQP
 consumer has yet to acknowledge. A member of a Kafka group has its id as its CONNECTION,
-and its readers have no name. Exits with 8 if a node does not answer.`,
+and its readers have no name. Kafka has no CREDIT. Exits with 8 if a node does not answer.`,
 		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
@@ -64,7 +64,15 @@ and its readers have no name. Exits with 8 if a node does not answer.`,
 			if k.Filter != "" {
 				skipped = output.Count(k.Skipped)
 			}
-			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, optionalCount(k.Offset), optionalCount(k.Lag), output.Count(k.Consumed), fmt.Sprint(k.Credit),
+			consumed := output.TextCell(output.Count(k.Consumed))
+			credit := output.TextCell(fmt.Sprint(k.Credit))
+			if k.Protocol == "kafka" { // CSV keeps the zeros, as JSON does
+				credit.Text = output.None
+				if k.Activity != "" { // a member's messages count for its readers
+					consumed.Text = output.None
+				}
+			}
+			return []any{cmp.Or(k.Reference, "-"), k.Stream, k.Node, k.Connection, optionalCount(k.Offset), optionalCount(k.Lag), consumed, credit,
 				cmp.Or(k.Activity, "-"), cmp.Or(k.Source, "-"), k.User, k.VHost, fmt.Sprint(k.ID), cmp.Or(k.Why, "-"),
 				optionalCount(k.OldestUnacked), skipped, cmp.Or(k.Filter, "-")}
 		})

@@ -5,6 +5,7 @@ package kafka
 import (
 	"fmt"
 	"net"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -111,6 +112,33 @@ func obeysQuotas(t *testing.T, n *harness.Node) {
 	ada.wantClosed()
 	awaitMetric(t, n, "kafka_connections", 2)
 	login(t, n, "shop:ada")
+}
+
+// A Fetch names no group. That of a member is no unknown reader, but that of a consumer with assigned partitions is.
+func TestOperators_fetchesOfMembers(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b")
+	m := c.member("app", "range", "orders")
+	m.wantJoin("orders/0")
+	m.want(0, fetch("orders", 0))
+	notesReader := func() bool {
+		o := n.Run(t, "tracking", "set", "orders-0", "other", "0", "--yes")
+		o.Want(0)
+		return strings.Contains(o.Text(), "without a name")
+	}
+	same(t, "a member counts as a reader without a name", notesReader(), false)
+
+	list := n.Run(t, "consumer", "list").Want(0)
+	for _, row := range []string{`(?m)^- +orders-0 .* 2 +- +- +\S+ +- +- +-$`, `(?m)^app +orders-0 .* - +- +- +- +single_active`} {
+		if !regexp.MustCompile(row).MatchString(list) {
+			t.Errorf("Kafka has no credit, and a member no counter, so a row must match %s:\n%s", row, list)
+		}
+	}
+	n.Run(t, "consumer", "list", "-o", "csv").Want(0, ",2,0,,", ",0,0,single_active,")
+
+	dial(t, n).want(0, fetch("orders", 0))
+	same(t, "a reader outside the group is noted", notesReader(), true)
 }
 
 func TestOperators_checkAdvertised(t *testing.T) {

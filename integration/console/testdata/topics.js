@@ -147,10 +147,15 @@ export async function causes() {
   await row("subscriptions", /slow.*relayed/).waitFor();
 
   const reading = { node: "n1", source: "n1", credit: 5, lag_messages: 9 };
+  const fetch = { protocol: "kafka" };
+  const member = { protocol: "kafka", reference: "other", activity: "single_active" };
   const cases = [
     [{ seesAll: false }, "None of your subscriptions"],
     [{ silent: ["n3"] }, "may be on n3"],
     [{ others: [{}] }, "1 subscription without a name"],
+    [{ others: [fetch, member] }, "Nobody is connected"],
+    [{ others: [fetch, fetch, member, { ...member, activity: "waiting" }] }, "1 subscription without a name"],
+    [{ others: [{}, member] }, "1 subscription without a name"],
     [{ own: [{ activity: "waiting", why: "nobody is active" }] }, "nobody is active"],
     [{ own: [{ activity: "waiting", credit: 0 }, reading] }, "on their way"],
     [{ own: [{ ...reading, lag_messages: 0, credit: 0 }] }, "has not stored"],

@@ -22,11 +22,23 @@ import { count, counted, period } from "../lib/format.js";
 export const isRelayed = (s) => Boolean(s.source) && s.source !== s.node;
 
 /**
+ * A Kafka Fetch names no group, so each active member accounts for one reader without a name.
+ * @param {Subscription[]} subscriptions of one stream
+ * @returns {number} how many of them may belong to any consumer
+ */
+function countUnnamed(subscriptions) {
+  const { kafka = [], rest = [] } = Object.groupBy(subscriptions, (s) => (s.protocol === "kafka" ? "kafka" : "rest"));
+  const unnamed = (list) => list.filter((s) => !s.reference).length;
+  const members = kafka.filter((s) => s.reference && s.activity !== "waiting").length;
+  return unnamed(rest) + Math.max(unnamed(kafka) - members, 0);
+}
+
+/**
  * @param {{others: Subscription[], seesAll: boolean, silent: string[]}} view
  * @returns {Cause}
  */
 function absence({ others, seesAll, silent }) {
-  const unnamed = others.filter((s) => !s.reference).length;
+  const unnamed = countUnnamed(others);
   if (!seesAll) return ["None of your subscriptions has this name.", "You can't see those of other users."];
   if (silent.length > 0) return ["Nobody is connected to the nodes that answer.", `The consumer may be on ${silent.join(" or ")}.`];
   if (unnamed > 0) return ["No subscription has this name.", `The stream has ${counted(unnamed, "subscription")} without a name, which may be this consumer's.`];
