@@ -20,6 +20,7 @@ type NewMessage struct {
 	Body       string      `json:"body"`
 	Properties [][2]string `json:"properties"` // keys and values
 	Filter     string      `json:"filter"`
+	Key        string      `json:"key,omitempty"` // is stored as the key for all ports, unless it is empty
 }
 
 // encode returns the bytes that millrace publish would send.
@@ -31,7 +32,11 @@ func (m *NewMessage) encode() ([]byte, error) {
 		}
 		seen[pair[0]] = true
 	}
-	return amqp.AppendData(amqp.AppendProperties(nil, m.Properties), []byte(m.Body)), nil
+	var encoded []byte
+	if m.Key != "" {
+		encoded = amqp.AppendKey(nil, m.Key)
+	}
+	return amqp.AppendData(amqp.AppendProperties(encoded, m.Properties), []byte(m.Body)), nil
 }
 
 // publish stores one message, and answers once it is committed.

@@ -2,6 +2,7 @@ package console
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/admin/console"
@@ -30,4 +31,18 @@ func TestPublish_countsInTheMetrics(t *testing.T) {
 		}
 	}
 	n.Run(t, "consume", "s", "--offset", "first", "--count", "2").Want(0, "a\nb\n")
+}
+
+// A request without a key, or with an empty one, stores none.
+func TestPublish_storesTheKey(t *testing.T) {
+	t.Parallel()
+	n := harness.Start(t)
+	n.Run(t, "stream", "create", "s").Want(0)
+	for _, body := range []string{`{"body":"a","key":"customer-7","properties":[["subject","paid"]]}`, `{"body":"b"}`, `{"body":"c","key":""}`} {
+		harness.Must(t, n.Request("POST", "/console/stream/messages?vhost=/&stream=s", body).Failure())
+	}
+	all := n.Run(t, "consume", "s", "--offset", "first", "--count", "3", "-o", "json").Want(0, `"x-routing-key":"customer-7"`, `"subject":"paid"`)
+	if strings.Count(all, "annotations") != 1 {
+		t.Errorf("only the first message may have annotations:\n%s", all)
+	}
 }

@@ -57,6 +57,8 @@ export async function streamActions() {
   await act(button("Publish"), "publish back --properties region=eu --properties subject=a=b", { fill: { Body: "two\nlines", Properties: "region=eu\nsubject=a=b\n" } });
   await page.locator(".message summary", { hasText: /300.*two lines/ }).press("Enter");
   await see(/subject: "a=b".*region: "eu"/);
+  await act(button("Publish"), "publish back --routing-key k1 --store-key", { fill: { Body: "keyed", Key: "k1" } });
+  await page.getByTitle("Key k1").waitFor();
 }
 
 export async function superStreamActions() {

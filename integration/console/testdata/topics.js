@@ -17,11 +17,11 @@ async function turnTo(name) {
   await page.locator(".messages").waitFor();
 }
 
-/** @param {string} key of the newest message, and of no other */
+/** @param {string} key of the two newest messages, and of no other */
 export async function superKey(key) {
   await open("super-messages?name=sales&count=3");
-  await page.getByTitle(`Key ${key}`).waitFor();
-  assert.deepEqual(await page.locator(".message .message-key").allInnerTexts(), [key, "", ""]);
+  await page.getByTitle(`Key ${key}`).first().waitFor();
+  assert.deepEqual(await page.locator(".message .message-key").allInnerTexts(), [key, key, ""]);
   await audit("super-messages-key");
 }
 
@@ -93,7 +93,7 @@ export async function superPublish(key) {
   await page.locator(".message", { hasText: /west.*followed/ }).waitFor();
 
   await open("super-messages?name=sales");
-  await act(button("Publish"), `publish sales --routing-key ${key}`, { fill: { "Routing key": key, Body: "by the console" }, warns: "by its hash" });
+  await act(button("Publish"), `publish sales --routing-key ${key} --store-key`, { fill: { "Routing key": key, Body: "by the console" }, warns: "by its hash" });
   const [, partition] = /partition (\S+) has confirmed/.exec(await page.innerText(".toast"));
   await page.locator(".message", { hasText: new RegExp(`${partition}.*by the console`) }).waitFor();
   return [partition];
@@ -106,7 +106,7 @@ export async function superRights(user) {
   await signIn(user, user);
   await open("super-messages?name=sales&count=100&field=order");
   await see(/Stopped: 20 found.*may lack messages of 1 partition. sales-2: .*no permission to read/);
-  await act(button("Publish"), "publish sales --routing-key a", { fill: { "Routing key": "a" }, ends: "no permission to write" });
+  await act(button("Publish"), "publish sales --routing-key a --store-key", { fill: { "Routing key": "a" }, ends: "no permission to write" });
 }
 
 export async function phone() {

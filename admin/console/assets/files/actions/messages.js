@@ -41,17 +41,21 @@ const messageFields = [
 
 /**
  * @param {Place} at
- * @param {Record<string, string>} values of messageFields
+ * @param {Record<string, string>} values of messageFields, and the key
  */
-const send = (at, { body, properties, filter }) => call("POST", messagesPath(at), { body, filter, properties: linesOf(properties).map(pairOf) });
+const send = (at, { body, key, properties, filter }) =>
+  call("POST", messagesPath(at), { body, key: key || undefined, filter, properties: linesOf(properties).map(pairOf) });
+
+/** @param {string} key */
+const keyFlags = (key) => ({ "routing-key": key, "store-key": Boolean(key) });
 
 /** @param {Place} at */
 export const publish = (at) => ({
   label: "Publish",
   title: `Publish a message to ${at.stream}`,
   right: "user", // the node checks the permission
-  fields: messageFields,
-  command: (v) => command("publish", [at.stream], { properties: linesOf(v.properties), filter: v.filter, vhost: at.vhost }),
+  fields: [...messageFields, { key: "key", label: "Key", hint: "Kafka's clients read it as the record's key, and AMQP's as the routing key." }],
+  command: (v) => command("publish", [at.stream], { ...keyFlags(v.key), properties: linesOf(v.properties), filter: v.filter, vhost: at.vhost }),
   async run(v) {
     await send(at, v);
     go("messages", at);
@@ -72,11 +76,11 @@ export function publishByKey({ vhost, name }) {
     title: `Publish a message to ${name}`,
     right: "user", // the node checks the permission for the partition
     fields: [
-      { key: "key", label: "Routing key", required: true },
+      { key: "key", label: "Routing key", required: true, hint: "It is also stored as the message's key." },
       { key: "routing", label: "Routing", options: ["automatic", "hash", "key"], hint: "Automatic hashes the key if the partitions are numbered." },
       ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 4 } : field)),
     ],
-    command: (v) => command("publish", [name], { "routing-key": v.key, routing: routingOf(v), properties: linesOf(v.properties), filter: v.filter, vhost }),
+    command: (v) => command("publish", [name], { ...keyFlags(v.key), routing: routingOf(v), properties: linesOf(v.properties), filter: v.filter, vhost }),
     preview: async (v) => (v.key ? route(v).then(({ stream, by }) => ({ text: `The key leads to ${stream}, by ${by}.` })) : {}),
     async run(v) {
       const { stream } = await route(v);
