@@ -281,7 +281,7 @@ paths:
   /api/v1/super-streams/{vhost}/{super}/route:
     parameters: *super
     get: &getSuperRoute
-      summary: Names the partitions that a routing key leads to.
+      summary: Names the partitions that a routing key leads to for stream clients. Kafka's clients hash it differently.
       x-tag: management
       parameters:
         - {name: key, in: query, required: true, schema: {type: string}}

@@ -61,7 +61,8 @@ its own properties and any body. With --raw on both sides, the copy is exact to 
 With --routing-key, STREAM is a super stream, and all lines go to that key's partition.
 --routing-field and --routing-separator take a key from each line instead. --store-key also
 stores the key with each message, where Kafka's and AMQP's clients and the filter field
-m.routing_key find it. STREAM may then be a plain stream too.
+m.routing_key find it. STREAM may then be a plain stream too. Kafka's clients hash a key
+differently, so they may send the same key to another partition.
 
 If its node stops or the stream's leader moves, the command fails over to another node and
 sends the unconfirmed lines again. With --name, publishing is idempotent: each line is stored

@@ -77,7 +77,7 @@ export function publishByKey({ vhost, name }) {
     right: "user", // the node checks the permission for the partition
     fields: [
       { key: "key", label: "Routing key", required: true, hint: "It is also stored as the message's key." },
-      { key: "routing", label: "Routing", options: ["automatic", "hash", "key"], hint: "Automatic hashes the key if the partitions are numbered." },
+      { key: "routing", label: "Routing", options: ["automatic", "hash", "key"], hint: "Automatic hashes the key if the partitions are numbered. Kafka's clients hash it differently." },
       ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 4 } : field)),
     ],
     command: (v) => command("publish", [name], { ...keyFlags(v.key), routing: routingOf(v), properties: linesOf(v.properties), filter: v.filter, vhost }),
