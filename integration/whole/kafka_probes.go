@@ -74,6 +74,12 @@ func (k *kafkaApp) probeFetch(ctx context.Context, node kmsg.Requestor, end part
 // commitNewGroup makes a group's first commit, which no fault may lose.
 func (k *kafkaApp) commitNewGroup(ctx context.Context, node kmsg.Requestor, end partitionOffset) bool {
 	group := fmt.Sprintf("once-%x", rand.Uint64())
+	const none = -1
+	if commitOffset(ctx, node, group, partitionOffset{partition: end.partition, offset: none}) { // as a copy of a group's offsets does
+		if offset, answered := fetchOffset(ctx, node, group, end.partition); answered && offset != none {
+			k.fail("K3: a commit of -1 has moved the new group %s to %d in %v", group, offset, end.partition)
+		}
+	}
 	acknowledged := commitOffset(ctx, node, group, end)
 	if acknowledged {
 		k.ledger.addCommit(kafkaCommit{group: group, at: end})
