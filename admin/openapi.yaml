@@ -993,6 +993,7 @@ paths:
       parameters:
         - {name: kind, in: query, description: only these, schema: {type: string, enum: [offset, writer]}}
         - {name: subscribed, in: query, description: 'also list the named subscriptions that have stored nothing, and the consumers that have offsets only in other partitions; both may be a second old', schema: {type: boolean, default: false}}
+        - {name: starts, in: query, description: 'also list the consumers that have only a remembered start, with the state unstored', schema: {type: boolean, default: false}}
         - {name: remembered, in: query, description: 'show the remembered start of a consumer that has no offset, as if it were one', schema: {type: boolean, default: false}}
       responses:
         '200':

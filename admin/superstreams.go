@@ -175,7 +175,7 @@ func (a superStreamsAPI) show(r *Request, super *catalog.SuperStream) (any, erro
 			}
 		}
 		if !silent[leader] {
-			offsets, err := fetch[[]TrackingEntry](a.peers, r, leader, streamPath(streams[i])+LagQuery)
+			offsets, err := fetch[[]TrackingEntry](a.peers, r, leader, streamPath(streams[i])+LagQuery+"&starts=true")
 			p.WorstLag = largestLag(offsets)
 			silent[leader] = err != nil
 		}

@@ -234,12 +234,15 @@ func TestTracking_aMoveCountsFromTheRememberedStart(t *testing.T) {
 	}
 }
 
-// A list has a name with only a remembered start. It has no offset to show, but something to delete.
+// On request, a list has a name with only a remembered start. It has no offset to show, but something to delete.
 func TestTracking_aRememberedStartAlone(t *testing.T) {
 	h := newFixture(t)
 	h.fill("s")
 	h.hold("java", held{"start": 19})
-	if e := h.references()["offset java"]; e.State != StateUnstored || !e.Remembered || e.Position != 20 || *e.Lag != 5 {
+	if e, listed := h.references()["offset java"]; listed {
+		t.Errorf("the list has %+v unasked", e)
+	}
+	if e := ask[[]TrackingEntry](h, "GET", trackingPath+"?starts=true&kind=offset", nil)[0]; e.Name != "java" || e.State != StateUnstored || !e.Remembered || e.Position != 20 || *e.Lag != 5 {
 		t.Errorf("the list has %+v", e)
 	}
 	handler := h.server().Handler()

@@ -36,8 +36,8 @@ They are critical if they and the lag together reach --critical. A stored offset
 the stream's end gives a warning, and so does any other problem of an application
 that status lists, apart from advice.
 
-A consumer of a super stream is checked in each partition. Where it has neither an
-offset nor a subscription, all messages count as unread.`,
+A consumer of a super stream is checked in each partition. Where it has no offset,
+remembered start or subscription, all messages count as unread.`,
 		"millrace check lag --group billing --warning-age 1m --critical-age 10m", "one consumer name", 0,
 		func(_ *checkFlags, cmd *cobra.Command) {
 			cmd.Flags().Uint64Var(&limits.warning, "warning", 0, "lag in messages that gives a warning; 0 = never")

@@ -137,7 +137,7 @@ func selectStreams(streams []admin.Stream, supers []admin.SuperStream, name stri
 func (q *vhostCall) readerLags(ctx context.Context, streams []admin.Stream) (list []readerLag, leaderless []streamKey, err error) {
 	for _, s := range streams {
 		var references []admin.TrackingEntry
-		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+admin.LagQuery, nil, &references)
+		err := q.Call(ctx, "GET", remote.StreamPath(s.VHost, s.Name)+admin.LagQuery+"&starts=true", nil, &references)
 		var p *terminal.Problem
 		switch {
 		case errors.As(err, &p) && p.Code == terminal.Unreachable && ctx.Err() == nil:

@@ -78,9 +78,9 @@ messages, and ahead if it is beyond the stream's end.`,
 		} else if super != nil {
 			return q.showSuper(cmd.Context(), super, kind)
 		}
-		path := remote.StreamPath(q.vhost, args[0]) + "/tracking"
+		path := remote.StreamPath(q.vhost, args[0]) + "/tracking?starts=true"
 		if kind != "" {
-			path += "?kind=" + url.QueryEscape(kind)
+			path += "&kind=" + url.QueryEscape(kind)
 		}
 		var list []admin.TrackingEntry
 		if err := q.Call(cmd.Context(), "GET", path, nil, &list); err != nil {

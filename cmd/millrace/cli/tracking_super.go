@@ -22,7 +22,7 @@ import (
 // superTrackingEntries lists the consumer and publisher names of all partitions. An empty kind matches
 // all. If a name is given, it lists only that reference, which must exist.
 func (q *vhostCall) superTrackingEntries(ctx context.Context, super *admin.SuperStream, kind string, name ...string) (list []readerLag, err error) {
-	query := "/tracking?kind=" + url.QueryEscape(kind)
+	query := "/tracking?starts=true&kind=" + url.QueryEscape(kind)
 	if len(name) > 0 {
 		query += "&remembered=true"
 	}

@@ -241,7 +241,7 @@ func (w *lagWorld) fromMetrics(got lagTable, nodes []*harness.Node) {
 
 func (w *lagWorld) fromAPI(got lagTable) {
 	for _, s := range w.streams {
-		got.add(s.name, rig.GetJSON[[]admin.TrackingEntry](w.t, w.node, "/api/v1/streams/%2F/"+s.name+admin.LagQuery)...)
+		got.add(s.name, rig.GetJSON[[]admin.TrackingEntry](w.t, w.node, "/api/v1/streams/%2F/"+s.name+admin.LagQuery+"&starts=true")...)
 	}
 }
 

@@ -104,7 +104,7 @@ function Summary({ stream }) {
 
 export function Stream({ user, at, params }) {
   const [stream, replicas, retention] = ["", "/replicas", "/retention"].map((part) => useLive(url(`/api/v1/stream${part}`, at)));
-  const tracking = useLive(url("/api/v1/stream/tracking", { ...at, subscribed: true }));
+  const tracking = useLive(url("/api/v1/stream/tracking", { ...at, subscribed: true, starts: true }));
   const history = useLive(url("/console/stream/history", { ...at, span: params.span }));
   const publishers = useLive("/api/v1/publishers");
   const consumers = useLive("/api/v1/consumers");
