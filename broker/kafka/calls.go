@@ -8,6 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
 )
 
 // call is a kind of request that the port serves.
@@ -60,6 +61,8 @@ type handlers struct {
 	client *broker.Client
 	topics *topics
 	names  *offsetNames
+
+	skipLog *admission.LogLimiter // of the node
 
 	renewed time.Time // when a commit last counted as a heartbeat
 }

@@ -32,7 +32,6 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 	leaders := &leaders{client: h.client}
 	committer := h.committer(q)
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
-	var skips skips
 	var tasks []func()
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
@@ -51,7 +50,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 						if stores, err := committer.mayStore(at, leader.Stream); !stores {
 							return err
 						}
-						return h.commit(leader, q.Group, p.Offset, &skips)
+						return h.commit(leader, q.Group, p.Offset)
 					})
 				}
 				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
@@ -62,7 +61,6 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 		}
 	}
 	runAll(tasks)
-	skips.log(h.client, q.Group)
 }
 
 // surelyToRead catches up with the metadata before it calls a partition unknown, because clients take that as final here.
@@ -77,7 +75,7 @@ func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catal
 }
 
 // commit stores an offset as the client has sent it, which may be one of the two special values.
-func (h *handlers) commit(leader *route.Target, group string, offset int64, skips *skips) error {
+func (h *handlers) commit(leader *route.Target, group string, offset int64) error {
 	switch {
 	case leader.Stream.Mirror.Switched, leader.DropsStores(group):
 		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
@@ -85,7 +83,7 @@ func (h *handlers) commit(leader *route.Target, group string, offset int64, skip
 	case offset == earliest:
 		return h.storePosition(leader, group, 0)
 	case offset == latest:
-		return h.commitEnd(leader, group, skips)
+		return h.commitEnd(leader, group)
 	case offset < 0:
 		return errOutOfRange
 	}

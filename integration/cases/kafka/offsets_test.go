@@ -75,7 +75,12 @@ func TestOffsets_commitOfMinusOne(t *testing.T) {
 
 	commitAll("copy", latest, latest, latest)
 	same(t, "the offsets after a reset", c.allPositions("copy"), "orders/0=3 orders/2=4")
-	awaitLog(t, n, "a commit of -1", "group=copy", "orders-0 2..2, orders-2 0..3")
+	awaitLog(t, n, "a commit of -1", "group=copy", "stream=orders-0", "skipped=2..2")
+	awaitLog(t, n, "a commit of -1", "group=copy", "stream=orders-2", "skipped=0..3")
+
+	commitAll("other", 1) // as KafkaJS does, in a request of its own
+	commitAll("other", latest)
+	awaitLog(t, n, "a commit of -1", "group=other", "stream=orders-0", "skipped=1..2")
 }
 
 // Older releases of sarama send version 1 whatever the broker announces, and hide the error if it disconnects them.
