@@ -33,7 +33,7 @@ const settingsIntro = "# Settings\n\n" +
 	"For example, `stream.frame_max` is also `MILLRACE_STREAM__FRAME_MAX` and `--stream-frame-max`. Only `bootstrap.admin_password` has no flag.\n" +
 	"A node ignores empty variables, and refuses to start with an unknown setting. The systemd unit and the image change some defaults\n" +
 	"with variables such as `MILLRACE_DEFAULT_DATA__DIR`, which the file overrides.\n" +
-	"A variable with one underscore in place of two, such as `MILLRACE_KAFKA_ADDR`, has no effect. The node warns of it at its start,\n" +
+	"A variable that lacks its double underscore altogether, such as `MILLRACE_KAFKA_ADDR`, has no effect. The node warns of it at its start,\n" +
 	"and so does `millrace config show`. Both also warn of a Kafka setting whose port is not set.\n\n" +
 	"| type | syntax |\n" +
 	"|---|---|\n" +
