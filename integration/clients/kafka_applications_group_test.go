@@ -25,6 +25,24 @@ const supervisorDelay = 10 * time.Second
 type countingProgram struct {
 	countingClient
 	dir string
+	// settings differ from the library's defaults.
+	settings string
+}
+
+func (c countingClient) install(t *testing.T) countingProgram {
+	return countingProgram{countingClient: c, dir: build(t, c.name, c.build)}
+}
+
+func (p countingProgram) with(settings string) countingProgram {
+	p.settings = settings
+	return p
+}
+
+func (p countingProgram) String() string { return strings.TrimSpace(p.name + " " + p.settings) }
+
+// environment returns the variables that both roles get.
+func (p countingProgram) environment(addrs []string) []string {
+	return []string{"BROKERS=" + strings.Join(addrs, ","), "LOGIN=" + countingUser, "PASSWORD=" + countingPassword, "SETTINGS=" + p.settings}
 }
 
 // A countingGroup supervises the instances of one application, and notes what they handle.
@@ -33,8 +51,11 @@ type countingGroup struct {
 	program   countingProgram
 	name      string
 	addrs     []string
+	topics    []string
 	instances []*countingInstance // those that the test has not stopped
 	started   int
+	// mayBeStoredTwice tells the numbers whose producer is not idempotent.
+	mayBeStoredTwice func(number int) bool
 
 	mu      sync.Mutex // guards the fields below, and countingInstance.worked
 	phase   string
@@ -54,8 +75,9 @@ type countingInstance struct {
 	worked    time.Time // when it last handled a record
 }
 
-func newCountingGroup(t *testing.T, p countingProgram, name string, addrs []string) *countingGroup {
-	return &countingGroup{t: t, program: p, name: name, addrs: addrs, phase: "start", handled: map[int]countedRecord{}}
+func newCountingGroup(t *testing.T, p countingProgram, name string, addrs []string, topics ...string) *countingGroup {
+	return &countingGroup{t: t, program: p, name: name, addrs: addrs, topics: topics, phase: "start", handled: map[int]countedRecord{},
+		mayBeStoredTwice: func(int) bool { return false }}
 }
 
 func createCountingLog(t *testing.T, name string) *os.File {
@@ -121,8 +143,7 @@ func (i *countingInstance) runProcess(wanted context.Context) error {
 	g := i.group
 	command := exec.CommandContext(g.t.Context(), g.program.command[0], g.program.command[1:]...)
 	command.Dir = g.program.dir
-	command.Env = append(os.Environ(), "BROKERS="+strings.Join(g.addrs, ","), "LOGIN="+countingUser, "PASSWORD="+countingPassword,
-		"TOPIC="+countedTopic, "GROUP="+g.name)
+	command.Env = slices.Concat(os.Environ(), g.program.environment(g.addrs), []string{"ROLE=consume", "TOPICS=" + strings.Join(g.topics, ","), "GROUP=" + g.name})
 	command.Stderr = i.log
 	output, err := command.StdoutPipe()
 	if err != nil {
@@ -133,8 +154,8 @@ func (i *countingInstance) runProcess(wanted context.Context) error {
 	}
 	defer context.AfterFunc(wanted, func() { _ = command.Process.Signal(syscall.SIGTERM) })() // it may have ended already
 	for lines := bufio.NewScanner(output); lines.Scan(); {
-		record := countedRecord{at: time.Now()}
-		if _, err := fmt.Sscanf(lines.Text(), "record %d %d %d", &record.partition, &record.offset, &record.number); err != nil {
+		record, ok := parseCountedRecord(lines.Text())
+		if !ok {
 			fmt.Fprintln(i.log, lines.Text()) // Spring and KafkaJS log to standard output
 			continue
 		}
@@ -152,10 +173,10 @@ func (i *countingInstance) noteRecord(record countedRecord) {
 	switch {
 	case !repeated:
 		g.handled[record.number] = record
-	case !first.sameOffset(record):
-		g.t.Errorf("K1: %s got %v, and then %v", g.program.name, first, record)
-	default:
+	case first.sameOffset(record), g.mayBeStoredTwice(record.number):
 		g.repeats++
+	default:
+		g.t.Errorf("K1: %s got %v, and then %v", g.program.name, first, record)
 	}
 }
 
@@ -190,14 +211,16 @@ func (g *countingGroup) hasHandled(records []countedRecord) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var missing []countedRecord
-	partitions := map[int32]bool{}
+	partitions := map[string]bool{}
 	for _, want := range records {
 		switch got, ok := g.handled[want.number]; {
 		case want.number < g.from:
 		case !ok:
 			missing = append(missing, want)
-			partitions[want.partition] = true
-		case want.offset >= 0 && !got.sameOffset(want): // a resent record may be acknowledged without an offset
+			partitions[want.topicPartition()] = true
+		case got.topic == want.topic && g.mayBeStoredTwice(want.number):
+		case got.topic == want.topic && want.offset < 0: // a resent record may be acknowledged without an offset
+		case !got.sameOffset(want):
 			g.t.Fatalf("K2: %s got %v, but the producer stored %v", g.program.name, got, want)
 		}
 	}
@@ -205,6 +228,24 @@ func (g *countingGroup) hasHandled(records []countedRecord) error {
 		return fmt.Errorf("%s lacks %d records of the partitions %v, first %v", g.program.name, len(missing), slices.Sorted(maps.Keys(partitions)), missing[0])
 	}
 	return nil
+}
+
+// handledPartitions returns the sorted partitions of which the group has handled a record.
+func (g *countingGroup) handledPartitions() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	partitions := map[string]bool{}
+	for _, record := range g.handled {
+		partitions[record.topicPartition()] = true
+	}
+	return slices.Sorted(maps.Keys(partitions))
+}
+
+// deliveries counts the records since expectFrom, and the repeats of this phase.
+func (g *countingGroup) deliveries() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return len(g.handled) + g.repeats
 }
 
 func (g *countingGroup) allWorkSince(since time.Time) error {

@@ -28,17 +28,28 @@ const (
 // A countedRecord is a record as the producer or an application saw it. Its value holds its number.
 type countedRecord struct {
 	number    int
+	topic     string
 	partition int32
 	offset    int64
 	at        time.Time
 }
 
+// parseCountedRecord reads a line of an application. It returns false for any other line than a record's.
+func parseCountedRecord(line string) (countedRecord, bool) {
+	r := countedRecord{at: time.Now()}
+	_, err := fmt.Sscanf(line, "record %s %d %d %d", &r.topic, &r.partition, &r.offset, &r.number)
+	return r, err == nil
+}
+
+// topicPartition names the record's partition, as in orders/2.
+func (r countedRecord) topicPartition() string { return fmt.Sprint(r.topic, "/", r.partition) }
+
 func (r countedRecord) sameOffset(other countedRecord) bool {
-	return r.partition == other.partition && r.offset == other.offset
+	return r.topic == other.topic && r.partition == other.partition && r.offset == other.offset
 }
 
 func (r countedRecord) String() string {
-	return fmt.Sprintf("number %d at offset %d of partition %d (%s)", r.number, r.offset, r.partition, r.at.Format(time.TimeOnly))
+	return fmt.Sprintf("number %d at offset %d of %s (%s)", r.number, r.offset, r.topicPartition(), r.at.Format(time.TimeOnly))
 }
 
 // A countedProducer sends 0, 1, 2 and so on to the partitions in turn. Its client also asks the test's questions.
@@ -95,7 +106,7 @@ func (p *countedProducer) noteAnswer(number int, r *kgo.Record, err error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if err == nil {
-		p.stored = append(p.stored, countedRecord{number: number, partition: r.Partition, offset: r.Offset, at: time.Now()})
+		p.stored = append(p.stored, countedRecord{number: number, topic: r.Topic, partition: r.Partition, offset: r.Offset, at: time.Now()})
 	} else if p.t.Context().Err() == nil {
 		p.t.Errorf("K5: the producer gave up number %d: %v", number, err)
 	}

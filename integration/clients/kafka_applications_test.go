@@ -1,11 +1,18 @@
 package clients
 
-// Each folder in countingClients holds a counting application, as a user would write it from the library's
-// examples. It is told only BROKERS, LOGIN, PASSWORD, TOPIC and GROUP, so it starts at `latest` and has the
-// library's timeouts and assignors. It prints "record PARTITION OFFSET VALUE" for each record, closes its
-// consumer on SIGTERM, and ends at any error that the library passes on.
+// The folder of each countingClient holds a counting application, as a user would write it from the library's
+// examples. It is told BROKERS, LOGIN, PASSWORD and its ROLE. SETTINGS is empty unless a test is about a setting,
+// so the application has the library's timeouts, assignors and start, which is usually `latest`. Lists have commas.
 //
-// APPLICATIONS=kafka-java,kafka-js runs only those. With -artifacts, go test keeps all logs.
+// In the role consume, it reads TOPICS as a member of GROUP, and prints "record TOPIC PARTITION OFFSET VALUE" for
+// each record. It closes its consumer on SIGTERM, and ends at any error that the library passes on, unless that
+// only tells of a missing topic, a lost session or lost records.
+//
+// In the role produce, it sends a record for each line "TOPIC VALUE" of its input, with the value as the key too.
+// It prints the same "record" line for an acknowledgement, or else "failed VALUE REASON". It ends if the library
+// can't go on. The applications on Spring, kafka-python and KafkaJS lack this role.
+//
+// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications to those. With -artifacts, go test keeps all logs.
 
 import (
 	"fmt"
@@ -88,6 +95,11 @@ var countingClients = []countingClient{
 	},
 }
 
+// countingClientNamed returns one of countingClients.
+func countingClientNamed(name string) countingClient {
+	return countingClients[slices.IndexFunc(countingClients, func(c countingClient) bool { return c.name == name })]
+}
+
 // A countingNode is a node of Millrace or of Kafka.
 type countingNode interface {
 	Kill()
@@ -133,13 +145,19 @@ func TestKafkaApplications(t *testing.T) {
 	r.finish()
 }
 
-func installCountingClients(t *testing.T) (programs []countingProgram) {
+// needKafkaApplications skips a test of counting applications unless it is asked for.
+func needKafkaApplications(t *testing.T) {
+	t.Helper()
 	harness.LongCase(t)
 	skipUnlessChosen(t, "kafka-applications")
+}
+
+func installCountingClients(t *testing.T) (programs []countingProgram) {
+	needKafkaApplications(t)
 	chosen := os.Getenv("APPLICATIONS")
 	for _, c := range countingClients {
 		if chosen == "" || slices.Contains(strings.Split(chosen, ","), c.name) {
-			programs = append(programs, countingProgram{countingClient: c, dir: build(t, c.name, c.build)})
+			programs = append(programs, c.install(t))
 		}
 	}
 	if len(programs) == 0 {
@@ -165,19 +183,23 @@ func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingC
 			n.Run(t, "permission", "set", countingUser, "--read", pattern).Want(0)
 		}
 	}
-	cluster.awaitHealthy = func() {
-		for _, n := range c.Nodes {
-			rig.Retry(t, countedWithin, func() error {
-				if outcome := n.Run(t, "check", "quorum", n.Name); outcome.Code != 0 {
-					return fmt.Errorf("the cluster can't spare %s: %v", n.Name, outcome)
-				}
-				return nil
-			})
-		}
-	}
+	cluster.awaitHealthy = func() { awaitHealthyCluster(t, c) }
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
 	operator.Run(fmt.Sprint("super create ", countedTopic, " --timeout 1m --partitions ", partitions))
 	return cluster
+}
+
+// awaitHealthyCluster returns once the cluster can spare any node.
+func awaitHealthyCluster(t *testing.T, c *harness.Cluster) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		rig.Retry(t, countedWithin, func() error {
+			if outcome := n.Run(t, "check", "quorum", n.Name); outcome.Code != 0 {
+				return fmt.Errorf("the cluster can't spare %s: %v", n.Name, outcome)
+			}
+			return nil
+		})
+	}
 }
 
 // startCountingRun starts one instance of each application, and waits until each has committed on every partition.
@@ -186,7 +208,7 @@ func startCountingRun(t *testing.T, cluster countingCluster, programs []counting
 	cluster.awaitHealthy()
 	r := &countingRun{t: t, countingCluster: cluster, producer: startCountedProducer(t, cluster.addrs, countedPartitions, plainNumber)}
 	for _, p := range programs {
-		g := newCountingGroup(t, p, r.producer.groupCoordinatedBy(cluster.addrs[0], p.name), cluster.addrs)
+		g := newCountingGroup(t, p, r.producer.groupCoordinatedBy(cluster.addrs[0], p.name), cluster.addrs, countedTopic)
 		g.startInstance()
 		r.groups = append(r.groups, g)
 	}
@@ -217,12 +239,12 @@ func (r *countingRun) phase(name string, step func()) {
 // catchUp waits until every application has handled all records so far, and a new one in each partition.
 func (r *countingRun) catchUp() {
 	r.t.Helper()
-	r.awaitHandled(r.groups, r.producer.awaitRound())
+	awaitHandled(r.t, r.groups, r.producer.awaitRound())
 }
 
-func (r *countingRun) awaitHandled(groups []*countingGroup, records []countedRecord) {
-	r.t.Helper()
-	rig.Retry(r.t, countedWithin, func() error {
+func awaitHandled(t *testing.T, groups []*countingGroup, records []countedRecord) {
+	t.Helper()
+	rig.Retry(t, countedWithin, func() error {
 		var missing []string
 		for _, g := range groups {
 			if err := g.hasHandled(records); err != nil {
@@ -262,7 +284,7 @@ func (r *countingRun) freezeCoordinator() {
 	r.nodes[0].Pause()
 	time.Sleep(frozenFor)
 	able := slices.DeleteFunc(slices.Clone(r.groups), func(g *countingGroup) bool { return g.program.waitsForFrozenNode })
-	r.awaitHandled(able, r.producer.awaitRound())
+	awaitHandled(r.t, able, r.producer.awaitRound())
 	r.nodes[0].Continue()
 	r.awaitHealthy()
 }
@@ -320,7 +342,7 @@ func (r *countingRun) stopApplications() {
 // finish stops the producer, and checks that the applications have handled its last record too.
 func (r *countingRun) finish() {
 	records := r.producer.stop()
-	r.awaitHandled(r.groups, records)
+	awaitHandled(r.t, r.groups, records)
 	r.stopApplications()
 	r.t.Logf("FIGURE %s: %d records on %d partitions; %d applications missed none", r.t.Name(), len(records), r.producer.partitions, len(r.groups))
 }

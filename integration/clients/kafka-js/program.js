@@ -2,14 +2,14 @@
 
 import { Kafka } from "kafkajs"
 
-const { BROKERS, GROUP, TOPIC, LOGIN, PASSWORD } = /** @type {Record<string, string>} */ (process.env)
+const { BROKERS, GROUP, TOPICS, LOGIN, PASSWORD, SETTINGS } = /** @type {Record<string, string>} */ (process.env)
 
 /**
  * @param {import("kafkajs").EachMessagePayload} payload
  * @returns {Promise<void>}
  */
-async function eachMessage({ partition, message }) {
-  console.log(`record ${partition} ${message.offset} ${message.value}`)
+async function eachMessage({ topic, partition, message }) {
+  console.log(`record ${topic} ${partition} ${message.offset} ${message.value}`)
 }
 
 const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } })
@@ -23,5 +23,5 @@ process.once("SIGTERM", async () => {
   process.exit()
 })
 await consumer.connect()
-await consumer.subscribe({ topics: [TOPIC] })
+await consumer.subscribe({ topics: TOPICS.split(","), fromBeginning: SETTINGS === "fromBeginning=true" })
 await consumer.run({ eachMessage })

@@ -12,7 +12,7 @@ stopping = threading.Event()
 signal.signal(signal.SIGTERM, lambda *_: stopping.set())
 
 consumer = KafkaConsumer(
-    os.environ["TOPIC"],
+    *os.environ["TOPICS"].split(","),
     bootstrap_servers=os.environ["BROKERS"].split(","),
     group_id=os.environ["GROUP"],
     security_protocol="SASL_PLAINTEXT",
@@ -24,6 +24,6 @@ try:
     while not stopping.is_set():
         for records in consumer.poll(timeout_ms=1000).values():
             for record in records:
-                print(f"record {record.partition} {record.offset} {record.value.decode()}")
+                print(f"record {record.topic} {record.partition} {record.offset} {record.value.decode()}")
 finally:
     consumer.close()

@@ -13,8 +13,8 @@ public class Application {
     SpringApplication.run(Application.class, args);
   }
 
-  @KafkaListener(topics = "${TOPIC}")
+  @KafkaListener(topics = "#{'${TOPICS}'.split(',')}")
   void count(ConsumerRecord<String, String> record) {
-    System.out.println("record " + record.partition() + " " + record.offset() + " " + record.value());
+    System.out.println("record " + record.topic() + " " + record.partition() + " " + record.offset() + " " + record.value());
   }
 }
