@@ -47,6 +47,11 @@ applications() {
   env PROMTOOL="$PWD/build/promtool" APPLICATIONS=java,javascript,python go -C integration/goclient test -run '^TestApplications$' -count 1 -timeout 30m -v
 }
 
+platformatic() {
+  [ -x build/nodejs/bin/node ] || micromamba create -y -p "$PWD/build/nodejs" -c conda-forge nodejs=24 || return
+  integration clients '^TestKafkaResume_platformatic$' CASES=all CLIENTS=kafka-applications NODEJS="$PWD/build/nodejs/bin/node"
+}
+
 move_from_3_13() {
   local prefix=$PWD/build/rabbitmq-3.13
   [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
@@ -98,6 +103,8 @@ step kafka-franz integration clients '^TestKafkaFranzSuite$' CASES=all
 step kafka-tools integration clients '^TestKafkaTools_' CASES=all CLIENTS=kafka-tools
 step kafka-data-tools integration clients '^TestKafkaDataTools_' CASES=all CLIENTS=kafka-data-tools
 step kafka-guide integration clients '^TestKafkaGuide_' CASES=all CLIENTS=kafka-applications
+step kafka-platformatic platformatic # needs micromamba
+step kafka-sarama integration clients '^TestKafkaResume_sarama$' CASES=all CLIENTS=kafka-applications
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba

@@ -1,0 +1,46 @@
+// A counting application on @platformatic/kafka. ../kafka_applications_test.go describes it.
+//
+// It follows the library's README, but for its mode: the default, `latest`, ignores the group's commits.
+// With the setting stream=each, the consumer opens a stream for each topic instead of one for all.
+
+import { createInterface } from "node:readline"
+import { Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka"
+
+const { BROKERS, GROUP, TOPICS, LOGIN, PASSWORD, ROLE, SETTINGS } = /** @type {Record<string, string>} */ (process.env)
+
+/** @type {import("@platformatic/kafka").BaseOptions} */
+const options = { clientId: "counter", bootstrapBrokers: BROKERS.split(","), sasl: { mechanism: "PLAIN", username: LOGIN, password: PASSWORD } }
+
+/** @returns {Promise<void>} */
+async function produce() {
+  const producer = new Producer({ ...options, serializers: stringSerializers })
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [topic, value] = line.split(" ")
+    try {
+      const { offsets = [] } = await producer.send({ messages: [{ topic, key: value, value }] })
+      console.log(`record ${offsets[0].topic} ${offsets[0].partition} ${offsets[0].offset} ${value}`)
+    } catch (error) {
+      console.log(`failed ${value} ${error}`)
+    }
+  }
+  await producer.close()
+}
+
+/** @returns {Promise<void>} */
+async function consume() {
+  const consumer = new Consumer({ ...options, groupId: GROUP, deserializers: stringDeserializers })
+  process.once("SIGTERM", async () => {
+    await consumer.close(true)
+    process.exit()
+  })
+  const all = TOPICS.split(",")
+  for (const topics of SETTINGS === "stream=each" ? all.map((topic) => [topic]) : [all]) {
+    const stream = await consumer.consume({ autocommit: true, topics, sessionTimeout: 10000, heartbeatInterval: 500, mode: "committed" })
+    stream.on("data", ({ topic, partition, offset, value }) => {
+      if (!topics.includes(topic)) throw new Error(`the stream of ${topics} has a record of ${topic}`)
+      console.log(`record ${topic} ${partition} ${offset} ${value}`)
+    })
+  }
+}
+
+await (ROLE === "produce" ? produce() : consume())
