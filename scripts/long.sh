@@ -109,6 +109,7 @@ step kafka-upgrade integration clients '^TestKafkaRunning_upgrade$' CASES=all CL
 step kafka-restore integration clients '^TestKafkaRunning_restore$' CASES=all CLIENTS=kafka-applications
 step kafka-switch integration clients '^TestKafkaRunning_switch$' CASES=all CLIENTS=kafka-applications
 step kafka-frozen integration clients '^TestKafkaFrozenNode_' CASES=all CLIENTS=kafka-applications
+step kafka-offsets integration clients '^TestKafkaOffsets_' CASES=all CLIENTS=kafka-applications
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba
