@@ -149,12 +149,8 @@ func TestKafkaRunning_upgrade(t *testing.T) {
 	r.finish(0)
 }
 
-const (
-	// deletedFor lets every client notice that the topics are missing, as it would during a large restore.
-	deletedFor = 10 * time.Second
-	// metadataAgeMax is how long the libraries keep metadata that gives them no error.
-	metadataAgeMax = 5 * time.Minute
-)
+// deletedFor lets every client notice that the topics are missing, as it would during a large restore.
+const deletedFor = 10 * time.Second
 
 // The topics are deleted for good and restored, which gives their streams new incarnations.
 //
@@ -191,8 +187,6 @@ func TestKafkaRunning_restore(t *testing.T) {
 			halt = r.flow()
 			time.Sleep(deletedFor)
 			operator.Run("restore", folder)
-			// A restore binds the partitions one by one. A producer that asks meanwhile uses only those until it asks again.
-			r.producersWithin += metadataAgeMax
 			r.catchUp("the restore")
 			recovered := r.sent()
 			wantTopicIDs(t, ids, c.Nodes...)

@@ -27,8 +27,6 @@ type topicsRun struct {
 	addrs     []string
 	producers []*topicsProducer
 	groups    []*countingGroup
-	// producersWithin bounds each wait for the producers.
-	producersWithin time.Duration
 
 	mu       sync.Mutex        // guards the fields below, and those of the producers
 	senders  []*topicsProducer // by number
@@ -61,7 +59,7 @@ func newTopicsRun(t *testing.T, n *harness.Node, addrs ...string) *topicsRun {
 	for _, topic := range bothTopics {
 		operator.Run(fmt.Sprint("super create ", topic, " --timeout 1m --partitions ", topicPartitions))
 	}
-	return &topicsRun{t: t, addrs: addrs, producersWithin: countedWithin, failures: map[int]string{}}
+	return &topicsRun{t: t, addrs: addrs, failures: map[int]string{}}
 }
 
 // topicStreams returns the streams of all partitions.
@@ -209,7 +207,7 @@ func (r *topicsRun) count(p *topicsProducer, first int) producerCount {
 // awaitProducers waits until each producer has ended, or its count from a number on is as wanted.
 func (r *topicsRun) awaitProducers(what string, first int, wanted func(producerCount) bool) {
 	r.t.Helper()
-	rig.Retry(r.t, r.producersWithin, func() (err error) {
+	rig.Retry(r.t, countedWithin, func() (err error) {
 		for _, p := range r.producers {
 			if c := r.count(p, first); !c.ended && !wanted(c) {
 				err = errors.Join(err, fmt.Errorf("K5: %s does not %s: %v", p.program, what, c))
