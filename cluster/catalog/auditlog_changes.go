@@ -209,9 +209,7 @@ func (a *auditor) auditExchanges(body Body) bool {
 	case *UnbindPartition:
 		a.binding(c.VHost, c.Name, Binding{Key: c.Key, To: c.Stream})
 	case *BindPartitions:
-		for _, p := range c.Partitions {
-			a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
-		}
+		a.partitions(c)
 	case *BindPartition:
 		p := c.Partition
 		a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
@@ -357,6 +355,26 @@ func (a *auditor) binding(vhost, source string, b Binding) {
 	action := either(binds(a.after), "added a binding to exchange", "removed a binding from exchange")
 	details := listed(either(b.ToExchange, "to exchange ", "to stream ")+Quoted(b.To), "key "+Quoted(b.Key))
 	a.add(binds(a.before) != binds(a.after), AuditEntry{RoutineEvent, action, vhost, source, details})
+}
+
+// partitions names the streams if they are too many for an event each, because joined would only repeat the
+// exchange's name. Nodes of 0.9 leave that to joined, and all nodes must record the same.
+func (a *auditor) partitions(c *BindPartitions) {
+	if len(c.Partitions) <= separateMax || a.before.Agreed() < Release010 {
+		for _, p := range c.Partitions {
+			a.binding(c.VHost, c.Name, Binding{Key: p.Key, To: p.Stream})
+		}
+		return
+	}
+	before, _ := a.before.SuperStream(c.VHost, c.Name)
+	after, exists := a.after.SuperStream(c.VHost, c.Name)
+	var added []string
+	for _, p := range c.Partitions {
+		if exists && before.Index(p.Stream, p.Key) < 0 && after.Index(p.Stream, p.Key) >= 0 {
+			added = append(added, p.Stream)
+		}
+	}
+	a.add(len(added) > 0, AuditEntry{RoutineEvent, "added a binding to exchange", c.VHost, c.Name, streamsText(added)})
 }
 
 func (a *auditor) user(name string) {

@@ -159,6 +159,26 @@ func TestEvents_ofManyStreams(t *testing.T) {
 	}
 }
 
+// Nodes of 0.9 must record the same events, so the streams are named only from 0.10 on.
+func TestEvents_ofManyBindings(t *testing.T) {
+	for release, want := range map[string]string{"0.9.0": "and 47 more: “orders”", "0.10.0": "with 48 streams: “orders-0”, “orders-1”"} {
+		w := recordingWorld(t)
+		w.ok(&PutNode{ID: "n1", Disk: "d1", Version: release})
+		w.ok(w.state.Raise())
+		w.ok(&CreateSuperStream{VHost: "/", Name: "orders"})
+		bind := &BindPartitions{VHost: "/", Name: "orders"}
+		for i := range 48 {
+			bind.Partitions = append(bind.Partitions, Partition{Stream: w.stream(fmt.Sprint("orders-", i), "n1").Name, Key: fmt.Sprint(i)})
+		}
+		if events := w.as("ada", bind); len(events) != 1 || events[0].Action != "added a binding to exchange" || !strings.HasPrefix(events[0].Details, want) {
+			t.Errorf("%s: %d events, from %+v", release, len(events), events[0])
+		}
+		if events := w.as("ada", bind); len(events) != 0 {
+			t.Errorf("%s: a repetition records %+v", release, events[0])
+		}
+	}
+}
+
 // Scratch streams push out no real deletion, even of the same user.
 func TestEvents_ofScratchStreams(t *testing.T) {
 	w := recordingWorld(t)
