@@ -1025,7 +1025,8 @@ paths:
       parameters:
         - {name: subscribed, in: query, description: 'if no offset is stored, answer with the subscription of that name', schema: {type: boolean, default: false}}
         - {name: remembered, in: query, description: 'show the remembered start of a consumer that has no offset, as if it were one', schema: {type: boolean, default: false}}
-        - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag from the remembered start, or else from the first message', schema: {type: boolean, default: false}}
+        - {name: unstored, in: query, description: 'if no offset is stored, answer with the state unstored and the lag of a consumer that has read nothing', schema: {type: boolean, default: false}}
+        - {name: starts, in: query, description: 'with unstored, count that lag from the remembered start; subscribed does so too', schema: {type: boolean, default: false}}
         - {name: kind, in: query, schema: {type: string, enum: [offset, writer], default: offset}}
       responses:
         '200':

@@ -245,6 +245,11 @@ func TestTracking_aRememberedStartAlone(t *testing.T) {
 	if e := ask[[]TrackingEntry](h, "GET", trackingPath+"?starts=true&kind=offset", nil)[0]; e.Name != "java" || e.State != StateUnstored || !e.Remembered || e.Position != 20 || *e.Lag != 5 {
 		t.Errorf("the list has %+v", e)
 	}
+	for query, want := range map[string]uint64{"": 25, "&starts=true": 5, "&subscribed=true": 5} {
+		if e := ask[TrackingEntry](h, "GET", trackingPath+"/java?unstored=true"+query, nil); *e.Lag != want {
+			t.Errorf("with %q, the lag is %d, want %d", query, *e.Lag, want)
+		}
+	}
 	handler := h.server().Handler()
 	if res, body := call(t, handler, "root", "GET", trackingPath+"/java", nil); res.StatusCode != 404 {
 		t.Errorf("its offset: %d %s", res.StatusCode, body)

@@ -49,6 +49,11 @@ func TestPositions_agreeEverywhere(t *testing.T) {
 		s.wantLags("the lag of a running consumer", map[string]uint64{
 			split.name(javaReader): positionsEnd + 1 - 8, split.name(plainReader): positionsEnd + 1 - max(1, s.first),
 		})
+
+		onlyStart := positionRow{offset: "none", start: "7"}.name(javaReader)
+		for _, e := range rig.GetJSON[[]admin.TrackingEntry](t, n, streamPath(s.name)+"/tracking") {
+			same(t, "the API lists "+onlyStart+" unasked", e.Name == onlyStart, false)
+		}
 	})
 }
 

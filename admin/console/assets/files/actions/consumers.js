@@ -60,7 +60,7 @@ export const deleteOffset = (reader) => ({
   command: () => commandFor("tracking delete", reader),
   async preview(_, guard) {
     await guard.check("DELETE", pathOf(reader));
-    const { value, state, remembered } = await get(`${pathOf(reader)}&unstored=true`);
+    const { value, state, remembered } = await get(`${pathOf(reader)}&unstored=true&starts=true`);
     const start = remembered ? "the remembered start" : "the start at offset 0";
     const what = state === "unstored" ? start : `the stored offset ${count(value)}`;
     return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
