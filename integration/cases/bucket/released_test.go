@@ -114,6 +114,8 @@ func openReleased(t *testing.T, release *harness.Release) {
 	upgraded.fill("orders", 1)
 	upgraded.run(0, "bucket verify --read")
 
+	// The first claim after a resume does not say how far the bucket is complete, so a restore would rewind "billing".
+	upgraded.awaitComplete(upgraded.incarnation("orders"), instant(t))
 	restored.restore(store, "", "--only orders --as continued").Want(0)
 	restored.want("continued", 0, upgraded.Next["orders"], releasedOffset)
 }

@@ -74,8 +74,7 @@ func (s *saver) want(stream string, first, next int, billing uint64) {
 func (s *saver) storeOffset(stream string, offset int) {
 	s.T.Helper()
 	s.run(0, fmt.Sprintf("tracking set %s billing %d --yes", stream, offset))
-	var i chunk.Incarnation
-	harness.Must(s.T, i.UnmarshalText([]byte(s.Describe(stream).Incarnation)))
+	i := s.incarnation(stream)
 	s.awaitSaved(stream)
 	rig.Eventually(s.T, "V13: a restore point with the stored offset", func() bool {
 		point, _ := s.objectsOf(i).LastRestorePoint()

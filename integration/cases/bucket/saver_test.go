@@ -127,7 +127,11 @@ func (s *saver) create(stream string, pairs ...string) chunk.Incarnation {
 		return slices.ContainsFunc(s.keys(""), func(key string) bool { return strings.Contains(key, layout.ManifestsPrefix) })
 	})
 	s.Create(stream, pairs...)
-	var i chunk.Incarnation
+	return s.incarnation(stream)
+}
+
+func (s *saver) incarnation(stream string) (i chunk.Incarnation) {
+	s.T.Helper()
 	harness.Must(s.T, i.UnmarshalText([]byte(s.Describe(stream).Incarnation)))
 	return i
 }
