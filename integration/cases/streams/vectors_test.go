@@ -296,6 +296,7 @@ func (r *replay) setup(c wire.Command) {
 
 func (r *replay) exchange(name string) {
 	r.t.Helper()
+	var early wire.Command
 	for i, frame := range exchange(r.t, name) {
 		if frame.fromClient {
 			if _, err := r.conn.Write(frame.bytes); err != nil {
@@ -307,11 +308,22 @@ func (r *replay) exchange(name string) {
 		if err != nil {
 			r.t.Fatalf("%s: frame %d: %v", name, i+1, err)
 		}
-		_, heartbeat := want.(*wire.Heartbeat)
-		got := r.next(name, heartbeat)
+		got := early
+		if early = nil; got == nil {
+			_, heartbeat := want.(*wire.Heartbeat)
+			got = r.next(name, heartbeat)
+		}
+		// One commit causes both a confirm and a delivery, and the protocol gives them no order.
+		_, wantsConfirm := want.(*wire.PublishConfirm)
+		if _, delivered := got.(*wire.Deliver); delivered && wantsConfirm {
+			early, got = got, r.next(name, false)
+		}
 		if problem := r.differs(got, want); problem != "" {
 			r.t.Errorf("%s: frame %d: %s\n got %T %+v\nwant %T %+v", name, i+1, problem, got, got, want, want)
 		}
+	}
+	if early != nil {
+		r.t.Errorf("%s: a delivery that the capture lacks: %+v", name, early)
 	}
 }
 
