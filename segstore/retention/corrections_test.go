@@ -92,6 +92,38 @@ func TestCorrections_outlastRestarts(t *testing.T) {
 	})
 }
 
+// A leader restarts and writes before it has taken the time from another node. However little its guess is too
+// low, the message does not expire early. That also holds while the time runs slow, after the clocks were set back.
+func TestCorrections_coverASmallErrorOfAGuess(t *testing.T) {
+	const age, restarted = 4 * second, 10 * second
+	for _, set := range []int64{0, -2 * hour} {
+		for low := int64(0); low <= 3*second; low += 100 {
+			var keeper, leader Timekeeper
+			var stamp chunk.Timestamp
+			keeper.Look(noon, 0, Clocks{3, others(says(0), says(0))})
+			for real := int64(second); real < restarted+age; real += 100 {
+				wall := chunk.Timestamp(noon + real + set)
+				keeper.Look(wall, real, Clocks{3, others(says(real + set))})
+				if real < restarted {
+					continue
+				}
+				monotonic := real - restarted
+				if monotonic == 0 {
+					leader.Look(wall, 0, Clocks{Members: 3})
+					stamp = keeper.Now(real) - chunk.Timestamp(low)
+					leader.Wrote(stamp, 0, true)
+				}
+				leader.Look(wall, monotonic, Clocks{3, others(keeper.Told(wall, real))})
+				if now, known := leader.ForAge(age, monotonic); !known || now-stamp > age {
+					t.Errorf("clocks set by %s, guess %s too low: after %s, the message counts as %s old (known: %v)",
+						span(set), span(low), span(monotonic), span(int64(now-stamp)), known)
+					break
+				}
+			}
+		}
+	}
+}
+
 // However many corrections come, the list stays short and keeps what each one keeps.
 func TestCorrections_mergingLosesNone(t *testing.T) {
 	rng := rand.New(rand.NewPCG(5, 6))

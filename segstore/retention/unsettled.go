@@ -106,8 +106,12 @@ func (k *Timekeeper) Load(saved Corrections) { k.loaded = slices.Clone(saved) }
 func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
 	k.corrections.adopt(k.loaded, k.medianClock, monotonic)
 	k.loaded = nil
+	own := timeline{k.at, k.kept, k.shifts}
 	for _, g := range k.guesses {
-		k.correct(g)
+		// ForAge tolerates a timestamp that was the time ClockSlack earlier. A lower one would expire too soon.
+		if g.Stamp < own.at(g.Until-ClockSlack) {
+			k.corrections.add(g)
+		}
 	}
 	k.guesses = nil
 	for _, o := range c.Others {
