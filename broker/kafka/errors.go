@@ -44,6 +44,7 @@ const (
 	policyViolation                    = 44
 	outOfOrderSequenceNumber           = 45
 	duplicateSequenceNumber            = 46
+	invalidProducerEpoch               = 47
 	transactionalIDAuthorizationFailed = 53
 	saslAuthenticationFailed           = 58
 	unknownProducerID                  = 59

@@ -217,6 +217,21 @@ func TestProduce_reusedSequencesLoseNoRecord(t *testing.T) {
 	c.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e 5:f 6:g 7:h")
 }
 
+// A client resends its unanswered records under a new epoch. A delayed request of the old one would store them again.
+func TestProduce_fencesAnEarlierEpoch(t *testing.T) {
+	n, delayed := start(t)
+	delayed.create("orders", 1)
+	delayed.want(0, produce("orders", sequenced(7, 0, "a")))
+	resent := sequenced(7, 0, "b", "c")
+	resent.ProducerEpoch = 2
+	dial(t, n).want(0, produce("orders", resent))
+
+	delayed.want(47, produce("orders", sequenced(7, 1, "b")))
+	dial(t, n).want(47, produce("orders", sequenced(7, 1, "b")))
+	delayed.want(0, produce("orders", sequenced(8, 0, "d")))
+	delayed.wantLog("orders", 0, "0:a 1:b 2:c 3:d")
+}
+
 // A batch behind a failed one gets a retriable error. After 45 or 59, its client would store a second copy.
 func TestProduce_behindAFailedBatch(t *testing.T) {
 	_, c := start(t)
