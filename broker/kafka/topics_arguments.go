@@ -57,7 +57,7 @@ func topicArguments(view *catalog.State, vhost string, x *catalog.SuperStream, t
 	return catalog.ParseArguments(given)
 }
 
-// translateConfig adds a config's argument to given, if it has one.
+// translateConfig adds a config's argument to given, if it has one. As on Kafka, the last value of a repeated config counts.
 func translateConfig(given map[string]string, name, value string, replicas int) error {
 	n, err := strconv.ParseInt(value, 10, 64)
 	switch name {
@@ -73,10 +73,12 @@ func translateConfig(given map[string]string, name, value string, replicas int) 
 		if err != nil || n < unlimited {
 			return errors.New("use milliseconds, or -1 for no limit")
 		}
+		delete(given, "max-age")
 		if n != unlimited && n < foreverMillis {
 			given["max-age"] = fmt.Sprint(max((n+999)/1000, 1), "s")
 		}
 	case retentionBytes:
+		delete(given, "max-length-bytes")
 		if n != unlimited {
 			given["max-length-bytes"] = value
 		}

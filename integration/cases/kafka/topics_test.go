@@ -127,6 +127,12 @@ func TestTopics_configs(t *testing.T) {
 	says(t, new(c.configs(q)), "auto.create.topics.enable=true")
 }
 
+func TestTopics_theLastValueOfAConfigCounts(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 1, "retention.ms=60000", "retention.bytes=1000", "retention.ms=-1", "retention.bytes=-1")
+	same(t, "the limits", c.configs(describeConfigs("orders", "retention.bytes", "retention.ms")), "retention.bytes=-1 retention.ms=-1")
+}
+
 func TestTopics_autoCreationAndDeletion(t *testing.T) {
 	n, c := start(t)
 	c.want(3, metadata("orders"))
