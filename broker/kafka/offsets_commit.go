@@ -33,6 +33,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 	committer := h.committer(q)
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
 	var tasks []func()
+	offsets := lastOffsets(q)
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -50,7 +51,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 						if stores, err := committer.mayStore(at, leader.Stream); !stores {
 							return err
 						}
-						return h.commit(leader, q.Group, p.Offset)
+						return h.commit(leader, q.Group, offsets[at])
 					})
 				}
 				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
@@ -61,6 +62,18 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 		}
 	}
 	runAll(tasks)
+}
+
+// lastOffsets returns each partition's offset. If a request repeats a partition, the last one counts, as on Kafka. Its
+// entries are stored side by side, so they must all store that one.
+func lastOffsets(q *kmsg.OffsetCommitRequest) map[topicPartition]int64 {
+	offsets := map[topicPartition]int64{}
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			offsets[topicPartition{topic: t.Topic, partition: p.Partition}] = p.Offset
+		}
+	}
+	return offsets
 }
 
 // surelyToRead catches up with the metadata before it calls a partition unknown, because clients take that as final here.

@@ -19,6 +19,9 @@ const renewEvery = time.Second
 //	no member id                      errUnknownMember              stored
 //	an unknown or replaced member     refused                       refused
 //
+// A removed member may have dropped its id, as franz-go does. Its generation still shows that it is no tool, and its
+// position may be void. Generations begin at 1, so 0 is a tool that has left the field unset.
+//
 // Many applications commit every partition that they ever held. An error would make them join again for ever. For the
 // same reason, a living member's commit of a deleted partition is dropped too.
 //
@@ -36,12 +39,12 @@ const renewEvery = time.Second
 // when it had the partition.
 type committer struct {
 	*caller
-	isMember bool  // the request has a member id
+	isMember bool  // the request has a member id or a generation
 	err      error // refuses the whole request
 }
 
 func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
-	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "", err: checkGroupID(q.Group)}
+	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "" || q.Generation > 0, err: checkGroupID(q.Group)}
 	if c.err != nil || !c.isMember {
 		return c
 	}

@@ -99,6 +99,33 @@ func TestOffsets_commitInVersion1(t *testing.T) {
 	}
 }
 
+// franz-go drops its member id when it learns that it was removed, but keeps its generation.
+func TestOffsets_ofARemovedMemberWithoutItsID(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 1)
+	q := commit("app", "orders", 5)
+	q.Generation = 1
+	c.want(25, q)
+	c.wantPosition("app", "orders", -1)
+	q.Generation = 0 // no member has had it, so a tool has left the field unset
+	c.want(0, q)
+	c.wantPosition("app", "orders", 5)
+}
+
+func TestOffsets_theLastCommitOfAPartitionCounts(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 1)
+	for round := range 10 {
+		group := fmt.Sprint("app-", round)
+		q := commit(group, "orders", 100)
+		for offset := int64(99); offset >= 50; offset-- {
+			q.Topics = append(q.Topics, commit(group, "orders", offset).Topics...)
+		}
+		c.want(0, q)
+		c.wantPosition(group, "orders", 50)
+	}
+}
+
 func TestOffsets_ofStreamConsumers(t *testing.T) {
 	n, c := start(t, "--stream-untracked-consumers=^live$")
 	c.create("orders", 2)
