@@ -90,5 +90,5 @@ var kafkaHeadlines = []headline{
 // kafkaPage returns the part of docs/performance.md that has these results.
 func (run *run) kafkaPage() string {
 	return "\n" + pageTable(kafkaHeadlines, run.results) +
-		fmt.Sprintf("\nThese are medians of %d rounds on %d cores (%s), beside Kafka %s.\n\n", *rounds, runtime.NumCPU(), processor(), kafkaVersion)
+		fmt.Sprintf("\nThese are medians of %d rounds on %d cores (%s), beside Kafka %s.\n\n", *rounds, runtime.NumCPU(), processor(), harness.Kafka4)
 }

@@ -1,7 +1,7 @@
-<!-- The jars of the Kafka broker that kafkaserver_test.go starts. -->
+<!-- The jars of the Kafka broker that kafka_apache.go prepares. -->
 <project>
   <modelVersion>4.0.0</modelVersion>
-  <groupId>peers</groupId>
+  <groupId>harness</groupId>
   <artifactId>kafka</artifactId>
   <version>1</version>
   <dependencies>
