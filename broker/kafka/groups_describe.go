@@ -101,6 +101,11 @@ func (h *handlers) storedGroups(view *catalog.State) (map[string]bool, error) {
 			groups[consumer] = true
 		}
 	}
+	for group := range groups { // a long name's start is stored under an abridged name, which is no further group
+		if abridged, _ := tracking.ConsumerOf(tracking.StartName(group)); abridged != group {
+			delete(groups, abridged)
+		}
+	}
 	return groups, err
 }
 

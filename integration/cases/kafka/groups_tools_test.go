@@ -157,3 +157,14 @@ func TestGroups_areDescribedWhileTopicsComeAndGo(t *testing.T) {
 		}
 	}
 }
+
+// A commit of 1 stores a remembered start too.
+func TestGroups_withTheLongestIDIsListedOnce(t *testing.T) {
+	_, c := start(t)
+	c.create("orders", 1)
+	id := strings.Repeat("g", 255)
+	c.want(0, commit(id, "orders", 1))
+	groups := c.want(0, &kmsg.ListGroupsRequest{}).(*kmsg.ListGroupsResponse).Groups
+	same(t, "groups", len(groups), 1)
+	same(t, "the id", groups[0].Group, id)
+}
