@@ -14,8 +14,8 @@ race: ## run the unit tests of every package with goroutines under the race dete
 	scripts/race.sh
 lint: ## run gofmt, go vet, staticcheck and errorlint
 	scripts/lint.sh
-docs: ## generate the pages on settings, commands, metrics, alerts, problems, the HTTP API and packages, and the differences from RabbitMQ
-	go test ./node/config ./cmd/millrace/cli ./cmd/millrace/cli/monitoring ./admin ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
+docs: ## generate the pages on settings, commands, metrics, alerts, problems, the HTTP API and packages, and the differences from RabbitMQ and Kafka
+	go test ./node/config ./cmd/millrace/cli ./cmd/millrace/cli/monitoring ./admin ./integration/kafkadiff ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
 long: ## run the tests that take too long for every change, the oldest result first (STEP=pattern, HOURS=2); LIST=1 lists the results
 	scripts/long.sh '$(STEP)'
 soak: ## look for new faults for HOURS (8): kills, new seeds, crash states, fuzzing

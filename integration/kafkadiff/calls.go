@@ -1,0 +1,47 @@
+package kafkadiff
+
+import (
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// versions are the versions of a call that the port announces. Kafka 4 has dropped those below onKafka4.
+type versions struct{ oldest, onKafka4, newest int16 }
+
+// calls has all that the port announces. A test fails if a call or a version is missing here.
+var calls = map[kmsg.Key]versions{
+	kmsg.ApiVersions:                {newest: 3},
+	kmsg.SASLHandshake:              {newest: 1},
+	kmsg.SASLAuthenticate:           {newest: 2},
+	kmsg.Metadata:                   {newest: 10},
+	kmsg.InitProducerID:             {newest: 4},
+	kmsg.Produce:                    {onKafka4: 3, newest: 9},
+	kmsg.Fetch:                      {oldest: 4, newest: 12},
+	kmsg.ListOffsets:                {oldest: 1, newest: 6},
+	kmsg.FindCoordinator:            {newest: 3},
+	kmsg.OffsetCommit:               {oldest: 1, onKafka4: 2, newest: 8},
+	kmsg.OffsetFetch:                {oldest: 1, newest: 7},
+	kmsg.JoinGroup:                  {newest: 7},
+	kmsg.SyncGroup:                  {newest: 5},
+	kmsg.Heartbeat:                  {newest: 4},
+	kmsg.LeaveGroup:                 {newest: 4},
+	kmsg.ListGroups:                 {newest: 4},
+	kmsg.DescribeGroups:             {newest: 5},
+	kmsg.CreateTopics:               {onKafka4: 2, newest: 4},
+	kmsg.DeleteTopics:               {onKafka4: 1, newest: 5},
+	kmsg.DescribeConfigs:            {onKafka4: 1, newest: 4},
+	kmsg.CreatePartitions:           {newest: 3},
+	kmsg.AlterPartitionAssignments:  {},
+	kmsg.ListPartitionReassignments: {},
+}
+
+// NamesOf names a range of a call's versions, as in "Fetch 4".
+func NamesOf(key, oldest, newest int16) (names []string) {
+	for version := oldest; version <= newest; version++ {
+		names = append(names, nameOf(key, version))
+	}
+	return names
+}
+
+func nameOf(key, version int16) string { return fmt.Sprint(kmsg.NameForKey(key), " ", version) }

@@ -1,0 +1,257 @@
+package kafkadiff
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// partitionsMax is the most partitions that a program gives a topic.
+const partitionsMax = 8
+
+type topicModel struct {
+	name       string
+	partitions []*partitionModel
+}
+
+type partitionModel struct {
+	topic     string
+	number    int32
+	end       int64
+	producers []*producerModel
+}
+
+// ordinaryTopics get no request at which the brokers' logs may part.
+func (g *generator) ordinaryTopics() []*topicModel { return g.topics[:2] }
+
+func (g *generator) oddTopic() *topicModel { return g.topics[2] }
+
+func (g *generator) partition() *partitionModel {
+	return pick(g, pick(g, g.ordinaryTopics()...).partitions...)
+}
+
+// missingTopic returns a name that no topic has, and perhaps can't have.
+func (g *generator) missingTopic() string {
+	return mostly(g, 3, g.name("missing"), "", g.name("no name"), g.name("é"), g.padded(250), "..")
+}
+
+// somePartitions returns one to four different partitions, grouped by topic. Some may not exist.
+func (g *generator) somePartitions() (byTopic [][]*partitionModel) {
+	for _, i := range g.Perm(2)[:1+g.IntN(2)] {
+		t := g.topics[i]
+		var list []*partitionModel
+		for _, j := range g.Perm(len(t.partitions))[:1+g.IntN(min(2, len(t.partitions)))] {
+			list = append(list, t.partitions[j])
+		}
+		if g.oneIn(12) {
+			list = append(list, &partitionModel{topic: t.name, number: pick(g, -1, int32(len(t.partitions)), 1<<31-1)})
+		}
+		byTopic = append(byTopic, list)
+	}
+	if g.oneIn(10) {
+		byTopic = append(byTopic, []*partitionModel{{topic: g.missingTopic()}})
+	}
+	return byTopic
+}
+
+func (g *generator) topicName() string {
+	return mostly(g, 4, pick(g, g.topics...).name, g.missingTopic())
+}
+
+func config(name, value string) kmsg.CreateTopicsRequestTopicConfig {
+	return kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value}
+}
+
+// ordinaryConfigs delete nothing while a program runs.
+var ordinaryConfigs = [][]kmsg.CreateTopicsRequestTopicConfig{
+	{config("retention.ms", "86400000"), config("retention.ms", "604800000"), config("retention.ms", "-1")},
+	{config("retention.bytes", "1073741824"), config("retention.bytes", "-1")},
+	{config("segment.bytes", "10485760")},
+	{config("cleanup.policy", "delete")},
+	{config("min.insync.replicas", "1")},
+}
+
+var oddConfigs = []kmsg.CreateTopicsRequestTopicConfig{
+	config("retention.ms", "0"), config("retention.ms", "1500"), config("retention.ms", "9223372036854775807"), config("retention.ms", "-2"),
+	config("retention.ms", " 60000 "), config("retention.ms", "1d"), config("retention.ms", ""), {Name: "retention.ms"},
+	config("retention.bytes", "0"), config("retention.bytes", "1"), config("retention.bytes", "-2"), config("retention.bytes", "1GB"),
+	config("retention.bytes", "9223372036854775807"),
+	config("segment.bytes", "0"), config("segment.bytes", "1000"), config("segment.bytes", "2147483647"), config("segment.bytes", "2147483648"),
+	config("cleanup.policy", "compact"), config("cleanup.policy", "compact,delete"), config("cleanup.policy", "DELETE"), config("cleanup.policy", ""),
+	config("min.insync.replicas", "0"), config("min.insync.replicas", "2"),
+	config("compression.type", "zstd"), config("max.message.bytes", "1000"), config("message.timestamp.type", "LogAppendTime"), config("segment.ms", "3600000"),
+	config("no.such.config", "1"), config("RETENTION.MS", "60000"), {Name: "no.such.config"},
+}
+
+func (g *generator) newTopic(name string, partitions int32) *kmsg.CreateTopicsRequest {
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1}
+	for _, values := range ordinaryConfigs {
+		if g.oneIn(3) {
+			t.Configs = append(t.Configs, pick(g, values...))
+		}
+	}
+	return &kmsg.CreateTopicsRequest{Version: g.version(kmsg.CreateTopics), Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: timeoutMillis}
+}
+
+func (g *generator) createTopic(t *topicModel) {
+	count := int32(1 + g.IntN(3))
+	if t.name == g.name("odd") {
+		count = partitionsMax
+	}
+	t.partitions = nil
+	for number := range count {
+		t.partitions = append(t.partitions, &partitionModel{topic: t.name, number: number})
+	}
+	g.add(g.newTopic(t.name, count))
+	g.readTopicBack(t.name)
+}
+
+func (g *generator) readTopicBack(name string) {
+	g.add(&kmsg.MetadataRequest{Version: g.version(kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
+	g.add(&kmsg.DescribeConfigsRequest{Version: g.version(kmsg.DescribeConfigs), Resources: []kmsg.DescribeConfigsRequestResource{
+		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: topicConfigs},
+	}})
+}
+
+// The configs that the port describes.
+var (
+	topicConfigs  = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "min.insync.replicas", "retention.bytes", "retention.ms", "segment.bytes"}
+	brokerConfigs = []string{"auto.create.topics.enable", "default.replication.factor", "message.max.bytes", "num.partitions"}
+)
+
+func (g *generator) createOddTopic() {
+	q := g.newTopic(g.scratchName(), 1)
+	t := &q.Topics[0]
+	step := Step{request: q}
+	oddConfig := variation{"an odd config", func() { t.Configs = []kmsg.CreateTopicsRequestTopicConfig{pick(g, oddConfigs...)} }}
+	g.vary(&step, 1, []variation{
+		oddConfig, oddConfig, oddConfig, oddConfig, oddConfig, oddConfig,
+		{"a config twice", func() {
+			t.Configs = []kmsg.CreateTopicsRequestTopicConfig{config("retention.ms", "60000"), config("retention.ms", pick(g, "120000", "-1"))}
+		}},
+		{"an existing name", func() { t.Topic = pick(g, g.topics...).name }},
+		{"an illegal name", func() { t.Topic = pick(g, "", ".", "..", t.Topic+" x", t.Topic+"/x", t.Topic+"é", g.padded(250)) }},
+		{"the longest name", func() { t.Topic = g.padded(249) }},
+		{"a partition's name", func() { t.Topic = g.topics[0].name + "-0" }},
+		{"a name with an underscore", func() { t.Topic = fmt.Sprintf("p%d_a", g.program.Seed) }},
+		{"an odd count", func() { t.NumPartitions = pick[int32](g, -1, 0, -2) }},
+		{"an odd factor", func() { t.ReplicationFactor = pick[int16](g, -1, 0, -2, 2) }},
+		{"a placement", func() {
+			t.NumPartitions = -1
+			t.ReplicationFactor = -1
+			t.ReplicaAssignment = []kmsg.CreateTopicsRequestTopicReplicaAssignment{{Replicas: []int32{pick[int32](g, theBroker, 77)}}}
+		}},
+		{"a name twice", func() {
+			q.Topics = append(q.Topics, kmsg.CreateTopicsRequestTopic{Topic: t.Topic, NumPartitions: 2, ReplicationFactor: 1})
+		}},
+		{"beside a refused one", func() {
+			q.Topics = append(q.Topics, kmsg.CreateTopicsRequestTopic{Topic: g.scratchName(), ReplicationFactor: 1})
+		}},
+	})
+	q.ValidateOnly = q.Version >= 1 && g.oneIn(5)
+	g.addStep(step)
+	g.readTopicBack(q.Topics[0].Topic)
+}
+
+func (g *generator) deleteTopics() {
+	q := &kmsg.DeleteTopicsRequest{Version: g.version(kmsg.DeleteTopics), TimeoutMillis: timeoutMillis}
+	switch g.IntN(4) {
+	case 0:
+		q.TopicNames = []string{pick(g, g.missingTopic(), g.topics[0].name+"-0")}
+		g.add(q)
+	case 1:
+		name := g.scratchName()
+		g.add(g.newTopic(name, 1))
+		q.TopicNames = []string{name, pick(g, name, g.missingTopic())}
+		g.add(q)
+		g.readTopicBack(name)
+	default:
+		g.createAgain(q, pick(g, g.topics...))
+	}
+}
+
+// createAgain shows whether a deleted topic leaves records, offsets or sequences behind. The lasting groups leave first,
+// because Millrace removes the members that hold its partitions. A group of its own shows that.
+func (g *generator) createAgain(q *kmsg.DeleteTopicsRequest, t *topicModel) {
+	for _, group := range g.groups {
+		g.empty(group)
+	}
+	running := &groupModel{name: g.scratchName(), assignor: "range"}
+	join, _ := g.newJoin(running, g.addMember(running))
+	g.addStep(join)
+	q.TopicNames = []string{t.name}
+	g.add(q)
+	g.readTopicBack(t.name)
+	g.createTopic(t)
+	heartbeat := Step{member: join.member, request: &kmsg.HeartbeatRequest{Version: g.version(kmsg.Heartbeat), Group: running.name}}
+	if t != g.oddTopic() {
+		heartbeat.note = "its topic is new"
+	}
+	g.addStep(heartbeat)
+	g.empty(running)
+	g.readBack(t.partitions[0], 0)
+	g.readOffsetsBack(pick(g, g.groups...).name, [][]*partitionModel{t.partitions})
+}
+
+func (g *generator) metadata() {
+	q := &kmsg.MetadataRequest{
+		Version: g.version(kmsg.Metadata), AllowAutoTopicCreation: g.oneIn(2),
+		IncludeClusterAuthorizedOperations: g.oneIn(8), IncludeTopicAuthorizedOperations: g.oneIn(8),
+	}
+	if !g.oneIn(4) { // null means all topics
+		q.Topics = []kmsg.MetadataRequestTopic{}
+		for range g.IntN(4) {
+			q.Topics = append(q.Topics, kmsg.MetadataRequestTopic{Topic: new(mostly(g, 12, g.topicName(), g.topics[0].name+"-0"))})
+		}
+	}
+	step := Step{request: q}
+	if q.Version >= 10 {
+		g.vary(&step, 4, []variation{{"by id", func() { q.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte{1}}} }}})
+	}
+	g.addStep(step)
+}
+
+func (g *generator) describeConfigs() {
+	q := &kmsg.DescribeConfigsRequest{Version: g.version(kmsg.DescribeConfigs), IncludeSynonyms: g.oneIn(4), IncludeDocumentation: g.oneIn(4)}
+	for range 1 + g.IntN(2) {
+		r := kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: g.topicName()}
+		r.ConfigNames = mostly(g, 4, []string{pick(g, topicConfigs...), "no.such.config"}, nil, []string{})
+		if g.oneIn(3) {
+			r.ResourceType = mostly(g, 4, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeUnknown)
+			r.ResourceName = mostly(g, 3, fmt.Sprint(theBroker), "", "77", "x")
+			r.ConfigNames = append(slices.Clone(brokerConfigs), "log.retention.hours")
+		}
+		q.Resources = append(q.Resources, r)
+	}
+	g.add(q)
+}
+
+func (g *generator) createPartitions() {
+	t := kmsg.CreatePartitionsRequestTopic{Topic: g.missingTopic(), Count: 2}
+	switch g.IntN(3) {
+	case 0:
+		existing := pick(g, g.topics...)
+		t = kmsg.CreatePartitionsRequestTopic{Topic: existing.name, Count: pick(g, -1, 0, int32(len(existing.partitions)))}
+	case 1:
+		t.Topic = g.scratchName()
+		g.add(g.newTopic(t.Topic, 1))
+	}
+	g.add(&kmsg.CreatePartitionsRequest{
+		Version: g.version(kmsg.CreatePartitions), Topics: []kmsg.CreatePartitionsRequestTopic{t}, TimeoutMillis: timeoutMillis, ValidateOnly: g.oneIn(4),
+	})
+	g.readTopicBack(t.Topic)
+}
+
+// alterReassignments moves nothing, because the cluster has one broker.
+func (g *generator) alterReassignments() {
+	replicas := pick(g, []int32{theBroker}, []int32{77}, nil)
+	g.add(&kmsg.AlterPartitionAssignmentsRequest{TimeoutMillis: timeoutMillis, Topics: []kmsg.AlterPartitionAssignmentsRequestTopic{
+		{Topic: g.topicName(), Partitions: []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Replicas: replicas}}},
+	}})
+}
+
+func (g *generator) listReassignments() {
+	topics := pick(g, nil, []kmsg.ListPartitionReassignmentsRequestTopic{{Topic: g.topicName(), Partitions: []int32{0}}})
+	g.add(&kmsg.ListPartitionReassignmentsRequest{TimeoutMillis: timeoutMillis, Topics: topics})
+}

@@ -1,0 +1,82 @@
+package kafkadiff
+
+import (
+	"fmt"
+	"maps"
+	"net"
+	"reflect"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// pathOf returns the start of each path in a step's answer.
+func pathOf(step Step) string {
+	if group, ok := step.group(); ok {
+		return subject("group", group)
+	}
+	return ""
+}
+
+var (
+	number = regexp.MustCompile(`-?\d+`)
+	// ownName finds a topic or a group in a path, with its program's prefix.
+	ownName = regexp.MustCompile(`(?:topic|group)\("(p\d+\.)?`)
+)
+
+// read turns a response into an Answer. From a list of all topics or groups, it drops those of other programs.
+func (s *session) read(step Step, response kmsg.Response) Answer {
+	s.neutralize(step, response)
+	answer := Answer{}
+	path := pathOf(step)
+	answer.add(path, reflect.ValueOf(response), s.meaning)
+	if listsAll(step.request) {
+		maps.DeleteFunc(answer, func(field, _ string) bool {
+			found := ownName.FindStringSubmatch(strings.TrimPrefix(field, path))
+			return found != nil && found[1] != s.prefix
+		})
+	}
+	return answer
+}
+
+func listsAll(q kmsg.Request) bool {
+	switch q := q.(type) {
+	case *kmsg.MetadataRequest:
+		return len(q.Topics) == 0
+	case *kmsg.OffsetFetchRequest:
+		return q.Topics == nil
+	}
+	return kmsg.Key(q.Key()) == kmsg.ListGroups
+}
+
+// meaning replaces the values that each broker chooses for itself.
+func (s *session) meaning(field string, value reflect.Value) (string, bool) {
+	text := showValue(value)
+	host, port, _ := net.SplitHostPort(s.addr)
+	switch field {
+	case "NodeID", "Leader", "ControllerID", "Replicas", "ISR", "OfflineReplicas":
+		return number.ReplaceAllStringFunc(text, func(id string) string { return ifEqual(id, fmt.Sprint(s.nodeID), "the broker") }), true
+	case "Host":
+		return ifEqual(text, showText(host), "the broker's"), true
+	case "Port":
+		return ifEqual(text, port, "the broker's"), true
+	case "MemberID", "LeaderID":
+		return s.memberName(text), true
+	case "ClusterID", "TopicID":
+		return strconv.FormatBool(!value.IsZero() && text != `""`), true
+	case "ProducerID", "FinalizedFeaturesEpoch":
+		return "valid", value.Int() >= 0
+	case "Generation", "SessionID":
+		return "valid", value.Int() > 0
+	}
+	return "", false
+}
+
+func ifEqual(text, other, replacement string) string {
+	if text == other {
+		return replacement
+	}
+	return text
+}
