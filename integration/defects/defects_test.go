@@ -112,13 +112,16 @@ func notice(root, overlay, test string) (string, error) {
 		return failure(`simulation_test\.go:\d+: `, "bucket/saving", "-run", "^TestSimulation$", "-parallel=1", ".")
 	case "package":
 		return failure(failed, name, ".")
-	case "differential":
+	case "differential", "kafka-differential":
 		binary := filepath.Join(filepath.Dir(overlay), "millrace")
 		if out, err := exec.Command("go", "-C", root, "build", "-overlay", overlay, "-o", binary, "./cmd/millrace").CombinedOutput(); err != nil {
 			return "", fmt.Errorf("%w\n%s", err, out)
 		}
 		overlay = "" // only the node needs the defect
 		env = append(env, "MILLRACE_BINARY="+binary, "RABBITMQ="+cmp.Or(os.Getenv("RABBITMQ"), filepath.Join(root, "build", "rabbitmq")))
+		if kind == "kafka-differential" {
+			return failure(`seed \d+, step \d+: `, "integration/cases/kafka", "-tags=cases", "-run", "^TestDifferential_againstRecordedAnswers$", ".")
+		}
 		return failure(`seed \d+ differs`, "integration/goclient", "-run", "^TestDifferential$", ".")
 	case "nothing:":
 		return "does no harm: " + name, nil
