@@ -17,7 +17,7 @@ var (
 	// ErrDisplaced: the publisher was closed, or another session has declared its name (F4).
 	ErrDisplaced = errors.New("replication: publisher is gone")
 	// ErrReferenceInUse: another session has the reference, and Config.Duplicates is Refuse
-	// (F4).
+	// (F4). A Kafka producer's batch gets it once a later epoch of that producer has published.
 	ErrReferenceInUse = errors.New("replication: name is in use")
 	// ErrReferenceLength: a reference is empty or longer than 255 bytes.
 	ErrReferenceLength = errors.New("replication: name must have 1 to 255 bytes")

@@ -89,6 +89,10 @@ type sequenceState struct {
 	sessions []*Publisher  // guarded by publishers.mu
 	declared atomic.Uint64 // declarations so far; counted under publishers.mu
 
+	// The parts of a Kafka producer's name; see producerEpochs.
+	producer      string
+	producerEpoch uint16
+
 	// The replica's event loop owns the rest.
 
 	// loaded is set once the fields below were read from the log's tracking.
@@ -168,6 +172,7 @@ func (ps *publishers) declare(name string) (*Publisher, error) {
 		ps.named[name] = ref
 		if ref.kafka {
 			ps.kafka++
+			ref.producer, ref.producerEpoch = tracking.SplitKafkaProducer(name)
 		}
 	}
 	if ps.isTaken(ref) {

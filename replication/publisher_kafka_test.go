@@ -144,3 +144,49 @@ func TestKafkaProducers_haveNoLateIDs(t *testing.T) {
 		t.Errorf("the node reports %v", got)
 	}
 }
+
+func TestKafkaProducers_aLaterEpochFencesEarlierOnes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
+		name := func(epoch int16) string { return tracking.KafkaProducerName(7, epoch, "orders", 0) }
+		wantFenced := func(p *Publisher) {
+			t.Helper()
+			sink := newCollector()
+			f.replica.Publish(batchOf(p, sink, message{id: 2, body: "late"}))
+			if err := sink.wait(t, 1); !errors.Is(err, ErrReferenceInUse) {
+				t.Errorf("a batch of %s gets %v", p.Reference(), err)
+			}
+		}
+		old := f.declare(name(1))
+		current := f.declare(name(0x1f))
+		f.publish(old, message{id: 1, body: "m"}) // a declaration alone fences nothing
+		f.publish(current, message{id: 1, body: "m"})
+		wantFenced(old)
+		f.passBy(tracking.KafkaProducerName(7, 0, "orders", 1), 1)
+		f.passBy(tracking.KafkaProducerName(8, 0, "orders", 0), 1)
+
+		f.lead(2)
+		wantFenced(f.declare(name(1)))
+		f.stop()
+		f = f.on(f.fs)
+		f.lead(3)
+		wantFenced(f.declare(name(0x1e)))
+		f.passBy(name(0x1f), 2)
+		f.wantSequence(name(1), 1)
+	})
+}
+
+func TestProducerEpochs_forgetWhatTheLogHasForgotten(t *testing.T) {
+	var epochs producerEpochs
+	state := tracking.New(tracking.Caps{}, 1)
+	for id := range 10 * raisedProducersMin {
+		epochs.refresh(1, state, false)
+		epochs.admit(fmt.Sprint(id), 1)
+		if epochs.refresh(1, state, true); epochs.admit(fmt.Sprint(id), 0) {
+			t.Fatalf("producer %d is forgotten while its chunk is open", id)
+		}
+	}
+	if len(epochs.latest) > raisedProducersMin {
+		t.Errorf("the index has %d producers that the log lacks", len(epochs.latest))
+	}
+}

@@ -3,6 +3,7 @@ package tracking
 import (
 	"fmt"
 	"hash/crc32"
+	"strconv"
 )
 
 // kafkaProducerForm has a # for each hexadecimal digit of a Kafka producer's name.
@@ -23,6 +24,14 @@ func (c Caps) kafkaProducers() int { return max(c.Publishers/4, kafkaProducersMi
 func KafkaProducerName(id int64, epoch int16, topic string, partition int32) string {
 	hash := crc32.ChecksumIEEE(fmt.Appendf(nil, "%s/%d", topic, partition))
 	return fmt.Sprintf("kafka-%016x-%04x-%08x", uint64(id), uint16(epoch), hash)
+}
+
+// SplitKafkaProducer returns the epoch in a Kafka producer's name, and the rest, which all its epochs share.
+// The name must pass IsKafkaProducer.
+func SplitKafkaProducer(name string) (producer string, epoch uint16) {
+	const from, to = len("kafka-################-"), len("kafka-################-####")
+	number, _ := strconv.ParseUint(name[from:to], 16, 16) // the form has only digits there
+	return name[:from] + name[to:], uint16(number)
 }
 
 // IsKafkaProducer reports whether a publisher name has the exact form of KafkaProducerName.

@@ -92,7 +92,7 @@ func (ps *producers) declared(leaders *leaders, stream *catalog.Stream, key prod
 	p := &producer{key: key}
 	if key.id != noProducer {
 		p.name = tracking.KafkaProducerName(key.id, key.epoch, key.topic, key.partition)
-		p.recent = ps.recent.of(stream, key)
+		p.recent = ps.recent.of(stream, p.name)
 	}
 	if err := leaders.ask(stream, p.declare); err != nil {
 		return nil, err

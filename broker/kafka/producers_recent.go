@@ -7,16 +7,12 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // The log keeps only a producer's last sequence, so the leader takes any batch below that for a resent one. But some
 // clients use sequences again for new records, as franz-go does after PurgeTopicsFromProducing. Those records would be
 // acknowledged and dropped. So, like Kafka, a node remembers each producer's last batches. A resent batch must be one of
 // them, and then gets its original offset. Any other is refused, and its client goes on under a new epoch.
-//
-// A client resends its unanswered records under a new epoch. A delayed request of the old epoch would then store them
-// a second time, behind later records. So the node also remembers the epoch of those batches, and refuses earlier ones.
 //
 // That memory is not replicated. A node that has not seen the batches trusts the client.
 
@@ -28,10 +24,7 @@ const (
 	rememberedMin = 8192
 )
 
-var (
-	errSequenceReused = refuse(outOfOrderSequenceNumber, "the producer has used these sequences for other batches")
-	errEarlierEpoch   = refuse(invalidProducerEpoch, "the producer has stored records under a later epoch")
-)
+var errSequenceReused = refuse(outOfOrderSequenceNumber, "the producer has used these sequences for other batches")
 
 // sequenceRange is the widened sequences of one batch.
 type sequenceRange struct{ first, end uint64 }
@@ -44,24 +37,13 @@ type recentBatch struct {
 // recentBatches are the last batches of one producer that were confirmed through this node.
 type recentBatches struct {
 	mu      sync.Mutex
-	epoch   int16         // the latest one with a confirmed batch
-	batches []recentBatch // of that epoch, in the order of their sequences
-}
-
-// fence reports whether a later epoch has replaced this one.
-func (r *recentBatches) fence(epoch int16) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return epoch < r.epoch
+	batches []recentBatch // in the order of their sequences
 }
 
 // contradict reports whether a batch whose first sequence is taken can't be a resent one.
-func (r *recentBatches) contradict(epoch int16, sent sequenceRange) bool {
+func (r *recentBatches) contradict(sent sequenceRange) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if epoch != r.epoch {
-		return false
-	}
 	for _, b := range r.batches {
 		if sent.first < b.end && b.first < sent.end {
 			return sent != b.sequenceRange
@@ -71,16 +53,9 @@ func (r *recentBatches) contradict(epoch int16, sent sequenceRange) bool {
 }
 
 // confirm notes a batch, whose base is unknownBase if it had duplicates. It returns the base to tell the client.
-func (r *recentBatches) confirm(epoch int16, sent sequenceRange, base int64) int64 {
+func (r *recentBatches) confirm(sent sequenceRange, base int64) int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if epoch < r.epoch { // it was on its way already
-		return base
-	}
-	if epoch > r.epoch {
-		r.epoch = epoch
-		r.batches = nil
-	}
 	switch later := slices.IndexFunc(r.batches, func(b recentBatch) bool { return b.end > sent.first }); {
 	case later < 0:
 	case base != unknownBase: // the leader has forgotten the producer, and stored these sequences anew
@@ -107,12 +82,11 @@ type recentProducers struct {
 type recentKey struct {
 	stream   chunk.Incarnation
 	timeline int64
-	name     string // of the producer's epoch 0, which stands for all epochs
+	name     string
 }
 
-func (r *recentProducers) of(stream *catalog.Stream, producer producerKey) *recentBatches {
-	name := tracking.KafkaProducerName(producer.id, 0, producer.topic, producer.partition)
-	key := recentKey{stream: stream.Incarnation, timeline: stream.Timeline().ID, name: name}
+func (r *recentProducers) of(stream *catalog.Stream, publisherName string) *recentBatches {
+	key := recentKey{stream: stream.Incarnation, timeline: stream.Timeline().ID, name: publisherName}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	batches := cmp.Or(r.newer[key], r.older[key], new(recentBatches))

@@ -38,8 +38,7 @@ func widen(sequence int32, next uint64) uint64 {
 	return uint64(sequence)
 }
 
-// checkSequence returns a batch's widened sequence, unless its epoch is fenced, or the batch would leave a gap or be
-// dropped wrongly.
+// checkSequence returns a batch's widened sequence, unless the batch would leave a gap or be dropped wrongly.
 //
 //	the batch begins
 //	  at next                             it passes
@@ -57,9 +56,6 @@ func (p *producer) checkSequence(sequence int32, count int) (first uint64, err e
 	if p.key.id == noProducer {
 		return p.next, nil
 	}
-	if p.recent.fence(p.key.epoch) {
-		return 0, errEarlierEpoch
-	}
 	if widen(sequence, p.next) > p.next { // the batches between may have come through another connection
 		leaderNext, err := p.leader.Sequence(p.name)
 		if err != nil {
@@ -69,7 +65,7 @@ func (p *producer) checkSequence(sequence int32, count int) (first uint64, err e
 		p.next = max(p.next, leaderNext)
 	}
 	switch first = widen(sequence, p.next); {
-	case first < p.next && p.recent.contradict(p.key.epoch, sequenceRange{first: first, end: first + uint64(count)}):
+	case first < p.next && p.recent.contradict(sequenceRange{first: first, end: first + uint64(count)}):
 		return 0, errSequenceReused
 	case first <= p.next:
 		return first, nil

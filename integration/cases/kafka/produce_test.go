@@ -217,19 +217,26 @@ func TestProduce_reusedSequencesLoseNoRecord(t *testing.T) {
 	c.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e 5:f 6:g 7:h")
 }
 
-// A client resends its unanswered records under a new epoch. A delayed request of the old one would store them again.
+// A client resends its unanswered records under a new epoch, through another node. A node that wakes up would store
+// the old requests again.
 func TestProduce_fencesAnEarlierEpoch(t *testing.T) {
-	n, delayed := start(t)
-	delayed.create("orders", 1)
-	delayed.want(0, produce("orders", sequenced(7, 0, "a")))
-	resent := sequenced(7, 0, "b", "c")
-	resent.ProducerEpoch = 2
-	dial(t, n).want(0, produce("orders", resent))
+	t.Parallel()
+	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest)
+	current := dial(t, cluster.Nodes[0])
+	current.create("orders", 1)
+	for i, n := range cluster.Nodes {
+		producer := int64(i)
+		delayed := dial(t, n)
+		delayed.await(0, produce("orders", sequenced(producer, 0, "a")))
+		resent := sequenced(producer, 0, "b", "c")
+		resent.ProducerEpoch = 2
+		current = dial(t, cluster.Nodes[(i+1)%3])
+		current.await(0, produce("orders", resent))
 
-	delayed.want(47, produce("orders", sequenced(7, 1, "b")))
-	dial(t, n).want(47, produce("orders", sequenced(7, 1, "b")))
-	delayed.want(0, produce("orders", sequenced(8, 0, "d")))
-	delayed.wantLog("orders", 0, "0:a 1:b 2:c 3:d")
+		delayed.want(47, produce("orders", sequenced(producer, 1, "b")))
+		dial(t, n).want(47, produce("orders", sequenced(producer, 1, "b")))
+	}
+	current.wantLog("orders", 0, "0:a 1:b 2:c 3:a 4:b 5:c 6:a 7:b 8:c")
 }
 
 // A batch behind a failed one gets a retriable error. After 45 or 59, its client would store a second copy.
