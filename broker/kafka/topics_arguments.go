@@ -3,7 +3,9 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,18 +48,21 @@ func topicArguments(view *catalog.State, vhost string, x *catalog.SuperStream, t
 		replicas = factor
 		given["initial-cluster-size"] = strconv.Itoa(factor)
 	}
+	configs := map[string]string{} // as on Kafka, the last value of a repeated one counts
 	for _, c := range t.Configs {
-		if c.Value == nil {
-			continue
+		if c.Value != nil {
+			configs[c.Name] = *c.Value
 		}
-		if err := translateConfig(given, c.Name, strings.TrimSpace(*c.Value), min(replicas, nodes)); err != nil {
-			return catalog.Arguments{}, refuse(invalidConfig, "%.100s=%.100s is not supported: %v", c.Name, *c.Value, err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		if err := translateConfig(given, name, strings.TrimSpace(configs[name]), min(replicas, nodes)); err != nil {
+			return catalog.Arguments{}, refuse(invalidConfig, "%.100s=%.100s is not supported: %v", name, configs[name], err)
 		}
 	}
 	return catalog.ParseArguments(given)
 }
 
-// translateConfig adds a config's argument to given, if it has one. As on Kafka, the last value of a repeated config counts.
+// translateConfig adds a config's argument to given, if it has one.
 func translateConfig(given map[string]string, name, value string, replicas int) error {
 	n, err := strconv.ParseInt(value, 10, 64)
 	switch name {
@@ -73,12 +78,10 @@ func translateConfig(given map[string]string, name, value string, replicas int) 
 		if err != nil || n < unlimited {
 			return errors.New("use milliseconds, or -1 for no limit")
 		}
-		delete(given, "max-age")
 		if n != unlimited && n < foreverMillis {
 			given["max-age"] = fmt.Sprint(max((n+999)/1000, 1), "s")
 		}
 	case retentionBytes:
-		delete(given, "max-length-bytes")
 		if n != unlimited {
 			given["max-length-bytes"] = value
 		}

@@ -129,7 +129,7 @@ func TestTopics_configs(t *testing.T) {
 
 func TestTopics_theLastValueOfAConfigCounts(t *testing.T) {
 	_, c := start(t)
-	c.create("orders", 1, "retention.ms=60000", "retention.bytes=1000", "retention.ms=-1", "retention.bytes=-1")
+	c.create("orders", 1, "retention.ms=60000", "retention.bytes=many", "retention.ms=-1", "retention.bytes=-1")
 	same(t, "the limits", c.configs(describeConfigs("orders", "retention.bytes", "retention.ms")), "retention.bytes=-1 retention.ms=-1")
 }
 
