@@ -15,7 +15,7 @@ func noted(call, notes string) string { return call + ` [^{]*\((` + notes + `)[:
 var accepted = []row{
 	// Requests
 	{
-		subject: "calls", kafka: "serves more calls and versions, and lists its features", millrace: "announces [what it serves](kafka.md#what-is-served)",
+		title: "calls", kafka: "serves more calls and versions, and lists its features", millrace: "announces [what it serves](kafka.md#what-is-served)",
 		reason: "Clients choose from that list.",
 		matches: []match{
 			{step: "ApiVersions", path: `(call|name)\S+ listed`, millrace: absent},
@@ -23,7 +23,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "transactions", kafka: "has them", millrace: "answers `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, also for any coordinator that is not a group's",
+		title: "transactions", kafka: "has them", millrace: "answers `TRANSACTIONAL_ID_AUTHORIZATION_FAILED`, also for any coordinator that is not a group's",
 		reason: "Clients take that code as final, and show it.",
 		matches: []match{
 			{step: noted("(Produce|InitProducerID)", "a transaction"), path: code, kafka: `[1-9]\d*`, millrace: "53"},
@@ -31,7 +31,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "leader epochs", kafka: "reports them, keeps a commit's, and refuses a request with an unknown one", millrace: "reports −1, and ignores those in requests",
+		title: "leader epochs", kafka: "reports them, keeps a commit's, and refuses a request with an unknown one", millrace: "reports −1, and ignores those in requests",
 		reason: "Clients use them to detect a truncated log, but no reader gets a record before a majority has it.",
 		matches: []match{
 			{path: "LeaderEpoch", kafka: "0", millrace: "-1"},
@@ -39,17 +39,17 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "authorized operations", kafka: "lists them on request", millrace: "leaves them unset",
+		title: "authorized operations", kafka: "lists them on request", millrace: "leaves them unset",
 		reason:  "It has [permissions](kafka.md#logins-and-permissions) instead of ACLs.",
 		matches: []match{{path: "AuthorizedOperations", kafka: `\d+`, millrace: "-2147483648"}},
 	},
 	{
-		subject: "a login out of order", kafka: "may answer `ILLEGAL_SASL_STATE`", millrace: "closes the connection, and logs why",
+		title: "a login out of order", kafka: "may answer `ILLEGAL_SASL_STATE`", millrace: "closes the connection, and logs why",
 		reason:  "No library sends that.",
 		matches: []match{{step: noted(".*", "a second handshake|no token|no handshake"), path: outcome, kafka: absent, millrace: "closed"}},
 	},
 	{
-		subject: "a name twice in one request", kafka: "refuses both entries, or merges them", millrace: "handles each in turn, but describes a name only once",
+		title: "a name twice in one request", kafka: "refuses both entries, or merges them", millrace: "answers each entry, but describes a name only once",
 		reason: "Each answer is true, and libraries don't repeat names.",
 		matches: []match{
 			{step: noted("CreateTopics", "a name twice"), path: code, kafka: "42", millrace: "0", diverges: true},
@@ -61,19 +61,30 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "harmless flaws", kafka: "refuses a batch with a base offset, zstd in an old version, a config without a value, an empty transactional id, a producer id without an epoch, a SyncGroup with another assignor's name, or an odd name of the client's software", millrace: "ignores the flaw",
-		reason: "The request has only one possible meaning.",
+		title: "harmless flaws of a batch", kafka: "refuses a base offset, and zstd before version 7", millrace: "stores the batch",
+		reason: "Its records are clear all the same.",
 		matches: []match{
 			{step: noted("Produce", "a base offset"), path: code, kafka: "87", millrace: "0", diverges: true},
 			{step: noted("Produce", "zstd in any version"), path: code, kafka: "76", millrace: "0", diverges: true},
-			{step: `CreateTopics .*Configs:\[{Name:"[^"]*"}\]`, path: code, kafka: "40", millrace: "0", diverges: true},
-			{step: noted("InitProducerID", "an empty transactional id|an id without an epoch"), path: code, kafka: "42", millrace: "0"},
-			{step: `SyncGroup 5 .*(ProtocolType:"connect"|Protocol:"custom")`, path: code, kafka: "23", millrace: "0"},
-			{step: `ApiVersions 3 {(ClientSoftwareName:"a\\x20b" )?ClientSoftwareVersion`, path: code, kafka: "42", millrace: "0"},
 		},
 	},
 	{
-		subject: "a request that both refuse", kafka: "reports the flaw that it finds first, and has no code for some", millrace: "may report another flaw of it, and fills the fields beside the error differently",
+		title: "fields without effect", kafka: "checks the name of the client's software, the assignor in SyncGroup, and the former id in InitProducerId; it refuses an empty transactional id, and a config without a value", millrace: "ignores them",
+		reason: "They change nothing here.",
+		matches: []match{
+			{step: `ApiVersions 3 {(ClientSoftwareName:"a\\x20b" )?ClientSoftwareVersion`, path: code, kafka: "42", millrace: "0"},
+			{step: `SyncGroup 5 .*(ProtocolType:"connect"|Protocol:"custom")`, path: code, kafka: "23", millrace: "0"},
+			{step: noted("InitProducerID", "an empty transactional id|an id without an epoch"), path: code, kafka: "42", millrace: "0"},
+			{step: `CreateTopics .*Configs:\[{Name:"[^"]*"}\]`, path: code, kafka: "40", millrace: "0", diverges: true},
+		},
+	},
+	{
+		title: "an unknown type of resource", kafka: "fails the whole DescribeConfigs", millrace: "fails only that resource",
+		reason:  "The other answers are true.",
+		matches: []match{{step: `DescribeConfigs .*[\[ ]{(ResourceName|ConfigNames)`, path: code, kafka: "42", millrace: "0|3|17"}},
+	},
+	{
+		title: "a request that both refuse", kafka: "reports the flaw that it finds first, and has no code for some", millrace: "may report another flaw of it, and fills the fields beside the error differently",
 		reason: "Either code is true.",
 		matches: []match{
 			{step: noted("Produce", "an unknown codec|the wrong codec|a gap in its offsets|too (high|low) a count"), path: code, kafka: "-1|2", millrace: "87"},
@@ -83,16 +94,16 @@ var accepted = []row{
 			{step: "JoinGroup", path: "Protocol", kafka: "null", millrace: `""`, when: besideError},
 			{step: noted("Metadata", "by id"), path: "Brokers listed|ClusterID|ControllerID|TopicID"},
 			{step: "ListOffsets", path: code, kafka: "35", millrace: "3"},
-			{step: "OffsetCommit", path: code, kafka: "3|22", millrace: "25"},
+			{step: "OffsetCommit", path: code, kafka: "22", millrace: "25"},
+			{step: noted("OffsetCommit", "a generation without a member") + ".* Generation:1 ", path: code, kafka: "3", millrace: "25"},
 			{step: "DescribeConfigs", path: code, kafka: "17", millrace: "3"},
 			{step: "DescribeConfigs", path: `resource\S+ (again\S+ )?` + code, kafka: "-1", millrace: "42"},
-			{step: `DescribeConfigs .*[\[ ]{(ResourceName|ConfigNames)`, path: code, kafka: "42"}, // an unknown type of resource fails the others too
 		},
 	},
 
 	// Topics
 	{
-		subject: "a partition's name", kafka: "takes `orders-0` for a topic like any other", millrace: "answers `INVALID_TOPIC_EXCEPTION` while `orders` has that partition",
+		title: "a partition's name", kafka: "takes `orders-0` for a topic like any other", millrace: "answers `INVALID_TOPIC_EXCEPTION` while `orders` has that partition",
 		reason: "The partition is a stream of [that name](kafka.md#topics).",
 		matches: []match{
 			{step: "CreateTopics|DeleteTopics", path: `topic\("[^"]*-0"\) ` + code, kafka: "0|3|36", millrace: "17", diverges: true},
@@ -100,17 +111,17 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "`a.b` beside `a_b`", kafka: "refuses the second topic", millrace: "creates it",
+		title: "`a.b` beside `a_b`", kafka: "refuses the second topic", millrace: "creates it",
 		reason:  "Their metrics don't collide.",
 		matches: []match{{step: noted("CreateTopics", "a name with an underscore"), path: code, kafka: "17", millrace: "0", diverges: true}},
 	},
 	{
-		subject: "more partitions", kafka: "adds them", millrace: "answers `POLICY_VIOLATION`, with the command for an administrator",
+		title: "more partitions", kafka: "adds them", millrace: "answers `POLICY_VIOLATION`, with the command for an administrator",
 		reason:  "A [growth](super-streams.md) can affect the clients of other ports.",
 		matches: []match{{step: "CreatePartitions", path: code, kafka: "0", millrace: "44", diverges: true}},
 	},
 	{
-		subject: "placing replicas", kafka: "takes an assignment of replicas", millrace: "refuses it",
+		title: "placing replicas", kafka: "takes an assignment of replicas", millrace: "refuses it",
 		reason: "It places replicas itself.",
 		matches: []match{
 			{step: noted("CreateTopics", "a placement"), path: code, kafka: "0", millrace: "39", diverges: true},
@@ -118,7 +129,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "other configs", kafka: "takes all of its configs, `retention.bytes` of 0 or below −1, and any `min.insync.replicas`", millrace: "answers `INVALID_CONFIG` for all but [those that it enforces](kafka.md#topics)",
+		title: "other configs", kafka: "takes all of its configs, `retention.bytes` of 0 or below −1, and any `min.insync.replicas`", millrace: "answers `INVALID_CONFIG` for all but [those that it enforces](kafka.md#topics)",
 		reason: "It promises nothing that it doesn't do.",
 		matches: []match{{
 			step: `CreateTopics .*Name:("(compression.type|max.message.bytes|message.timestamp.type|segment.ms)"|"cleanup.policy" Value:"(compact|")|"retention.bytes" Value:"(0|-2)"|"min.insync.replicas" Value:"2")`,
@@ -126,7 +137,7 @@ var accepted = []row{
 		}},
 	},
 	{
-		subject: "`segment.bytes`", kafka: "has a lower bound, and 32 bits", millrace: "takes any positive size of 64 bits, and raises a small one to 64 KiB",
+		title: "`segment.bytes`", kafka: "has a lower bound, and 32 bits", millrace: "takes any positive size of 64 bits, and raises a small one to 64 KiB",
 		reason: "It is the stream's own argument.",
 		matches: []match{
 			{step: `CreateTopics .*"segment.bytes" Value:"(1000|2147483648)"`, path: code, kafka: "40", millrace: "0", diverges: true},
@@ -135,7 +146,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "`retention.ms`", kafka: "keeps the exact value", millrace: "rounds it up to a second, and takes 292 years or more as −1",
+		title: "`retention.ms`", kafka: "keeps the exact value", millrace: "rounds it up to whole seconds, and takes 292 years or more as −1",
 		reason: "A stream's `max-age` counts seconds.",
 		matches: []match{
 			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"0"`, millrace: `"1000"`},
@@ -144,7 +155,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB", millrace: "keeps them without a limit, in segments of 500 MB",
+		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB", millrace: "keeps them without a limit, in segments of 500 MB",
 		reason: "All ports share a stream's defaults.",
 		matches: []match{
 			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
@@ -152,14 +163,14 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "configs that are not kept", kafka: "shows each declared config as set on the topic", millrace: "shows `cleanup.policy`, `min.insync.replicas` and a limit of −1 as defaults",
+		title: "configs that are not kept", kafka: "shows each declared config as set on the topic", millrace: "shows `cleanup.policy`, `min.insync.replicas` and a limit of −1 as defaults",
 		reason: "A stream keeps only the limits that it has.",
 		matches: []match{
 			{step: "DescribeConfigs", path: `name\("(cleanup.policy|min.insync.replicas|retention.ms|retention.bytes)"\) Source`, kafka: "1", millrace: "5", when: isNoLimit},
 		},
 	},
 	{
-		subject: "the list of configs", kafka: "describes all configs and loggers, with synonyms and the broker's sources", millrace: "describes seven configs of a topic and four of a broker, without those details",
+		title: "the list of configs", kafka: "describes all configs and loggers, with synonyms and the broker's sources", millrace: "describes seven configs of a topic and four of a broker, without those details",
 		reason: "It has no others.",
 		matches: []match{
 			{step: "DescribeConfigs", path: aConfig + "listed", millrace: absent, when: isOtherConfig},
@@ -174,7 +185,7 @@ var accepted = []row{
 
 	// Records
 	{
-		subject: "large batches", kafka: "refuses one above 1 MB by default", millrace: "has [its own limits](limits.md#kafka-clients), and reports them as `max.message.bytes`",
+		title: "large batches", kafka: "refuses one above 1 MB by default", millrace: "has [its own limits](limits.md#kafka-clients), and reports them as `max.message.bytes`",
 		reason: "All ports share the limit of a message.",
 		matches: []match{
 			{step: noted("Produce", "a large record"), path: code, kafka: "10", millrace: "0", diverges: true},
@@ -182,15 +193,15 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "old formats", kafka: "3.9 takes the messages of Kafka 0.10, and renumbers an uncompressed batch with a gap in its offsets", millrace: "refuses both",
-		reason: "Current libraries send neither.",
+		title: "odd batches", kafka: "takes a producer id without an epoch, and an uncompressed batch with a gap in its offsets; 3.9 also takes the messages of Kafka 0.10", millrace: "refuses them",
+		reason: "Current libraries send none of them.",
 		matches: []match{
 			{step: "Produce [0-2] ", path: code, kafka: "0", millrace: "35", diverges: true},
-			{step: noted("Produce", "a gap in its offsets"), path: code, kafka: "0", millrace: "87", diverges: true},
+			{step: noted("Produce", "a gap in its offsets|no epoch"), path: code, kafka: "0", millrace: "87", diverges: true},
 		},
 	},
 	{
-		subject: "timestamps", kafka: "refuses one that is an hour ahead, and keeps a missing one as −1", millrace: "takes any, and gives a record without one the time of storing",
+		title: "timestamps", kafka: "refuses one that is an hour ahead, and keeps a missing one as −1", millrace: "takes any, and gives a record without one the time of storing",
 		reason: "Retention never uses them, and messages of other ports have none.",
 		matches: []match{
 			{step: noted("Produce", "a future timestamp"), path: code, kafka: "32", millrace: "0", diverges: true},
@@ -198,7 +209,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "a search by time", kafka: "uses the records' timestamps", millrace: "uses the time of storing",
+		title: "a search by time", kafka: "uses the records' timestamps", millrace: "uses the time of storing",
 		reason: "The log indexes only that.",
 		matches: []match{
 			{step: "ListOffsets", path: "Timestamp", millrace: `\d{13}`, when: searchesBetween(0, recordMillis*2)},
@@ -206,29 +217,29 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "a new producer above sequence 0", kafka: "stores its batch", millrace: "answers `UNKNOWN_PRODUCER_ID`, and the client begins a new epoch",
+		title: "a new producer above sequence 0", kafka: "stores its batch", millrace: "answers `UNKNOWN_PRODUCER_ID`; most clients begin a new epoch, but [some keep failing](kafka.md#producing)",
 		reason:  "An earlier batch may still be on its way, and would then be lost as a duplicate.",
 		matches: []match{{step: noted("Produce", "a first sequence above 0"), path: code, kafka: "0", millrace: "59", diverges: true}},
 	},
 	{
-		subject: "a resent batch", kafka: "reports its timestamp as the time of appending", millrace: "reports −1, as for its first copy",
+		title: "a resent batch", kafka: "reports its timestamp as the time of appending", millrace: "reports −1, as for its first copy",
 		reason:  "The topic's timestamps are the producer's.",
 		matches: []match{{step: "Produce", path: "LogAppendTime", kafka: offset, millrace: "-1"}},
 	},
 	{
-		subject: "fetch sessions", kafka: "opens one on request", millrace: "declines, so each Fetch names all its partitions",
+		title: "fetch sessions", kafka: "opens one on request", millrace: "declines, so each Fetch names all its partitions",
 		reason:  "Clients expect that of a broker whose cache is full.",
 		matches: []match{{step: "Fetch", path: "SessionID", kafka: "valid", millrace: "0"}},
 	},
 
 	// Offsets and groups
 	{
-		subject: "a group's id", kafka: "may be empty, or longer than 255 bytes", millrace: "answers `INVALID_GROUP_ID`",
+		title: "a group's id", kafka: "may be empty, or longer than 255 bytes", millrace: "answers `INVALID_GROUP_ID`",
 		reason:  "The id is a consumer name.",
 		matches: []match{{step: aboutGroups, path: `group\("(|[^"]*…256B…[^"]*)"\) (\S+ )*` + code, millrace: "24", diverges: true}},
 	},
 	{
-		subject: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it refuses lower ones",
+		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it refuses lower ones",
 		reason: "KafkaJS means that, and the other ports need a real offset.",
 		matches: []match{
 			{step: "OffsetFetch", path: "Offset", kafka: "-2", millrace: "0", diverges: true},
@@ -238,34 +249,40 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "a commit's metadata", kafka: "stores up to 4 KiB, and refuses more", millrace: "accepts any, and drops it",
+		title: "a commit's metadata", kafka: "stores up to 4 KiB, and refuses more", millrace: "accepts any, and drops it",
 		reason: "The log stores only the offset.",
 		matches: []match{
 			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`},
-			{step: "OffsetCommit", path: code, kafka: "12", millrace: "0|1", diverges: true},
+			{step: "OffsetCommit", path: code, kafka: "12", millrace: "0", diverges: true},
+			{step: "OffsetCommit .*Offset:-3 ", path: code, kafka: "12", millrace: "1"},
 		},
 	},
 	{
-		subject: "a member's commit", kafka: "stores it if the generation is the group's, and refuses it for a missing partition", millrace: "stores it if the member holds the partition, and otherwise drops it without an error",
+		title: "a member's commit", kafka: "stores it if the generation is the group's, and refuses it for a missing partition", millrace: "stores it if the member holds the partition, and otherwise drops it without an error",
 		reason: "Members join one by one, so a generation doesn't tell who has a partition. After an error, many applications would join again for ever.",
 		matches: []match{
 			{step: "OffsetCommit [0-9] by m", path: code, kafka: "22", millrace: "0|1|3", diverges: true},
 			{step: "OffsetCommit [0-9] by ", path: `topic\("[^"]*missing"\) \S+ ` + code, kafka: "3", millrace: "0"},
-			{step: "OffsetFetch", path: "Offset|listed", when: wasCommittedByNonHolder, diverges: true},
+			{step: "OffsetFetch", path: "Offset", when: isUnchangedByNonHolder, diverges: true},
 		},
 	},
 	{
-		subject: "a SyncGroup of another generation", kafka: "answers `ILLEGAL_GENERATION`", millrace: "answers `REBALANCE_IN_PROGRESS`",
+		title: "a commit without a member, in generation 0", kafka: "refuses it", millrace: "takes it for a tool's, like one in generation −1",
+		reason:  "No member has that generation, and programs for 0.9 may leave the field unset.",
+		matches: []match{{step: noted("OffsetCommit", "a generation without a member") + ` {Group:\S+ (RetentionTimeMillis|Topics)`, path: code, kafka: "22|25", millrace: "0|1", diverges: true}},
+	},
+	{
+		title: "a SyncGroup of another generation", kafka: "answers `ILLEGAL_GENERATION`", millrace: "answers `REBALANCE_IN_PROGRESS`",
 		reason:  "Clients join again after both, and the member still holds its partitions.",
 		matches: []match{{step: "SyncGroup .* Generation:", path: code, kafka: "22", millrace: "27"}},
 	},
 	{
-		subject: "a topic that is created again", kafka: "lets the members go on at their old positions", millrace: "[removes them](kafka.md#failures), so that they start anew",
+		title: "a topic that is created again", kafka: "lets the members go on at their old positions", millrace: "[removes them](kafka.md#failures), so that they start anew",
 		reason:  "They would skip the new topic's first records.",
 		matches: []match{{step: noted("Heartbeat", "its topic is new"), path: code, kafka: "0", millrace: "25", diverges: true}},
 	},
 	{
-		subject: "described members", kafka: "shows each member's whole id and subscription", millrace: "shows the start of the id, and the topics that exist",
+		title: "described members", kafka: "shows each member's whole id and subscription", millrace: "shows the start of the id, and the topics that exist",
 		reason: "With the whole id, another client could commit for the member.",
 		matches: []match{
 			{step: "DescribeGroups", path: "MemberID", kafka: `m\d+`, millrace: "another id"},
@@ -273,7 +290,7 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "a group's leader", kafka: "lets a member compute the assignment, for any assignor and protocol type", millrace: "[assigns the partitions itself](kafka.md#assignment), and answers `INCONSISTENT_GROUP_PROTOCOL` if it can't",
+		title: "a group's leader", kafka: "lets a member compute the assignment, for any assignor and protocol type", millrace: "[assigns the partitions itself](kafka.md#assignment), and answers `INCONSISTENT_GROUP_PROTOCOL` if it can't",
 		reason: "Stream consumers share the group.",
 		matches: []match{
 			{step: "JoinGroup", path: "LeaderID", kafka: `""`, millrace: "another id"},
@@ -281,12 +298,12 @@ var accepted = []row{
 		},
 	},
 	{
-		subject: "different assignors", kafka: "refuses a member that shares none with the group", millrace: "lets it in",
+		title: "different assignors", kafka: "refuses a member that shares none with the group", millrace: "lets it in",
 		reason:  "Its assignment suits all known assignors.",
 		matches: []match{{step: noted("JoinGroup", "another assignor"), path: code, kafka: "23", millrace: "0", diverges: true}},
 	},
 	{
-		subject: "stopped groups", kafka: "remembers one without offsets for a while, and gives one that never had a member no protocol type", millrace: "knows a stopped group only by its offsets, and calls it a group of consumers",
+		title: "stopped groups", kafka: "remembers one without offsets for a while, and gives one that never had a member no protocol type", millrace: "knows a stopped group only by its offsets, and calls it a group of consumers",
 		reason: "A stopped group is nothing but a consumer name in its streams.",
 		matches: []match{
 			{step: "ListGroups", path: "listed", millrace: absent, when: hasNoOffsets},

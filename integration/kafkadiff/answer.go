@@ -28,8 +28,8 @@ const (
 	code    = "ErrorCode"
 )
 
-// subjects are the fields that name an element of a list, with the word for it in a path.
-var subjects = map[string]string{
+// nameFields name an element of a list. Each has the word for that subject in a path.
+var nameFields = map[string]string{
 	"Topic": "topic", "Partition": "partition", "Group": "group", "ApiKey": "call", "Name": "name", "ResourceName": "resource", "ClientID": "member",
 }
 
@@ -56,7 +56,7 @@ func (a Answer) hasCode(errs ...*kerr.Error) bool {
 // add enters a structure's fields under a path. meaning may replace a field's value.
 func (a Answer) add(path string, v reflect.Value, meaning func(field string, value reflect.Value) (string, bool)) {
 	for field, value := range reflect.Indirect(v).Fields() {
-		if slices.Contains(texts, field.Name) || subjects[field.Name] != "" {
+		if slices.Contains(texts, field.Name) || nameFields[field.Name] != "" {
 			continue
 		}
 		if text, ok := meaning(field.Name, value); ok {
@@ -105,9 +105,9 @@ func (a Answer) addAgain(path string, v reflect.Value, meaning func(string, refl
 
 func subjectOf(list string, element reflect.Value) string {
 	for field, value := range element.Fields() {
-		word := subjects[field.Name]
+		word := nameFields[field.Name]
 		if kind := element.FieldByName("ResourceType"); word == "resource" && kind.Int() == int64(kmsg.ConfigResourceTypeTopic) {
-			word = subjects["Topic"]
+			word = nameFields["Topic"]
 		}
 		if word != "" {
 			return fmt.Sprintf("%s(%s) ", word, showValue(value))

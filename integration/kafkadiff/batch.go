@@ -45,6 +45,36 @@ func (b *batch) String() string {
 	return text
 }
 
+// setTimes gives all records one timestamp.
+func (b *batch) setTimes(millis int64) {
+	b.FirstTimestamp = millis
+	for i := range b.records {
+		b.records[i].TimestampDelta64 = 0
+	}
+}
+
+// enlarge gives the first record a value of that size.
+func (b *batch) enlarge(codec, size int) {
+	b.codec = codec
+	b.records[0].Value = bytes.Repeat([]byte("x"), size)
+}
+
+// claimCodec names a codec in the head, but leaves the records uncompressed.
+func (b *batch) claimCodec(number int16) {
+	b.codec = 0
+	b.Attributes = number
+}
+
+func (b *batch) claimCount(count int32) {
+	b.NumRecords = count
+	b.LastOffsetDelta = count - 1
+}
+
+func changeLastByte(encoded []byte) []byte {
+	encoded[len(encoded)-1]++
+	return encoded
+}
+
 func (b *batch) encode() []byte {
 	head := b.RecordBatch
 	head.Attributes |= int16(b.codec)

@@ -61,12 +61,14 @@ func (r *Result) Compare(p Program, kafka, millrace []Answer) {
 				continue
 			}
 			row, m := rowFor(d)
+			diverges := step.changes()
 			if row == nil {
 				r.Faults = append(r.Faults, d)
 			} else {
-				r.Accepted[row.subject]++
+				r.Accepted[row.title]++
+				diverges = m.diverges
 			}
-			if row == nil && step.changes() || row != nil && m.diverges {
+			if diverges {
 				now = append(now, d.subjects()...)
 			}
 		}
@@ -87,7 +89,9 @@ func comparablePaths(x, y Answer) []string {
 	paths := slices.Sorted(maps.Keys(all))
 	for _, field := range deciding {
 		for _, decisive := range slices.Clone(paths) {
-			if parent, name := splitPath(decisive); name == field && x[decisive] != y[decisive] && slices.Contains(paths, decisive) {
+			parent, name := splitPath(decisive)
+			decides := name == field && x[decisive] != y[decisive]
+			if decides && slices.Contains(paths, decisive) { // unless a wider one has removed it
 				paths = slices.DeleteFunc(paths, func(path string) bool { return path != decisive && strings.HasPrefix(path, parent) })
 			}
 		}

@@ -77,6 +77,7 @@ func TestCompare(t *testing.T) {
 		return exchange{step: Step{request: &kmsg.OffsetFetchRequest{Group: "g"}}, path: path + "Offset", kafka: fmt.Sprint(kafka), millrace: fmt.Sprint(millrace)}
 	}
 	offsets := func(kafka, millrace int) exchange { return offsetAt(atPartition, kafka, millrace) }
+	endIs9 := exchange{step: Step{request: &kmsg.ListOffsetsRequest{}}, path: `topic("a") partition(0) Offset`, kafka: "9", millrace: "9"}
 	deleted := exchange{step: Step{request: &kmsg.DeleteTopicsRequest{TopicNames: []string{"a"}}}, path: `topic("a") ` + code, kafka: "0", millrace: "0"}
 	unlisted := exchange{step: Step{request: &kmsg.ListGroupsRequest{}}, path: `group("g") listed`, kafka: "true"}
 	produced := func(note, kafka, millrace string) exchange {
@@ -87,11 +88,13 @@ func TestCompare(t *testing.T) {
 		exchanges []exchange
 		faults    int
 	}{
-		{"-1 moves a group with an offset", []exchange{committed("", 5), committed("", -1), offsets(-1, 9)}, 0},
-		{"-1 moves a new group", []exchange{committed("", -1), offsets(-1, 9)}, 1},
-		{"-1 moves a group of a new topic", []exchange{committed("", 5), deleted, committed("", -1), offsets(-1, 9)}, 1},
+		{"-1 moves a group with an offset", []exchange{committed("", 5), committed("", -1), endIs9, offsets(-1, 9)}, 0},
+		{"-1 moves it beyond the end", []exchange{committed("", 5), committed("", -1), endIs9, offsets(-1, 10)}, 1},
+		{"-1 moves a new group", []exchange{committed("", -1), endIs9, offsets(-1, 9)}, 1},
+		{"-1 moves a group of a new topic", []exchange{committed("", 5), deleted, committed("", -1), endIs9, offsets(-1, 9)}, 1},
 		{"an offset from nowhere", []exchange{offsets(-1, 9)}, 1},
 		{"another member's commit is dropped", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 5)}, 0},
+		{"it stores something else", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 6)}, 1},
 		{"the holder's commit is dropped", []exchange{committed(nonHolder, 5), committed(holder, 7), offsets(7, 5)}, 1},
 		{"a diverged offset", []exchange{committed("", -2), offsets(-2, 0), offsets(3, 4)}, 0},
 		{"its neighbour", []exchange{committed("", -2), offsets(-2, 0), offsetAt(`group("g") topic("a") partition(1) `, 3, 4)}, 1},

@@ -3,13 +3,14 @@ package kafkadiff
 import (
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// These conditions keep a row from excusing a fault that only looks like it. They use the program and Kafka's answers,
-// but never Millrace's.
+// These conditions keep a row from excusing a fault that only looks like it. Of earlier steps, they use only the
+// program and Kafka's answers.
 
 // neighbour returns Kafka's value of another field of the same subject.
 func (d Difference) neighbour(field string) string {
@@ -75,6 +76,7 @@ func searchesBetween(from, to int64) func(Difference) bool {
 type commit struct {
 	path, member string
 	offset       int64
+	index        int // of its step
 }
 
 // commits returns those that were stored before the step for the field's subject, which is a group or one of its
@@ -92,7 +94,7 @@ func (d Difference) commits() (list []commit) {
 				for _, p := range t.Partitions {
 					path := subject("group", q.Group) + subject("topic", t.Topic) + subject("partition", p.Partition)
 					if d.answers[i][path+code] == "0" && isAbout(path, subjectsOf(d.Path)) {
-						stored[path] = commit{path: path, member: step.member, offset: p.Offset}
+						stored[path] = commit{path: path, member: step.member, offset: p.Offset, index: i}
 					}
 				}
 			}
@@ -109,15 +111,28 @@ func hasOnlyMinusOne(d Difference) bool {
 
 func (c commit) givesPosition() bool { return c.offset != latest }
 
-// wasMovedToEnd holds after a commit of -1 in a partition where the group had an offset.
+// wasMovedToEnd holds if a commit of -1 has moved a group that had an offset to the end, which the next step has listed.
 func wasMovedToEnd(d Difference) bool {
 	list := d.commits()
-	return slices.ContainsFunc(list, commit.givesPosition) && !list[len(list)-1].givesPosition()
+	if !slices.ContainsFunc(list, commit.givesPosition) {
+		return false
+	}
+	last := list[len(list)-1]
+	_, partition, _ := strings.Cut(last.path, " ")
+	return !last.givesPosition() && d.Millrace == d.answers[last.index+1][partition+"Offset"]
 }
 
-func wasCommittedByNonHolder(d Difference) bool {
+// isUnchangedByNonHolder holds if the last commit was another member's, and Millrace still has the offset before it.
+func isUnchangedByNonHolder(d Difference) bool {
 	list := d.commits()
-	return len(list) > 0 && list[len(list)-1].member == nonHolder
+	if len(list) == 0 || list[len(list)-1].member != nonHolder {
+		return false
+	}
+	before := int64(-1)
+	if len(list) > 1 {
+		before = list[len(list)-2].offset
+	}
+	return d.Millrace == strconv.FormatInt(before, 10)
 }
 
 // hasNoOffsets holds for a stopped group in which Millrace has had nothing to store.

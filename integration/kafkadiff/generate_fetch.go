@@ -53,10 +53,16 @@ func (g *generator) fetch() {
 	step := Step{request: q}
 	g.vary(&step, 3, []variation{
 		{"a new session", func() { q.SessionEpoch = 0 }},
-		{"an unknown session", func() { q.SessionID = 77; q.SessionEpoch = 1 }},
+		{"an unknown session", func() {
+			q.SessionID = 77
+			q.SessionEpoch = 1
+		}},
 		{"the end of an unknown session", func() { q.SessionID = 77 }},
 		{"a leader epoch", func() { first.CurrentLeaderEpoch = pick[int32](g, 0, 5) }},
-		{"a last fetched epoch", func() { first.LastFetchedEpoch = 0; first.FetchOffset = 0 }},
+		{"a last fetched epoch", func() {
+			first.LastFetchedEpoch = 0
+			first.FetchOffset = 0
+		}},
 		{"a rack", func() { q.Rack = "rack" }},
 		{"a partition twice", func() { q.Topics[0].Partitions = append(q.Topics[0].Partitions, *first) }},
 		{"no partitions", func() { q.Topics = pick(g, nil, []kmsg.FetchRequestTopic{{Topic: q.Topics[0].Topic}}) }},

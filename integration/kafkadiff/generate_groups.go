@@ -92,7 +92,10 @@ func (g *generator) joinOddly() {
 	withProtocols := func(protocols ...kmsg.JoinGroupRequestProtocol) func() { return func() { q.Protocols = protocols } }
 	g.vary(&step, 1, []variation{
 		{"an odd session timeout", func() { q.SessionTimeoutMillis = pick[int32](g, -1, 0, 5999, 1_800_000, 1_800_001) }},
-		{"an odd group id", func() { q.Group = g.oddGroupID(); q.SessionTimeoutMillis = mostly[int32](g, 2, sessionMillis, 0) }},
+		{"an odd group id", func() {
+			q.Group = g.oddGroupID()
+			q.SessionTimeoutMillis = mostly[int32](g, 2, sessionMillis, 0)
+		}},
 		{"an unknown member id", func() { q.MemberID = stranger }},
 		{"another protocol type", func() { q.ProtocolType = pick(g, "connect", "") }},
 		{"no assignor", withProtocols()},

@@ -51,14 +51,35 @@ func (g *generator) commit() {
 		q.Topics = append(q.Topics, t)
 	}
 	g.vary(&step, 15, []variation{
-		{"a generation without a member", func() { step.member = ""; q.Generation = 1 }},
+		{"a generation without a member", func() {
+			step.member = ""
+			q.Generation = pick[int32](g, 0, 1, 1)
+		}},
 		{"a partition twice", func() {
 			t := &q.Topics[0]
 			t.Partitions = append(t.Partitions, kmsg.OffsetCommitRequestTopicPartition{Partition: t.Partitions[0].Partition, Offset: 3, Timestamp: -1, LeaderEpoch: -1})
 		}},
 	})
 	g.addStep(step)
+	g.listEnds(q)
 	g.readOffsetsBack(q.Group, byTopic)
+}
+
+// listEnds follows a commit of -1, so that the comparison knows where Millrace may move the group.
+func (g *generator) listEnds(commit *kmsg.OffsetCommitRequest) {
+	q := &kmsg.ListOffsetsRequest{ReplicaID: -1}
+	for _, t := range commit.Topics {
+		for _, p := range t.Partitions {
+			if p.Offset == latest {
+				end := kmsg.ListOffsetsRequestTopicPartition{Partition: p.Partition, CurrentLeaderEpoch: -1, Timestamp: latest}
+				q.Topics = append(q.Topics, kmsg.ListOffsetsRequestTopic{Topic: t.Topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{end}})
+			}
+		}
+	}
+	if q.Topics != nil {
+		q.Version = g.version(kmsg.ListOffsets)
+		g.add(q)
+	}
 }
 
 func (g *generator) readOffsetsBack(group string, byTopic [][]*partitionModel) {

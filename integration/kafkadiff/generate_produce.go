@@ -137,39 +137,52 @@ func (g *generator) produceOddBatch() {
 	damage := func(encoded []byte) []byte { return encoded }
 	step := Step{request: q}
 	g.vary(&step, 1, []variation{
-		{"no timestamp", func() { b.FirstTimestamp = -1; b.flattenTimes() }},
-		{"the timestamp 0", func() { b.FirstTimestamp = 0; b.flattenTimes() }},
-		{"a negative timestamp", func() { b.FirstTimestamp = -86_400_000; b.flattenTimes() }},
-		{"a future timestamp", func() { b.FirstTimestamp = pick[int64](g, futureMillis, futureMillis*1000); b.flattenTimes() }},
+		{"no timestamp", func() { b.setTimes(-1) }},
+		{"the timestamp 0", func() { b.setTimes(0) }},
+		{"a negative timestamp", func() { b.setTimes(-86_400_000) }},
+		{"a future timestamp", func() { b.setTimes(pick[int64](g, futureMillis, futureMillis*1000)) }},
 		{"the bit for the time of appending", func() { b.Attributes = appendTimeBit }},
 		{"a base offset", func() { b.FirstOffset = 7 }},
 		{"a leader epoch", func() { b.PartitionLeaderEpoch = 3 }},
-		{"a large record", func() { b.codec = 0; b.records[0].Value = []byte(strings.Repeat("x", pick(g, 900_000, 1_200_000))) }},
-		{"a large record that compresses", func() { b.codec = snappy; b.records[0].Value = []byte(strings.Repeat("x", 1_200_000)) }},
+		{"a large record", func() { b.enlarge(0, pick(g, 900_000, 1_200_000)) }},
+		{"a large record that compresses", func() { b.enlarge(snappy, 1_200_000) }},
 		{"a header's name that is not UTF-8", func() { b.records[0].Headers = []kmsg.Header{{Key: "\xff", Value: []byte("v")}} }},
-		{"snappy as Java frames it", func() { b.codec = snappy; b.isFramed = true }},
+		{"snappy as Java frames it", func() {
+			b.codec = snappy
+			b.isFramed = true
+		}},
 		{"zstd in any version", func() { b.codec = zstd }},
-		{"an unknown codec", func() { b.codec = 0; b.Attributes = 5 }},
-		{"the wrong codec", func() { b.codec = 0; b.Attributes = pick[int16](g, 1, 2, 3) }},
-		{"too high a count", func() { b.NumRecords++; b.LastOffsetDelta++ }},
-		{"too low a count", func() { b.NumRecords--; b.LastOffsetDelta-- }},
+		{"an unknown codec", func() { b.claimCodec(5) }},
+		{"the wrong codec", func() { b.claimCodec(pick[int16](g, 1, 2, 3)) }},
+		{"too high a count", func() { b.claimCount(b.NumRecords + 1) }},
+		{"too low a count", func() { b.claimCount(b.NumRecords - 1) }},
 		{"a wrong last offset", func() { b.LastOffsetDelta++ }},
 		{"a gap in its offsets", func() { b.records[len(b.records)-1].OffsetDelta++ }},
-		{"no records", func() { b.records = nil; b.NumRecords = 0; b.LastOffsetDelta = -1 }},
+		{"no records", func() {
+			b.records = nil
+			b.claimCount(0)
+		}},
 		{"control records", func() { b.Attributes = controlBit }},
 		{"a transaction", func() {
 			g.newProducer(p).number(b).Attributes = transactionalBit
 			q.TransactionID = pick(g, nil, new(g.name("transaction")))
 		}},
+		{"no epoch", func() { g.newProducer(p).number(b).ProducerEpoch = -1 }},
 		{"no sequence", func() { g.newProducer(p).number(b).FirstSequence = -1 }},
-		{"a wrong checksum", func() { damage = func(e []byte) []byte { e[len(e)-1]++; return e } }},
+		{"a wrong checksum", func() { damage = changeLastByte }},
 		{"a truncated batch", func() { damage = func(e []byte) []byte { return e[:pick(g, 5, 30, len(e)-1)] } }},
 		{"no batch", func() { damage = func([]byte) []byte { return []byte{} } }}, // Kafka never answers if it is null
 		{"two batches", func() { damage = func(e []byte) []byte { return slices.Concat(e, e) } }},
 		{"a message of Kafka 0.8", func() { damage = func([]byte) []byte { return oldMessage("old") } }},
-		{"a wrong checksum and acks=0", func() { q.Acks = 0; damage = func(e []byte) []byte { e[len(e)-1]++; return e } }},
+		{"a wrong checksum and acks=0", func() {
+			q.Acks = 0
+			damage = changeLastByte
+		}},
 		{"odd acks", func() { q.Acks = pick[int16](g, 2, -2) }},
-		{"no timeout", func() { q.TimeoutMillis = 0; q.Acks = 1 }},
+		{"no timeout", func() {
+			q.TimeoutMillis = 0
+			q.Acks = 1
+		}},
 		{"a partition twice", func() {
 			q.Topics[0].Partitions = append(q.Topics[0].Partitions, kmsg.ProduceRequestTopicPartition{Partition: p.number, Records: g.batch(q.Version).encode()})
 		}},
@@ -191,12 +204,6 @@ func (g *generator) produceOldFormats() {
 	g.readTopicBack(topic)
 }
 
-func (b *batch) flattenTimes() {
-	for i := range b.records {
-		b.records[i].TimestampDelta64 = 0
-	}
-}
-
 // produceOddSequence gives a new producer some batches, then an odd one, and then its next regular one.
 func (g *generator) produceOddSequence() {
 	p := pick(g, g.oddTopic().partitions...)
@@ -205,8 +212,7 @@ func (g *generator) produceOddSequence() {
 		b := g.batch(zstdSince - 1)
 		b.records = []kmsg.Record{g.record(), g.record()}
 		b.records[1].OffsetDelta = 1
-		b.NumRecords = 2
-		b.LastOffsetDelta = 1
+		b.claimCount(2)
 		return b
 	}
 	send := func(b *batch, note string) {
@@ -249,7 +255,10 @@ func (g *generator) initProducerID() {
 	q := &kmsg.InitProducerIDRequest{Version: g.version(kmsg.InitProducerID), TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
 	step := Step{request: q}
 	g.vary(&step, 2, []variation{
-		{"a known producer", func() { q.ProducerID = 1; q.ProducerEpoch = 0 }},
+		{"a known producer", func() {
+			q.ProducerID = 1
+			q.ProducerEpoch = 0
+		}},
 		{"an id without an epoch", func() { q.ProducerID = 1 }},
 		{"an empty transactional id", func() { q.TransactionalID = new("") }},
 		{"a transaction", func() { q.TransactionalID = new(g.name("transaction")) }},

@@ -7,8 +7,8 @@ import (
 
 // A row is an accepted difference. Its texts appear in the manual.
 type row struct {
-	subject, kafka, millrace, reason string
-	matches                          []match
+	title, kafka, millrace, reason string
+	matches                        []match
 }
 
 // A match recognises a row's difference. Its texts are regular expressions, and an empty one matches anything.
@@ -24,7 +24,7 @@ type match struct {
 
 var compiled sync.Map // of patterns
 
-func matches(pattern, text string) bool {
+func hasMatch(pattern, text string) bool {
 	re, ok := compiled.Load(pattern)
 	if !ok {
 		re = regexp.MustCompile(pattern)
@@ -34,9 +34,9 @@ func matches(pattern, text string) bool {
 }
 
 func (m *match) fits(d Difference) bool {
-	whole := func(pattern, value string) bool { return pattern == "" || matches(`^(?:`+pattern+`)$`, value) }
-	return matches(`(?:^| )(?:`+m.path+`)$`, d.Path) && whole(m.kafka, d.Kafka) && whole(m.millrace, d.Millrace) &&
-		matches(`^(?:`+m.step+`)`, d.Step.String()) && (m.when == nil || m.when(d))
+	whole := func(pattern, value string) bool { return pattern == "" || hasMatch(`^(?:`+pattern+`)$`, value) }
+	return hasMatch(`(?:^| )(?:`+m.path+`)$`, d.Path) && whole(m.kafka, d.Kafka) && whole(m.millrace, d.Millrace) &&
+		hasMatch(`^(?:`+m.step+`)`, d.Step.String()) && (m.when == nil || m.when(d))
 }
 
 // rowFor returns nil for a fault.
@@ -51,10 +51,10 @@ func rowFor(d Difference) (*row, *match) {
 	return nil, nil
 }
 
-// Subjects names the rows of the table.
-func Subjects() (subjects []string) {
+// Titles names the rows of the table.
+func Titles() (titles []string) {
 	for _, r := range accepted {
-		subjects = append(subjects, r.subject)
+		titles = append(titles, r.title)
 	}
-	return subjects
+	return titles
 }

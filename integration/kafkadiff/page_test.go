@@ -21,7 +21,7 @@ func TestPage(t *testing.T) {
 	text, _, _ := strings.Cut(string(page), head)
 	text += head
 	for _, r := range accepted {
-		text += fmt.Sprintf("| %s | %s | %s | %s |\n", r.subject, r.kafka, r.millrace, r.reason)
+		text += fmt.Sprintf("| %s | %s | %s | %s |\n", r.title, r.kafka, r.millrace, r.reason)
 	}
 	if *rewrite {
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil {

@@ -54,7 +54,7 @@ func Recorded(dir string, p Program) ([]Answer, error) {
 	case err != nil:
 		return nil, fmt.Errorf("read %s: %w", file.Name(), err)
 	case r.Program != p.hash() || len(r.Answers) != len(p.Steps):
-		return nil, fmt.Errorf("%s belongs to another program: record it again with RECORD=1 SEEDS=1..12 make long STEP=kafka-differential", file.Name())
+		return nil, fmt.Errorf("%s belongs to another program: record it again with RECORD=1, as docs/internals/testing.md describes", file.Name())
 	}
 	return r.Answers, nil
 }

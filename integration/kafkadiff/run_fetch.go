@@ -44,7 +44,7 @@ func (s *session) fetch(first *kmsg.FetchRequest) (Answer, error) {
 // readRecords moves a response's records into an answer, and the request's offsets behind them.
 func readRecords(q *kmsg.FetchRequest, a *kmsg.FetchResponse, into Answer) (done bool) {
 	done = true
-	batches, bytes := 0, 0
+	var batches, bytes int
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]

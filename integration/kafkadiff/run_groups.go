@@ -65,22 +65,28 @@ func (s *session) join(step Step, q *kmsg.JoinGroupRequest) (Answer, error) {
 }
 
 // rebalance runs until no member of a group is told to join. A joiner, if there is one, begins with a join.
+//
+// Kafka answers a join only once all members have joined. So each join runs in its own goroutine, while the other
+// members send heartbeats until they are told to follow. A busy member belongs to its goroutine. The group is stable
+// after a round in which nobody was busy, and every heartbeat succeeded.
 func (s *session) rebalance(group string, joiner *member, answer Answer) error {
 	var (
 		joins sync.WaitGroup
-		mu    sync.Mutex // guards busy and failure
-		busy  = map[*member]bool{}
 
+		mu      sync.Mutex // guards the rest
+		busy    = map[*member]bool{}
 		failure error
-		first   []*kmsg.JoinGroupResponse
+		first   []*kmsg.JoinGroupResponse // to the joiner's first join
 	)
-	start := func(m *member, responses *[]*kmsg.JoinGroupResponse) {
+	start := func(m *member) {
 		busy[m] = true
 		joins.Go(func() {
 			got, err := m.joinAndSync()
 			mu.Lock()
 			defer mu.Unlock()
-			*responses = got
+			if m == joiner && first == nil {
+				first = got
+			}
 			failure = errors.Join(failure, err)
 			delete(busy, m)
 		})
@@ -88,7 +94,7 @@ func (s *session) rebalance(group string, joiner *member, answer Answer) error {
 	members := slices.DeleteFunc(slices.Clone(s.members), func(m *member) bool { return m.join.Group != group })
 	if joiner != nil {
 		mu.Lock()
-		start(joiner, &first)
+		start(joiner)
 		mu.Unlock()
 	}
 	err := await("the group is stable", func() (bool, error) {
@@ -98,12 +104,12 @@ func (s *session) rebalance(group string, joiner *member, answer Answer) error {
 			if busy[m] || !m.active {
 				continue
 			}
-			switch code, err := m.heartbeat(); {
+			switch result, err := m.heartbeat(); {
 			case err != nil:
 				return false, err
-			case code == kerr.RebalanceInProgress.Code, code == kerr.IllegalGeneration.Code:
-				start(m, new([]*kmsg.JoinGroupResponse))
-			case code != 0:
+			case result == kerr.RebalanceInProgress.Code, result == kerr.IllegalGeneration.Code:
+				start(m)
+			case result != 0:
 				m.active = false
 			}
 		}

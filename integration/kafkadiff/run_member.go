@@ -23,7 +23,7 @@ type member struct {
 	assigned   []byte
 }
 
-func (m *member) heartbeat() (code int16, err error) {
+func (m *member) heartbeat() (errorCode int16, err error) {
 	a, err := ask[*kmsg.HeartbeatResponse](m.conn, &kmsg.HeartbeatRequest{
 		Version: m.versions.heartbeat, Group: m.join.Group, MemberID: m.id, Generation: m.generation, InstanceID: m.join.InstanceID,
 	})

@@ -55,7 +55,7 @@ func partitionCount(c *conn, topic string) (int, error) {
 	return len(a.Topics[0].Partitions), nil
 }
 
-func (s *session) allPartitionsGet(code int16, topic string, count int) (bool, error) {
+func (s *session) allPartitionsGet(errorCode int16, topic string, count int) (bool, error) {
 	q := &kmsg.ListOffsetsRequest{Version: 1, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{{Topic: topic}}}
 	for partition := range int32(count) {
 		q.Topics[0].Partitions = append(q.Topics[0].Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: partition, Timestamp: latest})
@@ -64,7 +64,7 @@ func (s *session) allPartitionsGet(code int16, topic string, count int) (bool, e
 	if err != nil {
 		return false, err
 	}
-	return !slices.ContainsFunc(a.Topics[0].Partitions, func(p kmsg.ListOffsetsResponseTopicPartition) bool { return p.ErrorCode != code }), nil
+	return !slices.ContainsFunc(a.Topics[0].Partitions, func(p kmsg.ListOffsetsResponseTopicPartition) bool { return p.ErrorCode != errorCode }), nil
 }
 
 func (s *session) awaitDeleted(a *kmsg.DeleteTopicsResponse) error {

@@ -49,7 +49,7 @@ func TestDifferential_againstRecordedAnswers(t *testing.T) {
 	wantAllCalls(t, n, result)
 }
 
-// The comparison can fail: it finds two faults of 0.9.
+// The comparison can fail: it finds that 0.9 moves a new group to the end at a commit of -1.
 func TestDifferential_findsFaultsOf09(t *testing.T) {
 	t.Parallel()
 	wantFaultsOf09(t, compare(t, harness.Release09.StartCluster(t, 1, comparedNode...).Nodes[0], 1, recordedSeeds, recorded))
@@ -81,16 +81,16 @@ func TestDifferential_againstKafka(t *testing.T) {
 	result := compare(t, n, first, last, onKafka)
 	reportFaults(t, result)
 	t.Logf("FIGURE %d programs with %d steps: %d fields compared, %d skipped, %d faults", last-first+1, result.Steps, result.Compared, result.Skipped, len(result.Faults))
-	for _, subject := range kafkadiff.Subjects() {
-		t.Logf("%6d accepted: %s", result.Accepted[subject], subject)
+	for _, title := range kafkadiff.Titles() {
+		t.Logf("%6d accepted: %s", result.Accepted[title], title)
 	}
 	if last-first+1 < 300 {
 		return
 	}
 	wantAllCalls(t, n, result)
-	for _, subject := range kafkadiff.Subjects() {
-		if result.Accepted[subject] == 0 {
-			t.Errorf("no program meets the accepted difference %q any more", subject)
+	for _, title := range kafkadiff.Titles() {
+		if result.Accepted[title] == 0 {
+			t.Errorf("no program meets the accepted difference %q any more", title)
 		}
 	}
 	t.Run("0.9", func(t *testing.T) {
@@ -157,14 +157,22 @@ func reportFaults(t *testing.T, result *kafkadiff.Result) {
 	for _, fault := range result.Faults[:min(len(result.Faults), shownMax)] {
 		t.Errorf("%v", fault)
 	}
+	if result.Skipped > result.Compared/8 {
+		t.Errorf("%d fields are skipped beside %d compared ones: a row that diverges may be too wide", result.Skipped, result.Compared)
+	}
 }
 
-// wantAllCalls fails unless the programs have compared each version of each call that the node announces.
+// wantAllCalls fails unless the programs have compared exactly the versions and calls that the node announces.
 func wantAllCalls(t *testing.T, n *harness.Node, result *kafkadiff.Result) {
 	announced := map[string]bool{}
 	for _, call := range dial(t, n).ask(&kmsg.ApiVersionsRequest{}).(*kmsg.ApiVersionsResponse).ApiKeys {
 		for _, name := range kafkadiff.NamesOf(call.ApiKey, call.MinVersion, call.MaxVersion) {
 			announced[name] = true
+		}
+	}
+	for name := range result.Calls {
+		if !announced[name] {
+			t.Errorf("the node no longer announces %s", name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(announced)) {
