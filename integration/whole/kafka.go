@@ -17,16 +17,20 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K8:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K15:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
-//	produce CODEC…                  starts an idempotent producer for each codec, and two readers
+//	produce CODEC…                  starts an idempotent producer for each codec, one that is not idempotent, two that give
+//	                                batches up, two readers, and a topic whose records expire
 //	burst PACE [STEP PARTITION]     lets each producer send batches at about that distance, and returns in the middle;
 //	                                the step is kill, stop, drain or cut, and hits that partition's leader at that moment
 //	visit                           starts a producer through each node, which writes to each partition once and leaves
 //
-// The steps of groups need a settled cluster:
+// These steps need a settled cluster:
 //
+//	calls                           checks the answers to single requests; see kafka_calls.go
+//	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
+//	                                it needs five nodes, and leaves two of them killed
 //	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
 //	grow k COUNT                    adds so many partitions to that topic
 //	rebalance STEP member|metadata  causes a rebalance, and hits a stopping member's node or the metadata's leader in the middle;
@@ -53,6 +57,7 @@ type kafkaApp struct {
 	ledger     kafkaLedger
 	bursts     []chan time.Duration // one for each lasting producer
 	readers    []*kafkaReader
+	impatient  []int // the ledger's ids of those producers
 	probed     []int // machines
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
 	mixed, static, absent *kafkaGroup
@@ -99,6 +104,10 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.evictMember(s.words[0])
 	case s.verb == "trials":
 		w.runTrials()
+	case s.verb == "calls":
+		w.runCallTrials()
+	case s.verb == "salvage":
+		w.recoverTopic()
 	default:
 		return false
 	}
@@ -128,6 +137,11 @@ func (w *world) startKafkaClients(codecs []string) {
 		w.events.add("codec "+name, 1)
 		k.startProducer(codec)
 	}
+	k.startPlainProducer()
+	for _, p := range k.partitionsOf(kafkaTopic)[:firstPartitions] {
+		k.startImpatientProducer(p)
+	}
+	w.startExpiringTopic()
 	k.startReader("steady", time.Hour)
 	k.startReader("restless", 4*time.Second)
 }
@@ -152,11 +166,17 @@ func (w *world) hitPartition(verb string, partition int) {
 // equip gives a node that is about to start the port, and its probes.
 func (k *kafkaApp) equip(machine int, c *config.Config) {
 	openKafkaPort(c, machine, k.oneAddress)
+	if !k.autoCreates() {
+		c.KafkaAutoCreate = "off"
+	}
 	if !slices.Contains(k.probed, machine) {
 		k.probed = append(k.probed, machine)
 		k.startProbes(machine)
 	}
 }
+
+// autoCreates is the setting kafka.auto_create. It follows the addresses only so that both values occur.
+func (k *kafkaApp) autoCreates() bool { return !k.oneAddress }
 
 func openKafkaPort(c *config.Config, machine int, oneAddress bool) {
 	c.KafkaAddr = address(machine, kafkaPort)
@@ -263,10 +283,18 @@ func (w *world) catchUpKafka() kafkaLogs {
 	for _, p := range k.partitionsOf(k.topicNames()...) { // so each group commits again, whatever a crash has lost
 		w.demand("K5", func() string { return unless(k.ledger.movesSince(began, p), fmt.Sprint("no new record reaches ", p)) })
 	}
+	for _, id := range k.impatient {
+		w.demand("K10", func() string {
+			return unless(k.ledger.succeedsSince(began, id), fmt.Sprint("no batch of producer ", id, " is stored any more"))
+		})
+	}
 	k.paused.Store(true)
 	w.demand("K5", func() string {
 		return unless(k.ledger.unanswered() == 0, fmt.Sprintf("the producers still wait for %d records", k.ledger.unanswered()))
 	})
+	if len(k.impatient) > 0 {
+		w.sleep(promptly) // a batch that was given up may still be on its way
+	}
 	logs := w.readTopics()
 	k.report(cmp.Or(k.ledger.compare(logs), k.ledger.untold()))
 	for _, g := range k.runningGroups() {

@@ -22,6 +22,7 @@ func GenerateKafka(seed uint64) Script {
 		g.grow(1)
 		g.say("settle")
 	}
+	g.say("calls")
 	g.say("groups %s", []string{cooperativeAssignor, roundRobinAssignor, rangeAssignor, stickyAssignor}[seed%4])
 	codecs := slices.Sorted(maps.Keys(kafkaCodecs))
 	first := int(seed % uint64(len(codecs)))
@@ -37,6 +38,12 @@ func GenerateKafka(seed uint64) Script {
 		if step == forGroups {
 			g.testGroups(seed)
 		}
+	}
+	if seed%3 == 2 {
+		g.grow(2)
+		g.say("settle")
+		g.say("salvage")
+		g.say("settle")
 	}
 	g.say("burst %v", g.pace())
 	moves := []func(){g.outage, g.outage, g.kill, g.cut, g.roll, g.replace, g.remove, g.empty, g.restore}

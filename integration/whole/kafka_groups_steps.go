@@ -36,7 +36,7 @@ func (w *world) startKafkaGroups(assignor string) {
 		w.fail("the script has an unknown assignor: %s", assignor)
 	}
 	w.startMixedGroup(3)
-	k.static = w.newKafkaGroup("static", 2, memberLifetime, w.addTopic(plainTopic, 0), w.addTopic(narrowTopic, 1))
+	k.static = w.newKafkaGroup(k, "static", 2, memberLifetime, w.addTopic(plainTopic, 0), w.addTopic(narrowTopic, 1))
 	k.static.setKinds(memberKind{assignor: assignor, static: true})
 	k.static.lasting = true
 	k.static.byRange = assignor == rangeAssignor
@@ -46,17 +46,16 @@ func (w *world) startKafkaGroups(assignor string) {
 func (w *world) startMixedGroup(members int) {
 	k := w.kafka
 	topic := w.addTopic(kafkaTopic, firstPartitions)
-	k.absent = w.newKafkaGroup("absent", 1, 0, topic)
+	k.absent = w.newKafkaGroup(k, "absent", 1, 0, topic)
 	k.absent.setKinds(memberKind{assignor: rangeAssignor})
-	k.mixed = w.newKafkaGroup("mixed", members, memberLifetime, topic)
+	k.mixed = w.newKafkaGroup(k, "mixed", members, memberLifetime, topic)
 	k.mixed.setKinds(mixedKinds...)
 	k.mixed.started = k.seeds.IntN(len(mixedKinds))
 	k.mixed.members.start()
 }
 
 // newKafkaGroup commits the beginning of each partition, and leaves the members stopped.
-func (w *world) newKafkaGroup(name string, members int, lifetime time.Duration, topics ...*flow) *kafkaGroup {
-	k := w.kafka
+func (w *world) newKafkaGroup(k *kafkaApp, name string, members int, lifetime time.Duration, topics ...*flow) *kafkaGroup {
 	g := &kafkaGroup{app: k, name: name, turns: map[kafkaTurn]time.Time{}, handled: map[partitionOffset]kafkaHandling{}}
 	for _, f := range topics {
 		g.topics = append(g.topics, f.name)
@@ -83,7 +82,7 @@ func (w *world) checkKafkaGroup(g *kafkaGroup, logs kafkaLogs) {
 	w.demand("K5", g.imbalance)
 	w.demand("K3", func() string { return g.backlog(logs) })
 	var read []storedLog
-	for _, p := range w.kafka.partitionsOf(g.topics...) {
+	for _, p := range g.app.partitionsOf(g.topics...) {
 		read = append(read, logs[p])
 	}
 	w.demand("K5", func() string { return w.lagOf(g.name, read) })

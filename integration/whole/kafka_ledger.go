@@ -10,13 +10,13 @@ import (
 
 // kafkaLedger holds what Kafka's clients have sent and were told, and checks K1 and K2.
 type kafkaLedger struct {
-	mu           sync.Mutex // guards all below
-	producers    int
-	records      []kafkaRecord // by number, from 1
-	acknowledged int
-	ends         [firstPartitions]int64  // of kafkaTopic, after the highest offset that a producer was told
-	seen         map[partitionOffset]int // the number of the record that a reader has found there
-	commits      []kafkaCommit
+	mu        sync.Mutex // guards all below
+	producers int
+	records   []kafkaRecord           // by number, from 1
+	answered  int                     // the records that are acknowledged or given up
+	ends      [firstPartitions]int64  // of kafkaTopic, after the highest offset that a producer was told
+	seen      map[partitionOffset]int // the number of the record that a reader has found there
+	commits   []kafkaCommit
 	// warned has the time at which each producer last learned that the cluster lacks some of its records.
 	warned map[int]time.Time
 }
@@ -53,7 +53,18 @@ type kafkaRecord struct {
 	lost         bool            // in a disaster, within the rules
 	// inDoubt means that it had no answer during a disaster. Its producer may then send it again under a new epoch.
 	inDoubt bool
+	fate    recordFate
 }
+
+// recordFate says how often the log must have a record.
+type recordFate int
+
+const (
+	storedOnce  recordFate = iota
+	mayRepeat              // its producer is not idempotent, so each attempt may leave a copy
+	mayBeStored            // its producer has given it up
+	neverStored            // it has the sequences of other records
+)
 
 // kafkaCommit is the offset of a group that commits only once, or the start that a new partition has for it.
 type kafkaCommit struct {
@@ -80,16 +91,36 @@ func (l *kafkaLedger) acknowledge(number int, at partitionOffset) {
 	defer l.mu.Unlock()
 	l.records[number-1].told = at
 	l.records[number-1].acknowledged = time.Now()
-	l.acknowledged++
+	l.answered++
 	if p := at.partition; p.topic == kafkaTopic && p.number < firstPartitions {
 		l.ends[p.number] = max(l.ends[p.number], at.offset+1)
 	}
 }
 
+func (l *kafkaLedger) allowCopies(number int) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.records[number-1].fate = mayRepeat
+}
+
+func (l *kafkaLedger) giveUp(number int, fate recordFate) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.records[number-1].fate = fate
+	l.answered++
+}
+
+// succeedsSince tells whether a producer has had a record acknowledged after t.
+func (l *kafkaLedger) succeedsSince(t time.Time, producer int) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.ContainsFunc(l.records, func(r kafkaRecord) bool { return r.producer == producer && r.acknowledged.After(t) })
+}
+
 func (l *kafkaLedger) unanswered() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.records) - l.acknowledged
+	return len(l.records) - l.answered
 }
 
 // movesSince tells whether a partition has acknowledged a record after t.
@@ -101,10 +132,14 @@ func (l *kafkaLedger) movesSince(t time.Time, p topicPartition) bool {
 
 // anyEnd returns the place after the acknowledged records of one of the first partitions.
 func (l *kafkaLedger) anyEnd() partitionOffset {
+	number := rand.Int32N(firstPartitions)
+	return kafkaPartition(number).at(l.endOf(number))
+}
+
+func (l *kafkaLedger) endOf(partition int32) int64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	number := rand.Int32N(firstPartitions)
-	return kafkaPartition(number).at(l.ends[number])
+	return l.ends[partition]
 }
 
 func (l *kafkaLedger) addCommit(c kafkaCommit) {
@@ -155,7 +190,14 @@ func (l *kafkaLedger) compare(logs kafkaLogs) error {
 			r := l.records[e.number-1]
 			wrongOffset := r.told.offset >= 0 && r.told.offset != at.offset
 			switch {
-			case r.inDoubt:
+			case r.fate == neverStored:
+				return fmt.Errorf("K10: %v has record %d, whose sequences belong to other records", at, e.number)
+			case r.fate == mayRepeat && r.told != at: // only the acknowledged copy counts
+				continue
+			case r.fate == mayBeStored && !stored[e.number]: // it may arrive after the records of a later epoch
+				stored[e.number] = true
+				continue
+			case r.inDoubt && r.fate == storedOnce:
 			case stored[e.number]:
 				return fmt.Errorf("K1: %v has a second copy of record %d", at, e.number)
 			case e.number < last[r.producer]:
@@ -169,7 +211,7 @@ func (l *kafkaLedger) compare(logs kafkaLogs) error {
 	}
 	var missing []int
 	for i, r := range l.records {
-		if !stored[i+1] && !r.lost {
+		if givenUp := r.fate == mayBeStored || r.fate == neverStored; !stored[i+1] && !r.lost && !givenUp {
 			missing = append(missing, i+1)
 		}
 	}

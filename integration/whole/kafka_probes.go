@@ -27,6 +27,7 @@ type probe func(ctx context.Context, node kmsg.Requestor, end partitionOffset) (
 func (k *kafkaApp) startProbes(machine int) {
 	go k.repeat(machine, "ListOffsets", probeEvery, k.probeEnd)
 	go k.repeat(machine, "Fetch", probeEvery, k.probeFetch)
+	go k.replay(machine)
 	go k.repeat(machine, "OffsetFetch", probeEvery, k.probeLastCommit)
 	go k.repeat(machine, "OffsetCommit", 4*probeEvery, k.commitNewGroup)
 }

@@ -21,24 +21,25 @@ var kafkaCodecs = map[string]kgo.CompressionCodec{
 	"lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
 }
 
-// kafkaProducer is idempotent, has up to five requests in flight, and never gives up a record.
+// kafkaProducer never gives up a record. Unless it is plain, it is idempotent and has up to five requests in flight.
 type kafkaProducer struct {
 	app        *kafkaApp
 	id         int
+	plain      bool
 	client     *kgo.Client
 	partitions int32 // of kafkaTopic, when it last looked
 }
 
-func (k *kafkaApp) newProducer(option kgo.Opt) *kafkaProducer {
+func (k *kafkaApp) newProducer(options ...kgo.Opt) *kafkaProducer {
 	id := k.ledger.addProducer()
 	// A record for a partition that the client does not know yet goes to another one.
 	known := kgo.BasicConsistentPartitioner(func(string) func(*kgo.Record, int) int {
 		return func(r *kgo.Record, partitions int) int { return int(r.Partition) % partitions }
 	})
-	return &kafkaProducer{app: k, id: id, partitions: k.partitions.Load(), client: k.open(
-		option, kgo.RecordPartitioner(known), kgo.ProducerLinger(0), kgo.MetadataMaxAge(10*time.Second),
+	return &kafkaProducer{app: k, id: id, partitions: k.partitions.Load(), client: k.open(append(options,
+		kgo.RecordPartitioner(known), kgo.ProducerLinger(0), kgo.MetadataMaxAge(10*time.Second),
 		kgo.ProducerOnDataLossDetected(func(string, int32) { k.ledger.warn(id) }),
-	)}
+	)...)}
 }
 
 // startProducer starts a producer that lasts for the whole run, and sends little between its bursts. The first one
@@ -49,8 +50,26 @@ func (k *kafkaApp) startProducer(codec kgo.CompressionCodec) {
 	if len(k.bursts) == 0 {
 		others = k.partitionsOf(k.topicNames()[1:]...)
 	}
+	p.start(others)
+}
+
+// startPlainProducer starts a lasting producer that is not idempotent, and asks only for the leader's acknowledgement.
+func (k *kafkaApp) startPlainProducer() {
+	p := k.newProducer(kgo.DisableIdempotentWrite(), kgo.RequiredAcks(kgo.LeaderAck()))
+	p.plain = true
+	p.start(nil)
+}
+
+// joinBursts returns a channel that gets the pace of each burst.
+func (k *kafkaApp) joinBursts() <-chan time.Duration {
 	bursts := make(chan time.Duration, 1)
 	k.bursts = append(k.bursts, bursts)
+	return bursts
+}
+
+func (p *kafkaProducer) start(others []topicPartition) {
+	k := p.app
+	bursts := k.joinBursts()
 	go func() {
 		for {
 			select {
@@ -102,10 +121,18 @@ func (p *kafkaProducer) sendRound(partitions []topicPartition) {
 	}
 }
 
+func numberedValue(number int) []byte {
+	return fmt.Appendf(nil, "%-*d", numberBytes+kafkaPadding, number)
+}
+
 func (p *kafkaProducer) send(partition topicPartition) {
 	k := p.app
 	number := k.ledger.addRecord(p.id)
-	value := fmt.Appendf(nil, "%-*d", numberBytes+kafkaPadding, number)
+	if p.plain {
+		k.ledger.allowCopies(number)
+		k.events.add("records without a producer id", 1)
+	}
+	value := numberedValue(number)
 	record := &kgo.Record{Topic: partition.topic, Partition: partition.number, Key: value[:numberBytes], Value: value}
 	p.client.Produce(context.Background(), record, func(r *kgo.Record, err error) {
 		if err != nil {

@@ -91,7 +91,9 @@ func (t *trial) close() {
 
 // fail ends the calling goroutine.
 func (t *trial) fail(format string, args ...any) {
-	t.app.fail("%s: in the group %s, %s", t.rule, t.group, fmt.Sprintf(format, args...))
+	text := fmt.Sprintf("%s: in the trial %s, %s", t.rule, t.group, fmt.Sprintf(format, args...))
+	t.app.log.say("failed: " + text) // the run reports only the first
+	t.app.fail("%s", text)
 	runtime.Goexit()
 }
 

@@ -67,6 +67,19 @@ func (n *network) setCut(machines []int) {
 	}
 }
 
+// speedUp gives all machines the least delay, until the result is called.
+func (n *network) speedUp() (restore func()) {
+	var delays [len(n.delay)]int64
+	for i := range n.delay {
+		delays[i] = n.delay[i].Swap(int64(10 * time.Microsecond))
+	}
+	return func() {
+		for i, delay := range delays {
+			n.delay[i].Store(delay)
+		}
+	}
+}
+
 func isClient(machine int) bool { return machine == 0 || machine >= firstServiceMachine }
 
 func (c *split) parts(a, b int) bool {

@@ -1,0 +1,167 @@
+package whole
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// This file checks the part of K10 that concerns idempotent producers.
+
+// isAcknowledged tells whether clients count the answer to a batch as a success.
+func isAcknowledged(err error) bool {
+	return err == nil || errors.Is(err, kerr.DuplicateSequenceNumber)
+}
+
+// isTemporary tells whether the answer to a batch blames the cluster, so that clients send it again.
+func isTemporary(err error) bool {
+	return errors.Is(err, kerr.NotLeaderForPartition) || errors.Is(err, kerr.RequestTimedOut)
+}
+
+func (c *trialConn) initProducer() sequence {
+	a := exchange[*kmsg.InitProducerIDResponse](c, &kmsg.InitProducerIDRequest{ProducerID: -1, ProducerEpoch: -1})
+	c.check(a.ErrorCode == 0 && a.ProducerID >= 0 && a.ProducerEpoch == 0, "InitProducerId gives %+v", a)
+	return sequence{producer: a.ProducerID}
+}
+
+// writeAt returns the sequence of the next batch.
+func (c *trialConn) writeAt(at sequence, log *expectedLog, samples []sample) sequence {
+	c.expectStored(fmt.Sprintf("the batch at %+v", at), c.produce(log.gets(at.batch(samples))), log, samples)
+	return at.plus(len(samples))
+}
+
+func (t *callTrial) resentBatches() {
+	const batches, size, remembered = 8, 3, 5
+	home := t.anyNode()
+	c := t.connectTo(home)
+	log := c.newTopic("resent", 1)[0]
+	c.write(log, anySamples(7)) // so that offsets differ from sequences
+	first := c.initProducer()
+	var sent []addressedBatch
+	var bases []int64
+	for i := range batches {
+		bases = append(bases, log.end())
+		samples := anySamples(size)
+		sent = append(sent, log.gets(first.plus(i*size).batch(samples)))
+		c.writeAt(first.plus(i*size), log, samples)
+		c.write(log, anySamples(1))
+	}
+	next := first.plus(batches * size)
+	for _, c := range []*trialConn{c, t.connectTo(home), c} {
+		for i := batches - remembered; i < batches; i++ {
+			got := c.produce(sent[i])
+			t.check(got.err == nil && got.base == bases[i], "a resent batch gets %+v, not %v", got, log.at(bases[i]))
+		}
+		for _, reused := range [][2]int{{-size, size - 1}, {-size, size + 1}, {-1, 1}, {-1, size}, {-2 * size, 2 * size}, {1 - 3*size, size}, {-batches * size, 1}} {
+			got := c.produce(log.gets(next.plus(reused[0]).batch(anySamples(reused[1]))))
+			t.expect(fmt.Sprintf("a new batch of %d records at %d from the next sequence", reused[1], reused[0]), got.err, kerr.OutOfOrderSequenceNumber)
+			t.app.events.add("reused sequences", 1)
+		}
+	}
+
+	other := t.connectTo((home + 1) % len(t.seeds))
+	for range 2 {
+		got := other.produce(sent[batches-1])
+		t.check(isAcknowledged(got.err) && (got.base < -size || got.base == bases[batches-1]), "a batch that is resent to another node gets %+v", got)
+	}
+	next = other.writeAt(next, log, anySamples(size))
+	next = c.writeAt(next, log, anySamples(size))
+
+	// A new leader may hold only the first part of a batch. The third node knows nothing of that part.
+	whole := anySamples(5)
+	c.writeAt(next, log, whole[:2])
+	got := t.connectTo((home + 2) % len(t.seeds)).produce(log.gets(next.batch(whole)))
+	t.check(isAcknowledged(got.err) && (got.base < -5 || got.base == log.end()-2), "a batch whose first part is stored gets %+v", got)
+	log.samples = append(log.samples, whole[2:]...)
+	c.writeAt(next.plus(len(whole)), log, anySamples(1))
+	c.expectLog(log, 0)
+}
+
+func (t *callTrial) gapsAndEpochs() {
+	c := t.connect()
+	log := c.newTopic("epochs", 1)[0]
+	refuse := func(what string, at sequence, want error) {
+		for _, c := range []*trialConn{c, c, t.connect()} {
+			t.expect(what, c.produce(log.gets(at.batch(anySamples(2)))).err, want)
+		}
+	}
+	next := c.initProducer()
+	refuse("a first batch above sequence 0", next.plus(1), kerr.UnknownProducerID)
+	refuse("a first batch in a later epoch, above sequence 0", next.nextEpoch().plus(1), kerr.UnknownProducerID)
+	next = c.writeAt(next, log, anySamples(1))
+	refuse("a batch after a gap of one", next.plus(1), kerr.OutOfOrderSequenceNumber)
+	refuse("a batch after a wide gap", next.plus(1<<20), kerr.OutOfOrderSequenceNumber)
+	refuse("a new epoch above sequence 0", next.nextEpoch().plus(1), kerr.OutOfOrderSequenceNumber)
+	refuse("a later epoch above sequence 0", next.nextEpoch().nextEpoch().plus(5), kerr.OutOfOrderSequenceNumber)
+	next = c.writeAt(next, log, anySamples(2))
+	for range 10 { // each epoch has the same sequences for other records
+		next = c.writeAt(next.nextEpoch(), log, anySamples(2))
+		next = c.writeAt(next, log, anySamples(1))
+	}
+	c.expectLog(log, 0)
+}
+
+// manyProducers lets more producers share a connection than it keeps declared. Each has five requests in flight, with
+// the same sequences in all partitions.
+func (t *callTrial) manyProducers() {
+	const inFlight, size = 5, 2
+	c := t.connect()
+	logs := slices.Concat(c.newTopic("left", 2), c.newTopic("right", 1))
+	var producers []sequence
+	for _, other := range t.connectToAll() {
+		producers = append(producers, other.initProducer())
+	}
+	c.eachVersion(kmsg.InitProducerID, func(int16) { producers = append(producers, c.initProducer(), c.initProducer()) })
+	for round := range 2 {
+		for _, p := range producers {
+			var sent [][]sample
+			for i := range inFlight {
+				var batches []addressedBatch
+				for _, log := range logs {
+					sent = append(sent, anySamples(size))
+					batches = append(batches, log.gets(p.plus((round*inFlight+i)*size).batch(sent[len(sent)-1])))
+				}
+				c.post(produceRequest(acksAll, batches...))
+			}
+			for ofRequest := range slices.Chunk(sent, len(logs)) {
+				got := c.nextProduced()
+				for i, log := range logs {
+					t.expectStored("one of five batches in flight", got[log.topicPartition], log, ofRequest[i])
+				}
+			}
+		}
+	}
+	for _, log := range logs {
+		c.expectLog(log, 0)
+	}
+}
+
+// failedPredecessor lets the first of three batches fail for a missing topic. The two behind it must get a retriable
+// error, because clients answer a gap with a new epoch. But a producer that gives the first one up must learn of the gap.
+func (t *callTrial) failedPredecessor() {
+	c := t.connect()
+	log := &expectedLog{topicPartition: topicPartition{topic: "late"}}
+	patient := c.initProducer()
+	hasty := c.initProducer()
+	samples := anySamples(3)
+	send := func(p sequence, i int) error { return c.produceOnce(log.gets(p.plus(i).batch(samples[i : i+1]))).err }
+	for _, p := range []sequence{patient, hasty} {
+		t.expect("a batch for a missing topic", send(p, 0), kerr.UnknownTopicOrPartition)
+	}
+	c.newTopic(log.topic, 1)
+	for _, p := range []sequence{patient, hasty} {
+		for i := 1; i < len(samples); i++ {
+			err := send(p, i)
+			t.check(isTemporary(err), "a batch behind a failed one gives %v", err)
+		}
+	}
+	for i := range samples {
+		c.writeAt(patient.plus(i), log, samples[i:i+1])
+	}
+	t.expectRefusal("a batch behind one that was given up", send(hasty, 1))
+	c.writeAt(hasty.nextEpoch(), log, samples[1:])
+	c.expectLog(log, 0)
+}
