@@ -28,7 +28,7 @@ import (
 //
 // These steps need a settled cluster:
 //
-//	calls                           checks the answers to single requests; see kafka_calls.go
+//	calls [large]                   checks the answers to single requests, or to those of many megabytes; see kafka_calls.go
 //	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
 //	                                it needs five nodes, and leaves two of them killed
 //	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
@@ -104,6 +104,8 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.evictMember(s.words[0])
 	case s.verb == "trials":
 		w.runTrials()
+	case s.verb == "calls" && len(s.words) > 0:
+		w.runLargeTrial()
 	case s.verb == "calls":
 		w.runCallTrials()
 	case s.verb == "salvage":

@@ -44,6 +44,7 @@ var callTrials = []struct {
 	{"K10", "epochs", (*callTrial).gapsAndEpochs},
 	{"K10", "producers", (*callTrial).manyProducers},
 	{"K10", "predecessor", (*callTrial).failedPredecessor},
+	{"K10", "wrap", (*callTrial).wrappingSequences},
 	{"K11", "full", (*callTrial).fullAnswers},
 	{"K11", "polls", (*callTrial).longPolls},
 	{"K11", "bounds", (*callTrial).fetchBounds},
@@ -60,13 +61,16 @@ var callTrials = []struct {
 	{"K14", "creation", (*callTrial).topicCreation},
 	{"K14", "deletion", (*callTrial).topicDeletion},
 	{"K14", "served", (*callTrial).servedCalls},
+	{"K14", "mirror", (*callTrial).mirrors},
+	{"K14", "shared", (*callTrial).groupOfStreamConsumer},
+	{"K15", "quotas", (*callTrial).quotas},
 	{"K15", "rights", (*callTrial).permissions},
 	{"K15", "revoked", (*callTrial).revocations},
 	{"K15", "logins", (*callTrial).logins},
 	{"K15", "tenants", (*callTrial).virtualHosts},
 }
 
-// runCallTrials runs them at the same time, and the one with large records afterwards.
+// runCallTrials runs them at the same time.
 func (w *world) runCallTrials() {
 	var parts []func()
 	for _, c := range callTrials {
@@ -74,15 +78,20 @@ func (w *world) runCallTrials() {
 		parts = append(parts, func() { t.runAlone(c.run) })
 	}
 	w.conduct(parts...)
-	restore := w.network.speedUp() // or megabytes would hold up the nodes' heartbeats
+}
+
+// runLargeTrial is a step of its own, because it takes much memory.
+func (w *world) runLargeTrial() {
+	defer w.network.speedUp()() // or megabytes would hold up the nodes' heartbeats
 	large := w.newCallTrial("K9", "large")
 	w.conduct(func() { large.runAlone((*callTrial).largeRecords) })
-	restore()
 }
 
 func (w *world) newCallTrial(rule, name string) *callTrial {
 	via := w.servingNode()
-	t := &callTrial{trial: w.newTrial(name), began: time.Now(), command: func(line string) outcome { return w.runCommand(via, line, nil) }}
+	t := &callTrial{trial: w.newTrial(name), began: time.Now(), command: func(line string) outcome {
+		return w.runCommand(via, line, map[string]string{"MILLRACE_FROM_PASSWORD": "guest"})
+	}}
 	t.rule = rule
 	t.vhost = t.group
 	w.events.add("trials of calls", 1)

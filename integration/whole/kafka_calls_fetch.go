@@ -48,6 +48,9 @@ func (c *trialConn) readTogether(limits fetchLimits, logs []*expectedLog) {
 				passedOver[i] = 0
 			}
 			c.check(passedOver[i] <= 3*len(logs), "with the limits %+v, %d answers in a row have nothing at %v", limits, passedOver[i], from[i])
+			if passedOver[i] > len(logs) {
+				time.Sleep(spreadTime) // its records may still be on their way to this node
+			}
 			from[i].offset = next
 			busy = busy || next < log.end()
 		}

@@ -150,6 +150,9 @@ func (t *callTrial) memberWithoutHeartbeats(log *expectedLog) {
 		time.Sleep(shortSession / 3)
 		t.expect("the commit of a member that sends no heartbeats", c.commitOf(m, log.at(i)), nil)
 	}
+	other := topicPartition{topic: "zebra"}
+	t.expect("a member's commit in a partition without members", c.commitOf(m, other.at(33)), nil)
+	c.expectCommitted(m.group, other.at(33), log.at(4))
 	t.expect("a leave", c.leave(m), nil)
 }
 

@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -8,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/client"
 )
 
 // This file checks the part of K14 that concerns what tools see of groups.
@@ -78,4 +81,25 @@ func (t *callTrial) groupsInTools() {
 	second := nextAnswer[*kmsg.JoinGroupResponse](joining)
 	t.expect("a leave", c.leave(joinedMember{group: "running", id: second.MemberID, static: newcomer.InstanceID}), nil)
 	t.check(c.describeGroup("running").State == "Empty", "a group whose members have left has another state")
+}
+
+// groupOfStreamConsumer checks that a tool sees a group that runs on the stream port, and can't move it.
+func (t *callTrial) groupOfStreamConsumer() {
+	c := t.connect()
+	logs := c.newTopic("shared", 2)
+	c.expectCommit(t.group, logs[1].at(0), 0)
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	consumer, err := client.Open(ctx, t.streamConfig(), client.Options{})
+	t.expect("a stream client", err, nil)
+	defer consumer.Close()
+	go func() {
+		_ = consumer.Consume(ctx, "shared", t.group, func(context.Context, client.Message) error { return nil }) // it runs until it is canceled
+	}()
+	time.Sleep(promptly)
+	g := c.describeGroup(t.group)
+	t.check(g.State == "Stable" && len(g.Members) == 1, "the description of a stream consumer's group is %+v", g)
+	t.expectAssignment(g.Members[0].MemberAssignment, logs...)
+	t.expect("a commit beside a stream consumer", c.commitAll(t.group, logs[1].at(9))[logs[1].topicPartition], kerr.UnknownMemberID)
+	c.expectCommitted(t.group, logs[1].at(0))
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file checks the part of K14 that concerns committed offsets.
@@ -157,6 +158,16 @@ func (t *callTrial) commitsOfManyPartitions() {
 			c.expectAllCommitted("two", wide[1].at(n+5))
 		}
 	})
+	var many []partitionOffset // more than the port handles at once
+	for number := range int32(70) {
+		many = append(many, topicPartition{topic: "wide", number: 69 - number}.at(int64(100+number)))
+	}
+	for p, err := range c.commitAll("three", many...) {
+		t.check((err == nil) == (int(p.number) < len(wide)), "one of many commits gives %v in %v", err, p)
+	}
+	c.expectAllCommitted("three", many[len(many)-len(wide):]...)
+	t.expectRefusal("a commit under the name of a remembered start", c.commitAll(tracking.StartName("one"), idle.at(5))[idle.topicPartition])
+	c.expectCommitted("one", idle.at(-1))
 	none := exchange[*kmsg.OffsetFetchResponse](c, &kmsg.OffsetFetchRequest{Group: "one", Topics: []kmsg.OffsetFetchRequestTopic{}})
 	t.check(len(none.Topics) == 0, "OffsetFetch for no topic gives %+v", none.Topics)
 }

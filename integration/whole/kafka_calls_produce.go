@@ -23,7 +23,7 @@ func (t *callTrial) acknowledgements() {
 	}
 
 	var answered []int64 // the offsets of the requests that get an answer
-	for i := range 30 {
+	for i := range 300 { // more than a connection queues
 		acks := []int16{acksNone, acksAll, acksNone, acksLeader}[i%4]
 		samples := anySamples(1 + i%3)
 		c.post(produceRequest(acks, log.gets(newBatch(samples))))

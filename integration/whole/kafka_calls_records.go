@@ -78,4 +78,5 @@ func (t *callTrial) largeRecords() {
 	limits.bytesMin = 3 << 20
 	t.connect().readTogether(limits, logs)
 	t.connect().expectLog(log, 140)
+	t.app.events.add("large records", 1)
 }

@@ -1,12 +1,17 @@
 package whole
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file checks the part of K10 that concerns idempotent producers.
@@ -164,4 +169,31 @@ func (t *callTrial) failedPredecessor() {
 	t.expectRefusal("a batch behind one that was given up", send(hasty, 1))
 	c.writeAt(hasty.nextEpoch(), log, samples[1:])
 	c.expectLog(log, 0)
+}
+
+// wrappingSequences goes on from the highest sequence to 0. A stream publisher under the producer's name saves it two
+// billion records.
+func (t *callTrial) wrappingSequences() {
+	c := t.connect()
+	log := c.newStream("wrap", "")
+	next := c.initProducer()
+	next.number = math.MaxInt32 - 4
+	ctx, cancel := context.WithTimeout(context.Background(), consumeTimeout)
+	defer cancel()
+	streams, err := client.DialLeader(ctx, t.streamConfig(), log.topic)
+	t.expect("a stream client", err, nil)
+	defer streams.Abort()
+	p, err := streams.DeclarePublisher(ctx, client.PublisherConfig{Stream: log.topic, Reference: tracking.KafkaProducerName(next.producer, 0, log.topic, 0)})
+	t.expect("a publisher", err, nil)
+	t.expect("a message", errors.Join(p.Send(uint64(next.number), nil), p.Drain(ctx), p.Close(ctx)), nil)
+	log.base = 1
+	for range 4 {
+		at, base, samples := next, log.end(), anySamples(3)
+		next = c.writeAt(at, log, samples)
+		next.number &= math.MaxInt32
+		got := c.produce(log.gets(at.batch(samples)))
+		t.check(got.err == nil && got.base == base, "a batch that is resent at sequence %d gets %v, not the offset %d", at.number, got, base)
+		t.expect("a batch after a gap", c.produce(log.gets(next.plus(1).batch(samples))).err, kerr.OutOfOrderSequenceNumber)
+	}
+	c.expectLog(log, log.base)
 }

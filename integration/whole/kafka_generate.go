@@ -23,6 +23,9 @@ func GenerateKafka(seed uint64) Script {
 		g.say("settle")
 	}
 	g.say("calls")
+	if seed%3 == 1 {
+		g.say("calls large")
+	}
 	g.say("groups %s", []string{cooperativeAssignor, roundRobinAssignor, rangeAssignor, stickyAssignor}[seed%4])
 	codecs := slices.Sorted(maps.Keys(kafkaCodecs))
 	first := int(seed % uint64(len(codecs)))

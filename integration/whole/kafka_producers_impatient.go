@@ -60,7 +60,9 @@ func (p *impatientProducer) request(b *impatientBatch) *kmsg.ProduceRequest {
 		value := numberedValue(number)
 		samples = append(samples, sample{key: value[:numberBytes], value: value, millis: 1})
 	}
-	return drawVersion(produceRequest(acksAll, p.partition.gets(b.at.batch(samples))))
+	q := produceRequest(acksAll, p.partition.gets(b.at.batch(samples)))
+	q.TimeoutMillis = 1000 // a cut lasts longer
+	return drawVersion(q)
 }
 
 // sendRound sends the batches that have failed and some new ones, and then waits for their answers.

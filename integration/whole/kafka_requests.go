@@ -3,6 +3,7 @@ package whole
 import (
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,14 @@ const (
 	acksLeader = 1
 )
 
+// anyTags now and then returns a field of a later release, which the port must skip.
+func anyTags() (tags kmsg.Tags) {
+	if rand.IntN(4) == 0 {
+		tags.Set(200, []byte("unknown"))
+	}
+	return tags
+}
+
 // addressedBatch is one partition of a Produce.
 type addressedBatch struct {
 	to   topicPartition
@@ -29,13 +38,13 @@ func (p topicPartition) gets(b *kmsg.RecordBatch) addressedBatch {
 }
 
 func produceRequest(acks int16, batches ...addressedBatch) *kmsg.ProduceRequest {
-	q := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 10_000}
+	q := &kmsg.ProduceRequest{Acks: acks, TimeoutMillis: 10_000, UnknownTags: anyTags()}
 	for _, b := range batches {
 		if len(q.Topics) == 0 || q.Topics[len(q.Topics)-1].Topic != b.to.topic {
-			q.Topics = append(q.Topics, kmsg.ProduceRequestTopic{Topic: b.to.topic})
+			q.Topics = append(q.Topics, kmsg.ProduceRequestTopic{Topic: b.to.topic, UnknownTags: anyTags()})
 		}
 		t := &q.Topics[len(q.Topics)-1]
-		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.to.number, Records: b.data})
+		t.Partitions = append(t.Partitions, kmsg.ProduceRequestTopicPartition{Partition: b.to.number, Records: b.data, UnknownTags: anyTags()})
 	}
 	return q
 }
@@ -93,11 +102,12 @@ func (l fetchLimits) request(from ...partitionOffset) *kmsg.FetchRequest {
 	q.MaxBytes = int32(l.bytesMax)
 	for _, at := range from {
 		if len(q.Topics) == 0 || q.Topics[len(q.Topics)-1].Topic != at.partition.topic {
-			q.Topics = append(q.Topics, kmsg.FetchRequestTopic{Topic: at.partition.topic})
+			q.Topics = append(q.Topics, kmsg.FetchRequestTopic{Topic: at.partition.topic, UnknownTags: anyTags()})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition = at.partition.number
 		p.FetchOffset = at.offset
+		p.UnknownTags = anyTags()
 		p.PartitionMaxBytes = int32(l.partitionBytesMax)
 		t := &q.Topics[len(q.Topics)-1]
 		t.Partitions = append(t.Partitions, p)
