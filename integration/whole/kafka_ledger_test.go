@@ -69,3 +69,38 @@ func TestKafkaLedger_acceptsOnlyALossThatIsNewAndTold(t *testing.T) {
 		}
 	}
 }
+
+// Records 1 and 3 are stored once. Record 2 has the fate, and was told offset 2 if it may repeat.
+func TestKafkaLedger_judgesEachFate(t *testing.T) {
+	for _, c := range []struct {
+		fate recordFate
+		log  []int
+		want string
+	}{
+		{mayRepeat, []int{1, 2, 2, 3, 2}, "<nil>"},
+		{mayRepeat, []int{1, 2, 3}, "lack 1 of 3"},
+		{mayBeStored, []int{1, 3}, "<nil>"},
+		{mayBeStored, []int{1, 3, 2}, "<nil>"},
+		{mayBeStored, []int{1, 2, 2, 3}, "second copy"},
+		{mayBeStored, []int{1, 2}, "lack 1 of 3"},
+		{neverStored, []int{1, 3}, "<nil>"},
+		{neverStored, []int{1, 2, 3}, "K10"},
+	} {
+		var l kafkaLedger
+		l.acknowledge(l.addRecord(1), kafkaPartition(0).at(0))
+		if second := l.addRecord(1); c.fate == mayRepeat {
+			l.allowCopies(second)
+			l.acknowledge(second, kafkaPartition(0).at(2))
+		} else {
+			l.giveUp(second, c.fate)
+		}
+		l.acknowledge(l.addRecord(1), kafkaPartition(0).at(-1))
+		var log storedLog
+		for offset, number := range c.log {
+			log.entries = append(log.entries, entry{offset: uint64(offset), number: number})
+		}
+		if got := fmt.Sprint(l.compare(kafkaLogs{kafkaPartition(0): log})); !strings.Contains(got, c.want) || l.unanswered() != 0 {
+			t.Errorf("%+v gives %q", c, got)
+		}
+	}
+}
