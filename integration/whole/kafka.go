@@ -84,6 +84,9 @@ func (w *world) doForKafka(s step) (done bool) {
 	case s.verb == "produce":
 		w.startKafkaClients(s.words)
 	case s.verb == "burst":
+		if len(s.words) > 1 && s.words[1] == "kill" {
+			go w.kafka.commitInBurst(kafkaPartition(int32(w.number(s.words[2]))), w.duration(s.words[0]))
+		}
 		w.burst(w.duration(s.words[0]))
 		if len(s.words) > 1 {
 			w.hitPartition(s.words[1], w.number(s.words[2]))

@@ -107,6 +107,11 @@ func (c *kafkaConn) request(q kmsg.Request) (kmsg.Response, error) {
 	return c.receive()
 }
 
+// Request implements kmsg.Requestor, in any version.
+func (c *kafkaConn) Request(_ context.Context, q kmsg.Request) (kmsg.Response, error) {
+	return c.request(drawVersion(q))
+}
+
 func (c *kafkaConn) writeFrame(frame []byte) error {
 	_ = c.SetWriteDeadline(time.Now().Add(probeTimeout)) // it fails only on a closed connection, as the write then does
 	_, err := c.Write(append(binary.BigEndian.AppendUint32(nil, uint32(len(frame))), frame...))

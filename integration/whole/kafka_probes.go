@@ -88,6 +88,19 @@ func (k *kafkaApp) commitNewGroup(ctx context.Context, node kmsg.Requestor, end 
 	return acknowledged
 }
 
+// commitInBurst makes first commits in the first half of a burst, so that its fault follows one closely.
+func (k *kafkaApp) commitInBurst(p topicPartition, pace time.Duration) {
+	c := k.dialAnyNode()
+	defer c.Close()
+	for end := time.Now().Add(pace * kafkaBurstRounds / 2); time.Now().Before(end); time.Sleep(pace / 4) {
+		commit := kafkaCommit{group: fmt.Sprintf("once-%x", rand.Uint64()), at: p.at(k.ledger.endOf(p.number))}
+		if !commitOffset(context.Background(), c, commit.group, commit.at) {
+			return
+		}
+		k.ledger.addCommit(commit)
+	}
+}
+
 func (k *kafkaApp) probeLastCommit(ctx context.Context, node kmsg.Requestor, _ partitionOffset) bool {
 	commits := k.ledger.allCommits()
 	return len(commits) > 0 && k.checkCommit(ctx, node, commits[len(commits)-1])

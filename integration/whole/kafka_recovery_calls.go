@@ -24,9 +24,9 @@ func (r *recovery) newSamples() (samples []sample) {
 }
 
 // write returns the end of the log after a batch.
-func (r *recovery) write(at sequence, samples []sample) (end int64) {
+func (r *recovery) write(c *trialConn, at sequence, samples []sample) (end int64) {
 	r.await(shareTimeout, func() string {
-		got := r.conn.produce(r.partition.gets(at.batch(samples)))
+		got := c.produce(r.partition.gets(at.batch(samples)))
 		end = got.base + int64(len(samples))
 		return unless(got.err == nil, fmt.Sprint("a batch gives ", got.err))
 	})
@@ -37,7 +37,7 @@ func (r *recovery) writeKept(nodes []int) {
 	r.conn = r.connectTo(nodes[0])
 	r.readers = []*trialConn{r.connectTo(nodes[0]), r.connectTo(nodes[1])}
 	r.kept = r.conn.initProducer()
-	r.keptEnd = r.write(r.kept, r.newSamples())
+	r.keptEnd = r.write(r.conn, r.kept, r.newSamples())
 	r.witness = r.conn.enter(joinRequest(r.group, cooperativeAssignor, recoveredTopic), &expectedLog{topicPartition: r.partition})
 	r.expect("a commit", r.conn.commitOf(r.witness, r.partition.at(r.keptEnd)), nil)
 }
@@ -45,7 +45,7 @@ func (r *recovery) writeKept(nodes []int) {
 func (r *recovery) writeLost() {
 	r.lost = r.kept.plus(3)
 	r.resent = r.newSamples()
-	r.lostEnd = r.write(r.lost, r.resent)
+	r.lostEnd = r.write(r.conn, r.lost, r.resent)
 	for _, reader := range r.readers {
 		r.await(shareTimeout, func() string {
 			got := reader.fetch(r.partition.at(r.lostEnd - 1))
@@ -107,10 +107,11 @@ func (r *recovery) acrossTheGap() {
 	}
 
 	r.expect("a batch that follows lost ones", c.produce(r.partition.gets(r.lost.plus(3).batch(r.resent))).err, kerr.OutOfOrderSequenceNumber)
-	end := r.write(r.lost, r.resent)
+	end := r.write(r.readers[1], r.lost, r.resent)
 	first := end - int64(len(r.resent))
 	r.check(first > r.lostEnd+1000, "a lost batch is sent again, and gets the offset %d, although the log had reached %d", first, r.lostEnd)
-	r.check(r.write(r.lost, r.resent) == end, "a resent batch gets an offset from before the recovery")
+	again := c.produce(r.partition.gets(r.lost.batch(r.resent))) // this node has confirmed the lost copy
+	r.check(isAcknowledged(again.err) && (again.base < 0 || again.base == first), "a batch at offset %d is resent, and gets %v", first, again)
 	c.expectOffsetAt(r.partition, latestOffset, end)
 	time.Sleep(spreadTime)
 	for _, reader := range r.readers {
