@@ -117,6 +117,9 @@ func (t *callTrial) commits() {
 		c.expectCommit(group, log.at(latestOffset), log.end())
 	})
 	c.expectCommit("rewound", log.at(earliestOffset), 0)
+	t.expect("a commit that repeats its partition", c.commitAll("rewound", log.at(9), log.at(12), log.at(6))[log.topicPartition], nil)
+	t.expect("a commit with a generation but no id", c.commitOf(joinedMember{group: "rewound", generation: 3}, log.at(15)), kerr.UnknownMemberID)
+	c.expectCommitted("rewound", log.at(6))
 
 	ctx, cancel := context.WithTimeout(context.Background(), consumeTimeout)
 	defer cancel()

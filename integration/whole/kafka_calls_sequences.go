@@ -103,7 +103,9 @@ func (t *callTrial) gapsAndEpochs() {
 	refuse("a later epoch above sequence 0", next.nextEpoch().nextEpoch().plus(5), kerr.OutOfOrderSequenceNumber)
 	next = c.writeAt(next, log, anySamples(2))
 	for range 10 { // each epoch has the same sequences for other records
+		earlier := next
 		next = c.writeAt(next.nextEpoch(), log, anySamples(2))
+		t.expect("a batch of the epoch before", c.produce(log.gets(earlier.batch(anySamples(1)))).err, kerr.InvalidProducerEpoch)
 		next = c.writeAt(next, log, anySamples(1))
 	}
 	c.expectLog(log, 0)

@@ -54,7 +54,7 @@ func (t *callTrial) topicCreation() {
 	c.expectLimits("limited", 3, 86401, 5_000_000_000)
 	configs, _ := c.configsOf("limited", "segment.bytes")
 	t.check(t.stream("limited-2").InForce().SegmentSize() == 2_000_000 && len(configs) == 1 && configs["segment.bytes"] == "2000000", "segment.bytes is not in force, or reads back as %v", configs)
-	c.newTopic("endless", 1, "retention.ms=-1", "retention.bytes=-1")
+	c.newTopic("endless", 1, "retention.ms=5000", "retention.ms=-1", "retention.bytes=-1")
 	c.expectLimits("endless", 1, -1, -1)
 	c.newTopic("forever", 1, "retention.ms=9223372036854775807")
 	_, hasAge := t.stream("forever-0").InForce().MaxAgeSeconds()
