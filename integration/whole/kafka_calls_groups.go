@@ -104,6 +104,13 @@ func (t *callTrial) groupsInEachVersion() {
 			c.pinned[key] = min(version, servedVersions[key].newest)
 		}
 		q := joinRequest(t.group, assignors[int(version)%len(assignors)], "zebra", "missing", "ant", "zebra")
+		switch protocol := &q.Protocols[0]; protocol.Name {
+		case "rack-affinity": // kafka-go says version 1, but sends version 0
+			protocol.Metadata[1] = 1
+		case stickyAssignor: // an eager client lists the partitions that it has given up
+			owned := []kmsg.ConsumerMemberMetadataOwnedPartition{{Topic: "zebra", Partitions: []int32{0, 1}}}
+			protocol.Metadata = (&kmsg.ConsumerMemberMetadata{Version: 1, Topics: []string{"zebra", "ant"}, OwnedPartitions: owned}).AppendTo(nil)
+		}
 		earlier := c.enter(q, logs...)
 		q.MemberID = earlier.id
 		m := c.enter(q, logs...)

@@ -71,6 +71,7 @@ func (t *callTrial) groupsInTools() {
 		hasInstance := version < 4 || member.InstanceID != nil && *member.InstanceID == "instance"
 		t.check(hasInstance && member.ClientID == rawClientID && slices.Equal(subscription.Topics, []string{"tools"}), "the description of a member is %+v", member)
 		t.expectAssignment(member.MemberAssignment, logs...)
+		t.expectRefusal("a commit with a described id", c.commitOf(joinedMember{group: m.group, id: member.MemberID, generation: m.generation}, logs[0].at(9)))
 	})
 	newcomer := staticJoinRequest("running", "second", "tools")
 	joining := t.connect()

@@ -155,8 +155,10 @@ func (r *rightsTrial) tryDescriptions(c *trialConn) {
 
 func (r *rightsTrial) tryGroups(c *trialConn) {
 	want := map[string]string{}
-	for i := range r.logs {
+	var readable []*expectedLog
+	for i, log := range r.logs {
 		if r.may.has("read", fmt.Sprint("-", i)) {
+			readable = append(readable, log)
 			want[fmt.Sprint("stopped-", i)] = "Empty"
 			want["running"] = "Stable"
 		}
@@ -165,6 +167,11 @@ func (r *rightsTrial) tryGroups(c *trialConn) {
 	r.check(maps.Equal(got, want), "ListGroups with the rights %v gives %v", r.may, got)
 	described := c.describeGroup("running")
 	r.check((len(described.Members) > 0) == (len(want) > 0), "DescribeGroups with the rights %v gives %+v", r.may, described)
+	for _, member := range described.Members {
+		r.expectAssignment(member.MemberAssignment, readable...)
+	}
+	_, err := c.join(joinRequest("joined", rangeAssignor, "hidden"))
+	r.expect("a join for a missing topic without any right", err, kerr.GroupAuthorizationFailed)
 	m, err := c.join(joinRequest("joined", rangeAssignor, "old"))
 	if r.may.has("read", "-0", "-1") {
 		r.expect(fmt.Sprint("a join with the rights ", r.may), err, nil)
