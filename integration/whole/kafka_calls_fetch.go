@@ -180,24 +180,26 @@ func (c *trialConn) fetchSessions(log *expectedLog) {
 
 // searchByTime uses records whose own timestamps run backwards, because the search goes by the time of storing.
 func (t *callTrial) searchByTime() {
-	const batches, size = 5, 3
+	sizes := []int64{1, 3, 1, 4, 1} // a chunk of one record is the edge at either end
 	writer := t.connect()
 	logs := writer.newTopic("search", 2)
 	log := logs[0]
 	var before []int64
-	for i := range batches {
+	for i, size := range sizes {
 		before = append(before, time.Now().UnixMilli())
 		time.Sleep(time.Second)
-		writer.write(log, slices.Repeat([]sample{{value: noise(4), millis: int64(1000 - i)}}, size))
+		writer.write(log, slices.Repeat([]sample{{value: noise(4), millis: int64(1000 - i)}}, int(size)))
 		time.Sleep(time.Second)
 	}
 	for _, c := range t.connectToAll() {
+		var first int64
 		for i, millis := range before {
-			found := c.expectOffsetAt(log.topicPartition, millis, int64(i*size))
+			found := c.expectOffsetAt(log.topicPartition, millis, first)
+			first += sizes[i]
 			t.check(found.millis > millis && found.millis < millis+2000, "a search for the time %d finds the time %d", millis, found.millis)
 			c.expectOffsetAt(log.topicPartition, found.millis, found.offset)
-			if i+1 < batches {
-				c.expectOffsetAt(log.topicPartition, found.millis+1, found.offset+size)
+			if i+1 < len(sizes) {
+				c.expectOffsetAt(log.topicPartition, found.millis+1, first)
 			} else {
 				c.expectOffsetAt(log.topicPartition, found.millis+1, -1)
 			}

@@ -105,7 +105,7 @@ func (t *callTrial) gapsAndEpochs() {
 	for range 10 { // each epoch has the same sequences for other records
 		earlier := next
 		next = c.writeAt(next.nextEpoch(), log, anySamples(2))
-		t.expect("a batch of the epoch before", c.produce(log.gets(earlier.batch(anySamples(1)))).err, kerr.InvalidProducerEpoch)
+		refuse("a batch of the epoch before", earlier, kerr.InvalidProducerEpoch)
 		next = c.writeAt(next, log, anySamples(1))
 	}
 	c.expectLog(log, 0)
