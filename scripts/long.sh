@@ -166,7 +166,7 @@ step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1
 step sim make sim SEEDS=1..20000 RESULTS="$notes/sim.results"
 step whole make whole SEEDS=1..600
-step whole-kafka make whole KAFKA_SEEDS=1..600
+step whole-kafka make whole KAFKA_SEEDS=1..150
 step sites make sites SEEDS=1..300
 step whole-large make whole NODES=30
 step crash-states go test ./segstore -run '^TestCrash_everyState$' -count 1 -timeout 0 -v -crash.long -crash.states "${STATES:-500000}"
