@@ -15,7 +15,7 @@ if [ -n "$unformatted" ]; then
 fi
 staticcheck=$(go tool -modfile=tools/go.mod -n staticcheck)
 errorlint=$(go tool -modfile=tools/go.mod -n go-errorlint)
-modules=(. examples integration/goclient integration/clients/kafka-sarama packaging)
+modules=(. examples integration/goclient integration/clients/kafka-{go,sarama} packaging)
 [ "$(go env GOOS)" != linux ] || modules+=(integration/peers)
 for module in "${modules[@]}"; do
   (

@@ -1,8 +1,25 @@
 // A counting application on KafkaJS. ../kafka_applications_test.go describes it.
 
+import { createInterface } from "node:readline"
 import { Kafka } from "kafkajs"
 
-const { BROKERS, GROUP, TOPICS, LOGIN, PASSWORD, SETTINGS } = /** @type {Record<string, string>} */ (process.env)
+const { BROKERS, GROUP, TOPICS, LOGIN, PASSWORD, ROLE, SETTINGS } = /** @type {Record<string, string>} */ (process.env)
+
+const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } })
+
+/** @returns {Promise<void>} */
+async function produce() {
+  const producer = kafka.producer()
+  await producer.connect()
+  for await (const line of createInterface({ input: process.stdin })) {
+    const [topic, value] = line.split(" ")
+    producer.send({ topic, messages: [{ key: value, value }] }).then(
+      ([stored]) => console.log(`record ${stored.topicName} ${stored.partition} ${stored.baseOffset} ${value}`),
+      (error) => console.log(`failed ${value} ${error}`),
+    )
+  }
+  await producer.disconnect()
+}
 
 /**
  * @param {import("kafkajs").EachMessagePayload} payload
@@ -12,16 +29,20 @@ async function eachMessage({ topic, partition, message }) {
   console.log(`record ${topic} ${partition} ${message.offset} ${message.value}`)
 }
 
-const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } })
-const consumer = kafka.consumer({ groupId: GROUP })
-// KafkaJS passes a final error on only as this event. It may leave a socket open, which would keep the process alive.
-consumer.on(consumer.events.CRASH, ({ payload }) => {
-  if (!payload.restart) process.exit(1)
-})
-process.once("SIGTERM", async () => {
-  await consumer.disconnect()
-  process.exit()
-})
-await consumer.connect()
-await consumer.subscribe({ topics: TOPICS.split(","), fromBeginning: SETTINGS === "fromBeginning=true" })
-await consumer.run({ eachMessage })
+/** @returns {Promise<void>} */
+async function consume() {
+  const consumer = kafka.consumer({ groupId: GROUP })
+  // KafkaJS passes a final error on only as this event. It may leave a socket open, which would keep the process alive.
+  consumer.on(consumer.events.CRASH, ({ payload }) => {
+    if (!payload.restart) process.exit(1)
+  })
+  process.once("SIGTERM", async () => {
+    await consumer.disconnect()
+    process.exit()
+  })
+  await consumer.connect()
+  await consumer.subscribe({ topics: TOPICS.split(","), fromBeginning: SETTINGS === "fromBeginning=true" })
+  await consumer.run({ eachMessage })
+}
+
+await (ROLE === "produce" ? produce() : consume())

@@ -1,6 +1,6 @@
 // A counting application on @platformatic/kafka. ../kafka_applications_test.go describes it.
 //
-// It follows the library's README, but for its mode: the default, `latest`, ignores the group's commits.
+// It has the library's defaults, but for its mode: the default, `latest`, ignores the group's commits.
 // With the setting stream=each, the consumer opens a stream for each topic instead of one for all.
 
 import { createInterface } from "node:readline"
@@ -35,7 +35,7 @@ async function consume() {
   })
   const all = TOPICS.split(",")
   for (const topics of SETTINGS === "stream=each" ? all.map((topic) => [topic]) : [all]) {
-    const stream = await consumer.consume({ autocommit: true, topics, sessionTimeout: 10000, heartbeatInterval: 500, mode: "committed" })
+    const stream = await consumer.consume({ topics, mode: "committed" })
     stream.on("data", ({ topic, partition, offset, value }) => {
       if (!topics.includes(topic)) throw new Error(`the stream of ${topics} has a record of ${topic}`)
       console.log(`record ${topic} ${partition} ${offset} ${value}`)
