@@ -47,9 +47,9 @@ applications() {
   env PROMTOOL="$PWD/build/promtool" APPLICATIONS=java,javascript,python go -C integration/goclient test -run '^TestApplications$' -count 1 -timeout 30m -v
 }
 
-platformatic() {
+with_nodejs() { # pattern
   [ -x build/nodejs/bin/node ] || micromamba create -y -p "$PWD/build/nodejs" -c conda-forge nodejs=24 || return
-  integration clients '^TestKafkaResume_platformatic$' CASES=all CLIENTS=kafka-applications NODEJS="$PWD/build/nodejs/bin/node"
+  integration clients "$1" CASES=all CLIENTS=kafka-applications NODEJS="$PWD/build/nodejs/bin/node"
 }
 
 move_from_3_13() {
@@ -104,13 +104,15 @@ step kafka-franz integration clients '^TestKafkaFranzSuite$' CASES=all
 step kafka-tools integration clients '^TestKafkaTools_' CASES=all CLIENTS=kafka-tools
 step kafka-data-tools integration clients '^TestKafkaDataTools_' CASES=all CLIENTS=kafka-data-tools
 step kafka-guide integration clients '^TestKafkaGuide_' CASES=all CLIENTS=kafka-applications
-step kafka-platformatic platformatic # needs micromamba
+step kafka-platformatic with_nodejs '^TestKafkaResume_platformatic$' # needs micromamba
 step kafka-sarama integration clients '^TestKafkaResume_sarama$' CASES=all CLIENTS=kafka-applications
 step kafka-upgrade integration clients '^TestKafkaRunning_upgrade$' CASES=all CLIENTS=kafka-applications
 step kafka-restore integration clients '^TestKafkaRunning_restore$' CASES=all CLIENTS=kafka-applications
 step kafka-switch integration clients '^TestKafkaRunning_switch$' CASES=all CLIENTS=kafka-applications
 step kafka-frozen integration clients '^TestKafkaFrozenNode_' CASES=all CLIENTS=kafka-applications
 step kafka-offsets integration clients '^TestKafkaOffsets_' CASES=all CLIENTS=kafka-applications
+step kafka-libraries with_nodejs '^TestKafkaLibraries$' # needs micromamba
+step kafka-libraries-control with_nodejs '^TestKafkaLibraries_onKafka$' # needs micromamba
 step newest-modules scripts/newest-modules.sh
 step rabbit-hole go -C integration/goclient test -run '^TestRabbitHole_' -count 1 -v
 step rabbitmq env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestRabbitMQ_' -count 1 -timeout 30m -v # needs micromamba

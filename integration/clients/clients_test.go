@@ -26,6 +26,7 @@ type language struct {
 
 const (
 	mavenBuild = "rm -rf lib && mvn -B -q dependency:copy-dependencies -DoutputDirectory=lib && javac -encoding UTF-8 -cp 'lib/*' Program.java"
+	goBuild    = "go build -o program ."
 	pipInstall = "rm -rf lib && python3 -m pip install --quiet --target lib -r requirements.txt"
 )
 

@@ -17,7 +17,8 @@
 //	kafka-data-tools                         JDK 17, Maven, Python 3.11, pip
 //
 // The tests of Kafka's clients also need CASES=all. They are the steps kafka-* of make long.
-// The test of @platformatic/kafka needs a Node.js of 22.22 or later too, whose path is in NODEJS.
+// The tests of @platformatic/kafka need a Node.js of 22.22 or later too, whose path is in NODEJS.
+// TestKafkaLibraries needs that, and also cargo, make and a C++ compiler, because two libraries compile librdkafka.
 // kafka_applications_test.go describes the counting applications that most of these tests run.
 //
 // Downloads and build output go to millrace/clients in the user's cache directory.

@@ -31,9 +31,15 @@ func installNamed(t *testing.T, name string) program {
 // All clones share the copy, so it stays locked until the test ends.
 func build(t *testing.T, folder, script string) string {
 	t.Helper()
+	return buildAs(t, folder, folder, script)
+}
+
+// buildAs is build with a name for the copy, so that several builds of one folder can exist at once.
+func buildAs(t *testing.T, name, folder, script string) string {
+	t.Helper()
 	cache, err := os.UserCacheDir()
 	harness.Must(t, err)
-	dir := filepath.Join(cache, "millrace", "clients", folder)
+	dir := filepath.Join(cache, "millrace", "clients", name)
 	harness.Must(t, os.MkdirAll(dir, 0o755))
 	lock, err := os.Open(dir)
 	harness.Must(t, err)

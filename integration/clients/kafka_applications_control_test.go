@@ -28,7 +28,7 @@ func TestKafkaApplications_onKafka(t *testing.T) {
 		excused[p.name] = slices.Contains(p.stopsAt, phasePermission)
 		programs[i].stopsAt = []string{phaseFrozen, phaseKilled, phaseRolling, phasePermission}
 	}
-	r := startCountingRun(t, countOnKafka(t), programs)
+	r := startCountingRun(t, countOnKafka(t, countedPartitions, countedTopic), programs)
 	r.phase("deploy", r.deploy)
 	r.phase(phaseFrozen, r.freezeCoordinator)
 	r.phase(phaseKilled, r.killCoordinator)
@@ -94,7 +94,7 @@ func (n *controlNode) end(signal syscall.Signal) (exitCode int) {
 	return n.process.ProcessState.ExitCode()
 }
 
-func countOnKafka(t *testing.T) countingCluster {
+func countOnKafka(t *testing.T, partitions int32, topics ...string) countingCluster {
 	jars := filepath.Join(build(t, "kafka-tools", mavenBuild), "lib", "*")
 	var cluster countingCluster
 	var controllers, voters []string
@@ -116,7 +116,9 @@ func countOnKafka(t *testing.T) countingCluster {
 		cluster.nodes = append(cluster.nodes, n)
 	}
 	admin := dialAsKafkaGuest(t, cluster.addrs)
-	rig.Retry(t, countedWithin, func() error { return createControlTopic(t, admin) })
+	for _, topic := range topics {
+		rig.Retry(t, countedWithin, func() error { return createControlTopic(t, admin, topic, partitions) })
+	}
 	cluster.permit = func(reads bool) { permitOnKafka(t, admin, reads) }
 	cluster.awaitHealthy = func() {
 		for _, addr := range cluster.addrs {
@@ -126,9 +128,17 @@ func countOnKafka(t *testing.T) countingCluster {
 	return cluster
 }
 
-func createControlTopic(t *testing.T, admin *kgo.Client) error {
+// createControlTopic needs all three brokers, because Kafka would never let one that is still starting lead a partition.
+func createControlTopic(t *testing.T, admin *kgo.Client, topic string, partitions int32) error {
+	cluster, err := kmsg.NewPtrMetadataRequest().RequestWith(t.Context(), admin)
+	if err != nil {
+		return err
+	}
+	if len(cluster.Brokers) < 3 {
+		return fmt.Errorf("only %d brokers have started", len(cluster.Brokers))
+	}
 	request := kmsg.NewPtrCreateTopicsRequest()
-	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: countedTopic, NumPartitions: countedPartitions, ReplicationFactor: 3}}
+	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: partitions, ReplicationFactor: 3}}
 	answer, err := request.RequestWith(t.Context(), admin)
 	if err != nil {
 		return err
@@ -139,7 +149,7 @@ func createControlTopic(t *testing.T, admin *kgo.Client) error {
 	return nil
 }
 
-// permitOnKafka covers the topic and the groups, as Millrace's permission to read does.
+// permitOnKafka covers the topic and the groups, as Millrace's permission to read does. It also lets the user write.
 func permitOnKafka(t *testing.T, admin *kgo.Client, reads bool) {
 	const principal = "User:" + countingUser
 	if !reads {
@@ -151,9 +161,9 @@ func permitOnKafka(t *testing.T, admin *kgo.Client, reads bool) {
 		return
 	}
 	for _, resource := range []kmsg.ACLResourceType{kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup} {
-		read := kmsg.CreateACLsRequestCreation{ResourceType: resource, ResourceName: "*", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
-			Principal: principal, Host: "*", Operation: kmsg.ACLOperationRead, PermissionType: kmsg.ACLPermissionTypeAllow}
-		answer, err := (&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{read}}).RequestWith(t.Context(), admin)
+		allow := kmsg.CreateACLsRequestCreation{ResourceType: resource, ResourceName: "*", ResourcePatternType: kmsg.ACLResourcePatternTypeLiteral,
+			Principal: principal, Host: "*", Operation: kmsg.ACLOperationAll, PermissionType: kmsg.ACLPermissionTypeAllow}
+		answer, err := (&kmsg.CreateACLsRequest{Creations: []kmsg.CreateACLsRequestCreation{allow}}).RequestWith(t.Context(), admin)
 		harness.Must(t, err)
 		harness.Must(t, kerr.ErrorForCode(answer.Results[0].ErrorCode))
 	}

@@ -2,6 +2,7 @@ package clients
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -30,7 +31,7 @@ type countingProgram struct {
 }
 
 func (c countingClient) install(t *testing.T) countingProgram {
-	return countingProgram{countingClient: c, dir: build(t, c.name, c.build)}
+	return countingProgram{countingClient: c, dir: buildAs(t, c.name, cmp.Or(c.folder, c.name), c.build)}
 }
 
 func (p countingProgram) with(settings string) countingProgram {

@@ -159,14 +159,14 @@ func (p *countedProducer) stop() []countedRecord {
 }
 
 // groupCoordinatedBy returns a group's name whose coordinator is the node at addr.
-func (p *countedProducer) groupCoordinatedBy(addr, prefix string) (name string) {
-	p.t.Helper()
+func groupCoordinatedBy(t *testing.T, client *kgo.Client, addr, prefix string) (name string) {
+	t.Helper()
 	suffix := 0
-	rig.Within(p.t, addr+" coordinates a group", countedWithin, func() bool {
+	rig.Within(t, addr+" coordinates a group", countedWithin, func() bool {
 		suffix++
 		name = fmt.Sprint(prefix, "-", suffix)
-		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: name}).RequestWith(p.t.Context(), p.client)
-		return err == nil && answer.ErrorCode == 0 && fmt.Sprint(answer.Port) == portOf(p.t, addr)
+		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: name}).RequestWith(t.Context(), client)
+		return err == nil && answer.ErrorCode == 0 && fmt.Sprint(answer.Port) == portOf(t, addr)
 	})
 	return name
 }

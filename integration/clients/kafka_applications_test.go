@@ -10,9 +10,10 @@ package clients
 //
 // In the role produce, it sends a record for each line "TOPIC VALUE" of its input, with the value as the key too.
 // It prints the same "record" line for an acknowledgement, or else "failed VALUE REASON". It ends if the library
-// can't go on. The applications on Spring, kafka-python and KafkaJS lack this role.
+// can't go on. The application on Spring lacks this role.
 //
-// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications to those. With -artifacts, go test keeps all logs.
+// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications and TestKafkaLibraries to those.
+// With -artifacts, go test keeps all logs.
 
 import (
 	"fmt"
@@ -48,8 +49,14 @@ const (
 // A countingClient is a library's counting application.
 type countingClient struct {
 	language
+	// folder has the program, if the name does not say that.
+	folder string
+	// idempotentByDefault is set if the library's producer is.
+	idempotentByDefault bool
+	// acksOne is set if the producer's default is acks=1, so that Kafka may lose its acknowledged records.
+	acksOne bool
 	// stopsAt lists the phases in which the application may stop, because it does on Kafka.
-	// TestKafkaApplications_onKafka checks that. A stop in any other phase fails the test.
+	// The tests whose names end in _onKafka check that. A stop in any other phase fails the test.
 	stopsAt []string
 	// waitsForFrozenNode is set if the library retries a frozen node for minutes, on Kafka too.
 	waitsForFrozenNode bool
@@ -66,6 +73,8 @@ var countingClients = []countingClient{
 			command: slices.Concat(smallJVM, []string{"-Dorg.slf4j.simpleLogger.showDateTime=true", "-Dorg.slf4j.simpleLogger.dateTimeFormat=HH:mm:ss.SSS", "-cp", ".:lib/*", "Program"}),
 		},
 		stopsAt: []string{phasePermission},
+
+		idempotentByDefault: true,
 	},
 	{
 		language: language{
@@ -80,12 +89,15 @@ var countingClients = []countingClient{
 		stopsAt:  []string{phasePermission},
 	},
 	{
-		language:           language{name: "kafka-sarama", build: "go build -o program .", command: []string{"./program"}},
+		language:           language{name: "kafka-sarama", build: goBuild, command: []string{"./program"}},
+		acksOne:            true,
 		waitsForFrozenNode: true,
 	},
 	{
 		language: language{name: "kafka-python", build: pipInstall, command: python},
 		stopsAt:  []string{phasePermission},
+
+		idempotentByDefault: true,
 	},
 	{
 		language: language{name: "kafka-js", build: javascript.build, command: javascript.command},
@@ -154,26 +166,36 @@ func needKafkaApplications(t *testing.T) {
 
 func installCountingClients(t *testing.T) (programs []countingProgram) {
 	needKafkaApplications(t)
-	chosen := os.Getenv("APPLICATIONS")
 	for _, c := range countingClients {
-		if chosen == "" || slices.Contains(strings.Split(chosen, ","), c.name) {
+		if isChosenApplication(c.name) {
 			programs = append(programs, c.install(t))
 		}
 	}
 	if len(programs) == 0 {
-		t.Fatalf("APPLICATIONS=%s names no application", chosen)
+		t.Fatalf("APPLICATIONS=%s names no application", os.Getenv("APPLICATIONS"))
 	}
 	return programs
 }
 
-func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingCluster {
-	operator := rig.Site{T: t, Node: c.Nodes[0]}
-	cluster := countingCluster{addrs: c.KafkaAddrs()}
+func isChosenApplication(name string) bool {
+	chosen := os.Getenv("APPLICATIONS")
+	return chosen == "" || slices.Contains(strings.Split(chosen, ","), name)
+}
+
+// millraceNodes returns a countingCluster that still lacks its topic, its user and permit.
+func millraceNodes(t *testing.T, c *harness.Cluster) countingCluster {
+	cluster := countingCluster{addrs: c.KafkaAddrs(), awaitHealthy: func() { awaitHealthyCluster(t, c) }}
 	for _, n := range c.Nodes {
 		cluster.nodes = append(cluster.nodes, n)
 		log := createCountingLog(t, n.Name)
 		t.Cleanup(func() { fmt.Fprint(log, n.Log()) })
 	}
+	return cluster
+}
+
+func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingCluster {
+	operator := rig.Site{T: t, Node: c.Nodes[0]}
+	cluster := millraceNodes(t, c)
 	cluster.permit = func(reads bool) {
 		pattern := "^payments$"
 		if reads {
@@ -183,7 +205,6 @@ func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingC
 			n.Run(t, "permission", "set", countingUser, "--read", pattern).Want(0)
 		}
 	}
-	cluster.awaitHealthy = func() { awaitHealthyCluster(t, c) }
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
 	operator.Run(fmt.Sprint("super create ", countedTopic, " --timeout 1m --partitions ", partitions))
 	return cluster
@@ -208,7 +229,7 @@ func startCountingRun(t *testing.T, cluster countingCluster, programs []counting
 	cluster.awaitHealthy()
 	r := &countingRun{t: t, countingCluster: cluster, producer: startCountedProducer(t, cluster.addrs, countedPartitions, plainNumber)}
 	for _, p := range programs {
-		g := newCountingGroup(t, p, r.producer.groupCoordinatedBy(cluster.addrs[0], p.name), cluster.addrs, countedTopic)
+		g := newCountingGroup(t, p, groupCoordinatedBy(t, r.producer.client, cluster.addrs[0], p.name), cluster.addrs, countedTopic)
 		g.startInstance()
 		r.groups = append(r.groups, g)
 	}
@@ -229,7 +250,7 @@ func (r *countingRun) phase(name string, step func()) {
 	}
 	step()
 	r.catchUp()
-	r.awaitInstances()
+	awaitInstances(r.t, r.groups)
 	records := r.producer.acknowledged(first)
 	for _, g := range r.groups {
 		r.t.Logf("FIGURE %s, %s, %.0f s: %s", g.program.name, name, time.Since(begin).Seconds(), g.summary(records))
@@ -259,11 +280,11 @@ func awaitHandled(t *testing.T, groups []*countingGroup, records []countedRecord
 }
 
 // awaitInstances waits until every instance takes part in the work.
-func (r *countingRun) awaitInstances() {
-	r.t.Helper()
+func awaitInstances(t *testing.T, groups []*countingGroup) {
+	t.Helper()
 	since := time.Now()
-	for _, g := range r.groups {
-		rig.Retry(r.t, countedWithin, func() error { return g.allWorkSince(since) })
+	for _, g := range groups {
+		rig.Retry(t, countedWithin, func() error { return g.allWorkSince(since) })
 	}
 }
 
@@ -275,7 +296,7 @@ func (r *countingRun) deploy() {
 		g.startInstance()
 		g.startInstance()
 	}
-	r.awaitInstances()
+	awaitInstances(r.t, r.groups)
 	stopCountingInstances(r.t, old)
 }
 
@@ -317,7 +338,7 @@ func (r *countingRun) grow(operator rig.Site, partitions int) {
 
 // rewind stops the applications, and lets them read everything again. The topic also grows while they are away.
 func (r *countingRun) rewind(operator rig.Site) {
-	r.stopApplications()
+	stopApplications(r.t, r.groups)
 	for _, g := range r.groups {
 		operator.Run(fmt.Sprint("tracking set ", countedTopic, " ", g.name, " first --yes --timeout 1m"))
 		g.expectFrom(0)
@@ -328,21 +349,22 @@ func (r *countingRun) rewind(operator rig.Site) {
 		g.startInstance()
 		g.startInstance()
 	}
-	r.awaitInstances()
+	awaitInstances(r.t, r.groups)
 }
 
-func (r *countingRun) stopApplications() {
+func stopApplications(t *testing.T, groups []*countingGroup) {
+	t.Helper()
 	var all []*countingInstance
-	for _, g := range r.groups {
+	for _, g := range groups {
 		all = append(all, g.instances...)
 	}
-	stopCountingInstances(r.t, all)
+	stopCountingInstances(t, all)
 }
 
 // finish stops the producer, and checks that the applications have handled its last record too.
 func (r *countingRun) finish() {
 	records := r.producer.stop()
 	awaitHandled(r.t, r.groups, records)
-	r.stopApplications()
+	stopApplications(r.t, r.groups)
 	r.t.Logf("FIGURE %s: %d records on %d partitions; %d applications missed none", r.t.Name(), len(records), r.producer.partitions, len(r.groups))
 }

@@ -4,7 +4,6 @@ package clients
 
 import (
 	"fmt"
-	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,14 +23,10 @@ type runningPrograms struct{ java, librdkafka, franz countingProgram }
 
 func installRunningPrograms(t *testing.T) runningPrograms {
 	needKafkaApplications(t)
-	// This one belongs to the main module, so that it has the franz-go of go.mod.
-	franz := countingProgram{dir: t.TempDir()}
-	franz.language = language{name: "kafka-franz", command: []string{"./program"}}
-	run(t, ".", "go", "build", "-o", filepath.Join(franz.dir, "program"), "./kafka-franz")
 	return runningPrograms{
 		java:       countingClientNamed("kafka-java").install(t),
 		librdkafka: countingClientNamed("kafka-librdkafka").install(t),
-		franz:      franz,
+		franz:      installFranz(t),
 	}
 }
 

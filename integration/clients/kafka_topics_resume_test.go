@@ -2,7 +2,6 @@ package clients
 
 import (
 	"fmt"
-	"os"
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -11,14 +10,10 @@ import (
 // resumeRecords is how many records each topic gets while a group runs, and again while it is stopped.
 const resumeRecords = 30
 
-// This library tells topics apart by their ids, so it needs those to differ. NODEJS names a Node.js of 22.22 or later.
+// This library tells topics apart by their ids, so it needs those to differ.
 func TestKafkaResume_platformatic(t *testing.T) {
 	needKafkaApplications(t)
-	node := os.Getenv("NODEJS")
-	if node == "" {
-		t.Skip("set NODEJS to the path of a Node.js of 22.22 or later")
-	}
-	p := countingClient{language: language{name: "kafka-platformatic", build: javascript.build, command: []string{node, "program.js"}}}.install(t)
+	p := installPlatformatic(t)
 	for _, nodes := range []int{1, 3} {
 		for name, settings := range map[string]string{"one-stream": "", "two-streams": "stream=each"} {
 			t.Run(fmt.Sprint(name, "_on-", nodes), func(t *testing.T) {

@@ -23,10 +23,11 @@ var bothTopics = []string{countedTopic, secondTopic}
 
 // A topicsRun runs counting applications in both roles on two topics. Every record has a number of its own.
 type topicsRun struct {
-	t         *testing.T
-	addrs     []string
-	producers []*topicsProducer
-	groups    []*countingGroup
+	t          *testing.T
+	addrs      []string
+	partitions int // of each topic
+	producers  []*topicsProducer
+	groups     []*countingGroup
 
 	mu       sync.Mutex        // guards the fields below, and those of the producers
 	senders  []*topicsProducer // by number
@@ -45,24 +46,34 @@ type topicsProducer struct {
 
 const idempotent = "enable.idempotence=true"
 
-// isIdempotent tells whether the program's producer is. Java and franz-go are by default.
+// isIdempotent tells whether the program's producer is.
 func (p countingProgram) isIdempotent() bool {
-	return p.name == "kafka-java" || p.name == "kafka-franz" || strings.Contains(p.settings, idempotent)
+	return p.idempotentByDefault || strings.Contains(p.settings, idempotent)
 }
 
 // newTopicsRun creates the topics and the user through a node. The applications will connect to addrs.
 func newTopicsRun(t *testing.T, n *harness.Node, addrs ...string) *topicsRun {
+	createBothTopics(t, n, topicPartitions)
+	return newTopicsRunAt(t, addrs, topicPartitions)
+}
+
+// newTopicsRunAt needs a cluster that has the topics and the user.
+func newTopicsRunAt(t *testing.T, addrs []string, partitions int) *topicsRun {
+	return &topicsRun{t: t, addrs: addrs, partitions: partitions, failures: map[int]string{}}
+}
+
+// createBothTopics also adds countingUser, who may read and write them.
+func createBothTopics(t *testing.T, n *harness.Node, partitions int) {
 	operator := rig.Site{T: t, Node: n}
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
 	pattern := "^(" + strings.Join(bothTopics, "|") + `)(-\d+)?$`
 	operator.Run("permission set "+countingUser, "--read", pattern, "--write", pattern)
 	for _, topic := range bothTopics {
-		operator.Run(fmt.Sprint("super create ", topic, " --timeout 1m --partitions ", topicPartitions))
+		operator.Run(fmt.Sprint("super create ", topic, " --timeout 1m --partitions ", partitions))
 	}
-	return &topicsRun{t: t, addrs: addrs, failures: map[int]string{}}
 }
 
-// topicStreams returns the streams of all partitions.
+// topicStreams returns the streams of all partitions that newTopicsRun creates.
 func topicStreams() (streams []string) {
 	for _, topic := range bothTopics {
 		for partition := range topicPartitions {
@@ -100,7 +111,11 @@ func (r *topicsRun) noteAnswer(line string) {
 
 // startGroup starts a group with one member.
 func (r *topicsRun) startGroup(p countingProgram, topics ...string) *countingGroup {
-	g := newCountingGroup(r.t, p, fmt.Sprint(p.name, "-", len(r.groups)), r.addrs, topics...)
+	return r.startGroupNamed(fmt.Sprint(p.name, "-", len(r.groups)), p, topics...)
+}
+
+func (r *topicsRun) startGroupNamed(name string, p countingProgram, topics ...string) *countingGroup {
+	g := newCountingGroup(r.t, p, name, r.addrs, topics...)
 	g.mayBeStoredTwice = func(number int) bool { return !r.senderOf(number).program.isIdempotent() }
 	g.startInstance()
 	r.groups = append(r.groups, g)
@@ -220,7 +235,7 @@ func (r *topicsRun) awaitProducers(what string, first int, wanted func(producerC
 // awaitRound waits until each producer has stored a new record in every partition. The producers must flow.
 func (r *topicsRun) awaitRound() {
 	r.t.Helper()
-	r.awaitProducers("reach every partition", r.sent(), func(c producerCount) bool { return c.partitions == len(topicStreams()) })
+	r.awaitProducers("reach every partition", r.sent(), func(c producerCount) bool { return c.partitions == len(bothTopics)*r.partitions })
 }
 
 // awaitAnswers waits until the producers have no record in flight.
@@ -256,7 +271,7 @@ func (r *topicsRun) awaitReading() {
 	for _, g := range r.groups {
 		rig.Retry(r.t, hangs, func() error {
 			r.wantProducersRunning()
-			if got, want := g.handledPartitions(), len(g.topics)*topicPartitions; len(got) != want {
+			if got, want := g.handledPartitions(), len(g.topics)*r.partitions; len(got) != want {
 				return fmt.Errorf("K5: %s reads only %v of %d partitions:\n%s", g.program, got, want, countingLogTail(g.instances[0].log))
 			}
 			return nil
@@ -275,7 +290,7 @@ func (r *topicsRun) awaitCommits() {
 	for _, g := range r.groups {
 		rig.Retry(r.t, hangs, func() error {
 			offsets, err := kafkaCommits(r.t.Context(), client, g.name)
-			if want := len(g.topics) * topicPartitions; err == nil && len(offsets) != want {
+			if want := len(g.topics) * r.partitions; err == nil && len(offsets) != want {
 				return fmt.Errorf("K4: %s has committed on %d of %d partitions", g.program, len(offsets), want)
 			}
 			return err

@@ -1,0 +1,100 @@
+package clients
+
+import (
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// librarySets lists the libraries that share a cluster. A set is small enough for two cores.
+// franz-go compresses with snappy, so it needs company that can read that without another package.
+var librarySets = []struct {
+	name      string
+	libraries []string
+}{
+	{"java-and-go", []string{"kafka-java", "kafka-spring", "kafka-franz", "kafka-sarama", "kafka-go"}},
+	{"javascript-and-rust", []string{"kafka-js", "kafka-confluent-js", "kafka-platformatic", "kafka-rust"}},
+	{"python", []string{"kafka-librdkafka", "kafka-python", "kafka-aiokafka"}},
+	{"old", []string{"kafka-java-3.6", "kafka-librdkafka-2.3", "kafka-python-2.0"}},
+}
+
+// quickC shortens the builds that compile the librdkafka in their package.
+const quickC = "CFLAGS='-O0 -g0' CXXFLAGS='-O0 -g0' nice -n 19 "
+
+// otherLibraries have a counting application too, but TestKafkaApplications does not run them.
+var otherLibraries = []countingClient{
+	{
+		language: language{name: "kafka-go", build: goBuild, command: []string{"./program"}},
+		stopsAt:  []string{phaseKilled, phaseRolling}, // a commit fails when the coordinator's node goes away
+	},
+	{
+		language: language{name: "kafka-aiokafka", build: pipInstall, command: python},
+		acksOne:  true,
+	},
+	{
+		language: language{name: "kafka-rust", build: quickC + "cargo build --locked -j1 --target-dir target", command: []string{"target/debug/program"}},
+	},
+	{
+		// The package would download its binary from GitHub, and a static build would download OpenSSL and more.
+		language: language{
+			name:    "kafka-confluent-js",
+			build:   javascript.build + " && CKJS_LINKING=dynamic npm_config_build_from_source=true " + quickC + "npm rebuild",
+			command: javascript.command,
+		},
+	},
+	{
+		language: language{
+			name:    "kafka-java-3.6",
+			build:   strings.Replace(mavenBuild, "mvn", "mvn -Dkafka.version=3.6.1", 1),
+			command: countingClientNamed("kafka-java").command,
+		},
+		folder:              "kafka-java",
+		idempotentByDefault: true,
+	},
+	{
+		language: language{name: "kafka-librdkafka-2.3", build: pipInstallFrom("2.3.txt"), command: python},
+		folder:   "kafka-librdkafka",
+	},
+	{
+		language: language{name: "kafka-python-2.0", build: pipInstallFrom("2.0.txt"), command: python},
+		folder:   "kafka-python",
+		acksOne:  true,
+	},
+}
+
+func pipInstallFrom(file string) string {
+	return strings.Replace(pipInstall, "requirements.txt", file, 1)
+}
+
+func installLibrary(t *testing.T, name string) countingProgram {
+	switch name {
+	case "kafka-franz":
+		return installFranz(t)
+	case "kafka-platformatic":
+		return installPlatformatic(t)
+	}
+	all := slices.Concat(countingClients, otherLibraries)
+	return all[slices.IndexFunc(all, func(c countingClient) bool { return c.name == name })].install(t)
+}
+
+// installFranz builds in the main module, so that the program has the franz-go of go.mod.
+func installFranz(t *testing.T) countingProgram {
+	franz := countingClient{language: language{name: "kafka-franz", command: []string{"./program"}}, idempotentByDefault: true}
+	dir := t.TempDir()
+	run(t, ".", "go", "build", "-o", filepath.Join(dir, "program"), "./kafka-franz")
+	return countingProgram{countingClient: franz, dir: dir}
+}
+
+func installPlatformatic(t *testing.T) countingProgram {
+	node := os.Getenv("NODEJS")
+	if node == "" {
+		t.Skip("set NODEJS to the path of a Node.js of 22.22 or later")
+	}
+	return countingClient{
+		language: language{name: "kafka-platformatic", build: javascript.build, command: []string{node, "program.js"}},
+		// It retries a Fetch as a whole. If the partitions have moved to different nodes, it asks the one that is gone.
+		stopsAt: []string{phaseKilled, phaseRolling},
+	}.install(t)
+}
