@@ -10,11 +10,13 @@ import (
 
 // librarySets lists the libraries that share a cluster. A set is small enough for two cores.
 // franz-go compresses with snappy, so it needs company that can read that without another package.
+// kafka-go waits for a commit after each record, so on a busy machine it can't keep up with several producers.
 var librarySets = []struct {
 	name      string
 	libraries []string
 }{
-	{"java-and-go", []string{"kafka-java", "kafka-spring", "kafka-franz", "kafka-sarama", "kafka-go"}},
+	{"java-and-go", []string{"kafka-java", "kafka-spring", "kafka-franz", "kafka-sarama"}},
+	{"kafka-go", []string{"kafka-go"}},
 	{"javascript-and-rust", []string{"kafka-js", "kafka-confluent-js", "kafka-platformatic", "kafka-rust"}},
 	{"python", []string{"kafka-librdkafka", "kafka-python", "kafka-aiokafka"}},
 	{"old", []string{"kafka-java-3.6", "kafka-librdkafka-2.3", "kafka-python-2.0"}},
@@ -94,6 +96,7 @@ func installPlatformatic(t *testing.T) countingProgram {
 	}
 	return countingClient{
 		language: language{name: "kafka-platformatic", build: javascript.build, command: []string{node, "program.js"}},
+		acksOne:  true,
 		// It retries a Fetch as a whole. If the partitions have moved to different nodes, it asks the one that is gone.
 		stopsAt: []string{phaseKilled, phaseRolling},
 	}.install(t)
