@@ -5,9 +5,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -17,7 +15,6 @@ import (
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
-	"github.com/millrace/millrace/internal/nettest"
 )
 
 // The same applications meet the same faults on three nodes of Kafka. This is the evidence for countingClient.stopsAt.
@@ -43,19 +40,7 @@ func TestKafkaApplications_onKafka(t *testing.T) {
 }
 
 // controlSettings lets leaders return to a restarted node soon, so that the first node coordinates the groups again.
-const controlSettings = `process.roles=broker,controller
-node.id=%d
-log.dirs=%s
-listeners=SASL_PLAINTEXT://%s,CONTROLLER://%s
-controller.quorum.voters=%s
-controller.listener.names=CONTROLLER
-listener.security.protocol.map=SASL_PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT
-inter.broker.listener.name=SASL_PLAINTEXT
-sasl.enabled.mechanisms=PLAIN
-sasl.mechanism.inter.broker.protocol=PLAIN
-listener.name.sasl_plaintext.plain.sasl.jaas.config=org.apache.kafka.common.security.plain.PlainLoginModule required \
-  username="guest" password="guest" user_guest="guest" user_` + countingUser + `="` + countingPassword + `";
-authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+var controlSettings = harness.KafkaLogins(countingUser, countingPassword) + `authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 super.users=User:guest;User:ANONYMOUS
 offsets.topic.num.partitions=3
 leader.imbalance.check.interval.seconds=5
@@ -64,22 +49,16 @@ log.cleaner.enable=false
 
 // A controlNode is a process of Kafka that is both broker and controller.
 type controlNode struct {
-	t        *testing.T
-	jars     string
-	settings string
-	log      *os.File
-	process  *exec.Cmd
-}
-
-func (n *controlNode) java(args ...string) *exec.Cmd {
-	command := exec.Command("java", append([]string{"-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", n.jars}, args...)...)
-	command.Stdout = n.log
-	command.Stderr = n.log
-	return command
+	harness.KafkaNode
+	t       *testing.T
+	log     *os.File
+	process *exec.Cmd
 }
 
 func (n *controlNode) Restart() {
-	n.process = n.java("kafka.Kafka", n.settings)
+	n.process = n.Command("-Xmx400m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1")
+	n.process.Stdout = n.log
+	n.process.Stderr = n.log
 	harness.Must(n.t, n.process.Start())
 }
 
@@ -95,22 +74,10 @@ func (n *controlNode) end(signal syscall.Signal) (exitCode int) {
 }
 
 func countOnKafka(t *testing.T, partitions int32, topics ...string) countingCluster {
-	jars := filepath.Join(build(t, "kafka-tools", mavenBuild), "lib", "*")
 	var cluster countingCluster
-	var controllers, voters []string
-	for id := range 3 {
-		cluster.addrs = append(cluster.addrs, nettest.FreeAddress(t))
-		controllers = append(controllers, nettest.FreeAddress(t))
-		voters = append(voters, fmt.Sprint(id, "@", controllers[id]))
-	}
-	for id, addr := range cluster.addrs {
-		dir := t.TempDir()
-		n := &controlNode{t: t, jars: jars, settings: filepath.Join(dir, "server.properties"), log: createCountingLog(t, fmt.Sprint("kafka-", id))}
-		settings := fmt.Appendf(nil, controlSettings, id, filepath.Join(dir, "data"), addr, controllers[id], strings.Join(voters, ","))
-		harness.Must(t, os.WriteFile(n.settings, settings, 0o600))
-		if err := n.java("kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", n.settings).Run(); err != nil {
-			t.Fatalf("format Kafka's storage: %v\n%s", err, countingLogTail(n.log))
-		}
+	for id, node := range harness.PrepareKafka(t, harness.Kafka4, 3, controlSettings) {
+		n := &controlNode{KafkaNode: node, t: t, log: createCountingLog(t, fmt.Sprint("kafka-", id))}
+		cluster.addrs = append(cluster.addrs, n.Addr)
 		n.Restart()
 		t.Cleanup(n.Kill)
 		cluster.nodes = append(cluster.nodes, n)

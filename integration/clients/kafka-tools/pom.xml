@@ -14,12 +14,6 @@
       <artifactId>kafka-streams</artifactId>
       <version>4.4.0</version>
     </dependency>
-    <!-- The broker, for TestKafkaApplications_onKafka. -->
-    <dependency>
-      <groupId>org.apache.kafka</groupId>
-      <artifactId>kafka_2.13</artifactId>
-      <version>4.4.0</version>
-    </dependency>
     <dependency>
       <groupId>org.slf4j</groupId>
       <artifactId>slf4j-api</artifactId>
