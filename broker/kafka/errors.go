@@ -7,7 +7,6 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire/kafka"
 )
 
@@ -88,7 +87,6 @@ var codes = []struct {
 	{kafka.ErrInvalid, invalidRecord},
 	{kafka.ErrTooLarge, messageTooLarge},
 	{kafka.ErrTransactional, transactionalIDAuthorizationFailed},
-	{replication.ErrReferenceInUse, invalidProducerEpoch}, // a later epoch has fenced the batch
 
 	{catalog.ErrSuperStreamExists, topicAlreadyExists},
 	{catalog.ErrSuperStreamMissing, unknownTopicOrPartition},

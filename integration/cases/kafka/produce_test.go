@@ -234,7 +234,8 @@ func TestProduce_fencesAnEarlierEpoch(t *testing.T) {
 		current.await(0, produce("orders", resent))
 
 		delayed.want(47, produce("orders", sequenced(producer, 1, "b")))
-		dial(t, n).want(47, produce("orders", sequenced(producer, 1, "b")))
+		refused := produced(dial(t, n).want(47, produce("orders", sequenced(producer, 1, "b"))))[0]
+		says(t, refused.ErrorMessage, "under a later epoch")
 	}
 	current.wantLog("orders", 0, "0:a 1:b 2:c 3:a 4:b 5:c 6:a 7:b 8:c")
 }
