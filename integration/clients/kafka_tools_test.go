@@ -44,12 +44,6 @@ func startKafkaToolbox(t *testing.T) kafkaToolbox {
 	return kafkaToolbox{t: t, dir: dir, cluster: c, brokers: strings.Join(c.KafkaAddrs(), ",")}
 }
 
-// in returns the toolbox for a subtest.
-func (k kafkaToolbox) in(t *testing.T) kafkaToolbox {
-	k.t = t
-	return k
-}
-
 func (k kafkaToolbox) java(ctx context.Context, args ...string) *exec.Cmd {
 	line := slices.Concat(smallJVM, []string{"-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp", ".:lib/*"}, args)
 	command := exec.CommandContext(ctx, line[0], line[1:]...)
@@ -236,21 +230,25 @@ func TestKafkaTools_consumerGroups(t *testing.T) {
 	k.want(kafkaConsoleConsumer, "--topic orders --group billing --max-messages 30", "Processed a total of 30 messages")
 }
 
+// Each case has its own cluster, because a node logs only one refusal of a client in five seconds.
 func TestKafkaTools_missingFeatures(t *testing.T) {
-	k := startKafkaToolbox(t)
-	rig.WantCommand(t, k.cluster.Nodes[0], "super create orders --partitions 2", 0, "")
+	start := func(t *testing.T) kafkaToolbox {
+		k := startKafkaToolbox(t)
+		rig.WantCommand(t, k.cluster.Nodes[0], "super create orders --partitions 2", 0, "")
+		return k
+	}
 	t.Run("transactions", func(t *testing.T) {
-		k := k.in(t)
+		k := start(t)
 		k.wantRefusal([]string{"Program", "transaction", k.brokers, "orders"}, "TransactionalIdAuthorizationException")
 		k.awaitLog("no transactions", "transactional.id")
 	})
 	t.Run("streams", func(t *testing.T) {
-		k := k.in(t)
+		k := start(t)
 		k.wantRefusal([]string{"Program", "streams", k.brokers, "orders", t.TempDir()}, "InconsistentGroupProtocolException")
 		k.awaitLog("does not support Kafka Streams")
 	})
 	t.Run("compaction", func(t *testing.T) {
-		k := k.in(t)
+		k := start(t)
 		k.wantRefusal(k.toolArgs(kafkaTopics, "--create --topic prices --config cleanup.policy=compact"), "cleanup.policy=compact is not supported")
 		k.wantWords(kafkaTopics, "--list", "orders")
 	})
