@@ -46,11 +46,13 @@ func (t *callTrial) logins() {
 		c.pinned[kmsg.SASLHandshake] = 0
 		exchange[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "PLAIN"})
 		t.expect("a bare token", c.writeFrame([]byte("\x00"+name+"\x00"+password)), nil)
-		_, err := c.readFrame()
-		t.check((err == nil) == (password == t.vhost), "a bare token with the password %s gives %v", password, err)
-		if err == nil {
-			c.expectTopics(private)
+		if password != t.vhost {
+			c.expectDisconnect("a bare token with a wrong password")
+			continue
 		}
+		_, err := c.readFrame()
+		t.expect("the answer to a bare token", err, nil)
+		c.expectTopics(private)
 	}
 
 	t.addUser("urn:" + t.vhost) // a whole name goes before a virtual host's

@@ -135,6 +135,9 @@ func (p *impatientProducer) receive() (_ produced, answered bool) {
 	}
 	q := p.conn.pending[0].Request.(*kmsg.ProduceRequest)
 	a, err := p.conn.receive()
+	if errors.Is(err, errBadAnswer) {
+		p.app.fail("K10: for Produce, %v", err)
+	}
 	if err != nil {
 		p.disconnect()
 		return produced{}, false
