@@ -1,6 +1,7 @@
 // Command kafka-go is a counting application on segmentio's kafka-go. ../kafka_applications_test.go describes it.
 //
-// It departs from the defaults in two ways. The writer asks for acknowledgements, because it gets none by default.
+// It departs from the defaults in three ways. The writer asks for acknowledgements, because it gets none by default.
+// It is asynchronous, so that it waits for no batch.
 // The reader commits a record after handling it, whereas ReadMessage commits first and so can lose it on any broker.
 package main
 
