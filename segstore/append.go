@@ -92,7 +92,7 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 		if err := continues(h, tail, next, digest, last); err != nil {
 			return w.folder.wrap("append", err)
 		}
-		if err := w.raiseFor(h); err != nil {
+		if err := w.raiseFor(h, h.TrailerOf(c.Head)); err != nil {
 			return w.folder.wrap("raise the directory's format", err)
 		}
 		tail = h.Tail()
@@ -105,9 +105,12 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 
 // raiseFor upgrades the data directory to the format version that a chunk needs. A follower may
 // get such a chunk before it learns that all nodes know the format. The chunk proves that they
-// do, because its leader's directory was upgraded first.
-func (w *writer) raiseFor(h *chunk.Header) error {
-	if j := w.progress.journal; h.Extended() && !j.InForce(journal.Format3) {
+// do, because its leader knew that first.
+func (w *writer) raiseFor(h *chunk.Header, payload []byte) error {
+	switch j := w.progress.journal; {
+	case !j.InForce(journal.Format9) && tracking.NeedsFormat9(h, payload):
+		return j.Raise(journal.Format9)
+	case h.Extended() && !j.InForce(journal.Format3):
 		return j.Raise(journal.Format3)
 	}
 	return nil

@@ -9,9 +9,11 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
 )
 
 func TestFormat_raiseSurvivesCrashes(t *testing.T) {
@@ -37,21 +39,29 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 	}
 }
 
-// A follower may get an extended chunk before its node has raised the format.
-func TestFormat_extendedChunkRaisesIt(t *testing.T) {
+// A follower may get a chunk of a new format before its node has raised the directory's.
+func TestFormat_aChunkRaisesIt(t *testing.T) {
 	OnlyComputes(t)
+	chunkRaises(t, journal.Format3, func(f *fixture) { f.shared(10) })
+	chunkRaises(t, journal.Format9, func(f *fixture) {
+		commit := tracking.Update{Ref: "g", Version: 1000, HasMetadata: true, Metadata: "m"}
+		f.append(f.control(chunk.Delta, 0, tracking.EncodeDelta(nil, []tracking.Update{commit})))
+	})
+}
+
+func chunkRaises(t *testing.T, format journal.Format, write func(*fixture)) {
 	f, _ := closedFixture(t)
 	f.openLog()
 	tail, kept := f.log.Tail(), 0
 	f.afterEachCrash(func() error {
-		f.shared(10)
+		write(f)
 		return f.log.syncNow()
 	}, func(after *fixture) {
 		after.openLog()
 		if after.log.Tail() != tail {
 			kept++
-			if !after.store.Journal().InForce(journal.Format3) {
-				t.Error("release 0.2 would open a directory with a chunk that it can't read")
+			if !after.store.Journal().InForce(format) {
+				t.Errorf("an older release would open a directory with a chunk of format %d", format.Version)
 			}
 		}
 	})

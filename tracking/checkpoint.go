@@ -21,12 +21,14 @@ const checkpointVersion = 1
 // uvarints, times zigzag. Then each publisher (len, reference, LSN, sequence,
 // short id + 1 or 0), each reference (len, reference, epoch, version, 0 | 1
 // forgotten, time, offset), each short id's (len, reference), in their orders. With flag bit 2,
-// one or more owners (len, reference, LSN, instance) follow up to the end.
+// one or more owners (len, reference, LSN, instance) follow up to the end. With flag bit 3, each Kafka
+// producer ends in its batches and each reference in its metadata, even if there are none.
 func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 	if s.staging != nil {
 		return dst, false
 	}
-	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2)|flag(s.owners.len() > 0, 4))
+	format9 := s.needsFormat9()
+	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2)|flag(s.owners.len() > 0, 4)|flag(format9, 8))
 	for _, v := range []uint64{
 		uint64(s.last.LSN), uint64(s.last.Epoch),
 		uint64(s.publishers.len()), uint64(s.offsets.len()), uint64(len(s.shorts.refs)),
@@ -42,6 +44,10 @@ func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 			short = id + 1
 		}
 		dst = binary.AppendUvarint(dst, short)
+		if format9 && hasKafkaForm(e.ref) {
+			batches := sequenceOf(e).Batches
+			dst = batches.Append(dst)
+		}
 	}
 	for e := s.offsets.front(); e != nil; e = s.offsets.after(e) {
 		dst = appendRef(dst, e.ref)
@@ -50,6 +56,9 @@ func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 		dst = append(dst, flag(e.value.forgotten, 1))
 		dst = binary.AppendVarint(dst, int64(e.value.time))
 		dst = binary.AppendUvarint(dst, uint64(e.value.offset))
+		if format9 {
+			dst = appendMetadata(dst, e.value.metadata)
+		}
 	}
 	for _, ref := range s.shorts.refs {
 		dst = appendRef(dst, ref)
@@ -73,11 +82,12 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	s := New(caps, 0)
 	version := r.byte()
 	flags := r.byte()
-	if r.failed || version != checkpointVersion || flags > 7 {
+	if r.failed || version != checkpointVersion || flags > 15 {
 		return nil, malformed("checkpoint of version %d, flags %02x", version, flags)
 	}
 	s.known = flags&1 != 0
 	s.shorts.valid = flags&2 != 0
+	format9 := flags&8 != 0
 	s.last = chunk.Tail{LSN: chunk.LSN(r.uvarint())}
 	s.last.Epoch = chunk.Epoch(r.uvarint())
 	publishers := r.uvarint()
@@ -87,12 +97,12 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 		return nil, malformed("checkpoint of %d short ids", shorts)
 	}
 	for ; publishers > 0 && !r.failed; publishers-- {
-		if err := s.loadPublisher(r, shorts); err != nil {
+		if err := s.loadPublisher(r, shorts, format9); err != nil {
 			return nil, err
 		}
 	}
 	for ; references > 0 && !r.failed; references-- {
-		if err := s.loadStored(r); err != nil {
+		if err := s.loadStored(r, format9); err != nil {
 			return nil, err
 		}
 	}
@@ -113,21 +123,29 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	if r.failed || len(r.b) != 0 {
 		return nil, malformed("checkpoint cut short, or %d bytes too long", len(r.b))
 	}
+	if format9 != s.needsFormat9() {
+		return nil, malformed("checkpoint with flags %02x has neither batches nor metadata", flags)
+	}
 	for e := range s.publishers.all() {
 		if id, ok := s.shorts.of(e); ok && s.shorts.refs[id] != e.ref {
 			return nil, malformed("checkpoint's short id %d is not that of %q", id, e.ref)
 		}
 	}
 	s.trimOffsets()
+	s.justEvicted = nil
 	s.trimPublishers()
 	return s, nil
 }
 
-func (s *State) loadPublisher(r *reader, shorts uint64) error {
+func (s *State) loadPublisher(r *reader, shorts uint64, format9 bool) error {
 	ref := r.ref()
 	lsn := r.uvarint()
 	sequence := r.uvarint()
 	short := r.uvarint()
+	var batches KafkaBatches
+	if format9 && hasKafkaForm(ref) {
+		batches = r.batches(sequence)
+	}
 	if r.failed {
 		return nil // the caller checks r.failed
 	}
@@ -136,6 +154,7 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 	}
 	e := tableOf(s.publishers, ref).add(string(ref), lsn, 0)
 	e.value.sequence = sequence
+	setBatches(e, batches)
 	if short > 0 {
 		if !s.shorts.valid {
 			return malformed("checkpoint's publisher %q has a short id", ref)
@@ -145,21 +164,29 @@ func (s *State) loadPublisher(r *reader, shorts uint64) error {
 	return s.publishers.ordered(e)
 }
 
-func (s *State) loadStored(r *reader) error {
+func (s *State) loadStored(r *reader, format9 bool) error {
 	ref := r.ref()
 	epoch := r.uvarint()
 	version := r.uvarint()
 	forgotten := r.byte()
 	time := r.varint()
 	offset := r.uvarint()
+	var metadata string
+	if format9 {
+		metadata = string(r.metadata())
+	}
 	if r.failed {
 		return nil // the caller checks r.failed
 	}
 	if s.offsets.find(ref) != nil || forgotten > 1 || epoch > uint64(s.last.Epoch) {
 		return malformed("checkpoint's reference %q", ref)
 	}
+	if forgotten == 1 && metadata != "" {
+		return malformed("checkpoint's forgotten reference %q has metadata", ref)
+	}
 	e := s.offsets.add(string(ref), epoch, version)
-	e.value = stored{offset: chunk.Offset(offset), time: chunk.Timestamp(time), forgotten: forgotten == 1}
+	e.value = stored{offset: chunk.Offset(offset), time: chunk.Timestamp(time), forgotten: forgotten == 1, metadata: metadata}
+	s.metadata.replace("", metadata)
 	s.forgotten += int(forgotten)
 	return ordered(s.offsets, e)
 }

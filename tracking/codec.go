@@ -30,6 +30,10 @@ const (
 	tagStored    = 0x22 // ref, epoch, version, age, offset
 	tagForgotten = 0x23 // ref, version
 	tagOwner     = 0x24 // ref, LSN, instance
+
+	// These continue the item before them, in all three kinds of payload.
+	tagBatches  = 0x31 // after a sequence: see KafkaBatches.Append
+	tagMetadata = 0x32 // after an offset: length, bytes
 )
 
 func malformed(format string, args ...any) error {
@@ -70,6 +74,15 @@ func (r *reader) byte() byte {
 	v := r.b[0]
 	r.b = r.b[1:]
 	return v
+}
+
+// skip reads the next byte if it is the tag, and reports whether it was.
+func (r *reader) skip(tag byte) bool {
+	if r.done() || r.b[0] != tag {
+		return false
+	}
+	r.b = r.b[1:]
+	return true
 }
 
 func (r *reader) uvarint() uint64 {

@@ -181,5 +181,9 @@ func (p *Pending) evictionOrder(s *State) iter.Seq[string] {
 func (p *Pending) rewrite(s *State, name string) {
 	now, _ := p.StoredOffset(s, []byte(name))
 	e, known := p.find(s, []byte(name))
-	p.put(e, known, nil, update{offset: now.Offset, time: now.Updated})
+	u := update{offset: now.Offset, time: now.Updated}
+	if e != nil {
+		u = e.value // it may set metadata
+	}
+	p.put(e, known, nil, u)
 }

@@ -14,6 +14,8 @@ func FuzzApply(f *testing.F) {
 		f.Add(r.payload, uint8(r.h.Type), uint16(r.h.Flags))
 	}
 	f.Add(unhex(f, "testdata/forget.hex"), uint8(chunk.Delta), uint16(0))
+	f.Add(unhex(f, "testdata/kafka-trailer.hex"), uint8(chunk.User), uint16(0))
+	f.Add(unhex(f, "testdata/kafka-snapshot.hex"), uint8(chunk.Snapshot), uint16(chunk.FlagSnapshotFirst|chunk.FlagSnapshotLast))
 	f.Add([]byte{0, 0, 0, 1}, uint8(chunk.Snapshot), uint16(chunk.FlagSnapshotFirst|chunk.FlagSnapshotLast))
 	f.Fuzz(func(t *testing.T, payload []byte, typ uint8, flags uint16) {
 		l := newTestLog(t, Caps{Offsets: 4, Publishers: 4})
@@ -42,7 +44,7 @@ func FuzzApply(f *testing.F) {
 		for i, p := range l.state.EncodeSnapshot(SnapshotOptions{Epoch: 4, Now: 5_000_000}, nil) {
 			apply(t, again, chunk.Header{Type: chunk.Snapshot, Flags: chunk.FlagSegmentStart | chunk.FlagSnapshotFirst | chunk.FlagSnapshotLast, LSN: chunk.LSN(4 + i), Epoch: 4, Timestamp: 5_000_000}, p)
 		}
-		if again.Stats().Publishers != l.state.Stats().Publishers {
+		if again.Stats().Publishers != l.state.Stats().Publishers || again.metadata != l.state.metadata {
 			t.Fatalf("snapshot: %v for %v", again, l.state)
 		}
 	})
@@ -51,6 +53,7 @@ func FuzzApply(f *testing.F) {
 // FuzzDecodeCheckpoint: what is accepted encodes to the same bytes.
 func FuzzDecodeCheckpoint(f *testing.F) {
 	f.Add(unhex(f, "testdata/checkpoint.hex"))
+	f.Add(unhex(f, "testdata/kafka-checkpoint.hex"))
 	f.Add([]byte{1, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeCheckpoint(Caps{}, b)
@@ -73,6 +76,16 @@ func FuzzDecodeUpdates(f *testing.F) {
 		}
 		if got := EncodeUpdates(nil, updates, len(b)); string(got) != string(b) {
 			t.Fatalf("encoded %x\nfrom    %x", got, b)
+		}
+	})
+}
+
+// FuzzDecodeKafkaBatches: what is accepted encodes to the same bytes.
+func FuzzDecodeKafkaBatches(f *testing.F) {
+	f.Add([]byte{2, 3, 10, 4, 20}, uint64(7))
+	f.Fuzz(func(t *testing.T, b []byte, sequence uint64) {
+		if batches, err := DecodeKafkaBatches(b, sequence); err == nil && string(batches.Append(nil)) != string(b) {
+			t.Fatalf("encoded %x\nfrom    %x", batches.Append(nil), b)
 		}
 	})
 }

@@ -121,7 +121,7 @@ func TestGolden_snapshotParts(t *testing.T) {
 	p.Store(s, []byte("x"), 1, 0)
 	p.Store(s, []byte("y"), 1, 0)
 	p.Take(nil, 1000)
-	s.setOffset([]byte("gone"), 4, 3, stored{forgotten: true})
+	s.applyOffset(&chunk.Header{Epoch: 4}, &Item{Ref: []byte("gone"), Version: 3, Forget: true})
 	parts := s.EncodeSnapshot(SnapshotOptions{Now: 1700000060000, Epoch: 4, PartBytesMax: 49}, nil)
 	if len(parts) != 2 {
 		t.Fatalf("%d parts", len(parts))
@@ -188,5 +188,27 @@ func TestGolden_forget(t *testing.T) {
 	l.snapshot(0, 0)
 	if got, want := show(l.state), "c=1001 v1.4 | q=4@2"; got != want {
 		t.Fatalf("after a snapshot:\n%s\nwant\n%s", got, want)
+	}
+}
+
+// TestGolden_kafka ties the bytes of batches and metadata to a file for each of their three places.
+func TestGolden_kafka(t *testing.T) {
+	l := newTestLog(t, Caps{})
+	l.set("g", 5, "hi")
+	l.user(l.take(), SequenceUpdate{Ref: testProducer, Sequence: 7, Batches: KafkaBatches{{Base: 10, Count: 3}, {Base: 20, Count: 4}}})
+	checkpoint := bytesOf(t, l.state)
+	l.snapshot(0, 0)
+	for name, got := range map[string]string{"trailer": string(l.records[1].payload), "snapshot": string(l.records[2].payload), "checkpoint": checkpoint} {
+		if want := unhex(t, "testdata/kafka-"+name+".hex"); got != string(want) {
+			t.Errorf("%s: encoded\n%x, the file has\n%x", name, got, want)
+		}
+	}
+	for i, r := range l.records {
+		if got := NeedsFormat9(&r.h, r.payload); got != (i > 0) {
+			t.Errorf("chunk %d needs format 9: %t", r.h.LSN, got)
+		}
+	}
+	if got := SequenceBytes(&l.records[1].h, l.records[1].payload); got != 46 {
+		t.Errorf("the sequence and its batches have %d bytes", got)
 	}
 }

@@ -9,6 +9,9 @@ import (
 // kafkaProducerForm has a # for each hexadecimal digit of a Kafka producer's name.
 const kafkaProducerForm = "kafka-################-####-########"
 
+// The place of the epoch in that form.
+const epochFrom, epochTo = len("kafka-################-"), len("kafka-################-####")
+
 // kafkaProducersMin is the lowest cap for Kafka's producers. A producer's name must outlast the starts of others while
 // it reconnects, however few publishers a stream is meant to remember.
 const kafkaProducersMin = 1024
@@ -29,9 +32,13 @@ func KafkaProducerName(id int64, epoch int16, topic string, partition int32) str
 // SplitKafkaProducer returns the epoch in a Kafka producer's name, and the rest, which all its epochs share.
 // The name must pass IsKafkaProducer.
 func SplitKafkaProducer(name string) (producer string, epoch uint16) {
-	const from, to = len("kafka-################-"), len("kafka-################-####")
-	number, _ := strconv.ParseUint(name[from:to], 16, 16) // the form has only digits there
-	return name[:from] + name[to:], uint16(number)
+	number, _ := strconv.ParseUint(name[epochFrom:epochTo], 16, 16) // the form has only digits there
+	return name[:epochFrom] + name[epochTo:], uint16(number)
+}
+
+// JoinKafkaProducer is the reverse of SplitKafkaProducer.
+func JoinKafkaProducer(producer string, epoch uint16) string {
+	return fmt.Sprintf("%s%04x%s", producer[:epochFrom], epoch, producer[epochFrom:])
 }
 
 // IsKafkaProducer reports whether a publisher name has the exact form of KafkaProducerName.
@@ -59,3 +66,16 @@ func isLowerHex(c byte) bool {
 	letter := 'a' <= c && c <= 'f'
 	return digit || letter
 }
+
+// WidenKafkaSequence returns the number nearest to next that ends in the 31 bits of a batch's sequence. Kafka's sequences
+// wrap, but publishing ids have 64 bits and must keep rising. If the nearest number is negative, it returns the sequence
+// itself, which then lies ahead of next.
+func WidenKafkaSequence(sequence int32, next uint64) uint64 {
+	if wide := int64(next) + KafkaSequenceDistance(int32(next), sequence); wide >= 0 {
+		return uint64(wide)
+	}
+	return uint64(sequence)
+}
+
+// KafkaSequenceDistance returns how far a sequence lies after another, or before it if negative.
+func KafkaSequenceDistance(from, to int32) int64 { return int64((to - from) << 1 >> 1) }

@@ -3,6 +3,7 @@ package tracking
 import (
 	"fmt"
 	"math/rand"
+	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -57,6 +58,10 @@ func (l *testLog) store(ref string, offset chunk.Offset) Outcome {
 	return l.pending.Store(l.state, []byte(ref), offset, l.now)
 }
 
+func (l *testLog) set(ref string, offset chunk.Offset, metadata string) Outcome {
+	return l.pending.Set(l.state, []byte(ref), offset, metadata, l.now)
+}
+
 func (l *testLog) take() []Update { return l.pending.Take(nil, chunk.TrailerLengthMax) }
 
 func (l *testLog) delta() { l.t.Helper(); l.write(chunk.Delta, 0, EncodeDelta(nil, l.take())) }
@@ -107,6 +112,9 @@ func (l *testLog) step(r *rand.Rand) {
 		l.user(updates, l.randomSequences(r)...)
 	case n < 14:
 		l.store(randomRef(r), chunk.Offset(r.Intn(50)))
+		if r.Intn(2) == 0 {
+			l.set(randomRef(r), chunk.Offset(r.Intn(3)), strings.Repeat("m", r.Intn(3)*200))
+		}
 		if r.Intn(4) == 0 {
 			l.pending.Forget(l.state, []byte(randomRef(r)), l.now)
 		}
@@ -138,7 +146,20 @@ func (l *testLog) randomSequences(r *rand.Rand) []SequenceUpdate {
 			out[i].Sequence = 0
 		}
 	}
-	return out
+	return append(out, l.randomBatches(r))
+}
+
+// randomBatches continues one of two Kafka producers, now and then with records that no batch lists.
+func (l *testLog) randomBatches(r *rand.Rand) SequenceUpdate {
+	u := SequenceUpdate{Ref: KafkaProducerName(r.Int63n(2), 0, "t", 0)}
+	stored, _ := l.state.Sequence([]byte(u.Ref))
+	u.Sequence = stored.Last + uint64(r.Intn(8)/7)
+	for range r.Intn(4) {
+		batch := KafkaBatch{Base: chunk.Offset(r.Intn(1000)), Count: uint32(1 + r.Intn(200))}
+		u.Batches.Add(batch)
+		u.Sequence += uint64(batch.Count)
+	}
+	return u
 }
 
 func randomRef(r *rand.Rand) string {

@@ -6,10 +6,11 @@ import (
 )
 
 // These are the bytes that a publisher takes in memory besides its name: its entry with its slot in
-// the map, and its short id. Both allow for unused capacity.
+// the map, and its short id. Both allow for unused capacity. A Kafka producer also has its batches.
 const (
 	publisherOverhead = 144
 	shortIDOverhead   = 32
+	batchesOverhead   = 80
 )
 
 // publisherMemory estimates the bytes that stream publishers' names take. A short id keeps its name until the
@@ -28,7 +29,7 @@ func (s *State) publisherMemory() int64 {
 func (s *State) kafkaMemory() int64 {
 	producers := int64(s.publishers.kafka.len())
 	shorts := int64(s.shorts.kafka)
-	return max(producers, shorts)*int64(len(kafkaProducerForm)) + producers*publisherOverhead + shorts*shortIDOverhead
+	return max(producers, shorts)*int64(len(kafkaProducerForm)) + producers*(publisherOverhead+batchesOverhead) + shorts*shortIDOverhead
 }
 
 // IdlePublishers returns the stream publishers that are neither connected nor among the last keep to write or to claim a name.

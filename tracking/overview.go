@@ -10,6 +10,8 @@ type StoredOffset struct {
 	Updated chunk.Timestamp
 	// Pending means that the value is not in a chunk yet.
 	Pending bool
+	// Metadata is what a Kafka client has committed with this offset.
+	Metadata string
 }
 
 // StoredOffsets lists every reference that has an offset, in the order of their last updates.
@@ -22,6 +24,7 @@ func (p *Pending) StoredOffsets(s *State) []StoredOffset {
 		}
 		list = append(list, StoredOffset{
 			Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Pending: p.updates.byRef[e.ref] != nil,
+			Metadata: e.value.metadata,
 		})
 	})
 	return list
@@ -33,11 +36,11 @@ func (p *Pending) StoredOffset(s *State, ref []byte) (StoredOffset, bool) {
 		if e.value.forget {
 			return StoredOffset{}, false
 		}
-		return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true}, true
+		return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true, Metadata: metadataOf(s, e)}, true
 	}
 	e := s.offsets.find(ref)
 	if e == nil || e.value.forgotten {
 		return StoredOffset{}, false
 	}
-	return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value)}, true
+	return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Metadata: e.value.metadata}, true
 }

@@ -21,10 +21,10 @@ func TestReferences_pendingOnTopOfTheState(t *testing.T) {
 	l.pending.Forget(l.state, []byte("going"), l.now)
 	l.store("new", 0)
 	want := map[string]StoredOffset{
-		"written":   {"written", 5, at, false},
-		"moved":     {"moved", 6, l.now, true},
-		"refreshed": {"refreshed", 5, l.now, false},
-		"new":       {"new", 0, l.now, true},
+		"written":   {Name: "written", Offset: 5, Updated: at},
+		"moved":     {Name: "moved", Offset: 6, Updated: l.now, Pending: true},
+		"refreshed": {Name: "refreshed", Offset: 5, Updated: l.now},
+		"new":       {Name: "new", Offset: 0, Updated: l.now, Pending: true},
 	}
 	list := l.pending.StoredOffsets(l.state)
 	if len(list) != len(want) {

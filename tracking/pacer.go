@@ -128,6 +128,14 @@ func (p *Pacer) Store(s *State, ref []byte, offset chunk.Offset, stamp, now chun
 	return o
 }
 
+// Set is Store for an offset and its metadata; see Pending.Set.
+func (p *Pacer) Set(s *State, ref []byte, offset chunk.Offset, metadata string, stamp, now chunk.Timestamp) Outcome {
+	p.arrive(now)
+	o := p.pending.Set(s, ref, offset, metadata, stamp)
+	p.forced = p.forced || o == Back
+	return o
+}
+
 // Forget takes an operator's deletion, which is written at once.
 func (p *Pacer) Forget(s *State, ref []byte, stamp, now chunk.Timestamp) bool {
 	p.arrive(now)

@@ -31,8 +31,10 @@ type Pending struct {
 	epoch   chunk.Epoch // a leader's own; 0 when not leading
 	version uint64      // the last one given out in that epoch
 	// bytes estimates what the updates take in a payload.
-	bytes   int
-	dropped uint64
+	bytes int
+	// These sum the fields of the updates that set metadata.
+	metadataBytes, largeGrowth int
+	dropped                    uint64
 }
 
 // update is an entry's value in Pending. The entry's key is the epoch (major) and the version
@@ -41,6 +43,18 @@ type update struct {
 	offset chunk.Offset
 	time   chunk.Timestamp
 	forget bool
+	// setsMetadata says that metadata replaces that of the name, even if it is empty.
+	setsMetadata bool
+	largeGrowth  uint16 // see MetadataFits
+	metadata     string
+}
+
+// metadataLength is an upper bound on what the metadata adds to the update's item.
+func (u *update) metadataLength() int {
+	if !u.setsMetadata {
+		return 0
+	}
+	return metadataOverhead + len(u.metadata)
 }
 
 // NewPending returns an empty set. Like State, it evicts the oldest update beyond caps.Offsets
@@ -146,7 +160,7 @@ func (p *Pending) put(e *entry[update], known *entry[stored], ref []byte, u upda
 	p.version++
 	switch {
 	case e != nil:
-		p.bytes -= updateBytes(e)
+		p.count(e, -1)
 		p.updates.move(e, uint64(p.epoch), p.version)
 	case known != nil:
 		e = p.updates.add(known.ref, uint64(p.epoch), p.version)
@@ -154,23 +168,26 @@ func (p *Pending) put(e *entry[update], known *entry[stored], ref []byte, u upda
 		e = p.updates.add(string(ref), uint64(p.epoch), p.version)
 	}
 	e.value = u
-	p.bytes += updateBytes(e)
+	p.count(e, +1)
 }
 
-// updateBytes estimates an update's bytes, with 2 for the version's step.
-func updateBytes(e *entry[update]) int {
-	return 2 + len(e.ref) + 2 + uvarintLength(uint64(e.value.offset))
+// count adds an update to the sums, or subtracts it if sign is -1. It estimates 2 bytes for the version's step.
+func (p *Pending) count(e *entry[update], sign int) {
+	metadata := e.value.metadataLength()
+	p.bytes += sign * (2 + len(e.ref) + 2 + uvarintLength(uint64(e.value.offset)) + metadata)
+	p.metadataBytes += sign * metadata
+	p.largeGrowth += sign * int(e.value.largeGrowth)
 }
 
 func updateOf(e *entry[update]) Update {
 	return Update{
 		Ref: e.ref, Offset: e.value.offset, Forget: e.value.forget, Time: e.value.time,
-		Epoch: chunk.Epoch(e.major), Version: e.minor,
+		Epoch: chunk.Epoch(e.major), Version: e.minor, HasMetadata: e.value.setsMetadata, Metadata: e.value.metadata,
 	}
 }
 
 func (p *Pending) remove(e *entry[update]) {
-	p.bytes -= updateBytes(e)
+	p.count(e, -1)
 	p.updates.remove(e)
 }
 
@@ -185,18 +202,22 @@ func (p *Pending) trim() {
 func (p *Pending) Clear() {
 	p.updates.clear()
 	p.bytes = 0
+	p.metadataBytes = 0
+	p.largeGrowth = 0
 }
 
 // Take moves as many updates as fit into bytesMax to dst, oldest first. They are lost unless the
 // caller writes them into a chunk.
 func (p *Pending) Take(dst []Update, bytesMax int) []Update {
-	if p.updates.refBytes+p.updates.len()*UpdateLengthMax(0) <= bytesMax {
-		dst = p.Append(dst)
+	if p.updates.refBytes+p.metadataBytes+p.updates.len()*UpdateLengthMax(0) <= bytesMax {
+		for e := p.updates.front(); e != nil; e = p.updates.after(e) {
+			dst = append(dst, updateOf(e))
+		}
 		p.Clear() // cheaper than removing them one by one
 		return dst
 	}
 	for e := p.updates.front(); e != nil; e = p.updates.front() {
-		bytesMax -= UpdateLengthMax(len(e.ref))
+		bytesMax -= UpdateLengthMax(len(e.ref)) + e.value.metadataLength()
 		if bytesMax < 0 {
 			break
 		}
@@ -204,6 +225,24 @@ func (p *Pending) Take(dst []Update, bytesMax int) []Update {
 		p.remove(e)
 	}
 	return dst
+}
+
+// TakeNamed is Take for the updates of some references, in any order. It returns the references that it has not reached.
+// Older updates of other references stay, so versions need not rise from one chunk to the next.
+func (p *Pending) TakeNamed(dst []Update, refs []string, bytesMax int) (_ []Update, rest []string) {
+	for i, ref := range refs {
+		e := p.updates.byRef[ref]
+		if e == nil {
+			continue
+		}
+		bytesMax -= UpdateLengthMax(len(ref)) + e.value.metadataLength()
+		if bytesMax < 0 {
+			return dst, refs[i:]
+		}
+		dst = append(dst, updateOf(e))
+		p.remove(e)
+	}
+	return dst, nil
 }
 
 // AppendSince appends the leader's own updates after version, oldest first. The leader uses it to
@@ -216,20 +255,22 @@ func (p *Pending) AppendSince(dst []Update, version uint64) []Update {
 	for e.prev != &p.updates.root && chunk.Epoch(e.prev.major) == p.epoch && e.prev.minor > version {
 		e = e.prev
 	}
+	return p.appendFrom(dst, e)
+}
+
+// appendFrom appends the updates from e on that other replicas may hold; see Set.
+func (p *Pending) appendFrom(dst []Update, e *entry[update]) []Update {
 	for ; e != nil; e = p.updates.after(e) {
-		dst = append(dst, updateOf(e))
+		if !e.value.setsMetadata {
+			dst = append(dst, updateOf(e))
+		}
 	}
 	return dst
 }
 
-// Append appends every update by (epoch, version), for an election report or a session's first
+// Append appends the updates by (epoch, version), for an election report or a session's first
 // frame.
-func (p *Pending) Append(dst []Update) []Update {
-	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
-		dst = append(dst, updateOf(e))
-	}
-	return dst
-}
+func (p *Pending) Append(dst []Update) []Update { return p.appendFrom(dst, p.updates.front()) }
 
 // Add merges an update from any epoch. For each reference the highest (epoch, version) wins,
 // whichever offset is larger (F5).
@@ -241,11 +282,11 @@ func (p *Pending) Add(u Update) {
 		if !newer(u.Epoch, u.Version, e) {
 			return
 		}
-		p.bytes -= updateBytes(e)
+		p.count(e, -1)
 		p.updates.move(e, uint64(u.Epoch), u.Version)
 	}
 	e.value = update{offset: u.Offset, time: u.Time, forget: u.Forget}
-	p.bytes += updateBytes(e)
+	p.count(e, +1)
 	p.trim()
 }
 
@@ -311,7 +352,7 @@ func (p *Pending) ForBarrier(s *State, tail chunk.Tail) []Update {
 	var out []Update
 	capacity := chunk.TrailerLengthMax
 	for e := p.updates.back(); e != nil; e = p.updates.back() {
-		if survivesElection(s, tail, e) {
+		if !e.value.setsMetadata && survivesElection(s, tail, e) {
 			capacity -= UpdateLengthMax(len(e.ref))
 			if capacity >= 0 {
 				out = append(out, updateOf(e))

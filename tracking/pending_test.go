@@ -166,8 +166,8 @@ func TestPending_observe(t *testing.T) {
 	}
 	snapshot := func(version uint64) []byte {
 		s := New(Caps{}, 1)
-		s.setOffset([]byte("a"), 3, version, stored{offset: 9})
-		s.setOffset([]byte("b"), 2, 99, stored{offset: 9})
+		s.applyOffset(&chunk.Header{Epoch: 3}, &Item{Ref: []byte("a"), Version: version, Value: 9})
+		s.applyOffset(&chunk.Header{Epoch: 2}, &Item{Ref: []byte("b"), Version: 99, Value: 9})
 		return s.EncodeSnapshot(SnapshotOptions{Epoch: 3}, nil)[0]
 	}
 	tests := []struct {

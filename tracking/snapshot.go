@@ -15,7 +15,7 @@ const (
 	// counts no more.
 	partsMax = math.MaxUint16
 
-	// The maximum size of a snapshot item, without its reference.
+	// The maximum size of a snapshot item, without its reference, batches and metadata.
 	publisherLengthMax = 1 + 1 + 2*binary.MaxVarintLen64
 	storedLengthMax    = 1 + 1 + 4*binary.MaxVarintLen64
 )
@@ -63,7 +63,7 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 	slices.SortFunc(restored, func(a, b SequenceUpdate) int { return strings.Compare(a.Ref, b.Ref) })
 	for _, u := range slices.CompactFunc(restored, func(a, b SequenceUpdate) bool { return a.Ref == b.Ref }) {
 		if s.publishers.named(u.Ref) == nil {
-			w.publisher(&entry[publisher]{ref: u.Ref, major: uint64(s.last.LSN), value: publisher{sequence: u.Sequence}})
+			w.publisher(&entry[publisher]{ref: u.Ref, major: uint64(s.last.LSN), value: publisher{sequence: u.Sequence, batches: &u.Batches}})
 		}
 	}
 	s.storedAndPending(pending, func(e *entry[stored]) {
@@ -93,6 +93,7 @@ func (s *State) storedAndPending(pending *Pending, visit func(*entry[stored])) {
 				offset: p.value.offset, time: p.value.time, forgotten: p.value.forget,
 			}}
 			if e == nil || u.before(e) {
+				u.value.metadata = metadataOf(s, p)
 				visit(&u)
 				p = pending.updates.after(p)
 				continue
@@ -131,6 +132,7 @@ func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 //	| 23 | len | reference | version |                               forgotten in
 //	+----+-----+-----------+---------+                               this epoch
 //
+// Batches may follow a publisher, and metadata a stored offset.
 // Numbers are uvarints. The age is the milliseconds from the last update to the chunk's timestamp.
 // Across all parts, owners and then publishers come first, each by (LSN, reference). The other items follow by (epoch,
 // version, reference).
@@ -169,6 +171,7 @@ func (w *partWriter) publisher(e *entry[publisher]) {
 	w.part = appendRef(append(w.part, tagPublisher), e.ref)
 	w.part = binary.AppendUvarint(w.part, e.major)
 	w.part = binary.AppendUvarint(w.part, e.value.sequence)
+	w.part = appendBatches(w.part, e.value.batches)
 	w.end(at)
 }
 
@@ -183,6 +186,9 @@ func (w *partWriter) stored(e *entry[stored], o *SnapshotOptions) {
 		w.part = binary.AppendUvarint(w.part, e.minor)
 		w.part = binary.AppendUvarint(w.part, age(o.Now, lastUpdate(&e.value)))
 		w.part = binary.AppendUvarint(w.part, uint64(e.value.offset))
+	}
+	if e.value.metadata != "" {
+		w.part = appendMetadata(append(w.part, tagMetadata), e.value.metadata)
 	}
 	w.end(at)
 }
@@ -218,6 +224,7 @@ type SnapshotItem struct {
 	Sequence  uint64
 	Forgotten bool
 	Stored    Stored
+	Batches   KafkaBatches
 }
 
 // PartItems iterates over one snapshot part. Call Next and Item in a loop, then Err.
@@ -242,21 +249,26 @@ func (it *PartItems) Next() bool {
 		return false
 	}
 	r := &it.r
-	i := SnapshotItem{}
+	i := &it.item
+	*i = SnapshotItem{}
 	switch r.byte() {
 	case tagPublisher:
 		i.Publisher = true
 		i.Ref = r.ref()
 		i.LSN = chunk.LSN(r.uvarint())
 		i.Sequence = r.uvarint()
+		r.optionalBatches(i.Sequence, &i.Batches)
 	case tagOwner:
-		i = SnapshotItem{Publisher: true, Owner: true, Ref: r.ref(), LSN: chunk.LSN(r.uvarint()), Sequence: r.uvarint()}
+		*i = SnapshotItem{Publisher: true, Owner: true, Ref: r.ref(), LSN: chunk.LSN(r.uvarint()), Sequence: r.uvarint()}
 	case tagStored:
 		i.Ref = r.ref()
 		i.Stored.Epoch = chunk.Epoch(r.uvarint())
 		i.Stored.Version = r.uvarint()
 		i.Stored.Time = it.time(r.uvarint())
 		i.Stored.Offset = chunk.Offset(r.uvarint())
+		if r.skip(tagMetadata) {
+			i.Stored.Metadata = r.someMetadata()
+		}
 	case tagForgotten:
 		i.Forgotten = true
 		i.Ref = r.ref()
@@ -265,7 +277,6 @@ func (it *PartItems) Next() bool {
 	default:
 		r.failed = true
 	}
-	it.item = i
 	return !r.failed
 }
 
@@ -315,6 +326,7 @@ type staging struct {
 	publishers sequences
 	owners     *table[Instance]
 	forgotten  int
+	metadata   metadataTotals
 }
 
 func (g *staging) complete() bool { return g != nil && g.next.part == g.next.parts }
@@ -364,6 +376,7 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 			}
 			e := tableOf(g.publishers, i.Ref).add(string(i.Ref), uint64(i.LSN), 0)
 			e.value.sequence = i.Sequence
+			setBatches(e, i.Batches)
 			if err := g.publishers.ordered(e); err != nil {
 				return err
 			}
@@ -373,7 +386,8 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 			return malformed("snapshot's reference %q twice", i.Ref)
 		}
 		e := g.offsets.add(string(i.Ref), uint64(i.Stored.Epoch), i.Stored.Version)
-		e.value = stored{offset: i.Stored.Offset, time: i.Stored.Time, forgotten: i.Forgotten}
+		e.value = stored{offset: i.Stored.Offset, time: i.Stored.Time, forgotten: i.Forgotten, metadata: i.Stored.Metadata}
+		g.metadata.replace("", e.value.metadata)
 		if err := ordered(g.offsets, e); err != nil {
 			return err
 		}
@@ -389,6 +403,7 @@ func (s *State) adopt(g *staging) {
 	s.offsets = g.offsets
 	s.publishers = g.publishers
 	s.forgotten = g.forgotten
+	s.metadata = g.metadata
 	s.owners = g.owners
 	s.staging = nil
 	s.known = true

@@ -40,6 +40,8 @@ type Stored struct {
 	// leader inherits and writes in its first chunk have version 0.
 	Epoch   chunk.Epoch
 	Version uint64
+	// Metadata is what a Kafka client has committed with this offset (F12).
+	Metadata string
 }
 
 // Sequence is a publisher's last publishing id and the chunk that holds its
@@ -47,6 +49,8 @@ type Stored struct {
 type Sequence struct {
 	Last uint64
 	LSN  chunk.LSN
+	// Batches are the last batches of a Kafka producer, as far as they are known (F13).
+	Batches KafkaBatches
 }
 
 // State holds the stored offsets and publisher sequences of a log, up to the last applied chunk.
@@ -62,7 +66,12 @@ type State struct {
 	last    chunk.Tail
 	known   bool
 	// forgotten counts the tombstones in offsets.
-	forgotten         int
+	forgotten int
+	metadata  metadataTotals
+	// justEvicted has the offsets with metadata that the cap has evicted while the current chunk is applied. A leader
+	// repeats the names in use after the new ones that would evict them (F10), and that must keep their metadata.
+	justEvicted map[string]*entry[stored]
+
 	offsetsEvicted    uint64
 	publishersEvicted uint64
 }
@@ -77,12 +86,14 @@ type stored struct {
 	// forgotten marks a tombstone. It stays for the rest of its epoch, so that an older pending
 	// update can't bring the reference back (F5).
 	forgotten bool
+	metadata  string
 }
 
 // publisher is an entry's value in publishers; the LSN is its key.
 type publisher struct {
 	sequence uint64
 	short    shortID
+	batches  *KafkaBatches // nil if there are none
 }
 
 // New makes the state before the chunk with LSN first. Before LSN 1 it is
@@ -121,7 +132,7 @@ func (s *State) Offset(ref []byte) (Stored, bool) {
 }
 
 func storedOf(e *entry[stored]) Stored {
-	return Stored{Offset: e.value.offset, Time: e.value.time, Epoch: chunk.Epoch(e.major), Version: e.minor}
+	return Stored{Offset: e.value.offset, Time: e.value.time, Epoch: chunk.Epoch(e.major), Version: e.minor, Metadata: e.value.metadata}
 }
 
 // Sequence returns a publisher's last sequence.
@@ -130,7 +141,15 @@ func (s *State) Sequence(ref []byte) (Sequence, bool) {
 	if e == nil {
 		return Sequence{}, false
 	}
-	return Sequence{Last: e.value.sequence, LSN: chunk.LSN(e.major)}, true
+	return sequenceOf(e), true
+}
+
+func sequenceOf(e *entry[publisher]) Sequence {
+	s := Sequence{Last: e.value.sequence, LSN: chunk.LSN(e.major)}
+	if e.value.batches != nil {
+		s.Batches = *e.value.batches
+	}
+	return s
 }
 
 // HasSequence reports whether a publisher has a sequence.
@@ -151,7 +170,7 @@ func (s *State) Offsets() iter.Seq2[string, Stored] {
 func (s *State) Publishers() iter.Seq2[string, Sequence] {
 	return func(yield func(string, Sequence) bool) {
 		for e := range s.publishers.all() {
-			if !yield(e.ref, Sequence{Last: e.value.sequence, LSN: chunk.LSN(e.major)}) {
+			if !yield(e.ref, sequenceOf(e)) {
 				return
 			}
 		}
@@ -174,6 +193,8 @@ type Stats struct {
 	// KafkaMemory is the part of PublisherMemory that Kafka's producers take.
 	KafkaMemory                       int64
 	KafkaProducers, KafkaProducersMax int
+	// LargeMetadataBytes is how much of LargeMetadataBytesMax is taken.
+	LargeMetadataBytes int
 }
 
 // Stats returns the current figures.
@@ -192,9 +213,17 @@ func (s *State) Stats() Stats {
 		KafkaMemory:       s.kafkaMemory(),
 		KafkaProducers:    s.publishers.kafka.len(),
 		KafkaProducersMax: s.caps.kafkaProducers(),
-		SnapshotBytesMax: int64(s.offsets.refBytes) + int64(s.offsets.len())*storedLengthMax +
-			int64(s.publishers.refBytes()+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax + partHeaderLength,
+		SnapshotBytesMax:  s.snapshotBytesMax(),
+
+		LargeMetadataBytes: s.metadata.large,
 	}
+}
+
+func (s *State) snapshotBytesMax() int64 {
+	offsets := int64(s.offsets.refBytes+s.metadata.encoded) + int64(s.offsets.len())*storedLengthMax
+	publishers := int64(s.publishers.refBytes()+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax
+	batches := int64(s.publishers.kafka.len()) * int64(KafkaBatchesLengthMax)
+	return partHeaderLength + offsets + publishers + batches
 }
 
 // Refresh records that a reference stored its current value again. Nothing is written, but the next
@@ -243,6 +272,7 @@ func (s *State) Apply(h *chunk.Header, payload []byte) error {
 	case set.complete():
 		s.adopt(set)
 	}
+	s.justEvicted = nil
 	return nil
 }
 
@@ -277,19 +307,31 @@ func (s *State) dropForgotten() {
 	}
 }
 
-func (s *State) setOffset(ref []byte, epoch chunk.Epoch, version uint64, v stored) {
-	e := s.offsets.find(ref)
+// applyOffset applies an item that stores or forgets an offset.
+func (s *State) applyOffset(h *chunk.Header, i *Item) {
+	e := s.offsets.find(i.Ref)
+	v := stored{offset: chunk.Offset(i.Value), time: h.Timestamp, forgotten: i.Forget}
+	switch {
+	case i.HasMetadata:
+		v.metadata = string(i.Metadata)
+	case i.Forget:
+	case e == nil:
+		v.metadata = keptMetadata(s.justEvicted[string(i.Ref)], v.offset)
+	default:
+		v.metadata = keptMetadata(e, v.offset)
+	}
 	if e == nil {
-		e = s.offsets.add(string(ref), uint64(epoch), version)
+		e = s.offsets.add(string(i.Ref), uint64(h.Epoch), i.Version)
 	} else {
 		if e.value.forgotten {
 			s.forgotten--
 		}
-		s.offsets.move(e, uint64(epoch), version)
+		s.offsets.move(e, uint64(h.Epoch), i.Version)
 	}
 	if v.forgotten {
 		s.forgotten++
 	}
+	s.metadata.replace(e.value.metadata, v.metadata)
 	e.value = v
 	s.trimOffsets()
 }
@@ -307,8 +349,19 @@ func (s *State) trimOffsets() {
 		} else {
 			s.offsetsEvicted++
 		}
+		if e.value.metadata != "" {
+			s.evictMetadata(e)
+		}
 		s.offsets.remove(e)
 	}
+}
+
+func (s *State) evictMetadata(e *entry[stored]) {
+	s.metadata.replace(e.value.metadata, "")
+	if s.justEvicted == nil {
+		s.justEvicted = map[string]*entry[stored]{}
+	}
+	s.justEvicted[e.ref] = &entry[stored]{value: e.value}
 }
 
 func (s *State) forgetSequence(ref []byte) {

@@ -18,6 +18,9 @@ type Update struct {
 	Time    chunk.Timestamp // when it was stored
 	Epoch   chunk.Epoch     // the epoch of the leader that accepted it
 	Version uint64          // counts from 1 within the epoch
+	// HasMetadata says that Metadata replaces that of the name, even if it is empty.
+	HasMetadata bool
+	Metadata    string
 }
 
 // SequenceUpdate is a publisher's highest publishing id in one chunk.
@@ -26,13 +29,15 @@ type SequenceUpdate struct {
 	Sequence uint64
 	// Forget deletes the publisher; Sequence is then 0.
 	Forget bool
+	// Batches end at Sequence. See Sequence.BatchesAfter.
+	Batches KafkaBatches
 }
 
-// SequenceLengthMax returns the maximum size of a sequence item whose reference has n bytes. The
+// SequenceLengthMax returns the maximum size of a sequence item whose reference has n bytes, without batches. The
 // leader uses it to close a chunk before the trailer exceeds chunk.TrailerLengthMax.
 func SequenceLengthMax(n int) int { return 1 + 3 + 1 + n + binary.MaxVarintLen64 }
 
-// UpdateLengthMax returns the maximum size of an update whose reference has n bytes.
+// UpdateLengthMax returns the maximum size of an update whose reference has n bytes, without metadata.
 func UpdateLengthMax(n int) int { return 1 + 1 + n + 2*binary.MaxVarintLen64 }
 
 // EncodeTrailer appends the trailer of the next user chunk. It holds one sequence for each
@@ -68,7 +73,7 @@ func (s *State) EncodeTrailer(dst []byte, segmentStart bool, sequences []Sequenc
 //	| 04 | len | reference |                        the publisher is forgotten
 //	+----+-----+-----------+
 //
-// where short id and sequence are uvarints. It reports whether it assigned next as a short id.
+// where short id and sequence are uvarints. Batches may follow a sequence. It reports whether it assigned next as a short id.
 func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *SequenceUpdate) ([]byte, bool) {
 	if u.Forget {
 		return appendRef(append(dst, tagSequenceForget), u.Ref), false
@@ -83,7 +88,7 @@ func (s *State) appendSequence(dst []byte, shorts *shortIDs, next int, u *Sequen
 	} else {
 		dst = appendRef(append(dst, tagSequence), u.Ref)
 	}
-	return binary.AppendUvarint(dst, u.Sequence), defines
+	return appendBatches(binary.AppendUvarint(dst, u.Sequence), &u.Batches), defines
 }
 
 // AppendSequence appends an item for a sequence, as ItemsIn has found it. The item has a reference, a short id or both.
@@ -96,7 +101,7 @@ func AppendSequence(dst []byte, i Item) []byte {
 	default:
 		dst = binary.AppendUvarint(append(dst, tagSequenceShort), i.Short)
 	}
-	return binary.AppendUvarint(dst, i.Value)
+	return appendBatches(binary.AppendUvarint(dst, i.Value), &i.Batches)
 }
 
 // EncodeDelta appends updates, as a delta chunk's payload or as the end of a trailer. It sorts them
@@ -139,7 +144,7 @@ func EncodeBarrier(dst []byte, updates []Update) []byte {
 //	| 12 | len | reference | step |             forgotten by an operator
 //	+----+-----+-----------+------+
 //
-// where step, a uvarint, is the version minus the previous item's version.
+// where step, a uvarint, is the version minus the previous item's version. Metadata may follow an offset.
 func appendUpdate(dst []byte, u *Update, step uint64) []byte {
 	if u.Forget {
 		dst = appendRef(append(dst, tagOffsetForget), u.Ref)
@@ -147,7 +152,11 @@ func appendUpdate(dst []byte, u *Update, step uint64) []byte {
 	}
 	dst = appendRef(append(dst, tagOffset), u.Ref)
 	dst = binary.AppendUvarint(dst, step)
-	return binary.AppendUvarint(dst, uint64(u.Offset))
+	dst = binary.AppendUvarint(dst, uint64(u.Offset))
+	if u.HasMetadata {
+		dst = appendMetadata(append(dst, tagMetadata), u.Metadata)
+	}
+	return dst
 }
 
 // Item is a decoded item of a trailer or delta. Short ids are not resolved.
@@ -165,6 +174,11 @@ type Item struct {
 	// Value is the sequence or the offset.
 	Value   uint64
 	Version uint64 // of a stored offset
+	// Batches are those that a sequence's item lists.
+	Batches KafkaBatches
+	// Metadata aliases the payload. It may be empty although the item has it.
+	Metadata    []byte
+	HasMetadata bool
 }
 
 // Items iterates over a trailer or delta. Call Next and Item in a loop, then Err.
@@ -183,43 +197,51 @@ func (it *Items) Next() bool {
 		return false
 	}
 	r := &it.r
-	i := Item{}
+	i := &it.item
+	*i = Item{}
 	switch r.byte() {
 	case tagSequence:
 		i.Publisher = true
 		i.Ref = r.ref()
-		i.Value = r.uvarint()
+		it.sequence(i)
 	case tagSequenceDefine:
 		i.Publisher = true
 		i.HasShort = true
 		i.Defines = true
 		i.Short = r.uvarint()
 		i.Ref = r.ref()
-		i.Value = r.uvarint()
+		it.sequence(i)
 	case tagSequenceShort:
 		i.Publisher = true
 		i.HasShort = true
 		i.Short = r.uvarint()
-		i.Value = r.uvarint()
+		it.sequence(i)
 	case tagSequenceForget:
 		i.Publisher = true
 		i.Forget = true
 		i.Ref = r.ref()
 	case tagOwnerSet:
-		i = Item{Publisher: true, Owner: true, Ref: r.ref(), Value: r.uvarint()}
+		*i = Item{Publisher: true, Owner: true, Ref: r.ref(), Value: r.uvarint()}
 	case tagOffset:
 		i.Ref = r.ref()
-		it.step(&i)
+		it.step(i)
 		i.Value = r.uvarint()
+		if i.HasMetadata = r.skip(tagMetadata); i.HasMetadata {
+			i.Metadata = r.metadata()
+		}
 	case tagOffsetForget:
 		i.Forget = true
 		i.Ref = r.ref()
-		it.step(&i)
+		it.step(i)
 	default:
 		r.failed = true
 	}
-	it.item = i
 	return !r.failed
+}
+
+func (it *Items) sequence(i *Item) {
+	i.Value = it.r.uvarint()
+	it.r.optionalBatches(i.Value, &i.Batches)
 }
 
 func (it *Items) step(i *Item) {
@@ -356,8 +378,7 @@ func (s *State) applyUpdates(h *chunk.Header, payload []byte) {
 	for it.Next() {
 		switch i := it.Item(); {
 		case !i.Publisher:
-			s.setOffset(i.Ref, h.Epoch, i.Version,
-				stored{offset: chunk.Offset(i.Value), time: h.Timestamp, forgotten: i.Forget})
+			s.applyOffset(h, i)
 		case i.Owner:
 			s.setOwner(i.Ref, h.LSN, Instance(i.Value))
 		case i.Forget:
@@ -390,6 +411,9 @@ func (s *State) applySequence(h *chunk.Header, i *Item) {
 		// complete.
 		s.known = false
 		return
+	}
+	if e.value.batches != nil || i.Batches.Len() > 0 {
+		setBatches(e, sequenceOf(e).BatchesAfter(i.Value, i.Batches))
 	}
 	e.value.sequence = i.Value
 	if i.HasShort && s.shorts.valid {
