@@ -174,16 +174,20 @@ func (b *RestoreBatch) check() error {
 		}
 	}
 	for _, o := range b.Offsets {
-		if err := checkReference(o.Name); err != nil {
+		if err := restoredOffset(o).check(); err != nil {
 			return err
 		}
 	}
 	for _, s := range b.Sequences {
-		if err := checkReference(s.Ref); err != nil {
+		if err := checkSequence(&s); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+func restoredOffset(o tracking.StoredOffset) *TrackingChange {
+	return &TrackingChange{Reference: o.Name, Offset: o.Offset, Metadata: o.Metadata}
 }
 
 // restorer writes a RestoreBatch in the leader's event loop.
@@ -232,7 +236,7 @@ func (r restorer) appendTracking(batch *RestoreBatch) error {
 	c := r.core
 	c.stamp = max(c.stamp, c.node.time.Time(c.now))
 	for _, o := range batch.Offsets {
-		r.pacing.change(&TrackingChange{Reference: o.Name, Offset: o.Offset})
+		r.pacing.change(restoredOffset(o))
 	}
 	if !r.pacing.startSegment(plan.RollControl, batch.Sequences) {
 		return ErrUnavailable

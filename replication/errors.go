@@ -19,6 +19,14 @@ var (
 	// ErrReferenceInUse: another session has the reference, and Config.Duplicates is Refuse
 	// (F4). A Kafka producer's batch gets it once a later epoch of that producer has published.
 	ErrReferenceInUse = errors.New("replication: name is in use")
+	// ErrSequenceGap, ErrSequenceReused and ErrProducerUnknown refuse an idempotent batch (F13). Its publisher may go on.
+	ErrSequenceGap     = errors.New("replication: the batch does not follow the producer's last one")
+	ErrSequenceReused  = errors.New("replication: the producer has used these sequences for other batches")
+	ErrProducerUnknown = errors.New("replication: the stream has no earlier batch of this producer")
+	// ErrMetadataLength: a commit's metadata is longer than tracking.MetadataLengthMax.
+	ErrMetadataLength = errors.New("replication: a commit's metadata may have 4 KiB")
+	// ErrMetadataFull: a commit's metadata would exceed the stream's tracking.LargeMetadataBytesMax (F12).
+	ErrMetadataFull = errors.New("replication: the stream's commits have too much metadata")
 	// ErrReferenceLength: a reference is empty or longer than 255 bytes.
 	ErrReferenceLength = errors.New("replication: name must have 1 to 255 bytes")
 	// ErrBacklog: the stream has reached its limit of uncommitted bytes (B7).

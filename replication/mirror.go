@@ -172,7 +172,7 @@ func (b *MirrorBatch) check() error {
 		}
 	}
 	for _, o := range b.Offsets {
-		if err := checkReference(o.Reference); err != nil {
+		if err := o.check(); err != nil {
 			return err
 		}
 	}
@@ -189,7 +189,7 @@ func (b *MirrorBatch) check() error {
 func sequencesLength(list []tracking.SequenceUpdate) (length int, _ error) {
 	seen := map[string]bool{}
 	for _, s := range list {
-		if err := checkReference(s.Ref); err != nil {
+		if err := checkSequence(&s); err != nil {
 			return 0, err
 		}
 		if seen[s.Ref] {
@@ -197,8 +197,21 @@ func sequencesLength(list []tracking.SequenceUpdate) (length int, _ error) {
 		}
 		seen[s.Ref] = true
 		length += tracking.SequenceLengthMax(len(s.Ref))
+		if s.Batches.Len() > 0 {
+			length += tracking.KafkaBatchesLengthMax
+		}
 	}
 	return length, nil
+}
+
+func checkSequence(s *tracking.SequenceUpdate) error {
+	if s.Batches.Len() > 0 && !tracking.IsKafkaProducer(s.Ref) {
+		return fmt.Errorf("publisher %q has batches, but is no Kafka producer", s.Ref)
+	}
+	if s.Batches.Records() > s.Sequence {
+		return fmt.Errorf("the batches of publisher %q begin before its first sequence", s.Ref)
+	}
+	return checkReference(s.Ref)
 }
 
 // copier writes a MirrorBatch in the leader's event loop.
@@ -222,7 +235,9 @@ func (m copier) apply(batch *MirrorBatch) error {
 			return err
 		}
 	}
-	m.storeOffsets(batch)
+	if m.storeOffsets(batch); c.failed != nil {
+		return ErrUnavailable
+	}
 	defer c.setStamp()
 	for i := range batch.Chunks {
 		if err := m.appendChunk(&batch.Chunks[i]); err != nil {
@@ -246,6 +261,9 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 			}
 		}
 	})
+	if p.pending.Withholds() { // the followers would otherwise hold the position without these offsets
+		p.flush()
+	}
 	if p.pending.Version() != before {
 		m.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
 	}
@@ -265,7 +283,7 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 	return nil
 }
 
-// correct makes the mirror's publisher sequences equal to the given ones. Only a snapshot can store
+// correct makes the mirror's publisher sequences and their batches equal to the given ones. Only a snapshot can store
 // a sequence without its message. But a snapshot can add only publishers that the log does not
 // know, and only after a chunk without sequences. So correct deletes the wrong sequences, appends
 // an empty delta chunk, and then writes the right ones in a snapshot. It returns false if the
@@ -274,7 +292,7 @@ func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 	var wrong, right []tracking.SequenceUpdate
 	for _, s := range sequences {
 		has, known := m.core.run.log.Tracking().Sequence([]byte(s.Ref))
-		if known && !s.Forget && has.Last == s.Sequence {
+		if known && !s.Forget && has.Last == s.Sequence && has.Batches == s.Batches {
 			continue
 		}
 		if known {

@@ -57,7 +57,14 @@ func TestMirror_refusesBadBatches(t *testing.T) {
 		"a bad filter after staging": func(b *MirrorBatch) { f.must(b.Chunks[0].Stage()); b.Chunks[0].Filter = []byte{1} },
 		"a publisher twice":          func(b *MirrorBatch) { b.Chunks[0].Sequences = append(b.Chunks[0].Sequences, b.Chunks[0].Sequences...) },
 		"no publisher":               func(b *MirrorBatch) { b.Sequences = []tracking.SequenceUpdate{{}} },
-		"too long reference":         func(b *MirrorBatch) { b.Offsets = []TrackingChange{{Reference: strings.Repeat("x", 256)}} },
+		"too long metadata": func(b *MirrorBatch) {
+			b.Offsets = []TrackingChange{{Reference: "g", Metadata: strings.Repeat("x", 4097)}}
+		},
+		"a stream publisher's batches": func(b *MirrorBatch) { b.Chunks[0].Sequences[0].Batches[0].Count = 1 },
+		"batches before the first sequence": func(b *MirrorBatch) {
+			b.Sequences = []tracking.SequenceUpdate{{Ref: kafkaName(1), Sequence: 1, Batches: tracking.KafkaBatches{{Count: 2}}}}
+		},
+		"too long reference": func(b *MirrorBatch) { b.Offsets = []TrackingChange{{Reference: strings.Repeat("x", 256)}} },
 	} {
 		batch := copied(2)
 		spoil(&batch)
@@ -218,4 +225,21 @@ func TestMirror_hidesItsCheckpointAndDropsItWhenPromoted(t *testing.T) {
 	if end := f.mirrorEnd(); len(end.Checkpoint)+len(end.Offsets) != 0 {
 		t.Errorf("the promoted stream has %+v", end)
 	}
+}
+
+func TestMirror_copiesBatchesAndMetadata(t *testing.T) {
+	f := newMirror(t, vfstest.NewMem())
+	batch := copied(1)
+	batch.Chunks[0].Sequences[0].Ref = kafkaName(1)
+	batch.Offsets = []TrackingChange{{Reference: "g", Offset: 1, Metadata: "m"}}
+	f.must(f.mirror(batch))
+	batches := tracking.KafkaBatches{{Base: 1, Count: 1}}
+	f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 2, Sequences: []tracking.SequenceUpdate{{Ref: kafkaName(1), Sequence: 1, Batches: batches}}}))
+
+	settings := f.stream.Settings
+	settings.Mirror = false
+	f.replica.SetSettings(settings)
+	f.lead(2)
+	f.wantCommit("g", 1, "m")
+	f.send(f.declare(kafkaName(1)), 0, 1, "m").want(t, 1, nil)
 }

@@ -38,6 +38,7 @@ type TrackedSequence struct {
 	Sequence      uint64
 	LSN           chunk.LSN // the chunk that carries the sequence
 	Sessions      int       // how many sessions use the reference now
+	Batches       tracking.KafkaBatches
 }
 
 // BeginTracked answers with all stored offsets and sequences. It leaves sorting to the
@@ -81,7 +82,7 @@ func (e *editor) list() *Tracked {
 	}
 	sessions := e.publishers.sessions()
 	for ref, s := range state.Publishers() {
-		list.Sequences = append(list.Sequences, TrackedSequence{ref, s.Last, s.LSN, sessions[ref]})
+		list.Sequences = append(list.Sequences, TrackedSequence{PublisherName: ref, Sequence: s.Last, LSN: s.LSN, Sessions: sessions[ref], Batches: s.Batches})
 	}
 	return list
 }
@@ -96,15 +97,23 @@ func (e *editor) accepts() bool {
 type TrackingChange struct {
 	Reference string
 	// Forget deletes the reference's stored offset, or its sequence if Publisher is set.
-	// Without Forget, the change stores Offset.
+	// Without Forget, the change stores Offset and Metadata. Empty metadata clears what the name has.
 	Forget    bool
 	Publisher bool
 	Offset    chunk.Offset
+	Metadata  string
 	// Before, if not 0, lets the change happen only if the last update of the
 	// stored offset is older.
 	Before chunk.Timestamp
 	// New lets the change happen only if nothing is stored.
 	New bool
+}
+
+func (c TrackingChange) check() error {
+	if len(c.Metadata) > tracking.MetadataLengthMax {
+		return ErrMetadataLength
+	}
+	return checkReference(c.Reference)
 }
 
 // outranksHeld reports whether the change overrides older offset stores that arrive late, even if it
@@ -115,12 +124,12 @@ func (c TrackingChange) outranksHeld() bool { return !c.Publisher && !c.New && c
 // when they are committed. The answer lists the references that changed. It omits those
 // that had nothing to forget or did not meet Before or New.
 //
-// After ErrReferenceLength, ErrHandingOver or ErrReferenceInUse (a publisher to be forgotten is
+// After ErrReferenceLength, ErrMetadataLength, ErrHandingOver or ErrReferenceInUse (a publisher to be forgotten is
 // connected), nothing has changed. After ErrNotLeader, ErrUnavailable or ErrClosed, the changes
 // may or may not persist.
 func (r *Replica) BeginChangeTracking(changes []TrackingChange, done func(changed []string, err error)) {
 	for i := range changes {
-		if err := checkReference(changes[i].Reference); err != nil {
+		if err := changes[i].check(); err != nil {
 			done(nil, err)
 			return
 		}
@@ -190,10 +199,15 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	if e.core.failed != nil {
 		return ErrUnavailable
 	}
+	e.answerAtTail(changed, done)
+	return nil
+}
+
+// answerAtTail calls done when the log's present tail is committed.
+func (e *editor) answerAtTail(changed []string, done func([]string, error)) {
 	e.uncommitted = append(e.uncommitted, uncommittedChange{e.core.run.protocol.Tail().LSN, changed, done})
 	commit, _ := e.core.run.protocol.Commit()
 	e.committed(commit) // if nothing was written, no further commit will come
-	return nil
 }
 
 // forgetSequences writes delta chunks that delete publishers' sequences. The write budget

@@ -147,7 +147,7 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 	c.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
 }
 
-// change applies an operator's change to a stored offset. It returns false if the
+// change applies an operator's change or a client's commit to a stored offset. It returns false if the
 // change's conditions do not hold, or there is nothing to forget.
 func (p *pacing) change(c *TrackingChange) bool {
 	state := p.core.run.log.Tracking()
@@ -160,7 +160,7 @@ func (p *pacing) change(c *TrackingChange) bool {
 	if c.Forget {
 		return p.pacer.Forget(state, ref, p.core.stamp, p.core.monotonic)
 	}
-	p.pacer.Store(state, ref, c.Offset, p.core.stamp, p.core.monotonic)
+	p.pacer.Set(state, ref, c.Offset, c.Metadata, p.core.stamp, p.core.monotonic)
 	return true
 }
 

@@ -284,7 +284,7 @@ func (s *stores) forget() {
 	}
 }
 
-// edited records that an operator has changed a reference's offset. A client's value may have
+// edited records that an operator or a commit has changed a reference's offset. A client's value may have
 // arrived meanwhile and be waiting for a turn. If it came directly from the client, it counts as
 // newer and stays. If a node had buffered it, it may be older than the operator's change, so it is
 // dropped.
@@ -311,6 +311,13 @@ func (s *stores) waiting() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.changed) + s.moving
+}
+
+// countCommit counts a commit among the stores.
+func (s *stores) countCommit() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.count++
 }
 
 // stored counts the stores since the node's start.

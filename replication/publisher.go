@@ -109,6 +109,15 @@ type sequenceState struct {
 	// messages, so its publisher gets none.
 	gaps            []idGap
 	sendsSubBatches bool
+	listed          listedBatches
+}
+
+// itemLengthMax returns the most that the name takes in a trailer.
+func (r *sequenceState) itemLengthMax() int {
+	if r.kafka {
+		return tracking.SequenceLengthMax(len(r.name)) + tracking.KafkaBatchesLengthMax
+	}
+	return tracking.SequenceLengthMax(len(r.name))
 }
 
 // load reads the reference's sequence from the log's tracking, once.

@@ -55,13 +55,15 @@ func (a *assembly) repeatSequences() {
 func (a *assembly) repeat(names iter.Seq[string]) {
 	state := a.core.run.log.Tracking()
 	for name := range names {
-		length := a.draft.trailerLength + tracking.SequenceLengthMax(len(name))
+		ref := a.publishers.find(name)
+		length := a.draft.trailerLength + ref.itemLengthMax()
 		if length > sequencesLengthMax {
 			return
 		}
-		if !a.publishers.find(name).building {
+		if !ref.building {
+			// The item lists the batches, because an earlier item of this trailer may evict the name.
 			s, _ := state.Sequence([]byte(name))
-			a.sequences = append(a.sequences, tracking.SequenceUpdate{Ref: name, Sequence: s.Last})
+			a.sequences = append(a.sequences, tracking.SequenceUpdate{Ref: name, Sequence: s.Last, Batches: s.Batches})
 			a.draft.trailerLength = length
 		}
 	}

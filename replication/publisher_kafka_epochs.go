@@ -32,20 +32,33 @@ func (e *producerEpochs) refresh(leaderEpoch chunk.Epoch, state *tracking.State,
 	*e = producerEpochs{loadedIn: leaderEpoch}
 	for name := range state.Publishers() {
 		if tracking.IsKafkaProducer(name) {
-			e.admit(tracking.SplitKafkaProducer(name))
+			e.raise(tracking.SplitKafkaProducer(name))
 		}
 	}
 	e.reloadAt = 2*len(e.latest) + raisedProducersMin
 }
 
-// admit reports whether a producer may store a batch under an epoch, which then becomes its latest.
-func (e *producerEpochs) admit(producer string, epoch uint16) bool {
-	latest := e.latest[producer]
-	if epoch > latest {
-		if e.latest == nil {
-			e.latest = map[string]uint16{}
-		}
-		e.latest[producer] = epoch
+// raise notes that a producer has stored a batch under an epoch.
+func (e *producerEpochs) raise(producer string, epoch uint16) {
+	if epoch <= e.latest[producer] {
+		return
 	}
-	return epoch >= latest
+	if e.latest == nil {
+		e.latest = map[string]uint16{}
+	}
+	e.latest[producer] = epoch
+}
+
+// hasStored reports whether the log knows a producer under any epoch. It asks for the latest, which the cap evicts last.
+//
+// That decides the error for an epoch that begins above sequence 0, and librdkafka ends for good at the wrong one:
+//
+//	its records have timed out, and it has raised its epoch    it survives only ErrSequenceGap
+//	the partition has forgotten it                             it survives only ErrProducerUnknown
+//
+// It raises its epoch in the second case too, so the epoch does not tell the cases apart when it is forgotten again.
+// As on Kafka, it is a gap if the partition knows an earlier epoch. A producer whose very first records time out looks
+// like a forgotten one, and ends.
+func (e *producerEpochs) hasStored(state *tracking.State, producer string) bool {
+	return state.HasSequence(tracking.JoinKafkaProducer(producer, e.latest[producer]))
 }

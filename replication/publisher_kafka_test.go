@@ -181,8 +181,8 @@ func TestProducerEpochs_forgetWhatTheLogHasForgotten(t *testing.T) {
 	state := tracking.New(tracking.Caps{}, 1)
 	for id := range 10 * raisedProducersMin {
 		epochs.refresh(1, state, false)
-		epochs.admit(fmt.Sprint(id), 1)
-		if epochs.refresh(1, state, true); epochs.admit(fmt.Sprint(id), 0) {
+		epochs.raise(fmt.Sprint(id), 1)
+		if epochs.refresh(1, state, true); epochs.latest[fmt.Sprint(id)] != 1 {
 			t.Fatalf("producer %d is forgotten while its chunk is open", id)
 		}
 	}

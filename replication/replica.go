@@ -39,6 +39,7 @@ type Replica struct {
 	assembly  assembly
 	editor    editor
 	requests  requests
+	commits   commits
 	peers     peers
 	lifecycle lifecycle
 
@@ -65,12 +66,13 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.usage = usage{core: c, stores: &r.stores, pending: pending, polled: r.pacing.renewGrace}
 	r.pacing = pacing{core: c, usage: &r.usage, retention: &r.retention, stores: &r.stores, pending: pending}
 	r.pacing.heard = n.position(n.config.Clock.Now())
-	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers}
+	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers, awaitTail: r.requests.awaitTail}
 	r.editor = editor{core: c, pacing: &r.pacing, publishers: &r.publishers}
 	r.requests = requests{
 		core: c, assembly: &r.assembly, pacing: &r.pacing, publishers: &r.publishers,
 		open: map[uint64]request{}, queries: map[uint64]sequenceQuery{},
 	}
+	r.commits = commits{core: c, pacing: &r.pacing, editor: &r.editor, requests: &r.requests}
 	r.peers = peers{core: c, pacing: &r.pacing, damage: &r.damage, watchers: &r.watchers}
 	r.lifecycle = lifecycle{core: c, replica: r}
 

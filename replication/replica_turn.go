@@ -126,6 +126,7 @@ func (r *Replica) appendDue() {
 		r.pacing.takeAllStores()
 		r.pacing.expedite()
 	}
+	r.commits.write()
 	r.assembly.finishIfDue(flush)
 	r.pacing.writeDelta()
 	if r.retention.takeRollCheck() && c.failed == nil {
@@ -228,6 +229,7 @@ func (r *Replica) stepDown() {
 	r.publishers.end()
 	r.pacing.stepDown()
 	r.editor.stepDown()
+	r.commits.stepDown()
 	r.core.epoch = 0
 	r.core.elected = false
 	r.flushWanted = false

@@ -1,0 +1,173 @@
+package replication
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/replication/protocol"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/tracking"
+)
+
+// CommitOffset stores an offset and its metadata for a client that waits (rule F11 in replication/PROTOCOL.md). It calls
+// done once, from any goroutine: with nil when a committed chunk holds this value or a later one. Only the leader of
+// the epoch takes it. Metadata may be given only if all nodes know data format 9.
+//
+// After ErrReferenceLength, ErrMetadataLength, ErrMetadataFull and ErrStuck, nothing has changed. After ErrNotLeader,
+// ErrUnavailable, ErrClosed or a *RefusedError, the value may or may not persist.
+func (r *Replica) CommitOffset(epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {
+	changes := []TrackingChange{{Reference: consumerName, Offset: offset, Metadata: metadata}}
+	if err := changes[0].check(); err != nil {
+		done(err)
+		return
+	}
+	if r.assembly.stuck.Load() {
+		done(ErrStuck)
+		return
+	}
+	if !tracking.ReplacesStart(offset) { // any remembered start would overrule this offset, so it becomes the start too
+		changes = append(changes, TrackingChange{Reference: tracking.StartName(consumerName), Offset: offset})
+	}
+	r.callAfterStores(changes, func(err error) {
+		if err == nil {
+			err = r.commits.take(epoch, changes, done)
+		}
+		if err != nil {
+			done(err)
+		}
+	})
+}
+
+// BeginQueryCommit is BeginQueryOffset for an offset together with its metadata.
+func (r *Replica) BeginQueryCommit(consumerName string, answer func(stored tracking.StoredOffset, ok bool, err error)) {
+	if err := checkReference(consumerName); err != nil {
+		answer(tracking.StoredOffset{}, false, err)
+		return
+	}
+	r.callAfterStores(nil, func(err error) {
+		var ok bool
+		if err == nil {
+			_, ok, err = r.pacing.query(consumerName)
+		}
+		if !ok {
+			answer(tracking.StoredOffset{}, false, err)
+			return
+		}
+		stored, ok := r.pacing.pending.StoredOffset(r.core.run.log.Tracking(), []byte(consumerName))
+		answer(stored, ok, nil)
+	})
+}
+
+// commits writes the offsets whose clients wait, at the end of the turn that takes them.
+//
+// Two cheaper ways fail. The followers' pending offsets (F5) are not safe, because a follower drops them when it restarts
+// or begins a session. And waiting for the pacer would allow a client only a few commits a second. The pacer is not what
+// bounds the offsets on disk: rolls and compaction do that, however many deltas there are.
+type commits struct {
+	core     *core
+	pacing   *pacing
+	editor   *editor
+	requests *requests
+
+	// These describe the commits of this turn.
+	waiting []func(error)
+	names   []string   // whose pending offsets they need
+	addName bool       // one of the names is not in the log
+	tail    chunk.Tail // when the last one was taken
+}
+
+// take makes a commit pending. Its own change is the first. If take returns nil, done is called later.
+func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
+	p := c.pacing
+	if !c.editor.accepts() || c.core.epoch != epoch || !p.stores.open() {
+		return ErrNotLeader
+	}
+	state := c.core.run.log.Tracking()
+	name := changes[0].Reference
+	if reservedForMirror(name) {
+		return ErrReferenceInUse
+	}
+	if !p.pending.MetadataFits(state, []byte(name), changes[0].Metadata) {
+		return ErrMetadataFull
+	}
+	p.observeStart()
+	p.usage.touch(name) // the cap must not undo the commit at once
+	p.protect(func() {
+		for i := range changes {
+			p.change(&changes[i])
+			_, isLogged := state.Offset([]byte(changes[i].Reference))
+			c.addName = c.addName || !isLogged
+			c.names = append(c.names, changes[i].Reference)
+		}
+		if tracking.ReplacesStart(changes[0].Offset) && p.forgetStart([]byte(name)) {
+			c.names = append(c.names, tracking.StartName(name))
+		}
+	})
+	p.stores.countCommit()
+	c.tail = c.core.run.protocol.Tail()
+	c.waiting = append(c.waiting, done)
+	return nil
+}
+
+// write appends the turn's commits, and answers them when the log is committed up to there.
+//
+// If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
+// a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
+// round of checks (F3).
+func (c *commits) write() {
+	if len(c.waiting) == 0 {
+		return
+	}
+	if c.addName {
+		c.pacing.flush() // a new name must come with the rewrites that protect others from the cap (F10)
+	} else {
+		c.writeNamed()
+	}
+	answer := c.takeAnswer()
+	switch {
+	case !c.core.leads():
+		answer(ErrUnavailable)
+	case c.core.run.protocol.Tail() == c.tail:
+		c.pacing.pending.Skip() // the followers must hear that a client has stored (F8)
+		c.core.step(protocol.Input{Kind: protocol.InStored, ID: c.pacing.pending.Version()})
+		c.requests.awaitTail(answer)
+	default:
+		c.editor.answerAtTail(nil, func(_ []string, err error) { answer(err) })
+	}
+}
+
+// writeNamed writes only the commits' own names, and does not charge the pacer. Otherwise each commit would write the
+// offsets of all stream consumers, and its debt would lengthen their window.
+func (c *commits) writeNamed() {
+	p := c.pacing
+	isPending := func(name string) bool {
+		_, ok := p.pending.Lookup([]byte(name))
+		return ok
+	}
+	for names := c.names; slices.ContainsFunc(names, isPending) && p.roll(plan.AppendingDelta); {
+		p.updates, names = p.pending.TakeNamed(p.updates[:0], names, chunk.TrailerLengthMax)
+		if len(p.updates) == 0 {
+			return // the new segment's snapshot has them
+		}
+		p.trailer = tracking.EncodeDelta(p.trailer[:0], p.updates)
+		if _, ok := c.core.appendControl(chunk.Delta, 0, p.trailer); !ok {
+			return
+		}
+	}
+}
+
+// takeAnswer ends the turn's list, and returns the function that answers all its commits.
+func (c *commits) takeAnswer() func(error) {
+	waiting := c.waiting
+	c.waiting = nil
+	c.names = nil
+	c.addName = false
+	return func(err error) {
+		for _, done := range waiting {
+			done(err)
+		}
+	}
+}
+
+// stepDown fails the commits that are not written yet. The editor and the protocol fail the others.
+func (c *commits) stepDown() { c.takeAnswer()(ErrNotLeader) }

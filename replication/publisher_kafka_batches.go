@@ -1,0 +1,146 @@
+package replication
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// This file judges the batches of Kafka's idempotent producers (rule F13 in replication/PROTOCOL.md).
+//
+// Such a producer is a named publisher whose publishing ids are its sequences plus 1. But the rule for publishing ids, which
+// drops every id up to the highest, is too lenient for it in two ways:
+//
+//   - It allows gaps. A producer has five batches in flight, and keeps sending after one has failed. If 10–19 fails and
+//     20–29 is stored, the resent 10–19 would be confirmed as a duplicate, and lost.
+//   - It takes every old id for a resent one. Some clients use sequences again for new records, as franz-go does after
+//     PurgeTopicsFromProducing. Those records would be confirmed and dropped.
+//
+// Only the leader can judge, because only it knows which earlier batches it has taken.
+
+// verdict is what becomes of a batch that does not begin at the producer's next sequence.
+type verdict struct {
+	refusal error
+	// remembered means that the batch is stored already, from base on.
+	remembered bool
+	base       chunk.Offset
+}
+
+// judgeBatch compares a batch, which does not begin at the next sequence, with what the log has of its producer:
+//
+//	the batch                               verdict
+//	leaves a gap                            ErrSequenceGap, or ErrProducerUnknown if it would be the first
+//	equals a remembered one                 remembered
+//	overlaps one, or precedes all five      ErrSequenceReused
+//	is older, and fewer are remembered      none: the leader drops the records that it has, and stores the rest
+//
+// The last row is for a log that has lost the batches, as in a restore, or has only the first half of a very large one.
+func judgeBatch(stored tracking.Sequence, first uint64, count int) verdict {
+	switch {
+	case stored.Last == 0:
+		// Kafka accepts this batch. But its predecessor may be on its way, and would then count as a duplicate.
+		return verdict{refusal: ErrProducerUnknown}
+	case first > stored.Last:
+		return verdict{refusal: ErrSequenceGap}
+	}
+	n := stored.Batches.Len()
+	oldest := stored.Last - stored.Batches.Records()
+	at := oldest
+	for _, batch := range stored.Batches[:n] {
+		if first == at && count == int(batch.Count) {
+			return verdict{remembered: true, base: batch.Base}
+		}
+		at += uint64(batch.Count)
+	}
+	overlaps := n > 0 && first+uint64(count) > oldest
+	if overlaps || n == len(stored.Batches) {
+		return verdict{refusal: ErrSequenceReused}
+	}
+	return verdict{}
+}
+
+// admitKafka reports whether take should go on with a Kafka producer's batch. If not, it sees to the answer.
+func (a *assembly) admitKafka(b *Batch, ref *sequenceState) bool {
+	a.epochs.refresh(a.core.epoch, a.core.run.log.Tracking(), a.draft.open)
+	if ref.producerEpoch < a.epochs.latest[ref.producer] {
+		a.fail(b, ErrReferenceInUse)
+		return false
+	}
+	if b.Idempotent && !a.judge(b, ref) {
+		return false
+	}
+	a.epochs.raise(ref.producer, ref.producerEpoch)
+	return true
+}
+
+// judge is admitKafka for the batch's sequences. It gives the batch its publishing ids.
+func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
+	first := tracking.WidenKafkaSequence(int32(b.IDs[0]-1), ref.last)
+	for i := range b.IDs {
+		b.IDs[i] = first + uint64(i) + 1
+	}
+	if first == ref.last && b.fitsOneChunk() {
+		return true
+	}
+	// The rest is rare, and needs the producer's batches with their offsets. The open chunk's have none yet.
+	if a.draft.open && !a.finishChunk() {
+		a.fail(b, cmp.Or(a.refusal(b.Publisher), ErrUnavailable))
+		return false
+	}
+	state := a.core.run.log.Tracking()
+	stored, _ := state.Sequence([]byte(ref.name))
+	if stored.Last != ref.last { // the cap has evicted the name although it is connected
+		stored = tracking.Sequence{Last: ref.last}
+	}
+	if first == ref.last {
+		ref.listed = listedBatches{batches: stored.Batches, end: stored.Last}
+		return true
+	}
+	switch v := judgeBatch(stored, first, len(b.IDs)); {
+	case v.remembered:
+		a.core.counters.duplicates.Add(uint64(len(b.IDs)))
+		b.Whole = true
+		b.BaseOffset = v.base
+		a.confirmDuplicate(b, ref)
+	case v.refusal == ErrProducerUnknown && a.epochs.hasStored(state, ref.producer):
+		a.refuseAfterChecks(b, ErrSequenceGap)
+	case v.refusal != nil:
+		a.refuseAfterChecks(b, v.refusal)
+	default:
+		return true
+	}
+	return false
+}
+
+// refuseAfterChecks waits for a round of checks (F3), because these refusals can end a producer. A deposed leader lacks
+// the batches that its successor has stored, and would see a gap where there is none.
+func (a *assembly) refuseAfterChecks(b *Batch, refusal error) {
+	a.awaitTail(func(err error) { a.fail(b, cmp.Or(err, refusal)) })
+}
+
+// listedBatches are a producer's batches for the trailer of the open chunk.
+//
+// A batch that is larger than a chunk is listed in its last chunk. The chunks before that end in its middle, so they list
+// nothing, which clears the log's batches. The list therefore begins with those, and outlasts such chunks.
+type listedBatches struct {
+	batches tracking.KafkaBatches
+	end     uint64 // the sequence at which they end
+}
+
+// add notes a batch that is stored whole, once it has its offset.
+func (l *listedBatches) add(b *Batch) {
+	if l.end != b.IDs[0]-1 {
+		l.batches = tracking.KafkaBatches{}
+	}
+	l.batches.Add(tracking.KafkaBatch{Base: b.BaseOffset, Count: uint32(len(b.IDs))})
+	l.end = b.IDs[len(b.IDs)-1]
+}
+
+// take returns the batches for an item with that sequence.
+func (l *listedBatches) take(sequence uint64) (batches tracking.KafkaBatches) {
+	if l.end == sequence {
+		batches, l.batches = l.batches, batches
+	}
+	return batches
+}
