@@ -60,6 +60,7 @@ type handlers struct {
 	config *Config
 	client *broker.Client
 	topics *topics
+	memory *charge
 	names  *offsetNames
 
 	skipLog *admission.LogLimiter // of the node

@@ -20,6 +20,7 @@ const (
 	notLeaderOrFollower                = 6
 	requestTimedOut                    = 7
 	messageTooLarge                    = 10
+	offsetMetadataTooLarge             = 12
 	coordinatorLoadInProgress          = 14
 	coordinatorNotAvailable            = 15
 	notCoordinator                     = 16

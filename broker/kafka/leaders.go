@@ -101,8 +101,10 @@ func confirmedRange(leader *route.Target) (first, end chunk.Offset, err error) {
 	return chunk.Offset(bounds.First), chunk.Offset(bounds.Next), err
 }
 
-// runAll runs the tasks of a request's partitions side by side, because each may wait for a round trip or a sync.
-func runAll(tasks []func()) {
+// runAll runs the tasks of a request's partitions side by side, because each may wait for a round trip.
+func runAll(tasks []func()) { runAtOnce(tasks, partitionsAtOnce) }
+
+func runAtOnce(tasks []func(), most int) {
 	var next atomic.Int64
 	work := func() {
 		for i := int(next.Add(1)); i <= len(tasks); i = int(next.Add(1)) {
@@ -110,7 +112,7 @@ func runAll(tasks []func()) {
 		}
 	}
 	var others sync.WaitGroup
-	for range min(len(tasks), partitionsAtOnce) - 1 {
+	for range min(len(tasks), most) - 1 {
 		others.Go(work)
 	}
 	work()

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -16,6 +17,17 @@ import (
 var (
 	errGroupID = refuse(invalidGroupID, "a group's id has 1 to 255 bytes of UTF-8, and is not the name of a remembered start")
 	errStandby = refuse(topicAuthorizationFailed, "the group's offset belongs to the cluster that this stream mirrors")
+
+	errMetadataLength = refuse(offsetMetadataTooLarge, "a commit's metadata may have %d bytes", tracking.MetadataLengthMax)
+	errMetadataFull   = refuse(offsetMetadataTooLarge, "the groups of this partition have used up the %d bytes for metadata above %d bytes",
+		tracking.LargeMetadataBytesMax, tracking.SmallMetadataLengthMax)
+)
+
+const (
+	// commitsAtOnce lets the largest topic's partitions share one sync.
+	commitsAtOnce = partitionsMax
+	// commitBytes is the memory of a commit that waits, mostly its goroutine's stack.
+	commitBytes = 8 << 10
 )
 
 // checkGroupID accepts the ids that can be consumer names.
@@ -26,14 +38,14 @@ func checkGroupID(id string) error {
 	return nil
 }
 
-// offsetCommit stores offsets under the group's id. It drops their metadata, for which the log has no place.
+// offsetCommit stores offsets under the group's id.
 // It ignores the timestamp of version 1 and the retention of versions 2 to 4, because offsets don't expire by them.
 func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
 	leaders := &leaders{client: h.client}
 	committer := h.committer(q)
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
 	var tasks []func()
-	offsets := lastOffsets(q)
+	offsets := lastOffsets(q, h.keepsMetadata())
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
@@ -44,7 +56,7 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 			if isDeleted { // Java would retry this commit before its next join, and read nothing for five minutes
 				err = nil
 			}
-			err = cmp.Or(err, committer.err)
+			err = cmp.Or(err, committer.err, offsets[at].check())
 			tasks = append(tasks, func() {
 				if err == nil && !isDeleted {
 					err = leaders.ask(stream, func(leader *route.Target) error {
@@ -54,6 +66,9 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 						return h.commit(leader, q.Group, offsets[at])
 					})
 				}
+				if codeOf(err, 0) == offsetMetadataTooLarge { // the answer has no place for a message
+					h.client.Warn(err, "topic", shorten(at.topic), "partition", at.partition, "group", q.Group)
+				}
 				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
 					err = errRebalancing
 				}
@@ -61,16 +76,41 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommi
 			})
 		}
 	}
-	runAll(tasks)
+	bytes := min(len(tasks), commitsAtOnce) * commitBytes
+	h.memory.add(bytes)
+	defer h.memory.add(-bytes)
+	runAtOnce(tasks, commitsAtOnce)
+}
+
+// keepsMetadata reports whether commits store their metadata. Nodes of release 0.9 can't read a log that has some.
+func (h *handlers) keepsMetadata() bool {
+	return !h.config.PacedCommits && h.client.Directory().View().Agreed() >= catalog.Release010
+}
+
+// sentOffset is what a client commits for one partition.
+type sentOffset struct {
+	offset   int64
+	metadata string
+}
+
+func (o sentOffset) check() error {
+	if len(o.metadata) > tracking.MetadataLengthMax {
+		return errMetadataLength
+	}
+	return nil
 }
 
 // lastOffsets returns each partition's offset. If a request repeats a partition, the last one counts, as on Kafka. Its
 // entries are stored side by side, so they must all store that one.
-func lastOffsets(q *kmsg.OffsetCommitRequest) map[topicPartition]int64 {
-	offsets := map[topicPartition]int64{}
+func lastOffsets(q *kmsg.OffsetCommitRequest, withMetadata bool) map[topicPartition]sentOffset {
+	offsets := map[topicPartition]sentOffset{}
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
-			offsets[topicPartition{topic: t.Topic, partition: p.Partition}] = p.Offset
+			sent := sentOffset{offset: p.Offset}
+			if withMetadata && p.Metadata != nil {
+				sent.metadata = *p.Metadata
+			}
+			offsets[topicPartition{topic: t.Topic, partition: p.Partition}] = sent
 		}
 	}
 	return offsets
@@ -87,40 +127,56 @@ func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catal
 	return h.topics.toRead(at)
 }
 
-// commit stores an offset as the client has sent it, which may be one of the two special values.
-func (h *handlers) commit(leader *route.Target, group string, offset int64) error {
+// commit stores an offset as the client has sent it, which may be one of the two special values. Those store another
+// offset than the client's, which its metadata would not describe.
+func (h *handlers) commit(leader *route.Target, group string, sent sentOffset) error {
 	switch {
 	case leader.Stream.Mirror.Switched, leader.DropsStores(group):
 		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
 		return errStandby
-	case offset == earliest:
-		return h.storePosition(leader, group, 0)
-	case offset == latest:
+	case sent.offset == earliest:
+		return h.storePosition(leader, group, 0, "")
+	case sent.offset == latest:
 		return h.commitEnd(leader, group)
-	case offset < 0:
+	case sent.offset < 0:
 		return errOutOfRange
 	}
-	return h.storePosition(leader, group, chunk.Offset(offset))
+	return h.storePosition(leader, group, chunk.Offset(sent.offset), sent.metadata)
 }
 
-// storePosition makes a group go on at an offset.
-//
-// Stores are paced, so a crash can lose the last ones, and the group then repeats records. But if it lost a group's
-// first store, the group would have no offset, and skip to the end. So a connection's first commit waits until
-// the name has a durable value.
-func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset) error {
-	if stored := tracking.Before(next); (tracking.Position{Offset: stored, Stored: true}).NeedsStart() {
-		// A commit of 1 stores a 0, which any remembered start overrules, even a later one. So it becomes the start too.
-		if err := leader.StoreNow(tracking.StartName(group), stored); err != nil {
-			return err
-		}
-	}
+// storePosition makes a group go on at an offset. Unless commits are paced, it returns nil only when a majority has
+// synced that offset.
+func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset, metadata string) error {
 	name := offsetName{stream: leader.Stream.Incarnation, timeline: leader.Stream.Timeline().ID, group: group}
+	if h.config.PacedCommits {
+		return h.storePaced(leader, name, tracking.Before(next))
+	}
+	switch err := leader.Commit(group, tracking.Before(next), metadata); {
+	case errors.Is(err, replication.ErrMetadataFull):
+		return errMetadataFull
+	case errors.Is(err, replication.ErrReferenceInUse): // a mirror keeps its own position under that name
+		return errGroupID
+	case err != nil:
+		return err
+	}
 	if !h.names.has(name) {
-		if err := leader.StoreIfAbsent(group, tracking.Before(next)); err != nil {
+		h.names.add(name)
+	}
+	return nil
+}
+
+// storePaced stores an offset as the stream port does, so a crash can lose the last ones, and the group then repeats
+// records. But if it lost a group's first store, the group would have no offset, and skip to the end. So a
+// connection's first commit waits until the name has a durable value.
+func (h *handlers) storePaced(leader *route.Target, name offsetName, stored chunk.Offset) error {
+	if err := leader.StoreStartNow(name.group, stored); err != nil {
+		return err
+	}
+	if !h.names.has(name) {
+		if err := leader.StoreIfAbsent(name.group, stored); err != nil {
 			return err
 		}
 		h.names.add(name)
 	}
-	return leader.StoreNow(group, tracking.Before(next))
+	return leader.StoreNow(name.group, stored)
 }

@@ -24,7 +24,7 @@ func newSkipLog() *admission.LogLimiter {
 // Kafka deletes the offset in the second row. Here that would make the group, and a stream consumer of its name,
 // skip the records that arrive before their next start.
 func (h *handlers) commitEnd(leader *route.Target, group string) error {
-	from, err := h.position(leader, group)
+	from, _, err := h.position(leader, group)
 	if err != nil || from == noOffset {
 		return err
 	}
@@ -32,7 +32,7 @@ func (h *handlers) commitEnd(leader *route.Target, group string) error {
 	if err != nil {
 		return err
 	}
-	if err := h.storePosition(leader, group, end); err != nil {
+	if err := h.storePosition(leader, group, end, ""); err != nil {
 		return err
 	}
 	if int64(end) <= from {

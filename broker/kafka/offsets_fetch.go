@@ -6,16 +6,24 @@ import (
 	"math"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
 type fetchedOffset = kmsg.OffsetFetchResponseTopicPartition
+
+// fetchedMetadataBytesMax bounds the metadata in one answer, which may be a thousand times larger than its request.
+// It holds full values for four of the largest topics.
+const fetchedMetadataBytesMax = 16 << 20
+
+var errFetchedMetadata = refuse(offsetMetadataTooLarge, "the offsets of one request may have %d bytes of metadata: ask for fewer partitions", fetchedMetadataBytesMax)
 
 func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
 	all := q.Topics == nil
@@ -26,6 +34,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 	catchUp := sync.OnceValue(h.client.CatchUp)
 	invalid := checkGroupID(q.Group)
 	noMetadata := new("")
+	var metadataBytes atomic.Int64
 	var tasks []func()
 	for _, t := range q.Topics {
 		answers := make([]fetchedOffset, len(t.Partitions))
@@ -36,7 +45,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: partition}, catchUp)
 			switch err = cmp.Or(invalid, err); {
 			case err == nil:
-				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p) })
+				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p, &metadataBytes) })
 			case !errors.Is(err, errUnknownTopic): // as on Kafka, an unknown partition just has no offset
 				p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 			}
@@ -44,7 +53,11 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 	}
 	runAll(tasks)
 	a.ErrorCode = codeOf(invalid, invalidGroupID)
-	failTogether(a)
+	if metadataBytes.Load() > fetchedMetadataBytesMax {
+		h.client.Warn(errFetchedMetadata, "group", q.Group)
+		failTogether(a, offsetMetadataTooLarge)
+	}
+	failTogether(a, coordinatorLoadInProgress)
 	if all {
 		dropPartitionsWithoutOffset(a)
 	}
@@ -64,45 +77,67 @@ func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
 	return list
 }
 
-func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group string, p *fetchedOffset) {
+func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group string, p *fetchedOffset, metadataBytes *atomic.Int64) {
+	var metadata string
 	err := leaders.ask(stream, func(leader *route.Target) (err error) {
-		p.Offset, err = h.position(leader, group)
+		p.Offset, metadata, err = h.position(leader, group)
 		return err
 	})
 	p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
-}
-
-// position returns where a group goes on; see tracking.Position.
-func (h *handlers) position(leader *route.Target, group string) (int64, error) {
-	if err := confirm(leader); err != nil {
-		return noOffset, err
-	}
-	p, err := tracking.QueryPosition(leader.QueryOffset, group, h.client.Broker().Untracked(group))
-	switch stored, known := p.WithStart(); {
-	case err != nil, !known, tracking.After(stored) > math.MaxInt64: // operators exempt a partition with the highest number
-		return noOffset, err
-	case stored == tracking.AtStart: // retention may have deleted offset 0, and "out of range" would skip the rest too
-		first, err := leader.Resolve(segstore.Spec{Kind: segstore.First})
-		return int64(first), err
+	switch {
+	case metadata == "" || h.config.PacedCommits: // paced commits don't replace it, so it may be outdated
+	case metadataBytes.Add(int64(len(metadata))) > fetchedMetadataBytesMax:
+		p.ErrorCode = offsetMetadataTooLarge
 	default:
-		return int64(tracking.After(stored)), nil
+		p.Metadata = &metadata
 	}
 }
 
-// failTogether spreads a temporary failure to the whole answer. Some clients read only its code, and others only the
+// position returns where a group goes on; see tracking.Position. It returns the metadata only with the offset of its
+// commit, because clients count their finished records from there.
+func (h *handlers) position(leader *route.Target, group string) (offset int64, metadata string, err error) {
+	if err := confirm(leader); err != nil {
+		return noOffset, "", err
+	}
+	var committed route.Committed
+	query := func(name string) (_ chunk.Offset, _ bool, err error) {
+		if name != group {
+			return leader.QueryOffset(name)
+		}
+		committed, err = leader.QueryCommit(name)
+		return committed.Offset, committed.Known, err
+	}
+	p, err := tracking.QueryPosition(query, group, h.client.Broker().Untracked(group))
+	stored, known := p.WithStart()
+	next := tracking.After(stored)
+	switch {
+	case err != nil, !known, next > math.MaxInt64: // operators exempt a partition with the highest number
+		return noOffset, "", err
+	case stored == tracking.AtStart: // retention may have deleted offset 0, and "out of range" would skip the rest too
+		next, err = leader.Resolve(segstore.Spec{Kind: segstore.First})
+	}
+	if err != nil || next != tracking.After(committed.Offset) {
+		return int64(next), "", err
+	}
+	return int64(next), committed.Metadata, nil
+}
+
+// failTogether spreads a partition's failure to the whole answer. Some clients read only its code, and others only the
 // partitions' codes. Either would take a bare -1 for "no offset".
-func failTogether(a *kmsg.OffsetFetchResponse) {
+func failTogether(a *kmsg.OffsetFetchResponse, code int16) {
 	hasFailed := func(t kmsg.OffsetFetchResponseTopic) bool {
-		return slices.ContainsFunc(t.Partitions, func(p fetchedOffset) bool { return p.ErrorCode == coordinatorLoadInProgress })
+		return slices.ContainsFunc(t.Partitions, func(p fetchedOffset) bool { return p.ErrorCode == code })
 	}
 	if !slices.ContainsFunc(a.Topics, hasFailed) {
 		return
 	}
-	a.ErrorCode = coordinatorLoadInProgress
+	a.ErrorCode = code
+	noMetadata := new("")
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
-			t.Partitions[i].ErrorCode = a.ErrorCode
+			t.Partitions[i].ErrorCode = code
 			t.Partitions[i].Offset = noOffset
+			t.Partitions[i].Metadata = noMetadata
 		}
 	}
 }

@@ -20,7 +20,8 @@ type offsetName struct {
 	group    string
 }
 
-// offsetNames are the offsets that a connection has committed. Forgetting one only costs its next commit a sync.
+// offsetNames are the offsets that a connection has committed. They count as in use (rule F10 in
+// replication/PROTOCOL.md). With paced commits, forgetting one costs its next commit a sync.
 // It is safe for concurrent use.
 type offsetNames struct {
 	memory *charge

@@ -36,20 +36,22 @@ type producer struct {
 	name      string // empty for noProducer
 	leader    route.Target
 	publisher route.Publisher
-	recent    *recentBatches // nil for noProducer
+
+	// checkSequence needs these two. recent is nil where it does not judge.
+	recent *recentBatches
 	// next is a lower bound: the leader has all lower sequences, or they are on their way through publisher. If one of
 	// those fails, the leader refuses the later ones too.
 	next uint64
 
 	// Any goroutine may use these.
-	failed                        atomic.Bool // next may be too high, so the producer must be declared again
+	failed                        atomic.Bool // the leader may refuse later batches, so the producer must be declared again
 	published, confirmed, errored atomic.Uint64
 }
 
 // declare comes before the query for the sequence, because it stops the batches of earlier declarations.
 func (p *producer) declare(leader *route.Target) (err error) {
 	p.leader = *leader
-	if p.publisher, err = leader.Declare(p.name, func() {}); err != nil || p.name == "" {
+	if p.publisher, err = leader.Declare(p.name, func() {}); err != nil || p.recent == nil {
 		return err
 	}
 	if p.next, err = leader.Sequence(p.name); err != nil {
@@ -92,7 +94,9 @@ func (ps *producers) declared(leaders *leaders, stream *catalog.Stream, key prod
 	p := &producer{key: key}
 	if key.id != noProducer {
 		p.name = tracking.KafkaProducerName(key.id, key.epoch, key.topic, key.partition)
-		p.recent = ps.recent.of(stream, p.name)
+		if !ps.leadersJudge() {
+			p.recent = ps.recent.of(stream, p.name)
+		}
 	}
 	if err := leaders.ask(stream, p.declare); err != nil {
 		return nil, err
@@ -102,6 +106,11 @@ func (ps *producers) declared(leaders *leaders, stream *catalog.Stream, key prod
 	defer ps.mu.Unlock()
 	ps.byStream[stream.Incarnation] = append(ps.byStream[stream.Incarnation], p)
 	return p, nil
+}
+
+// leadersJudge reports whether the logs remember producers' batches. Once true, it stays so.
+func (ps *producers) leadersJudge() bool {
+	return ps.client.Directory().View().Agreed() >= catalog.Release010
 }
 
 func (ps *producers) count(change int) {

@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// The log keeps only a producer's last sequence, so the leader takes any batch below that for a resent one. But some
+// Until all nodes run release 0.10, the leader takes any batch below a producer's last sequence for a resent one. But some
 // clients use sequences again for new records, as franz-go does after PurgeTopicsFromProducing. Those records would be
 // acknowledged and dropped. So, like Kafka, a node remembers each producer's last batches. A resent batch must be one of
 // them, and then gets its original offset. Any other is refused, and its client goes on under a new epoch.
@@ -23,8 +23,6 @@ const (
 	// It keeps at most twice as many, which take about 6 MB.
 	rememberedMin = 8192
 )
-
-var errSequenceReused = refuse(outOfOrderSequenceNumber, "the producer has used these sequences for other batches")
 
 // sequenceRange is the widened sequences of one batch.
 type sequenceRange struct{ first, end uint64 }

@@ -8,27 +8,6 @@ import (
 	"github.com/millrace/millrace/wire/kafka"
 )
 
-func TestWiden(t *testing.T) {
-	const wrap = 1 << 31
-	for _, c := range []struct {
-		sequence   int32
-		next, want uint64
-	}{
-		{sequence: 0, next: 0, want: 0},
-		{sequence: 10, next: 30, want: 10},
-		{sequence: 50, next: 30, want: 50},
-		{sequence: wrap - 1, next: 0, want: wrap - 1}, // a forgotten producer is ahead, and never a duplicate
-		{sequence: 0, next: wrap, want: wrap},
-		{sequence: 3, next: wrap - 2, want: wrap + 3},
-		{sequence: wrap - 2, next: wrap + 3, want: wrap - 2},
-		{sequence: wrap - 2, next: 4*wrap + 3, want: 4*wrap - 2},
-	} {
-		if got := widen(c.sequence, c.next); got != c.want {
-			t.Errorf("%+v: got %d", c, got)
-		}
-	}
-}
-
 func TestResends_keepGapErrorsForRealGaps(t *testing.T) {
 	type batch struct {
 		sequence int32

@@ -61,7 +61,14 @@ func OutcomeUnknown(err error) bool {
 // with err. If a later batch were stored, the failed one would count as a duplicate when the
 // client resends it. It would then be confirmed without being stored.
 func LeavesGap(err error) bool {
-	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrDisplaced)
+	return err != nil && !OutcomeUnknown(err) && !errors.Is(err, replication.ErrDisplaced) && !IsOutOfSequence(err)
+}
+
+// IsOutOfSequence reports whether the leader has refused an idempotent batch for its sequences. It judges the later
+// batches too, so their publisher may go on.
+func IsOutOfSequence(err error) bool {
+	return errors.Is(err, replication.ErrSequenceGap) || errors.Is(err, replication.ErrSequenceReused) ||
+		errors.Is(err, replication.ErrProducerUnknown)
 }
 
 // Status is the outcome of a request to another node.
@@ -82,6 +89,10 @@ const (
 	statusInternal
 	statusNoOffset
 	statusFetching
+	statusSequenceGap
+	statusSequenceReused
+	statusProducerUnknown
+	statusMetadataFull
 )
 
 // statuses maps errors to statuses and back. The first matching row counts. An error without a
@@ -108,6 +119,10 @@ var statuses = []struct {
 	{statusAlarm, replication.ErrStarved},
 	{statusNoOffset, ErrNoOffset},
 	{statusFetching, errFetching},
+	{statusSequenceGap, replication.ErrSequenceGap},
+	{statusSequenceReused, replication.ErrSequenceReused},
+	{statusProducerUnknown, replication.ErrProducerUnknown},
+	{statusMetadataFull, replication.ErrMetadataFull},
 	{statusInternal, ErrPeerFailed},
 }
 

@@ -30,7 +30,10 @@ func goldenRequests() map[string][]byte {
 	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}
 	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, wantsPart: true, position: 30}
 	pipelined := readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33}
+	commit := offsetCommit{stream: 0x0102030405060708, epoch: 9, offset: 35, consumerName: "reader", metadata: "hi"}
 	return map[string][]byte{
+		"commit":   commit.append(nil),
+		"found":    Committed{Offset: 35, Known: true, Metadata: "hi"}.append(nil),
 		"chained":  pipelined.append(nil),
 		"read":     whole.append(nil),
 		"part":     part.append(nil),
@@ -118,6 +121,10 @@ func FuzzRequests(f *testing.F) {
 			again = s.append(again)
 		}
 		same("store", err, again)
+		commit, err := decodeCommit(body)
+		same("commit", err, commit.append(nil))
+		committed, err := decodeCommitted(body)
+		same("found", err, committed.append(nil))
 		late, err := decodeLate(body)
 		same("late", err, appendLate(nil, &late))
 		receipt, err := decodeLateReceipt(body)

@@ -28,6 +28,7 @@ type peer struct {
 	caller
 	window     frameWindow
 	publishers remotePublishers
+	commits    chan struct{} // has a token for each unanswered commit
 }
 
 // caller sends requests to one other node.
@@ -44,6 +45,7 @@ func (r *Router) peer(node string) *peer {
 	if p == nil {
 		p = &peer{caller: caller{r.config.Peers, node, r.config.RequestTimeout}, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
 		p.publishers = remotePublishers{caller: &p.caller, window: &p.window, open: map[uint64]*remotePublisher{}}
+		p.commits = make(chan struct{}, commitsMax)
 		r.peers[node] = p
 	}
 	return p

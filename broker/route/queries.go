@@ -27,6 +27,8 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodResumeFrom:    (*Server).resumeFrom,
 	methodPostponeZero:  (*Server).postponeZero,
 	methodSubscribed:    (*Server).subscribed,
+	methodCommit:        (*Server).commit,
+	methodQueryCommit:   (*Server).queryCommit,
 }
 
 // Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.

@@ -66,8 +66,8 @@ func (s *Server) Serve(node string, method Method, body []byte, answer func(Stat
 		reply(statusOf(err), receipts)
 	case method == methodStoreLate:
 		reply.with(s.storeLate(node, body))
-	case method == methodPublish:
-		if err := s.publish(node, body, reply); err != nil {
+	case method == methodPublish, method == methodPublishIdempotent:
+		if err := s.publish(node, method, body, reply); err != nil {
 			reply(statusOf(err), []byte(unstoredAnswer))
 		}
 	case s.router.context.Err() != nil:
@@ -141,7 +141,7 @@ func (s *Server) find(node string, number uint64) (p *localPublisher, count int)
 	return ofNode[number], len(ofNode)
 }
 
-func (s *Server) publish(node string, body []byte, reply replyFunc) error {
+func (s *Server) publish(node string, method Method, body []byte, reply replyFunc) error {
 	if s.router.context.Err() != nil {
 		return replication.ErrClosed
 	}
@@ -157,8 +157,10 @@ func (s *Server) publish(node string, body []byte, reply replyFunc) error {
 	if err != nil || frame.Accepted != entries {
 		return errMalformedRequest
 	}
+	b := NewBatch(&frame)
+	b.Idempotent = method == methodPublishIdempotent
 	now := time.Now()
-	s.held.add(forwardedBatch{node, p, NewBatch(&frame), reply, now.Add(publishTimeout)}, now, s.alarm)
+	s.held.add(forwardedBatch{node, p, b, reply, now.Add(publishTimeout)}, now, s.alarm)
 	return nil
 }
 

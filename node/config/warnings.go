@@ -32,6 +32,7 @@ var kafkaPortsOf = map[string][]string{
 	"kafka.advertised":     {"kafka.addr"},
 	"kafka.tls.advertised": {"kafka.tls.addr"},
 	"kafka.auto_create":    {"kafka.addr", "kafka.tls.addr"},
+	"kafka.commits":        {"kafka.addr", "kafka.tls.addr"},
 	"kafka.anonymous_user": {"kafka.addr", "kafka.tls.addr"},
 }
 

@@ -1,0 +1,137 @@
+package route
+
+import (
+	"errors"
+	"time"
+
+	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// commitsMax bounds the unanswered commits to one node. Each waits for a sync, and with framesMax they must leave
+// room on the link for the metadata's requests.
+const commitsMax = 256
+
+// Commit stores an offset with its metadata, and returns nil only when a majority has synced them (rule F11 in
+// replication/PROTOCOL.md). The metadata must be empty until all nodes know metadata version 10.
+func (t *Target) Commit(consumerName string, offset chunk.Offset, metadata string) error {
+	if err := t.awaitOwnStore(consumerName); err != nil {
+		return err
+	}
+	if t.peer == nil {
+		done := make(chan error, 1)
+		t.replica.CommitOffset(t.Stream.Epoch, consumerName, offset, metadata, func(err error) { done <- err })
+		return t.await(done)
+	}
+	if err := t.peer.reserveCommit(t.waiter); err != nil {
+		return err
+	}
+	defer func() { <-t.peer.commits }()
+	c := offsetCommit{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: offset, consumerName: consumerName, metadata: metadata}
+	_, err := t.peer.call(t.waiter, methodCommit, c.append(nil))
+	if errors.Is(err, errMalformedRequest) && metadata == "" {
+		return t.commitAtOlderNode(consumerName, offset)
+	}
+	return err
+}
+
+func (p *peer) reserveCommit(w *wait.Waiter) error {
+	select {
+	case p.commits <- struct{}{}:
+		return nil
+	case <-time.After(p.timeout):
+		return unreached(ErrPeerBusy)
+	case <-w.Closed:
+		return wait.ErrClosed
+	}
+}
+
+// commitAtOlderNode keeps the same promise with a leader of release 0.9. StoreIfAbsent writes all pending offsets and
+// waits for their commit, and a query for a sequence makes a round of checks (F3). A mirror refuses that query.
+func (t *Target) commitAtOlderNode(consumerName string, offset chunk.Offset) error {
+	if err := t.StoreStartNow(consumerName, offset); err != nil {
+		return err
+	}
+	if err := t.StoreNow(consumerName, offset); err != nil {
+		return err
+	}
+	if err := t.StoreIfAbsent(consumerName, offset); err != nil || t.Stream.Mirrored() {
+		return err
+	}
+	_, err := t.Sequence(consumerName)
+	return err
+}
+
+// StoreStartNow precedes a StoreNow that stands for a commit. Any remembered start would overrule a stored 0, even a
+// later one, so the 0 becomes the start too.
+func (t *Target) StoreStartNow(consumerName string, offset chunk.Offset) error {
+	if tracking.ReplacesStart(offset) {
+		return nil
+	}
+	return t.StoreNow(tracking.StartName(consumerName), offset)
+}
+
+func (s *Server) commit(body []byte, reply replyFunc) {
+	c, err := decodeCommit(body)
+	var replica Replica
+	if err == nil {
+		replica, err = s.leader(c.stream, c.epoch)
+	}
+	if err != nil {
+		reply.with(nil, err)
+		return
+	}
+	replica.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, func(err error) { reply.with(nil, err) })
+}
+
+// Committed is a stored offset with the metadata of its commit.
+type Committed struct {
+	Offset   chunk.Offset
+	Known    bool
+	Metadata string
+}
+
+// QueryCommit is QueryOffset with the metadata. Two queries could return those of different commits.
+func (t *Target) QueryCommit(consumerName string) (Committed, error) {
+	if err := t.awaitOwnStore(consumerName); err != nil {
+		return Committed{}, err
+	}
+	q := nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: consumerName}
+	if t.peer == nil {
+		var found Committed
+		done := make(chan error, 1)
+		t.router.queryCommitHere(t.replica, q, func(c Committed, err error) {
+			found = c
+			done <- err
+		})
+		if err := t.await(done); err != nil {
+			return Committed{}, err
+		}
+		return found, nil
+	}
+	body, err := t.peer.call(t.waiter, methodQueryCommit, q.append(nil))
+	switch {
+	case errors.Is(err, errMalformedRequest): // a leader of release 0.9 has no metadata
+		offset, known, err := t.QueryOffset(consumerName)
+		return Committed{Offset: offset, Known: known}, err
+	case err != nil:
+		return Committed{}, err
+	}
+	return decodeCommitted(body)
+}
+
+func (s *Server) queryCommit(body []byte, reply replyFunc) {
+	s.asLeader(body, reply, func(replica Replica, q nameQuery) {
+		s.router.queryCommitHere(replica, q, func(c Committed, err error) { reply.with(c.append(nil), err) })
+	})
+}
+
+func (r *Router) queryCommitHere(replica Replica, q nameQuery, answer func(Committed, error)) {
+	replica.BeginQueryCommit(q.reference, func(stored tracking.StoredOffset, known bool, err error) {
+		if err == nil && !known {
+			r.misses.add(q)
+		}
+		answer(Committed{Offset: stored.Offset, Known: known, Metadata: stored.Metadata}, err)
+	})
+}
