@@ -6,6 +6,7 @@ import (
 	"io"
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -266,7 +267,8 @@ func (c *Compaction) Install() error {
 
 // planTrigger tells the Compactor that a log needs a new plan.
 type planTrigger struct {
-	now func()
+	now        func()
+	deltaBytes *atomic.Int64 // see candidates
 	// spare is how many bytes of tracking may be appended before the log needs a new plan. It is 0
 	// if planning can wait until the active segment is sealed, which always triggers a plan. Only
 	// the mutator uses it.
@@ -275,6 +277,9 @@ type planTrigger struct {
 
 // trackingAppended asks for a new plan once the log has used up its spare bytes.
 func (t *planTrigger) trackingAppended(h *chunk.Header, sequences int64) {
+	if h.Type == chunk.Delta {
+		t.deltaBytes.Add(int64(h.Length()))
+	}
 	if t.spare <= 0 {
 		return
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -12,7 +13,7 @@ import (
 
 // CompactorOptions set how a node compacts.
 type CompactorOptions struct {
-	// BytesPerSecond bounds compaction's reads. The default is 20,000,000.
+	// BytesPerSecond bounds compaction's reads, beside what new deltas earn it. The default is 20,000,000.
 	BytesPerSecond int64
 	// Enter calls f once as the log's mutator (the one goroutine that may change it), now or
 	// later. It returns false if it never will. If Enter is nil, Step calls f directly, and its
@@ -27,6 +28,10 @@ const (
 	compactBytesPerSecond = 20_000_000
 	// One step reads at most a second's budget divided by compactBurst.
 	compactBurst = 10
+	// readsPerDeltaByte is how much more compaction may read for each byte of a new delta. Commits are not paced, so
+	// they can outrun any fixed rate. Tracking may take a twentieth of the messages' bytes, so at worst
+	// compaction must copy twenty bytes to drop one.
+	readsPerDeltaByte = 21
 	// compactRetry is the wait for a log's commit or for readers of replaced files.
 	// compactRetryFailed is the wait after an I/O error.
 	compactRetry       = time.Second
@@ -82,6 +87,8 @@ type candidates struct {
 	list   []candidate
 	notify func()
 	wake   chan struct{} // tells Run of a new candidate
+
+	deltaBytes atomic.Int64 // that the logs have appended since the last refill
 }
 
 // add puts a log at the end of the queue, replacing its earlier entry.
@@ -204,11 +211,13 @@ func (c *Compactor) Stop() {
 }
 
 func (c *Compactor) refill(now time.Time) {
+	earned := readsPerDeltaByte * c.candidates.deltaBytes.Swap(0)
 	if c.last.IsZero() {
-		c.tokens = c.rate / compactBurst
+		earned = c.rate
 	} else if d := now.Sub(c.last); d > 0 {
-		c.tokens = min(c.tokens+int64(float64(c.rate)*min(d.Seconds(), 3600)), c.rate/compactBurst)
+		earned += int64(float64(c.rate) * min(d.Seconds(), 3600))
 	}
+	c.tokens = min(c.tokens+earned, c.rate/compactBurst)
 	c.last = now
 }
 

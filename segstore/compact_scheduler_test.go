@@ -112,6 +112,25 @@ func TestCompactor_keepsToItsRate(t *testing.T) {
 	}
 }
 
+// Commits are not paced, so no fixed rate could keep up with them.
+func TestCompactor_keepsUpWithDeltas(t *testing.T) {
+	k := newTracker(t)
+	c := k.store.NewCompactor(CompactorOptions{BytesPerSecond: 100_000})
+	now := timeOf(k.now) // it stands still, so the rate gives only the first burst
+	for range 100 {
+		k.ride(1, 40)
+		for range 3 {
+			k.deltas(10)
+			c.Step(now)
+		}
+		k.roll(true)
+		k.sync()
+	}
+	if st := k.log.Compaction.Stats(); st.BytesDropped < 100_000 || st.BytesDroppable > st.BytesDropped/20 {
+		t.Errorf("compaction has dropped %d bytes, and left %d", st.BytesDropped, st.BytesDroppable)
+	}
+}
+
 // One piece of work at a time, however many logs have some.
 func TestCompactor_oneJobANode(t *testing.T) {
 	k := newTracker(t)

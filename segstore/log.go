@@ -54,7 +54,7 @@ func (s *Store) newLog(inc chunk.Incarnation, dir string, c Config) *Log {
 	}
 	l.progress = progress{inc: inc, journal: s.journal}
 	l.segments = segmentList{folder: &l.folder, progress: &l.progress}
-	replan := &planTrigger{now: func() { s.candidates.add(candidate{log: l}) }}
+	replan := &planTrigger{deltaBytes: &s.candidates.deltaBytes, now: func() { s.candidates.add(candidate{log: l}) }}
 	l.writer = writer{folder: &l.folder, progress: &l.progress, segments: &l.segments, cache: &l.cache, config: &l.config, replan: replan}
 	l.Retention = Retention{folder: &l.folder, progress: &l.progress, segments: &l.segments, replan: replan}
 	l.Integrity = Integrity{folder: &l.folder, progress: &l.progress, segments: &l.segments, replan: replan}
