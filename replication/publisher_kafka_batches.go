@@ -19,8 +19,8 @@ import (
 //
 // Only the leader can judge, because only it knows which earlier batches it has taken.
 
-// verdict is what becomes of a batch that does not begin at the producer's next sequence.
-type verdict struct {
+// batchOutcome is what becomes of a batch that does not begin at the producer's next sequence.
+type batchOutcome struct {
 	refusal error
 	// remembered means that the batch is stored already, from base on.
 	remembered bool
@@ -29,35 +29,35 @@ type verdict struct {
 
 // judgeBatch compares a batch, which does not begin at the next sequence, with what the log has of its producer:
 //
-//	the batch                               verdict
+//	the batch                               outcome
 //	leaves a gap                            ErrSequenceGap, or ErrProducerUnknown if it would be the first
 //	equals a remembered one                 remembered
 //	overlaps one, or precedes all five      ErrSequenceReused
 //	is older, and fewer are remembered      none: the leader drops the records that it has, and stores the rest
 //
 // The last row is for a log that has lost the batches, as in a restore, or has only the first half of a very large one.
-func judgeBatch(stored tracking.Sequence, first uint64, count int) verdict {
+func judgeBatch(stored tracking.Sequence, first uint64, count int) batchOutcome {
 	switch {
 	case stored.Last == 0:
 		// Kafka accepts this batch. But its predecessor may be on its way, and would then count as a duplicate.
-		return verdict{refusal: ErrProducerUnknown}
+		return batchOutcome{refusal: ErrProducerUnknown}
 	case first > stored.Last:
-		return verdict{refusal: ErrSequenceGap}
+		return batchOutcome{refusal: ErrSequenceGap}
 	}
 	n := stored.Batches.Len()
 	oldest := stored.Last - stored.Batches.Records()
 	at := oldest
 	for _, batch := range stored.Batches[:n] {
 		if first == at && count == int(batch.Count) {
-			return verdict{remembered: true, base: batch.Base}
+			return batchOutcome{remembered: true, base: batch.Base}
 		}
 		at += uint64(batch.Count)
 	}
 	overlaps := n > 0 && first+uint64(count) > oldest
 	if overlaps || n == len(stored.Batches) {
-		return verdict{refusal: ErrSequenceReused}
+		return batchOutcome{refusal: ErrSequenceReused}
 	}
-	return verdict{}
+	return batchOutcome{}
 }
 
 // admitKafka reports whether take should go on with a Kafka producer's batch. If not, it sees to the answer.
