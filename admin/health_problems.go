@@ -74,6 +74,9 @@ type Health struct {
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
+	// MetadataFullStreams counts the led streams that may refuse a Kafka commit for its metadata. MetadataFull has some of them.
+	MetadataFullStreams int      `json:"metadata_full_streams,omitempty"`
+	MetadataFull        []string `json:"metadata_full,omitempty"`
 	// LatePublishers counts the publishers that have lost messages to deduplication. Late has some of them.
 	LatePublishers int      `json:"late_publishers,omitempty"`
 	Late           []string `json:"late,omitempty"`
@@ -266,6 +269,12 @@ var nodeConditions = []condition[Health]{{
 		return because("connected consumers lose their offsets, because more names are in use than a stream may store", some(h.Crowded, h.CrowdedStreams))
 	},
 	remedy: "raise tracking.stored_offsets on all nodes, or stop the application that keeps inventing names; millrace tracking list STREAM shows them",
+}, {
+	kind: "commit_metadata_full", level: LevelWarning, subjects: noticed("commit_metadata_full"),
+	text: func(h *Health) string {
+		return because("Kafka commits whose metadata grows beyond 256 bytes are refused, because such metadata takes the stream's 1 MiB", some(h.MetadataFull, h.MetadataFullStreams))
+	},
+	remedy: "delete the offsets of groups that are gone; millrace tracking list STREAM shows them",
 }, {
 	kind: "ids_out_of_order", level: LevelWarning, subjects: noticed("ids_out_of_order"),
 	text: func(h *Health) string {

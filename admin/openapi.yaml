@@ -1849,6 +1849,8 @@ components:
         paused: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
         crowded: {type: array, items: {type: string}, description: some of them}
+        metadata_full_streams: {type: integer, description: 'streams that the node leads, and that may refuse a Kafka commit for its metadata'}
+        metadata_full: {type: array, items: {type: string}, description: some of them}
         stuck_consumers: {type: integer, description: 'active members of groups that have unread messages, and no credit for twice stream.consumer_update_timeout'}
         stuck_members:
           type: array

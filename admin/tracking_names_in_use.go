@@ -139,15 +139,22 @@ func (u *UsagePoller) take() map[chunk.Incarnation]func(replication.Usage) {
 	return polls
 }
 
-// SetCrowded records the streams with more consumer names in use than they may store.
+// SetCrowded records the streams with more consumer names in use, or more metadata of commits, than they may store.
 func (h *Health) SetCrowded(replicas *replication.Node, view *catalog.State) {
-	for _, incarnation := range replicas.Crowded() {
+	h.CrowdedStreams, h.Crowded = h.noticeStreams("too_many_consumers", replicas.Crowded(), view)
+	h.MetadataFullStreams, h.MetadataFull = h.noticeStreams("commit_metadata_full", replicas.MetadataFull(), view)
+}
+
+// noticeStreams adds a notice for some of the streams that still exist. It returns their count, and the names of those.
+func (h *Health) noticeStreams(kind string, streams []chunk.Incarnation, view *catalog.State) (count int, names []string) {
+	for _, incarnation := range streams {
 		if stream, ok := view.Incarnation(incarnation); ok {
-			h.CrowdedStreams++
-			if len(h.Crowded) < namedMax {
-				h.Notices = append(h.Notices, Notice{Kind: "too_many_consumers", Subject: Subject{VHost: stream.VHost, Stream: stream.Name}})
-				h.Crowded = append(h.Crowded, fmt.Sprintf("%q in %q", stream.Name, stream.VHost))
+			count++
+			if len(names) < namedMax {
+				h.Notices = append(h.Notices, Notice{Kind: kind, Subject: Subject{VHost: stream.VHost, Stream: stream.Name}})
+				names = append(names, fmt.Sprintf("%q in %q", stream.Name, stream.VHost))
 			}
 		}
 	}
+	return count, names
 }

@@ -55,7 +55,7 @@ type Config struct {
 	// Neighbour returns the state of another node. Call DisksChanged when its answer
 	// changes.
 	Neighbour func(protocol.NodeID) Neighbour
-	// CompactBytesPerSecond limits how fast compaction reads. The default is 20 MB. A
+	// CompactBytesPerSecond limits how fast compaction reads, unless deltas come faster. The default is 20 MB. A
 	// negative value turns compaction off.
 	CompactBytesPerSecond int64
 	// Propose passes a replica's proposal to the metadata.
@@ -331,4 +331,17 @@ func randomRun() protocol.RunID {
 	var id [8]byte
 	_, _ = rand.Read(id[:]) // never fails
 	return protocol.RunID(binary.BigEndian.Uint64(id[:]))
+}
+
+// streamsWhere returns the streams whose replica on this node meets a condition, in order.
+func (n *Node) streamsWhere(meets func(*Replica) bool) (streams []chunk.Incarnation) {
+	n.mu.RLock()
+	defer n.mu.RUnlock()
+	for stream, r := range n.replicas {
+		if meets(r) {
+			streams = append(streams, stream)
+		}
+	}
+	slices.Sort(streams)
+	return streams
 }

@@ -171,3 +171,10 @@ func (c *commits) takeAnswer() func(error) {
 
 // stepDown fails the commits that are not written yet. The editor and the protocol fail the others.
 func (c *commits) stepDown() { c.takeAnswer()(ErrNotLeader) }
+
+// MetadataFull returns the streams that this node leads, and in which a commit's metadata may not fit.
+func (n *Node) MetadataFull() []chunk.Incarnation {
+	return n.streamsWhere(func(r *Replica) bool {
+		return r.ElectionState().Leads != 0 && r.counters.largeMetadataBytes() > tracking.LargeMetadataBytesMax-tracking.MetadataLengthMax
+	})
+}

@@ -205,10 +205,13 @@ func TestCommit_refusals(t *testing.T) {
 	for _, done := range fitting {
 		f.must(<-done)
 	}
+	until(t, "the node reports the stream", func() bool { return len(f.node.MetadataFull()) == 1 })
 	f.wantNoOffset("one more")
 	f.wantCommit("0", 1, full)
 	f.commit("small", 2, full[:tracking.SmallMetadataLengthMax])
 	f.commit("0", 2, full)
+	f.commit("0", 3, "")
+	until(t, "the stream has room again", func() bool { return len(f.node.MetadataFull()) == 0 })
 
 	done := make(chan error, 1)
 	f.replica.CommitOffset(2, "g", 1, "", func(err error) { done <- err })

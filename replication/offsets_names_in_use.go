@@ -185,14 +185,6 @@ func (u *usage) stepDown() {
 }
 
 // Crowded returns the streams that this node leads, and that have more consumer names in use than they may store.
-func (n *Node) Crowded() (streams []chunk.Incarnation) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	for stream, r := range n.replicas {
-		if r.usage.exceedsCap.Load() {
-			streams = append(streams, stream)
-		}
-	}
-	slices.Sort(streams)
-	return streams
+func (n *Node) Crowded() []chunk.Incarnation {
+	return n.streamsWhere(func(r *Replica) bool { return r.usage.exceedsCap.Load() })
 }

@@ -176,6 +176,12 @@ func (c *counters) setTracking(stats tracking.Stats, pending *tracking.Pending, 
 	}
 }
 
+func (c *counters) largeMetadataBytes() int {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.tracking.LargeMetadataBytes
+}
+
 // stop records why the replica has stopped.
 func (c *counters) stop(err error) {
 	c.fail(err)

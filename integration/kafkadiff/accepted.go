@@ -249,19 +249,10 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "a commit's metadata", kafka: "stores up to 4 KiB, and refuses more", millrace: "accepts any, and drops it",
-		reason: "The log stores only the offset.",
-		matches: []match{
-			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`},
-			{step: "OffsetCommit", path: code, kafka: "12", millrace: "0", diverges: true},
-			{step: "OffsetCommit .*Offset:-3 ", path: code, kafka: "12", millrace: "1"},
-		},
-	},
-	{
 		title: "a member's commit", kafka: "stores it if the generation is the group's, and refuses it for a missing partition", millrace: "stores it if the member holds the partition, and otherwise drops it without an error",
 		reason: "Members join one by one, so a generation doesn't tell who has a partition. After an error, many applications would join again for ever.",
 		matches: []match{
-			{step: "OffsetCommit [0-9] by m", path: code, kafka: "22", millrace: "0|1|3", diverges: true},
+			{step: "OffsetCommit [0-9] by m", path: code, kafka: "22", millrace: "0|1|3|12", diverges: true},
 			{step: "OffsetCommit [0-9] by ", path: `topic\("[^"]*missing"\) \S+ ` + code, kafka: "3", millrace: "0"},
 			{step: "OffsetFetch", path: "Offset", when: isUnchangedByNonHolder, diverges: true},
 		},

@@ -232,7 +232,7 @@ func (c *conn) offset(topic string, at int64) int64 {
 }
 
 func commit(group, topic string, offset int64) *kmsg.OffsetCommitRequest {
-	t := kmsg.OffsetCommitRequestTopic{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, Metadata: new("a note")}}}
+	t := kmsg.OffsetCommitRequestTopic{Topic: topic, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset}}}
 	return &kmsg.OffsetCommitRequest{Version: 8, Group: group, Generation: -1, Topics: []kmsg.OffsetCommitRequestTopic{t}}
 }
 

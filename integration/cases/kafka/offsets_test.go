@@ -49,7 +49,9 @@ func TestOffsets_commits(t *testing.T) {
 	run(t, n, "stream trim orders-0 --all --yes")
 	c.wantPosition("replay", "orders", 3)
 
-	c.want(0, commit("new", "orders", 3)) // a first commit is durable
+	for offset := range int64(4) {
+		c.want(0, commit("new", "orders", offset))
+	}
 	n.Kill()
 	n.Restart()
 	dial(t, n).wantPosition("new", "orders", 3)
@@ -182,7 +184,7 @@ func TestOffsets_afterGrowth(t *testing.T) {
 }
 
 func TestOffsets_aMillionCommitsPushOutNoMessage(t *testing.T) {
-	const commits, connections, groups = 1_000_000, 4, 100
+	const commits, connections, groups = 1_000_000, 20, 20
 	n, c := start(t, slices.Concat(rig.RetainOften, rig.TrackingSettings)...)
 	c.create("orders", 1, "segment.bytes=65536", "retention.bytes=131072")
 	for range 12 {

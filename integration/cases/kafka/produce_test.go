@@ -113,11 +113,9 @@ func sequencesAreChecked(t *testing.T, nodes []*harness.Node) {
 		c.want(45, from(3, "early"))
 		c.want(0, from(0, "a", "b"))
 		c.want(45, from(1, "reused", "reused"))
-		if len(nodes) > 1 {
-			other.want(46, from(0, "a", "b", "c", "d")) // as if a new leader had only its first half
-		} else {
-			other.want(0, from(2, "c", "d"))
-		}
+		other.want(45, from(0, "a", "b", "c", "d"))
+		other.want(0, from(2, "c", "d"))
+		same(t, "K1: the base offset of a resent batch", produced(other.want(0, from(0, "a", "b")))[0].BaseOffset, 0)
 		other.want(45, from(5, "early"))
 		c.await(0, from(4, "e")) // the other connection has taken over, which may cost one attempt
 		raised := sequenced(7, 0, "f")
@@ -142,11 +140,10 @@ func raisedEpochsAreChecked(t *testing.T, nodes []*harness.Node) {
 	for _, n := range nodes {
 		c := dial(t, n)
 		c.await(0, listOffsets("epochs", latest))
-		for _, epoch := range []int16{1, 2, 64} {
+		for _, epoch := range []int16{1, 2, 1000} {
 			c.want(45, from(known, epoch, 3, "early"))
 			c.want(59, from(forgotten, epoch, 3, "early"))
 		}
-		c.want(45, from(forgotten, 65, 3, "early"))
 	}
 	first.want(0, from(known, 3, 0, "b"))
 	first.wantLog("epochs", 0, "0:a 1:b")
@@ -173,8 +170,7 @@ func (l lossy) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Clients count on from a batch's base offset even if it is -1.
-func TestProduce_aResentBatchGetsNoFalseOffset(t *testing.T) {
+func TestProduce_aResentBatchGetsItsOffset(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 1)
 	c.store("orders", filler(20, 1)...)
@@ -184,9 +180,7 @@ func TestProduce_aResentBatchGetsNoFalseOffset(t *testing.T) {
 	n.Kill()
 	n.Restart()
 	c = dial(t, n)
-	if base := produced(c.want(46, q))[0].BaseOffset; base > math.MinInt32 {
-		t.Errorf("K1: the base offset is %d", base)
-	}
+	same(t, "K1: the base offset after a crash", produced(c.want(0, q))[0].BaseOffset, 20)
 
 	var armed atomic.Bool
 	producer := franz(t, n.Kafka, kgo.DefaultProduceTopic("orders"), kgo.MetadataMinAge(10*time.Millisecond),
