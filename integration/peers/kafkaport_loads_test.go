@@ -173,27 +173,6 @@ func (k recordKind) read(r *round) (play func()) {
 	return func() { r.measure(func() (bench.Result, error) { return repeat(r.ctx, r.span, k.size, pass) }) }
 }
 
-// commitInTurn has one member of a group commit as fast as it is answered, as after each record.
-func commitInTurn(r *round) (play func()) {
-	const count = 1_000_000 // more than it commits, because no client commits beyond the end
-	topic := r.newTopic()
-	r.complete(smallRecords.producer(r, topic).send(r.ctx, time.Hour, count))
-	c := r.kafkaClient(kgo.ConsumeTopics(topic), kgo.ConsumerGroup("bench"), kgo.DisableAutoCommit())
-	check(r.t, c.PollRecords(r.ctx, 1).Err())
-	last := &kgo.Record{Topic: topic, LeaderEpoch: -1}
-	return func() {
-		r.measure(func() (result bench.Result, err error) {
-			begin := time.Now()
-			for ; time.Since(begin) < r.span && err == nil; result.Messages++ {
-				last.Offset = (last.Offset + 1) % count
-				err = c.CommitRecords(r.ctx, last)
-			}
-			result.PerSecond = float64(result.Messages) / time.Since(begin).Seconds()
-			return result, err
-		})
-	}
-}
-
 // idleConnections opens those of 250 clients that have written a record, and of 250 that have read a backlog and wait for more.
 // Each client has a second connection, for metadata.
 func idleConnections(r *round) {

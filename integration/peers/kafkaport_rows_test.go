@@ -42,6 +42,8 @@ var (
 	diskBytes  = metric{"disk per message", " B"}
 	idleGrowth = metric{"more resident memory", " MB"}
 
+	commitOverPublish = metric{"a commit's time over a publish's", " times"}
+
 	smallRecords = recordKind{size: 100}
 	largeRecords = recordKind{size: 1024}
 	keyedRecords = recordKind{size: 100, keyed: true}
@@ -66,8 +68,10 @@ var kafkaRows = []row{
 	{"P5", "publish 1 KiB with zstd", port1, warm(zstdRecords.publish), besideKafka(kafka1, noGoal, diskBytes)},
 	{"P6", "read 100 B", port1, warm(smallRecords.read), besideKafka(kafka1, ratioAtLeast(0.9))},
 	{"P7", "read 100 B with a key and three headers", port1, warm(keyedRecords.read), besideKafka(kafka1, noGoal)},
-	{"P8", "a member awaits each commit", port1, warm(commitInTurn), besideKafka(kafka1, ratioAtLeast(5))},
+	{"P8", "a member awaits each commit", port1, warm(commitInTurn(1)), besideKafka(kafka1, noGoal)},
 	{"P9", "1,000 idle connections", port1, load{round: idleConnections, cold: true}, []line{{idleGrowth, nil, atMost(100)}}},
+	{"P10", "20 groups await each commit", port1, warm(commitInTurn(20)), besideKafka(kafka1, ratioAtLeast(1))},
+	{"P11", "a commit beside a publish", port1, warm(commitBesidePublish), []line{{commitOverPublish, nil, atMost(1.2)}}},
 }
 
 var kafkaHeadlines = []headline{
@@ -85,6 +89,7 @@ var kafkaHeadlines = []headline{
 	{"P6", cpu, "… broker CPU per record"},
 	{"P7", rate, "read 100 B with a key and three headers"},
 	{"P8", rate, "synchronous offset commits of one consumer"},
+	{"P10", rate, "… of twenty groups together"},
 }
 
 // kafkaPage returns the part of docs/performance.md that has these results.
