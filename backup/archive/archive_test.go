@@ -26,17 +26,25 @@ func must(t *testing.T, err error) {
 	}
 }
 
+func mark(name string, alias uint32, last uint64) Mark {
+	return Mark{PublisherName: name, Alias: alias, Sequence: last}
+}
+
+func sequence(name string, last uint64, lsn chunk.LSN) Sequence {
+	return Sequence{PublisherName: name, Sequence: last, LSN: lsn}
+}
+
 // sample has five chunks with the timestamps 10 to 50.
 func sample() *Batch {
 	b := &Batch{
-		Offsets:   []Offset{{"slow", 100}, {"fast\xff", 105}},
-		Sequences: []Sequence{{"early", 7, 1}, {"aliased", 5, 6}, {"late", 1, 6}},
+		Offsets:   []Offset{{"slow", 100, ""}, {"fast\xff", 105, ""}},
+		Sequences: []Sequence{sequence("early", 7, 1), sequence("aliased", 5, 6), sequence("late", 1, 6)},
 		Description: &Description{
 			VHost: "/", Name: "orders", Arguments: map[string]string{"max-age": "7D"}, Declared: map[string]string{},
 			Time: time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC),
 		},
 	}
-	for i, marks := range [][]Mark{{{"aliased", 1, 1}}, {{"", 1, 2}}, nil, {{"", 1, 99}}, {{"aliased", 1, 5}, {"late", 0, 1}}} {
+	for i, marks := range [][]Mark{{mark("aliased", 1, 1)}, {mark("", 1, 2)}, nil, {mark("", 1, 99)}, {mark("aliased", 1, 5), mark("late", 0, 1)}} {
 		b.Chunks = append(b.Chunks, Chunk{LSN: chunk.LSN(2 + i), Marks: marks, MarksLost: marks == nil, Content: chunk.Content{
 			BaseOffset: chunk.Offset(100 + i), Timestamp: chunk.Timestamp(10 + 10*i), Entries: 1, Records: 1,
 			Filter: []byte{}, Data: []byte("\x00\x00\x00\x02hi"),
@@ -178,10 +186,10 @@ func TestVersion_risesOnlyWithNewContent(t *testing.T) {
 			t.Errorf("%s: the file has version %d, want %d", name, got, row.want)
 		}
 	}
-	for _, unknown := range []Version{0, Version3 + 1} {
+	for _, unknown := range []Version{0, Version4 + 1} {
 		var file bytes.Buffer
 		must(t, (&Manifest{Version: unknown}).Write(&file))
-		if err := manifestError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "reads versions 1 to 3") {
+		if err := manifestError(file.Bytes()); err == nil || !strings.Contains(err.Error(), "reads versions 1 to 4") {
 			t.Errorf("version %d: %v", unknown, err)
 		}
 	}
@@ -290,7 +298,7 @@ func TestScan_untilBeforeANewLog(t *testing.T) {
 	var file bytes.Buffer
 	b := sample()
 	b.Chunks[4].LSN = 1
-	b.Sequences = []Sequence{{"aliased", 5, 1}, {"late", 1, 1}}
+	b.Sequences = []Sequence{sequence("aliased", 5, 1), sequence("late", 1, 1)}
 	complete(t, NewWriter(&file, Version1, 1, 100), b)
 	c, err := Scan(&file, 29, nil)
 	must(t, err)
@@ -303,28 +311,31 @@ func TestScan_untilBeforeANewLog(t *testing.T) {
 // passes must not make a leader's Builder panic.
 func FuzzRead(f *testing.F) {
 	for _, c := range sample().Chunks {
-		body := (&Batch{Chunks: []Chunk{c}}).Encode()
-		f.Add(byte(kindChunk), body[len(magic)+4+recordHeadBytes:len(body)-crcBytes])
+		f.Add(byte(kindChunk), onlyPayload(&Batch{Chunks: []Chunk{c}}))
 	}
+	f.Add(byte(kindCommit), onlyPayload(&Batch{Offsets: withMetadata().Offsets[:1]}))
+	f.Add(byte(kindKafkaChunk), onlyPayload(&Batch{Chunks: withBatches().Chunks[4:]}))
+	f.Add(byte(kindKafkaSequence), onlyPayload(&Batch{Sequences: withBatches().Sequences[1:2]}))
 	f.Fuzz(func(t *testing.T, kind byte, input []byte) {
 		_ = scanError(input)
 		_ = manifestError(input)
 		if prefix := ReadPrefix(bytes.NewReader(input)); prefix != nil {
 			prefix.Continue(io.Discard)
 		}
-		var body bytes.Buffer
-		newEncoder(&body, Version1).record(kind, input, nil)
-		batch, err := DecodeBatch(body.Bytes())
+		batch, err := decodeRecord(kind, input)
 		if err != nil {
 			return
 		}
 		for _, c := range batch.Chunks {
 			var builder chunk.Builder
-			builder.AppendRun(c.Data, int(c.Entries), c.Records)
+			builder.AppendContent(&c.Content)
 			builder.Finish(&chunk.Meta{LSN: 1, Epoch: 1, BaseOffset: c.BaseOffset, Timestamp: c.Timestamp, Filter: c.Filter})
 		}
-		_, err = DecodeBatch(batch.Encode())
+		again, err := DecodeBatch(batch.Encode())
 		must(t, err)
+		if !slices.Equal(again.Offsets, batch.Offsets) || !slices.Equal(again.Sequences, batch.Sequences) {
+			t.Errorf("%+v is read again as %+v", batch, again)
+		}
 	})
 }
 

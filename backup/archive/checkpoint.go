@@ -8,7 +8,8 @@ import (
 )
 
 // Checkpoint holds the stored offsets of a mirror after which the other mirrors of its source have caught up. It has
-// an entry only for the consumers that have moved since, under their tracking.Digest. An ordinary stream has a nil one.
+// an entry only for the consumers whose offset or metadata has changed since, under their tracking.Digest. An ordinary
+// stream has a nil one.
 //
 // Forced promotions, restores and take-overs all rewind to it, because a later offset may have overtaken the
 // results that its consumer has published to another stream.
@@ -26,11 +27,12 @@ func (c Checkpoint) Complete() bool {
 }
 
 // Rewind moves stored offsets back to the checkpoint. No consumer moves forward, or before the stream's first message.
+// The checkpoint holds no metadata, so a consumer with an entry loses its own.
 func (c Checkpoint) Rewind(newest []Offset, first chunk.Offset) []Offset {
 	earlier := slices.Clone(newest)
 	for i, o := range earlier {
 		if safe, moved := c[tracking.Digest(o.ConsumerName)]; moved {
-			earlier[i].Offset = safe
+			earlier[i] = Offset{ConsumerName: o.ConsumerName, Offset: safe}
 		}
 	}
 	return Lower(newest, earlier, first)

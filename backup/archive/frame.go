@@ -37,6 +37,7 @@ const (
 	Version1 Version = 1 // of release 0.2
 	Version2 Version = 2 // of release 0.3
 	Version3 Version = 3 // of release 0.4
+	Version4 Version = 4 // of release 0.10
 )
 
 // The kinds of records.
@@ -46,9 +47,13 @@ const (
 	kindAfterGap = 'H'
 	kindOffset   = 'O'
 	kindAtStart  = 'Z'
+	kindCommit   = 'K'
 	kindSequence = 'S'
 	kindEnd      = 'E'
 	kindManifest = 'M'
+	// Only a Batch has these.
+	kindKafkaChunk    = 'P'
+	kindKafkaSequence = 'Q'
 )
 
 var (
@@ -112,9 +117,9 @@ func newDecoder(r io.Reader) (*decoder, error) {
 		return nil, err
 	}
 	d.version = Version(be.Uint32(head[len(magic):]))
-	if d.version < Version1 || d.version > Version3 {
+	if d.version < Version1 || d.version > Version4 {
 		d.start = int64(len(magic))
-		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version3)
+		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version4)
 	}
 	return d, nil
 }

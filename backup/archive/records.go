@@ -29,6 +29,8 @@ type Mark struct {
 	PublisherName string
 	Alias         uint32 // 0 for none
 	Sequence      uint64
+	// Batches are those of a Kafka producer that end in this chunk. A file must have none.
+	Batches tracking.KafkaBatches
 }
 
 // Offset is a consumer's stored offset. For a consumer that begins at offset 0 and has stored nothing yet, it holds
@@ -36,7 +38,13 @@ type Mark struct {
 type Offset struct {
 	ConsumerName string
 	Offset       chunk.Offset
+	// Metadata is what a Kafka consumer has committed with this very offset. It may name later messages as finished, so
+	// code that changes the offset must not keep it.
+	Metadata string
 }
+
+// HasMetadata reports whether the offset has metadata. A file with such a record needs version 4 of the format.
+func (o Offset) HasMetadata() bool { return o.Metadata != "" }
 
 // AtStart reports whether the consumer begins at offset 0, and so has no offset. A file with such a record needs
 // version 3 of the format.
@@ -47,6 +55,8 @@ type Sequence struct {
 	PublisherName string
 	Sequence      uint64
 	LSN           chunk.LSN // no later chunk has a message of the publisher
+	// Batches are the last ones of a Kafka producer. A file must have none.
+	Batches tracking.KafkaBatches
 }
 
 // Description tells which stream a file holds.
@@ -94,11 +104,17 @@ func (d *Description) Version() Version {
 }
 
 // Version returns the version that the file needs.
-func (c *Contents) Version() Version {
-	if slices.ContainsFunc(c.Offsets, Offset.AtStart) {
+func (c *Contents) Version() Version { return max(versionFor(c.Offsets), c.Description.Version()) }
+
+// versionFor returns the version that some stored offsets need.
+func versionFor(offsets []Offset) Version {
+	switch {
+	case slices.ContainsFunc(offsets, Offset.HasMetadata):
+		return Version4
+	case slices.ContainsFunc(offsets, Offset.AtStart):
 		return Version3
 	}
-	return c.Description.Version()
+	return Version1
 }
 
 // A Batch is a run of records. The leader's restore point, a snapshot of a stream's description,
@@ -114,15 +130,15 @@ type Batch struct {
 // needs more, so that the commands of release 0.2 can still save a stream.
 func (b *Batch) Encode() []byte {
 	size := 0
-	version := Version1
+	version := versionFor(b.Offsets)
 	for i := range b.Chunks {
 		size += b.Chunks[i].Size()
 		if version == Version1 && b.Chunks[i].Extended() {
 			version = Version2
 		}
 	}
-	if slices.ContainsFunc(b.Offsets, Offset.AtStart) {
-		version = Version3
+	if b.hasBatches() {
+		version = Version4
 	}
 	body := bytes.NewBuffer(make([]byte, 0, size))
 	b.encode(newEncoder(body, version))
@@ -156,18 +172,34 @@ func (b *Batch) encode(e *encoder) {
 		b.Chunks[i].encode(e)
 	}
 	for _, o := range b.Offsets {
-		if o.AtStart() {
-			e.record(kindAtStart, appendShort(nil, o.ConsumerName), nil)
-		} else {
-			e.record(kindOffset, appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.ConsumerName), nil)
-		}
+		o.encode(e)
 	}
 	for _, s := range b.Sequences {
-		numbers := be.AppendUint64(be.AppendUint64(nil, s.Sequence), uint64(s.LSN))
-		e.record(kindSequence, appendShort(numbers, s.PublisherName), nil)
+		s.encode(e)
 	}
 	if b.Description != nil {
 		e.json(kindEnd, b.Description)
+	}
+}
+
+func (o Offset) encode(e *encoder) {
+	named := appendShort(be.AppendUint64(nil, uint64(o.Offset)), o.ConsumerName)
+	switch {
+	case o.HasMetadata():
+		e.record(kindCommit, be.AppendUint16(named, uint16(len(o.Metadata))), []byte(o.Metadata))
+	case o.AtStart():
+		e.record(kindAtStart, appendShort(nil, o.ConsumerName), nil)
+	default:
+		e.record(kindOffset, named, nil)
+	}
+}
+
+func (s Sequence) encode(e *encoder) {
+	named := appendShort(be.AppendUint64(be.AppendUint64(nil, s.Sequence), uint64(s.LSN)), s.PublisherName)
+	if s.hasBatches() {
+		e.record(kindKafkaSequence, appendBatches(named, s.Batches), nil)
+	} else {
+		e.record(kindSequence, named, nil)
 	}
 }
 
@@ -186,19 +218,31 @@ func (b *Batch) readRecord(d *decoder) error {
 	f := fields.NewReader(payload)
 	switch kind {
 	case kindChunk:
-		c := readChunk(&f)
+		c := readChunk(&f, false)
 		b.Chunks = append(b.Chunks, c)
 		err = c.Check()
 	case kindAfterGap:
 		c := readChunkAfterGap(&f)
 		b.Chunks = append(b.Chunks, c)
 		err = c.Check()
+	case kindKafkaChunk:
+		gap := chunk.Offset(f.U64())
+		c := readChunk(&f, true)
+		c.Hole = gap
+		b.Chunks = append(b.Chunks, c)
+		err = c.Check()
 	case kindOffset:
 		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), ConsumerName: readReference(&f)})
 	case kindAtStart:
 		b.Offsets = append(b.Offsets, Offset{Offset: tracking.AtStart, ConsumerName: readReference(&f)})
+	case kindCommit:
+		b.Offsets = append(b.Offsets, Offset{Offset: chunk.Offset(f.U64()), ConsumerName: readReference(&f), Metadata: readMetadata(&f)})
 	case kindSequence:
-		b.Sequences = append(b.Sequences, Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), PublisherName: readReference(&f)})
+		b.Sequences = append(b.Sequences, readSequence(&f))
+	case kindKafkaSequence:
+		s := readSequence(&f)
+		s.Batches = readBatches(&f, s.Sequence)
+		b.Sequences = append(b.Sequences, s)
 	case kindEnd:
 		b.Description = &Description{}
 		err = json.Unmarshal(f.Bytes(len(payload)), b.Description)
@@ -216,10 +260,13 @@ func (b *Batch) readRecord(d *decoder) error {
 
 // Size returns an upper bound on the bytes of the chunk's record.
 func (c *Chunk) Size() int {
-	const fixedBytes, markBytes = 72, 13
+	const fixedBytes, markBytes = 72, 14
 	size := fixedBytes + len(c.Filter) + len(c.Data)
 	for _, m := range c.Marks {
 		size += markBytes + len(m.PublisherName)
+		if m.hasBatches() {
+			size += tracking.KafkaBatchesLengthMax
+		}
 	}
 	return size
 }
@@ -245,14 +292,21 @@ func (c *Chunk) encode(e *encoder) {
 	}
 	kind := byte(kindChunk)
 	b := []byte(nil)
-	if c.Hole > 0 {
+	if c.hasBatches() {
+		kind = kindKafkaChunk
+	} else if c.Hole > 0 {
 		kind = kindAfterGap
+	}
+	if kind != kindChunk {
 		b = be.AppendUint64(nil, uint64(c.Hole))
 	}
 	b = append(be.AppendUint64(b, uint64(c.LSN)), lost)
 	b = be.AppendUint32(b, uint32(len(c.Marks)))
 	for _, m := range c.Marks {
 		b = appendShort(be.AppendUint32(be.AppendUint64(b, m.Sequence), m.Alias), m.PublisherName)
+		if kind == kindKafkaChunk {
+			b = appendBatches(b, m.Batches)
+		}
 	}
 	e.record(kind, appendContentHead(b, &c.Content), c.Data)
 }
@@ -278,18 +332,32 @@ func readReference(f *fields.Reader) string {
 	return reference
 }
 
+func readSequence(f *fields.Reader) Sequence {
+	return Sequence{Sequence: f.U64(), LSN: chunk.LSN(f.U64()), PublisherName: readReference(f)}
+}
+
+func readMetadata(f *fields.Reader) string {
+	length := int(f.U16())
+	f.Require(0 < length && length <= tracking.MetadataLengthMax)
+	return string(f.Bytes(length))
+}
+
 func readChunkAfterGap(f *fields.Reader) Chunk {
 	gap := chunk.Offset(f.U64())
 	f.Require(gap > 0)
-	c := readChunk(f)
+	c := readChunk(f, false)
 	c.Hole = gap
 	return c
 }
 
-func readChunk(f *fields.Reader) Chunk {
+func readChunk(f *fields.Reader, withBatches bool) Chunk {
 	c := Chunk{LSN: chunk.LSN(f.U64()), MarksLost: f.U8() != 0}
 	for n := f.U32(); n > 0 && !f.Failed(); n-- {
-		c.Marks = append(c.Marks, Mark{Sequence: f.U64(), Alias: f.U32(), PublisherName: f.Text()})
+		m := Mark{Sequence: f.U64(), Alias: f.U32(), PublisherName: f.Text()}
+		if withBatches {
+			m.Batches = readBatches(f, m.Sequence)
+		}
+		c.Marks = append(c.Marks, m)
 	}
 	c.Content = chunk.Content{
 		BaseOffset: chunk.Offset(f.U64()), Timestamp: chunk.Timestamp(f.U64()),

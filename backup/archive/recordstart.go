@@ -52,7 +52,7 @@ func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 	f := fields.NewReader(record[recordHeadBytes:end])
 	switch record[0] {
 	case kindChunk:
-		c = readChunk(&f)
+		c = readChunk(&f, false)
 	case kindAfterGap:
 		c = readChunkAfterGap(&f)
 	default:

@@ -94,11 +94,12 @@ func (r *rewinder) rewind(c *Contents) {
 	c.Sequences = sequences
 }
 
-// RewindOffsets moves the stored offsets beyond the stream's end back to its last message, or to the start.
+// RewindOffsets moves the stored offsets beyond the stream's end back to its last message, or to the start. Those
+// lose their metadata.
 func (c *Contents) RewindOffsets() {
 	for i, o := range c.Offsets {
 		if o.ResumesAt() > c.Next {
-			c.Offsets[i].Offset = tracking.Before(c.Next)
+			c.Offsets[i] = Offset{ConsumerName: o.ConsumerName, Offset: tracking.Before(c.Next)}
 		}
 	}
 }
@@ -108,16 +109,33 @@ func (c *Contents) RewindOffsets() {
 //
 // A consumer may publish its results to another stream before it stores its offset. If that stream
 // returns to an earlier time than the offset does, the results are lost and nobody repeats the work.
+//
+// Metadata can mark work as finished too, even while the offset stands still. So a consumer gets only its earlier
+// metadata, and only with the earlier offset. It gets none if its metadata was cleared at that offset, as for a replay.
 func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
-	resumed := make(map[string]chunk.Offset, len(earlier))
+	byName := make(map[string]Offset, len(earlier))
 	for _, o := range earlier {
-		resumed[o.ConsumerName] = o.ResumesAt()
+		byName[o.ConsumerName] = o
 	}
 	lowered := slices.Clone(newest)
-	for i, o := range lowered {
-		if at := max(resumed[o.ConsumerName], first); at < o.ResumesAt() {
-			lowered[i].Offset = tracking.Before(at)
+	for i, o := range newest {
+		old, existed := byName[o.ConsumerName]
+		if !existed {
+			old.Offset = tracking.AtStart
 		}
+		lowered[i] = o.lowerTo(old, first)
+	}
+	return lowered
+}
+
+func (o Offset) lowerTo(earlier Offset, first chunk.Offset) Offset {
+	lowered := Offset{ConsumerName: o.ConsumerName, Offset: o.Offset}
+	if at := max(earlier.ResumesAt(), first); at < o.ResumesAt() {
+		lowered.Offset = tracking.Before(at)
+	}
+	cleared := o.Offset == earlier.Offset && !o.HasMetadata()
+	if lowered.Offset == earlier.Offset && !cleared {
+		lowered.Metadata = earlier.Metadata
 	}
 	return lowered
 }

@@ -48,6 +48,8 @@ func Scan(file io.Reader, until chunk.Timestamp, visit func(*Chunk) error) (*Con
 	return contents, err
 }
 
+const batchesInFile = "the file has the batches of a Kafka producer, which only mirrors get"
+
 // reader reads the records of a stream file and checks their order.
 type reader struct {
 	decoder  *decoder
@@ -77,6 +79,9 @@ func (r *reader) next() (*Chunk, error) {
 		r.end = one
 		return nil, err
 	}
+	if one.hasBatches() {
+		return nil, r.decoder.bad(batchesInFile)
+	}
 	if err := r.digester.Add(&one.Chunks[0]); err != nil {
 		return nil, r.decoder.bad("%v", err)
 	}
@@ -92,6 +97,9 @@ func (r *reader) finish() (*Contents, error) {
 		if len(r.end.Chunks) > 0 {
 			return nil, r.decoder.bad("a chunk follows the stored offsets and sequences")
 		}
+	}
+	if r.end.hasBatches() {
+		return nil, r.decoder.bad(batchesInFile)
 	}
 	if r.end.Description.Extent != r.digester.Extent() {
 		return nil, r.decoder.bad("the messages don't match the file's digest")

@@ -67,7 +67,14 @@ func scanRabbit(t *testing.T, files map[string][]byte, until chunk.Timestamp) st
 	if err != nil {
 		return strings.ReplaceAll(err.Error(), folder, "")
 	}
-	return strings.ReplaceAll(fmt.Sprint(text, "first ", c.First, ", messages ", c.Messages(), " ", c.Offsets, c.Sequences, f.notes), folder, "")
+	var offsets, sequences []string
+	for _, o := range c.Offsets {
+		offsets = append(offsets, fmt.Sprintf("{%s %d}", o.ConsumerName, o.Offset))
+	}
+	for _, s := range c.Sequences {
+		sequences = append(sequences, fmt.Sprintf("{%s %d %d}", s.PublisherName, s.Sequence, s.LSN))
+	}
+	return strings.ReplaceAll(fmt.Sprint(text, "first ", c.First, ", messages ", c.Messages(), " ", offsets, sequences, f.notes), folder, "")
 }
 
 // Each row changes the files of a RabbitMQ stream, and gives what an import reads or why it
