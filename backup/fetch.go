@@ -175,7 +175,7 @@ func (s *service) fetchAtLeader(r *admin.Request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
-	a := fetchAnswer{request: r, includesStarts: r.Query("starts") == "true"}
+	a := fetchAnswer{request: r, asked: extrasOf(r)}
 	a.pointBytes, _ = strconv.Atoi(r.Query("bytes")) // the receiving node has set it
 	if r.Query("chunks") == "true" {
 		a.chunkBytes = a.pointBytes
@@ -194,8 +194,8 @@ func (s *service) fetchAtLeader(r *admin.Request) (any, error) {
 // fetchAnswer builds one leader's results.
 type fetchAnswer struct {
 	request                *admin.Request
-	includesStarts         bool // see TrackingOf
-	pointBytes, chunkBytes int  // that are left
+	asked                  extras
+	pointBytes, chunkBytes int // that are left
 }
 
 func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint) FetchResult {
@@ -204,7 +204,7 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 	} else if t.err != nil {
 		return FetchResult{Status: FetchAlone}
 	}
-	batch := t.batchOf(t.point, a.includesStarts)
+	batch := t.batchOf(t.point, a.asked)
 	batch.Offsets = offsetsForMirror(a.request, batch.Offsets)
 	batch.Description.Time = time.Time{} // it would make every restore point differ
 	result := FetchResult{Status: FetchUnchanged, Incarnation: q.Incarnation, Epoch: t.point.Epoch}
@@ -234,7 +234,7 @@ func (a *fetchAnswer) chunks(ctx context.Context, q *FetchRequest, t takenPoint)
 		return nil
 	}
 	commit, _ := t.replica.Committed()
-	batch, err := t.read(ctx, from, t.point.Next, commit, true, limit)
+	batch, err := t.read(ctx, from, t.point.Next, commit, chunkForm{shared: true, batches: a.asked.batches}, limit)
 	if err != nil || len(batch.Chunks) == 0 || batch.Chunks[0].Size() > limit {
 		a.chunkBytes -= limit // bounds the reads in vain
 		return nil

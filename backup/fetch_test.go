@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 var (
@@ -38,6 +39,9 @@ func TestFetch_keepsItsFormat(t *testing.T) {
 
 func FuzzMirrorCalls(f *testing.F) {
 	batch, sent := archive.Batch{Chunks: []archive.Chunk{{Content: chunk.Content{Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte("m"))}}}}, httptest.NewRecorder()
+	writeBatch(sent, binary(appendEnd(batch.Encode(), batch.Chunks, 1)))
+	f.Add(sent.Body.Bytes())
+	batch.Chunks[0].Marks = []archive.Mark{{PublisherName: "p", Sequence: 1, Batches: tracking.KafkaBatches{{Count: 1}}}}
 	writeBatch(sent, binary(appendEnd(batch.Encode(), batch.Chunks, 1)))
 	f.Add(sent.Body.Bytes())
 	f.Add(oneRequest)

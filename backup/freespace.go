@@ -33,6 +33,8 @@ type FreeSpace struct {
 	Sequences     int `json:"sequences"`
 	// Starts is set if the cluster can keep a consumer's start at offset 0.
 	Starts bool `json:"starts,omitempty"`
+	// Metadata is set if the cluster can keep the metadata of Kafka's commits.
+	Metadata bool `json:"metadata,omitempty"`
 	// Local is nil unless the node drops messages from its disk once the bucket has them.
 	Local *LocalLimits `json:"local,omitempty"`
 }
@@ -55,7 +57,10 @@ func (s *service) ownFreeSpace(r *admin.Request) (any, error) {
 		low = hosting.UnwatchedLow(disk.Total)
 	}
 	limits := &s.Config.Tracking
-	return FreeSpace{s.Config.NodeName, true, free - min(free, low), limits.StoredOffsets, limits.Publishers, r.View.Agreed() >= catalog.Release04, s.localLimits(r.View)}, err
+	return FreeSpace{
+		Node: s.Config.NodeName, Known: true, Bytes: free - min(free, low), StoredOffsets: limits.StoredOffsets, Sequences: limits.Publishers,
+		Starts: r.View.Agreed() >= catalog.Release04, Metadata: r.View.Agreed() >= catalog.Release010, Local: s.localLimits(r.View),
+	}, err
 }
 
 // localLimits returns this node's limits for tiered storage, or nil if they don't apply.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
@@ -67,18 +66,18 @@ func (l localReplica) restorePoint(r *admin.Request) (any, error) {
 	return l.answerRestorePoint(r, point), nil
 }
 
-func (l localReplica) batchOf(point *replication.RestorePoint, withStarts bool) *archive.Batch {
+func (l localReplica) batchOf(point *replication.RestorePoint, asked extras) *archive.Batch {
 	batch := &archive.Batch{Description: DescriptionOf(l.stream)}
 	batch.Description.Time = time.UnixMilli(int64(point.Time)).UTC()
 	batch.Description.Extent = archive.Extent{First: point.First, Next: point.Next, GapOffsets: point.GapOffsets}
 	batch.Description.Gaps = point.Gaps
-	batch.Offsets, batch.Sequences = TrackingOf(point, withStarts)
+	batch.Offsets, batch.Sequences = asked.trackingOf(point)
 	return batch
 }
 
 func (l localReplica) answerRestorePoint(r *admin.Request, point *replication.RestorePoint) any {
 	s := l.stream
-	batch := l.batchOf(point, r.Query("starts") == "true") // commands and mirrors of release 0.3 can't read starts
+	batch := l.batchOf(point, extrasOf(r))
 	if r.Query("for") == "mirror" {
 		batch.Offsets = offsetsForMirror(r, batch.Offsets)
 	}
@@ -94,22 +93,6 @@ func (l localReplica) answerRestorePoint(r *admin.Request, point *replication.Re
 		r.Log("export started", "stream", s.Name, "vhost", s.VHost)
 	}
 	return binary(body)
-}
-
-// TrackingOf returns a restore point's stored offsets and sequences. withStarts includes the consumers that
-// begin at offset 0.
-func TrackingOf(point *replication.RestorePoint, withStarts bool) (offsets []archive.Offset, sequences []archive.Sequence) {
-	stored := point.Offsets
-	if withStarts {
-		stored = slices.Concat(stored, point.Starts)
-	}
-	for _, o := range stored {
-		offsets = append(offsets, archive.Offset{ConsumerName: o.Name, Offset: o.Offset})
-	}
-	for _, q := range point.Sequences {
-		sequences = append(sequences, archive.Sequence{PublisherName: q.PublisherName, Sequence: q.Sequence, LSN: q.LSN})
-	}
-	return offsets, sequences
 }
 
 // mirrorRestorePoints lets the audit log name each user and stream once an hour. A mirror takes a restore point every
@@ -147,7 +130,7 @@ func (l localReplica) chunks(r *admin.Request) (any, error) {
 		return nil, err
 	}
 	commit, _ := l.replica.Committed()
-	batch, err := l.read(r.Context(), from, to, commit, r.Query("shared") == "true", BatchBytes)
+	batch, err := l.read(r.Context(), from, to, commit, chunkForm{shared: r.Query("shared") == "true", batches: extrasOf(r).batches}, BatchBytes)
 	if err != nil {
 		return nil, err
 	}
@@ -201,8 +184,14 @@ func rangeOf(r *admin.Request) (_, _ chunk.Offset, _ error) {
 // bucketWait bounds the time for which a batch waits for the bucket. It stays below callTimeout.
 const bucketWait = 10 * time.Second
 
+// chunkForm says what the caller can read.
+type chunkForm struct {
+	shared  bool // a sub-batch may share its chunk
+	batches bool // see extras
+}
+
 // read returns one batch of the chunks up to an LSN. With an error it returns the chunks before it.
-func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, shared bool, bytesMax int) (batch archive.Batch, _ error) {
+func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chunk.LSN, form chunkForm, bytesMax int) (batch archive.Batch, _ error) {
 	reader, err := l.replica.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: from})
 	if err != nil {
 		return batch, err
@@ -220,7 +209,7 @@ func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chun
 		if err != nil || !ok {
 			return batch, cmp.Or(err, admin.ErrNotLed) // a new leader does not know the commit at once
 		}
-		c, err := copyChunk(&view)
+		c, err := copyChunk(&view, form.batches)
 		view.Release()
 		if err != nil {
 			return batch, fmt.Errorf("read the chunk at offset %d: %w", c.BaseOffset, err)
@@ -232,7 +221,7 @@ func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chun
 		if size > bytesMax && len(batch.Chunks) > 0 {
 			break
 		}
-		if shared {
+		if form.shared {
 			batch.Chunks = append(batch.Chunks, c)
 			continue
 		}
@@ -245,8 +234,8 @@ func (l localReplica) read(ctx context.Context, from, to chunk.Offset, last chun
 	return batch, nil
 }
 
-func copyChunk(view *segstore.View) (archive.Chunk, error) {
-	c, err := ChunkOf(view)
+func copyChunk(view *segstore.View, withBatches bool) (archive.Chunk, error) {
+	c, err := chunkOf(view, withBatches)
 	c.Data = bytes.Clone(c.Data)
 	c.Filter = bytes.Clone(c.Filter)
 	return c, err
@@ -254,7 +243,9 @@ func copyChunk(view *segstore.View) (archive.Chunk, error) {
 
 // ChunkOf returns a chunk that shares the view's memory. It checks the data even if that comes from
 // memory, because the backup gets new checksums that would hide damage.
-func ChunkOf(view *segstore.View) (archive.Chunk, error) {
+func ChunkOf(view *segstore.View) (archive.Chunk, error) { return chunkOf(view, false) }
+
+func chunkOf(view *segstore.View, withBatches bool) (archive.Chunk, error) {
 	h := &view.Header
 	c := archive.Chunk{LSN: h.LSN, MarksLost: h.Has(chunk.FlagStripped), Content: chunk.ContentOf(h, view.Head, view.Data)}
 	items := tracking.ItemsIn(h.TrailerOf(view.Head))
@@ -263,6 +254,9 @@ func ChunkOf(view *segstore.View) (archive.Chunk, error) {
 			mark := archive.Mark{PublisherName: string(item.Ref), Sequence: item.Value}
 			if item.HasShort || item.Defines {
 				mark.Alias = uint32(item.Short) + 1
+			}
+			if withBatches {
+				mark.Batches = item.Batches
 			}
 			c.Marks = append(c.Marks, mark)
 		}
@@ -286,21 +280,21 @@ func (l localReplica) append(r *admin.Request) (any, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", catalog.ErrBadArgument, err)
 	}
-	if slices.ContainsFunc(batch.Offsets, archive.Offset.AtStart) && r.View.Agreed() < catalog.Release04 {
-		return nil, catalog.ErrOldMember
+	if err := CheckOffsets(r.View, batch.Offsets); err != nil {
+		return nil, err
 	}
 	return nil, Append(r.Context(), l.replica, batch)
 }
 
-// Append adds a batch to a stream that is being restored, and returns when it is committed. Its errors are those
-// of replication.Replica.BeginRestore.
+// Append adds a batch to a stream that is being restored, and returns when it is committed. Call CheckOffsets
+// first. Its errors are those of replication.Replica.BeginRestore.
 func Append(ctx context.Context, leader *replication.Replica, batch *archive.Batch) error {
 	var restore replication.RestoreBatch
 	for _, c := range batch.Chunks {
 		restore.Chunks = append(restore.Chunks, c.Content)
 	}
 	for _, o := range batch.Offsets {
-		restore.Offsets = append(restore.Offsets, tracking.StoredOffset{Name: o.ConsumerName, Offset: o.Offset})
+		restore.Offsets = append(restore.Offsets, tracking.StoredOffset{Name: o.ConsumerName, Offset: o.Offset, Metadata: o.Metadata})
 	}
 	for _, s := range batch.Sequences {
 		restore.Sequences = append(restore.Sequences, tracking.SequenceUpdate{Ref: s.PublisherName, Sequence: s.Sequence})

@@ -37,7 +37,9 @@ func startsAsOffsets(offsets []archive.Offset) []archive.Offset {
 		}
 		o.ConsumerName, _ = tracking.ConsumerOf(o.ConsumerName)
 		if at, stored := indexes[o.ConsumerName]; stored {
-			list[at].Offset, _ = tracking.Position{Offset: list[at].Offset, Stored: true, Start: o.Offset, Remembered: true}.WithStart()
+			if combined, _ := (tracking.Position{Offset: list[at].Offset, Stored: true, Start: o.Offset, Remembered: true}).WithStart(); combined != list[at].Offset {
+				list[at] = archive.Offset{ConsumerName: o.ConsumerName, Offset: combined}
+			}
 		} else {
 			list = append(list, o)
 		}

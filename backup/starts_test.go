@@ -17,6 +17,7 @@ func TestStartsAsOffsets(t *testing.T) {
 		"a start alone":         {list{start}, list{{ConsumerName: "c", Offset: 4}}},
 		"beside the client's 0": {list{start, {ConsumerName: "c"}}, list{{ConsumerName: "c", Offset: 4}}},
 		"beside a real offset":  {list{start, {ConsumerName: "c", Offset: 2}}, list{{ConsumerName: "c", Offset: 2}}},
+		"a 0 with metadata":     {list{start, {ConsumerName: "c", Metadata: "m"}}, list{{ConsumerName: "c", Offset: 4}}},
 		"an abridged name":      {list{abridged}, list{abridged}},
 	} {
 		if got := startsAsOffsets(c.given); !slices.Equal(got, c.want) {

@@ -60,6 +60,9 @@ func (s *Service) loadOffsets(ctx context.Context, b *catalog.Bucket, stream *ca
 		saved.RewindOffsets()
 		saved.Sequences = nil
 	}
+	if err := backup.CheckOffsets(s.parts.Cluster.View(), saved.Offsets); err != nil {
+		return err
+	}
 	if err := backup.Append(ctx, replica, &archive.Batch{Offsets: saved.Offsets, Sequences: saved.Sequences}); err != nil {
 		return err
 	}

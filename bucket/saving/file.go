@@ -111,6 +111,9 @@ func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 	sum := hash(fmt.Appendf(nil, "%d %d %d %d", first, point.Next, point.Digest, terms))
 	for _, o := range point.Offsets {
 		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.ConsumerName))
+		if o.HasMetadata() {
+			sum += hash(fmt.Appendf(nil, "m%q %s", o.ConsumerName, o.Metadata))
+		}
 	}
 	for _, s := range point.Sequences {
 		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.PublisherName))

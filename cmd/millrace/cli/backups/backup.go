@@ -103,7 +103,15 @@ func (s *session) catalogOrStale(ctx context.Context) (all backup.Catalog, err e
 
 // versionOf returns the lowest version of the archive that holds a backup.
 func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
-	if len(f.TopicPermissions) > 0 || slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version3 }) {
+	version := versionOfDefinitions(f)
+	for _, r := range streams {
+		version = max(version, r.version)
+	}
+	return version
+}
+
+func versionOfDefinitions(f *definitions.File) archive.Version {
+	if len(f.TopicPermissions) > 0 {
 		return archive.Version3
 	}
 	isOtherTag := func(tag string) bool {
@@ -111,8 +119,7 @@ func versionOf(f *definitions.File, streams []*streamReport) archive.Version {
 	}
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||
-		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) ||
-		slices.ContainsFunc(streams, func(r *streamReport) bool { return r.version == archive.Version2 }) {
+		slices.ContainsFunc(f.Users, func(u definitions.User) bool { return slices.ContainsFunc(u.TagList(), isOtherTag) }) {
 		return archive.Version2
 	}
 	return archive.Version1

@@ -39,6 +39,7 @@ type streamNeeds struct {
 	offsets, sequences int
 	requestBytes       int  // of its largest chunk, which can't be split
 	hasStarts          bool // a consumer begins at offset 0
+	hasMetadata        bool // a stored offset has the metadata of a Kafka commit
 
 	// These tell what stays on disk if the cluster moves old messages to its bucket.
 	steps        steps
@@ -56,6 +57,7 @@ func (n *streamNeeds) complete(c *archive.Contents) {
 	n.bytes += streamOverheadBytes
 	n.segmentBytes = uint64(inForce.SegmentSize())
 	n.hasStarts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)
+	n.hasMetadata = slices.ContainsFunc(c.Offsets, archive.Offset.HasMetadata)
 	n.copies = cmp.Or(c.Replicas, inForce.Copies())
 	n.offsets = len(liveOffsets(c))
 	n.sequences = streamPublishers(c.Sequences)
@@ -118,6 +120,11 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	}
 	requestBytes := 0
 	for _, j := range jobs {
+		if j.need.hasMetadata && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Metadata }) {
+			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the metadata that Kafka's consumers have committed").
+				Because("without it, a consumer may repeat or skip records").
+				Suggest("upgrade all nodes to release 0.10, and run the same command again"))
+		}
 		if j.need.hasStarts && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Starts }) {
 			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the position of a consumer that begins at offset 0").
 				Suggest("upgrade all nodes to release 0.4, and run the same command again"))

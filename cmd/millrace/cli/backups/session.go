@@ -208,7 +208,7 @@ func (s *session) restorePoint(ctx context.Context, stream *backup.Stream) (*arc
 }
 
 func (s *session) restorePointAt(ctx context.Context, path string) (*archive.Batch, error) {
-	point, err := s.fetch(ctx, path+"&starts=true")
+	point, err := s.fetch(ctx, path+"&starts=true&metadata=true")
 	if err == nil && point.Description == nil {
 		err = terminal.Fail(terminal.Failed, "the answer of %s is incomplete", s.Addr)
 	}

@@ -443,7 +443,8 @@ func (j *importJob) verifyEarlier(ctx context.Context, s *session, stream *backu
 	return nil
 }
 
-// referencesAtOnce keeps a batch of the longest consumer and publisher names below 5 MB.
+// referencesAtOnce keeps a batch of the longest consumer and publisher names below 5 MB, or 10 MB with all the
+// metadata that a stream can hold.
 const referencesAtOnce = 16 << 10
 
 func (s *session) sendTracking(ctx context.Context, stream *backup.Stream, contents *archive.Contents) error {
