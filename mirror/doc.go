@@ -26,8 +26,8 @@
 //
 //  1. Every message of a mirror has the source's offset and bytes. An offset gap stands only for
 //     tracking chunks that the worker has seen, or for a gap that an operator has accepted.
-//  2. A sequence is never ahead of the mirror's messages. An offset is stored only after the
-//     messages that came before it are committed.
+//  2. A sequence, with a Kafka producer's last batches, is never ahead of the mirror's messages. An offset is
+//     stored only after the messages that came before it are committed.
 //  3. A worker first finds the mirror's last chunk in the source. If the source has deleted that
 //     chunk, it must not begin after what the worker has read. Otherwise the mirror halts.
 //  4. A stream takes chunks from its worker or from publishers, never from both.

@@ -14,7 +14,6 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/tracking"
 )
 
 // A worker asks the source for a restore point every pollMin while the source changes. That grows to
@@ -28,23 +27,18 @@ const (
 // the chunks up to it, and then makes the sequences and stored offsets equal to the restore point's.
 type fromMillrace struct {
 	*worker
-	tail   *tail
-	remote remoteStream
+	tail      *tail
+	remote    remoteStream
+	sequences *copiedSequences
 
-	checked   bool              // the source has the mirror's last chunk
-	checkedIn chunk.Epoch       // the epoch of the source's leader at that check; 0 if unknown
-	aliases   map[uint32]string // of long references, in the source's present segment
-	sequences map[string]uint64 // after the last round
-	lostEnd   chunk.Hole        // the source's last offsets, if it has accepted them as lost
-	recountAt time.Time         // the earliest next try of followReplicas
+	checked   bool        // the source has the mirror's last chunk
+	checkedIn chunk.Epoch // the epoch of the source's leader at that check; 0 if unknown
+	lostEnd   chunk.Hole  // the source's last offsets, if it has accepted them as lost
+	recountAt time.Time   // the earliest next try of followReplicas
 }
 
 func newFromMillrace(w *worker, t *tail, has []replication.TrackedSequence) *fromMillrace {
-	f := &fromMillrace{worker: w, tail: t, aliases: map[uint32]string{}, sequences: map[string]uint64{}}
-	for _, s := range has {
-		f.sequences[s.PublisherName] = s.Sequence
-	}
-	return f
+	return &fromMillrace{worker: w, tail: t, sequences: newCopiedSequences(has)}
 }
 
 func (f *fromMillrace) follow(ctx context.Context) error {
@@ -99,7 +93,7 @@ func (f *fromMillrace) round(ctx context.Context) error {
 		f.checkedIn = f.remote.epoch
 	}
 	f.checked = true
-	t.batch.Sequences = f.correctSequences(point)
+	t.batch.Sequences = f.sequences.correct(point.Sequences)
 	offsets := offsetsOf(point, func(chunk.Offset) bool { return true })
 	f.copied.forgetOthers(offsets)
 	if err := f.write(ctx, t, offsets, 0); err != nil {
@@ -160,7 +154,7 @@ func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetche
 			if err := t.begins(c.Start()); err != nil {
 				return err
 			}
-			if err := t.add(replication.MirrorChunk{Content: c.Content, Sequences: f.sequencesOf(c, final[c.LSN])}); err != nil {
+			if err := t.add(replication.MirrorChunk{Content: c.Content, Sequences: f.sequences.of(c, final[c.LSN], t.next)}); err != nil {
 				return err
 			}
 		}
@@ -207,58 +201,11 @@ func (f *fromMillrace) sourceGaps() chunk.Holes {
 	return source.Gaps
 }
 
-// sequencesOf returns the sequences that a chunk carries. Its marks may be lost to compaction, or use an
-// alias that was defined before the worker began. So the restore point adds those whose last message is in
-// this chunk.
-func (f *fromMillrace) sequencesOf(c *archive.Chunk, final []archive.Sequence) (list []tracking.SequenceUpdate) {
-	if c.MarksLost || c.Start() > f.tail.next {
-		clear(f.aliases) // marks that were not seen may have redefined them
-	}
-	values := map[string]uint64{}
-	for _, m := range c.Marks {
-		if m.PublisherName == "" {
-			m.PublisherName = f.aliases[m.Alias]
-		} else if m.Alias != 0 {
-			f.aliases[m.Alias] = m.PublisherName
-		}
-		values[m.PublisherName] = m.Sequence
-	}
-	for _, s := range final {
-		values[s.PublisherName] = s.Sequence
-	}
-	delete(values, "")
-	for publisherName, sequence := range values {
-		list = append(list, tracking.SequenceUpdate{Ref: publisherName, Sequence: sequence})
-		if c.BaseOffset >= f.tail.next {
-			f.sequences[publisherName] = sequence
-		}
-	}
-	return list
-}
-
-// correctSequences returns the changes after which the mirror has the restore point's sequences.
-func (f *fromMillrace) correctSequences(point *archive.Batch) (changes []tracking.SequenceUpdate) {
-	wanted := make(map[string]uint64, len(point.Sequences))
-	for _, s := range point.Sequences {
-		if has, ok := f.sequences[s.PublisherName]; !ok || has != s.Sequence {
-			changes = append(changes, tracking.SequenceUpdate{Ref: s.PublisherName, Sequence: s.Sequence})
-		}
-		wanted[s.PublisherName] = s.Sequence
-	}
-	for publisherName := range f.sequences {
-		if _, ok := wanted[publisherName]; !ok {
-			changes = append(changes, tracking.SequenceUpdate{Ref: publisherName, Forget: true})
-		}
-	}
-	f.sequences = wanted
-	return changes
-}
-
 func offsetsOf(point *archive.Batch, wanted func(chunk.Offset) bool) map[string]replication.TrackingChange {
 	offsets := map[string]replication.TrackingChange{}
 	for _, o := range point.Offsets {
 		if wanted(o.Offset) {
-			offsets[o.ConsumerName] = replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset}
+			offsets[o.ConsumerName] = replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset, Metadata: o.Metadata}
 		}
 	}
 	return offsets
@@ -299,7 +246,7 @@ func (s *source) transfer(ctx context.Context, stream chunk.Incarnation, from, t
 	}
 	defer s.transfers.Release(1)
 	group := chunkGroup{use: use, since: time.Now()}
-	q := promptGet(fmt.Sprintf("%schunks?shared=true&ahead=true&incarnation=%s&from=%d&to=%d", backup.Path, stream, from, to))
+	q := promptGet(fmt.Sprintf("%schunks?shared=true&ahead=true&incarnation=%s&from=%d&to=%d&%s", backup.Path, stream, from, to, s.recordsQuery()))
 	err := s.do(ctx, q, func(res *http.Response) error {
 		return backup.ReadChunks(res.Header.Get("Content-Type"), res.Body, group.add)
 	})

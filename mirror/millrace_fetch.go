@@ -50,7 +50,7 @@ type fetch struct {
 func (s *source) newFetcher(slow bool) *fetcher {
 	return &fetcher{slots: semaphore.NewWeighted(fetchesAtOnce), send: func(requests []backup.FetchRequest) ([]backup.FetchResult, error) {
 		q := request{method: http.MethodPost, contentType: "application/octet-stream", body: backup.EncodeFetchRequests(requests), hedgeAfter: hedgeAfter}
-		q.path = fmt.Sprintf("%sfetch?slow=%t&%s&chunks=%t", backup.Path, slow, s.startsQuery(), s.memory.uncommitted.Load() < aheadBytes)
+		q.path = fmt.Sprintf("%sfetch?slow=%t&%s&chunks=%t", backup.Path, slow, s.recordsQuery(), s.memory.uncommitted.Load() < aheadBytes)
 		if slow {
 			q.hedgeAfter += backup.SlowFetchWait
 			q.detour = true
@@ -208,7 +208,7 @@ func (s *source) refreshAlone(ctx context.Context, r *remoteStream) (err error) 
 		}
 		r.incarnation = stream.Incarnation
 	}
-	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&%s", backup.Path, r.incarnation, s.startsQuery()))
+	body, errGet := s.get(ctx, fmt.Sprintf("%scut?for=mirror&incarnation=%s&%s", backup.Path, r.incarnation, s.recordsQuery()))
 	r.point, err = decodeRestorePoint(body)
 	return cmp.Or(errGet, err)
 }
@@ -230,7 +230,9 @@ func (s *source) restorePointByName(ctx context.Context, name string) (*archive.
 	return r.point, err
 }
 
-// startsQuery tells the source whether all nodes here know tracking.AtStart, and remembered starts.
-func (s *source) startsQuery() string {
-	return fmt.Sprintf("starts=%t&remembered=%t", s.agreed() >= catalog.Release04, s.agreed() >= catalog.Release07)
+// recordsQuery tells the source what all nodes here know: tracking.AtStart, remembered starts, the metadata of Kafka's
+// commits, and the last batches of its producers.
+func (s *source) recordsQuery() string {
+	agreed := s.agreed()
+	return fmt.Sprintf("starts=%t&remembered=%t&metadata=%t&batches=%[3]t", agreed >= catalog.Release04, agreed >= catalog.Release07, agreed >= catalog.Release010)
 }

@@ -20,11 +20,14 @@ import (
 //
 // The checkpoint is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
 // names that have changed since, under their digests. An entry is written before the change that it undoes.
+//
+// A Kafka commit's metadata can mark work as finished, so a change of the metadata alone gets an entry too. An entry
+// holds only the offset, so a rewind clears the metadata.
 
 // checkpoint decides which entries a mirror's log holds. It does no I/O. All its maps are by digest.
 type checkpoint struct {
 	stored   storedOffsets // the entries in the log
-	safe     storedOffsets // the offsets at the checkpoint
+	safe     offsetValues  // the offsets at the checkpoint
 	complete bool
 	// candidate is the next checkpoint. It stays fixed until the watermark passes it, because the watermark
 	// never passes the latest offsets of a busy consumer.
@@ -33,17 +36,19 @@ type checkpoint struct {
 
 // offsetsAt holds offsets that the source had stored before a time on this node's clock.
 type offsetsAt struct {
-	offsets storedOffsets
+	offsets offsetValues
 	at      time.Time
 }
 
 func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
-	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{storedOffsets{}, now}}
+	c := &checkpoint{stored: end.Checkpoint, latest: offsetsAt{offsetValues{}, now}}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
-		c.latest.offsets[tracking.Digest(o.Name)] = o.Offset
+		c.latest.offsets[tracking.Digest(o.Name)] = offsetValue{o.Offset, o.Metadata}
 	}
 	c.safe = maps.Clone(c.latest.offsets)
-	maps.Copy(c.safe, c.stored)
+	for key, offset := range c.stored {
+		c.safe[key] = offsetValue{offset: offset}
+	}
 	_, marked := c.stored[archive.CompleteKey]
 	c.complete = marked || len(c.latest.offsets) == 0
 	return c
@@ -56,7 +61,7 @@ func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time
 		if change.Forget {
 			delete(c.latest.offsets, key)
 		} else {
-			c.latest.offsets[key] = change.Offset
+			c.latest.offsets[key] = valueOf(change)
 			c.latest.at = now
 		}
 	}
@@ -89,11 +94,11 @@ func (c *checkpoint) entries(offsetsMax int) storedOffsets {
 	if n := len(c.latest.offsets); n == 0 || 2*n+reserved > offsetsMax {
 		return entries
 	}
-	for key, offset := range c.latest.offsets {
+	for key, latest := range c.latest.offsets {
 		if safe, ok := c.safe[key]; !ok {
 			entries[key] = tracking.AtStart
-		} else if safe != offset {
-			entries[key] = safe
+		} else if safe != latest {
+			entries[key] = safe.offset
 		}
 	}
 	if c.complete {
@@ -133,8 +138,8 @@ func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.Tracking
 // ahead of another stream. No consumer moves forward, or further back than the stream's first offset.
 func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
 	var newest []archive.Offset
-	for _, o := range end.Offsets {
-		newest = append(newest, archive.Offset{ConsumerName: o.Name, Offset: o.Offset})
+	for _, o := range slices.Concat(end.Offsets, end.Starts) {
+		newest = append(newest, archive.Offset{ConsumerName: o.Name, Offset: o.Offset, Metadata: o.Metadata})
 	}
 	saved := archive.Checkpoint(end.Checkpoint)
 	for i, o := range saved.Rewind(newest, first) {

@@ -3,6 +3,7 @@ package mirror
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"testing"
 	"time"
 
@@ -78,6 +79,40 @@ func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T
 		}
 		if got := fmt.Sprintf("%d %s", offset, ahead); got != step.want {
 			t.Fatalf("%s: got %s, want %s", step.name, got, step.want)
+		}
+	}
+}
+
+// Metadata can mark records as finished whose results another mirror still lacks.
+func TestCheckpoint_clearsMetadataThatIsNewerThanItself(t *testing.T) {
+	for _, offset := range []chunk.Offset{10, tracking.AtStart} {
+		l := &checkpointLog{end: replication.MirrorEnd{Checkpoint: storedOffsets{}}, limit: 4}
+		commit := func(metadata string, second int) {
+			l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset, Metadata: metadata}}, atSecond(second))
+			l.write()
+			list := &l.end.Offsets
+			if offset == tracking.AtStart {
+				list = &l.end.Starts
+			}
+			*list = []tracking.StoredOffset{{Name: "c", Offset: offset, Metadata: metadata}}
+		}
+		l.restart(0)
+		commit("done: 12", 1)
+		cleared := []replication.TrackingChange{{Reference: "c", Offset: offset}}
+		for _, step := range []struct {
+			name string
+			do   func()
+			want []replication.TrackingChange
+		}{
+			{"all mirrors have caught up", func() { l.pass(2, false) }, nil},
+			{"only the metadata changes", func() { commit("done: 12, 13", 3) }, cleared},
+			{"a new leader", func() { l.restart(4); l.write() }, cleared},
+			{"they have caught up again", func() { l.pass(5, false) }, nil},
+		} {
+			step.do()
+			if changes, _ := planRewind(&l.end, 5); !slices.Equal(changes, step.want) {
+				t.Fatalf("offset %d, %s: a forced promotion changes %v", offset, step.name, changes)
+			}
 		}
 	}
 }

@@ -9,11 +9,31 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
 // recordTimeout bounds the pause in copying while the metadata has no majority.
 const recordTimeout = 2 * time.Second
+
+// offsetValue is what a consumer name holds. Its metadata can change while the offset stands still.
+type offsetValue struct {
+	offset   chunk.Offset
+	metadata string
+}
+
+func valueOf(c replication.TrackingChange) offsetValue { return offsetValue{c.Offset, c.Metadata} }
+
+// offsetValues is storedOffsets with their metadata.
+type offsetValues map[string]offsetValue
+
+func (values offsetValues) withoutMetadata() storedOffsets {
+	offsets := make(storedOffsets, len(values))
+	for name, v := range values {
+		offsets[name] = v.offset
+	}
+	return offsets
+}
 
 // copiedConsumers are the consumer names that a mirror has from its source. They are deleted when
 // the source forgets them, and those of the mirror's own consumers stay. The log does not tell the

@@ -139,7 +139,7 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 		a.here.offsets[o.Name] = o.Offset
 	}
 	w.mu.Lock()
-	a.copied = maps.Clone(w.offsets)
+	a.copied = w.offsets.withoutMetadata()
 	w.mu.Unlock()
 	a.there.offsets = a.copied
 	now, err := forecast(ctx, replica, a.stream)

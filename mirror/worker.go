@@ -48,7 +48,7 @@ type worker struct {
 
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
 	// consumer of the mirror has stored. The worker changes it under mu.
-	offsets storedOffsets
+	offsets offsetValues
 	// Only the worker's own goroutine uses these.
 	copied copiedConsumers
 	lane   lane
@@ -77,7 +77,7 @@ type progress struct {
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		offsets: storedOffsets{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
+		offsets: offsetValues{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
 		copied: copiedConsumers{names: map[string]bool{}, recorded: stream.Mirror.ConsumerDigests},
 	}
 }
@@ -266,7 +266,7 @@ func (w *worker) append(ctx context.Context, t *tail) error {
 func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replication.TrackingChange, position chunk.Offset) error {
 	stores := &replication.MirrorBatch{Epoch: t.batch.Epoch, Next: t.next, Position: position}
 	for _, reference := range slices.Sorted(maps.Keys(offsets)) {
-		if known, ok := w.offsets[reference]; offsets[reference].Forget || !ok || known != offsets[reference].Offset {
+		if known, ok := w.offsets[reference]; offsets[reference].Forget || !ok || known != valueOf(offsets[reference]) {
 			stores.Offsets = append(stores.Offsets, offsets[reference])
 		}
 	}
@@ -322,7 +322,7 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 		clear(w.offsets)
 	}
 	for _, c := range changes {
-		w.offsets[c.Reference] = c.Offset
+		w.offsets[c.Reference] = valueOf(c)
 		if c.Forget {
 			delete(w.offsets, c.Reference)
 			delete(w.copied.names, c.Reference)
