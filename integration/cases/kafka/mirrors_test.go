@@ -56,7 +56,7 @@ func TestMirror_throughASwitch(t *testing.T) {
 	a.want(29, commit("new", "orders", 2))
 	a.want(6, produce("orders", sequenced(7, 4, "e")))
 	a.wantClosed()
-	b.want(46, produce("orders", sequenced(7, 2, "c", "d")))
+	b.wantStoredAt(2, 2, "c", "d")
 	b.want(0, produce("orders", sequenced(7, 4, "e")))
 	b.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e")
 	b.wantPosition("app", "orders", 1)
