@@ -233,7 +233,7 @@ func resendsWithoutAQuorum(t *testing.T, cluster *harness.Cluster) {
 	for _, n := range cluster.Others(leader) {
 		n.Continue()
 	}
-	rig.Eventually(t, "the batch is acknowledged", func() bool { return slices.Contains([]int16{0, 46}, codeOf(dial(t, leader).ask(q))) })
+	rig.Eventually(t, "the batch is acknowledged", func() bool { return codeOf(dial(t, leader).ask(q)) == 0 })
 	same(t, "K1: records", listed(consume(t, leader, topic, 2)), "0:a 1:b")
 }
 
