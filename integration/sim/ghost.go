@@ -279,6 +279,17 @@ func (ck *checker) committed(s *stream, v *segstore.View) {
 	if g.window > 0 && len(g.recency) > g.window {
 		w.reach(markWindow)
 	}
+	g.noteRepeated(h.LSN)
+}
+
+// noteRepeated counts a sequence as recent if a chunk repeats it without a message. A leader does that for
+// connected publishers (F1), so the cap evicts the others sooner.
+func (g *ghost) noteRepeated(lsn chunk.LSN) {
+	for ref, sequence := range g.tracking.Publishers() {
+		if _, known := g.recency[ref]; known && sequence.LSN == lsn {
+			g.recency[ref] = lsn
+		}
+	}
 }
 
 // evicted tells whether tracking may have forgotten a reference: as many as it
