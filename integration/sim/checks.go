@@ -390,7 +390,7 @@ func (ck *checker) checkFold(n *node, s *stream, log *segstore.Log) {
 	count := 0
 	for ref, want := range fold.Offsets() {
 		count++
-		if got, ok := have.Offset([]byte(ref)); !ok || got.Offset != want.Offset || got.Epoch != want.Epoch || got.Version != want.Version {
+		if got, ok := have.Offset([]byte(ref)); !ok || got.Offset != want.Offset || got.Epoch != want.Epoch || got.Version != want.Version || got.Metadata != want.Metadata {
 			w.violate("I17", "%s: tracking of %s has %q at %+v, its log says %+v", n.id, s, ref, got, want)
 		}
 	}

@@ -18,6 +18,8 @@ type workload struct {
 	uids     []published // indexed by uid
 	visitors int         // how many have come
 	body     []byte      // scratch
+	// producerEpochs counts the epochs of all Kafka producers.
+	producerEpochs int
 	// restsUntil is when publishers send new messages again.
 	restsUntil int64
 }
@@ -47,6 +49,9 @@ func (wl *workload) startClients() {
 	if w.opts.bookmarks {
 		wl.addBookmarks()
 	}
+	if w.opts.kafka {
+		wl.addKafkaClients()
+	}
 	for i := 0; w.opts.extended && i < len(w.streams); i++ {
 		wl.clients = append(wl.clients, &copier{w: w, stream: w.streams[i]})
 	}
@@ -71,7 +76,7 @@ func (wl *workload) leaderOf(s *stream) *node {
 		return nil
 	}
 	c, ok := view.Incarnation(s.inc)
-	if !ok || !c.Led() {
+	if !ok || !c.Led() || wl.w.node(c.Leader.Node) == s.shunned {
 		return nil
 	}
 	return wl.w.node(c.Leader.Node)
@@ -102,13 +107,15 @@ type message struct {
 
 // connection is a publisher's session at one life of a node.
 type connection struct {
-	node      *node
-	life      int
-	replica   *replication.Replica
-	right     *replication.Publisher
-	lastAt    int64
-	dead      bool
-	displaced bool // another session of the reference was declared at the same leader
+	node       *node
+	life       int
+	replica    *replication.Replica
+	right      *replication.Publisher
+	lastAt     int64 // when the last request arrives
+	answeredAt int64 // when the last answer to a Kafka producer arrives
+	dead       bool
+	isDeposed  bool // a Kafka producer has chosen a deposed leader on purpose
+	displaced  bool // another session of the reference was declared at the same leader
 }
 
 func (p *publisher) moves(from, to *stream) {
@@ -131,7 +138,7 @@ func (p *publisher) act() {
 	case p.asking:
 	case c == nil:
 		p.connect()
-	case c.dead || !c.node.lives(c.life):
+	case c.dead || !c.node.lives(c.life) || c.node == p.stream.shunned:
 		p.hangUp()
 	case !w.calm && w.chance(20):
 		w.log("client", "%s leaves", p)
@@ -515,7 +522,7 @@ const storeBits = 20
 func (c *consumer) store() {
 	w := c.w
 	n, r, e := w.load.leading(c.stream)
-	if n == nil || w.calm {
+	if n == nil || w.calm || w.opts.capsNames() { // I16 does not hold for a name that the cap may evict
 		return
 	}
 	base := c.next
@@ -542,7 +549,7 @@ func (c *consumer) query() {
 	least, known := g.stored(ref)
 	// A leader that was superseded and does not know may answer what was once
 	// true: such queries ask no majority (F3).
-	known = known && e >= g.at[g.commit-1].tail.Epoch
+	known = known && e >= g.epoch()
 	most := len(c.stores)
 	now := leaderEpoch{n, n.life, e}
 	sameLeader := c.last == now // as of now: a store may follow before the answer comes

@@ -108,6 +108,20 @@ const (
 	markGoneSince
 	markCopyGoes
 	markGivenUp
+	markCommitRepeated
+	markCommitAtDeposed
+	markFlap
+	markOnlyMetadata
+	markStoreClears
+	markOperatorClears
+	markMetadataLater
+	markMetadataInSnapshot
+	markMetadataAtCap
+	markBatchesInSnapshot
+	markBatchResent
+	markBatchResentLater
+	markBatchRefused
+	markProducerAtDeposed
 	marks
 )
 
@@ -212,6 +226,21 @@ var markNames = [marks][2]string{
 	markGoneSince:           {"I32", "messages go that have exceeded a limit since its dry run"},
 	markCopyGoes:            {"I33", "a replica with committed chunks is removed"},
 	markGivenUp:             {"D3", "an operator gives up a new replica"},
+
+	markCommitRepeated:     {"I34", "a group commits the value that is committed already"},
+	markCommitAtDeposed:    {"I34", "a group commits the old value of a deposed leader whose whole log is committed"},
+	markFlap:               {"I34", "all links of a leader break several times in a row"},
+	markOnlyMetadata:       {"I35", "a commit changes only the metadata"},
+	markStoreClears:        {"I35", "a stream client moves an offset that has metadata"},
+	markOperatorClears:     {"I35", "an operator sets the very offset that has metadata"},
+	markMetadataLater:      {"I35", "a later leader returns the metadata of an acknowledged commit"},
+	markMetadataInSnapshot: {"I35", "a snapshot holds metadata"},
+	markMetadataAtCap:      {"I35", "a name has metadata in a stream whose cap evicts others"},
+	markBatchesInSnapshot:  {"I17", "a snapshot holds a Kafka producer's batches"},
+	markBatchResent:        {"I36", "a committed batch is resent and confirmed"},
+	markBatchResentLater:   {"I36", "a later leader than stored a batch confirms its resend"},
+	markBatchRefused:       {"I36", "a leader refuses a gap, reused sequences or an unknown producer"},
+	markProducerAtDeposed:  {"I36", "a Kafka producer connects to a deposed leader"},
 }
 
 // Coverage counts how often a run was in each of these states.

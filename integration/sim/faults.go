@@ -32,6 +32,7 @@ func (fl *faults) plan() {
 		{o.replaceEvery, fl.replaceOne}, {o.hangEvery, fl.hangOne}, {o.agesEvery, w.ages.setClocksFar},
 		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne}, {o.manifestEvery, fl.loseManifestOne},
 		{o.limitEvery, w.operators.limitOne}, {o.restEvery, w.load.rest},
+		{o.flapEvery, fl.flapOne}, {o.strandIdleEvery, fl.strandIdleOne}, {o.passerbyEvery, w.load.passBy},
 	} {
 		if f.every > 0 {
 			fl.again(f.every, f.do)
@@ -128,12 +129,13 @@ func (fl *faults) isolate(n *node, d int64) {
 	}
 }
 
-// strandOne isolates a leader with its publishers until another one is elected. It brings
+func (fl *faults) strandOne() { fl.strand(fl.w.anyStream()) }
+
+// strand isolates a leader with its publishers until another one is elected. It brings
 // the old leader back just when the new one seems gone. The next election must choose
 // between many chunks of an old epoch and a few of a newer one (A4).
-func (fl *faults) strandOne() {
+func (fl *faults) strand(s *stream) {
 	w := fl.w
-	s := w.anyStream()
 	c, ok := w.raft.truth.Incarnation(s.inc)
 	if !ok || !c.Led() || len(w.links) == 0 {
 		return

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"bytes"
+	"slices"
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -81,6 +82,24 @@ func factsOf(h *chunk.Header) facts {
 func (g *ghost) stored(ref string) (index int, ok bool) {
 	s, ok := g.tracking.Offset([]byte(ref))
 	return int(s.Offset & (1<<storeBits - 1)), ok
+}
+
+// epoch returns the epoch of the last committed chunk, or 0.
+func (g *ghost) epoch() chunk.Epoch {
+	if g.commit == 0 {
+		return 0
+	}
+	return g.at[g.commit-1].tail.Epoch
+}
+
+// epochAtOffset returns the epoch of the committed chunk that holds an offset, or 0.
+func (g *ghost) epochAtOffset(o chunk.Offset) chunk.Epoch {
+	for _, f := range slices.Backward(g.at) {
+		if f.kind == chunk.User && f.base <= o {
+			return f.tail.Epoch
+		}
+	}
+	return 0
 }
 
 // replicaGhost is what the observer remembers of one replica, beyond its lives.
@@ -244,9 +263,22 @@ func (ck *checker) committed(s *stream, v *segstore.View) {
 	if err := g.tracking.Apply(h, h.TrailerOf(v.Head)); err != nil {
 		w.violate("I17", "tracking of committed chunk %v: %v", h.Tail(), err)
 	}
-	if h.Type != chunk.User {
-		return
+	if h.Type == chunk.User {
+		ck.committedMessages(s, v)
 	}
+	for _, group := range s.groups {
+		group.checkCommitted(h)
+	}
+	for _, e := range s.producers {
+		ck.checkRemembered(s, e, h)
+	}
+}
+
+// committedMessages takes the messages of a user chunk into the ghost.
+func (ck *checker) committedMessages(s *stream, v *segstore.View) {
+	w := ck.w
+	g := &s.ghost
+	h := &v.Header
 	if int(h.Start()) != len(g.uids) {
 		w.violate("I4", "committed chunk %v begins at offset %d, %d are committed", h.Tail(), h.Start(), len(g.uids))
 		return
@@ -316,6 +348,9 @@ func (ck *checker) committedRecord(s *stream, uid uint64, h *chunk.Header, evict
 		return
 	}
 	u := &w.load.uids[uid]
+	if u.refused {
+		w.violate("I36", "%s holds message %d, whose batch leaves a gap or reuses sequences", s, uid)
+	}
 	// A reference that tracking had to forget may start again at any id.
 	forgotten := evicted[u.reference]
 	last := g.order[u.client]

@@ -37,6 +37,7 @@ type options struct {
 	strandEvery, drainEvery, balanceEvery, leaveEvery          int64
 	replaceEvery, agesEvery                                    int64
 	countEvery, vanishEvery, manifestEvery                     int64
+	flapEvery, strandIdleEvery, passerbyEvery                  int64
 	limitEvery, restEvery                                      int64
 	midTurnPerMille                                            int // of crashes
 	downMax                                                    int64
@@ -47,6 +48,7 @@ type options struct {
 	evens        bool     // the cluster evens out its nodes by itself
 
 	bookmarks bool // clients store offsets through any node
+	kafka     bool // groups commit, and producers are idempotent
 	onlyMoves bool // leaders change only by plan
 	extended  bool // nodes raise their format late, and a copier leaves gaps
 

@@ -64,6 +64,9 @@ func (w *World) live() {
 	if w.seed%limitsEvery == 7 && w.ages == nil && !w.opts.extended && !w.opts.bookmarks {
 		w.drawLimits()
 	}
+	if w.seed%kafkaEvery == 0 && w.ages == nil && !w.opts.bookmarks {
+		w.drawKafka()
+	}
 	w.build()
 	w.load.startClients()
 	w.faults.plan()

@@ -47,7 +47,7 @@ type Counts struct {
 	Published, Confirmed, Delivered, Committed               int
 	Stores, Queries, Truncations, LogResets, CompactedRanges int
 	DiskFaults, Moves, Rolls, Starts                         int
-	MetaLeaders, Commands, Grants                            int
+	MetaLeaders, Commands, Grants, Commits                   int
 }
 
 // event is something that happens at a time.
@@ -186,6 +186,9 @@ type stream struct {
 	made, deleted bool
 	want          int // replicas
 	bookmarks     map[string]*bookmark
+	shunned       *node // a leader that clients neither find nor stay with, or nil
+	groups        []*group
+	producers     []*producerEpoch
 }
 
 func (s *stream) String() string { return s.name }
@@ -198,7 +201,8 @@ type published struct {
 	part      int // of the sub-batch that has the id
 	reference string
 	length    int
-	sent      int // how often
+	sent      int  // how often
+	refused   bool // the leader must refuse its batch
 	committed bool
 	offset    chunk.Offset
 }
