@@ -91,7 +91,11 @@ func notice(root, overlay, test string) (string, error) {
 	case "script":
 		return failure("violation: |panic: ", "replication/protocol", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-invariants")
 	case "simulator":
-		return failure(`seed \d+: `, "integration/sim", "-run", "^TestSeeds$", ".", "-args", "-once", "-failures", "1", "-seeds", *seeds)
+		among := *seeds
+		if name != "" {
+			among = "1..100" // as in .ci/run
+		}
+		return failure(`seed \d+: `+name, "integration/sim", "-run", "^TestSeeds$", ".", "-args", "-once", "-failures", "1", "-seeds", among)
 	case "whole": // the scheduler is not seeded, so one run can miss a narrow window
 		return failure(`script \S+: `, "integration/whole", "-tags=synctests", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
 	case "seeds", "sites":
