@@ -83,6 +83,22 @@ var adversaries = []struct {
 		},
 	},
 	{
+		// A commit is written at once too, and in a chunk of its own.
+		name: "commits without a pause", names: 20, length: 255, hours: 0.02,
+		act: func(s *stream) {
+			s.commitAll(0)
+			s.run(40 * time.Millisecond)
+		},
+	},
+	{
+		// These groups use nearly all the large metadata that a stream allows, so each snapshot has a megabyte.
+		name: "commits of 4 KiB without a pause", names: 250, length: 255, hours: 0.001,
+		act: func(s *stream) {
+			s.commitAll(tracking.MetadataLengthMax)
+			s.run(100 * time.Millisecond)
+		},
+	},
+	{
 		// Each writes a barrier, and what was pending.
 		name: "restarts", names: 100, length: 100, hours: 0.02,
 		act: func(s *stream) {

@@ -7,6 +7,9 @@
 // keep to plan.TrackingBound, and counts and stored offsets must be exact, at
 // every sample, after compaction, retention and restart.
 //
+// Kafka's commits are not paced, so each may be a chunk. commits_test.go holds
+// them to the same bound, also on followers.
+//
 // These checks can fail: package integration/defects switches each mechanism off
 // in a test build, and each is missed by its own failure.
 //

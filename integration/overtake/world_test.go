@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
 )
 
 const (
@@ -32,6 +33,9 @@ const (
 // One goroutine drives it: it moves the clock, and has all turns.
 type world struct {
 	t        testing.TB
+	id       protocol.NodeID
+	network  *network // nil for a node alone
+	inUse    []string // the consumer names that the cap must spare
 	disk     *vfstest.Mem
 	clock    *clock
 	turns    *scheduler
@@ -48,6 +52,7 @@ type stream struct {
 	about     replication.Stream
 	replica   *replication.Replica
 	publisher *replication.Publisher
+	followers []*stream // the other replicas, each in a world of its own
 	epoch     chunk.Epoch
 	sent      uint64 // messages published
 	confirmed uint64
@@ -71,7 +76,7 @@ type sample struct {
 }
 
 func newWorld(t testing.TB, compactRate int64) *world {
-	w := &world{t: t, disk: vfstest.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, turns: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
+	w := &world{t: t, id: "n1", disk: vfstest.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, turns: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
 	w.start()
 	t.Cleanup(func() { w.stop() })
 	return w
@@ -86,9 +91,17 @@ func (w *world) start() {
 	w.store, err = segstore.NewStore(segstore.Options{FS: w.disk, Dir: "data", Syncer: vfs.NewInlineSyncer(), CacheBytes: 1 << 20})
 	harness.Must(w.t, err)
 	w.node = replication.NewNode(replication.Config{
-		ID: "n1", Store: w.store, Scheduler: w.turns, Clock: w.clock, CompactBytesPerSecond: w.rate,
+		ID: w.id, Store: w.store, Transport: transport{w}, PollUsage: w.pollUsage, Scheduler: w.turns, Clock: w.clock, CompactBytesPerSecond: w.rate,
 		Lost: func(_ chunk.Incarnation, err error) { w.t.Errorf("a run was lost: %v", err) },
 	})
+}
+
+func (w *world) pollUsage(_ chunk.Incarnation, answer func(replication.Usage)) {
+	names := tracking.Uses{}
+	for _, name := range w.inUse {
+		names.Add(name, tracking.Subscribed)
+	}
+	answer(replication.Usage{Names: names, Complete: true})
 }
 
 func (w *world) stop() {
@@ -105,7 +118,6 @@ func (w *world) stop() {
 	w.await(func() error { return w.node.Close(context.Background()) })
 	harness.Must(w.t, w.store.Close())
 	w.node = nil
-	w.clock.timers = nil
 }
 
 // await has turns until a call that waits for them is over.
@@ -155,6 +167,7 @@ func (w *world) powerOff() {
 
 func (w *world) reopen() {
 	w.t.Helper()
+	w.clock.timers = nil
 	w.start()
 	for _, s := range w.streams {
 		s.open(false)
@@ -165,6 +178,14 @@ func (w *world) reopen() {
 // add makes a stream of the node and has it led.
 func (w *world) add(name string, settings replication.Settings, references int) *stream {
 	w.t.Helper()
+	s := w.create(name, settings, references)
+	s.lead()
+	return s
+}
+
+// create makes a replica that has no leader yet.
+func (w *world) create(name string, settings replication.Settings, references int) *stream {
+	w.t.Helper()
 	s := &stream{world: w, about: replication.Stream{
 		Incarnation: chunk.Incarnation(len(w.streams) + 1), Name: name, Settings: settings,
 	}}
@@ -174,7 +195,6 @@ func (w *world) add(name string, settings replication.Settings, references int) 
 	s.stored = make([]chunk.Offset, references)
 	w.streams = append(w.streams, s)
 	s.open(true)
-	s.lead()
 	return s
 }
 
@@ -186,19 +206,26 @@ func (s *stream) open(isNew bool) {
 	s.turns.drain()
 }
 
+// replicas returns the stream and its followers.
+func (s *stream) replicas() []*stream { return append([]*stream{s}, s.followers...) }
+
 // lead begins the next epoch, as the coordinator does.
 func (s *stream) lead() {
 	s.t.Helper()
 	s.epoch++
-	var found protocol.Report
-	s.await(func() error {
-		r := s.node.Fence(context.Background(), []replication.FenceRequest{{Stream: s.about.Incarnation, Epoch: s.epoch}})[0]
-		found = r.Report
-		return r.Err
-	})
-	config := protocol.Configuration{Version: 1, Members: []protocol.Member{{Node: "n1"}}}
-	d := protocol.SelectLeader(s.epoch, []protocol.Report{found}, config)
-	if d.Kind != protocol.Elected {
+	var reports []protocol.Report
+	config := protocol.Configuration{Version: 1}
+	for _, r := range s.replicas() {
+		r.epoch = s.epoch
+		config.Members = append(config.Members, protocol.Member{Node: r.id})
+		s.await(func() error {
+			fenced := r.node.Fence(context.Background(), []replication.FenceRequest{{Stream: s.about.Incarnation, Epoch: s.epoch}})[0]
+			reports = append(reports, fenced.Report)
+			return fenced.Err
+		})
+	}
+	d := protocol.SelectLeader(s.epoch, reports, config)
+	if d.Kind != protocol.Elected || d.Node != s.id {
 		s.t.Fatalf("epoch %d: %v", s.epoch, d.Kind)
 	}
 	var err error
