@@ -65,6 +65,10 @@ name_servers() {
   MILLRACE_BINARY=$PWD/bin/millrace go test -tags cases -exec "$PWD/scripts/name-servers.sh" ./integration/cases/cluster -run '^TestAddresses_silentNameServer$' -count 1 -v
 }
 
+million_commits() {
+  integration overtake '^TestOvertake_millionCommits$' && integration cases/kafka '^TestOffsets_commitsGrowNoBackupAndNoBucket$'
+}
+
 debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
@@ -86,6 +90,7 @@ step overtake-wire integration . '^TestOvertakeWire$' OVERTAKE_WIRE=60s
 step cases make cases CASES=all
 step restore integration cases/backups '^TestRestore_whateverTheClusterAccepted$' RESTORE_SEEDS=60
 step overtake env OVERTAKE_HOURS=24 OVERTAKE_MANY_HOURS=3 go test ./integration/overtake -count 1 -timeout 30m -v
+step million-commits million_commits
 step clients make clients
 step outside-module env CASES=all go -C integration/goclient test -run '^TestOutsideModule$' -count 1 -v
 step replay-clients integration clients '^TestReplay$' CASES=all CLIENTS="${CLIENTS:-all}"
