@@ -99,6 +99,15 @@ var adversaries = []struct {
 		},
 	},
 	{
+		// Compaction must read a segment that has a message. These commits write four times what it reads by default.
+		name: "commits faster than compaction reads", names: 20, length: 20, hours: 0.0002,
+		act: func(s *stream) {
+			s.commitAll(tracking.MetadataLengthMax)
+			s.publishSome(1)
+			s.run(time.Millisecond)
+		},
+	},
+	{
 		// Each writes a barrier, and what was pending.
 		name: "restarts", names: 100, length: 100, hours: 0.02,
 		act: func(s *stream) {
