@@ -88,7 +88,6 @@ var accepted = []row{
 		reason: "Either code is true.",
 		matches: []match{
 			{step: noted("Produce", "an unknown codec|the wrong codec|a gap in its offsets|too (high|low) a count"), path: code, kafka: "-1|2", millrace: "87"},
-			{step: noted("Produce", "an earlier epoch") + ".*sequence 4", path: code, kafka: "47", millrace: "45"},
 			{step: noted("Produce", "a truncated batch"), path: code, kafka: "87", millrace: "2"},
 			{step: "Produce", path: "LogStartOffset", kafka: "-1", millrace: "0", when: besideError},
 			{step: "JoinGroup", path: "Protocol", kafka: "null", millrace: `""`, when: besideError},
