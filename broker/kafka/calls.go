@@ -25,12 +25,12 @@ var calls = map[kmsg.Key]call{
 	kmsg.Produce:          {oldest: 0, newest: 9}, // see produceVersionMin
 	kmsg.Fetch:            {oldest: 4, newest: 12},
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
+	kmsg.OffsetCommit:     {oldest: 1, newest: 8},
 
 	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
-	kmsg.OffsetCommit:     handled(1, 8, (*handlers).offsetCommit),
 	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
 	kmsg.SyncGroup:        handled(0, 5, (*handlers).syncGroup),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),

@@ -24,7 +24,8 @@
 //   - Every node serves every call, for every stream.
 //   - Each request checks the user's permissions anew.
 //   - A record batch is checked and converted completely before any of it is passed on.
-//   - No batch of an idempotent producer is passed on before its predecessor.
+//   - No batch of an idempotent producer is stored before its predecessor.
+//   - A commit is answered only when a majority has synced it or a later one, unless commits are paced.
 //   - A commit for a partition with a group is stored only from the member that holds the partition.
 //   - The end in ListOffsets, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
 package kafka

@@ -38,48 +38,51 @@ func checkGroupID(id string) error {
 	return nil
 }
 
-// offsetCommit stores offsets under the group's id.
+// offsetCommit stores the offsets of a commitRun under the group's id, and returns each partition's code.
 // It ignores the timestamp of version 1 and the retention of versions 2 to 4, because offsets don't expire by them.
-func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, a *kmsg.OffsetCommitResponse) {
+func (h *handlers) offsetCommit(requests []*kmsg.OffsetCommitRequest) map[topicPartition]int16 {
+	group := requests[0].Group
 	leaders := &leaders{client: h.client}
-	committer := h.committer(q)
+	committer := h.committer(requests[0])
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
+	offsets := lastOffsets(requests, h.keepsMetadata())
+	errs := make([]error, len(offsets))
 	var tasks []func()
-	offsets := lastOffsets(q, h.keepsMetadata())
-	for _, t := range q.Topics {
-		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
-		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
-		for i, p := range t.Partitions {
-			at := topicPartition{topic: t.Topic, partition: p.Partition}
-			stream, err := h.surelyToRead(at, committer.catchUp)
-			isDeleted := committer.isMember && errors.Is(err, errUnknownTopic)
-			if isDeleted { // Java would retry this commit before its next join, and read nothing for five minutes
-				err = nil
-			}
-			err = cmp.Or(err, committer.err, offsets[at].check())
-			tasks = append(tasks, func() {
-				if err == nil && !isDeleted {
-					err = leaders.ask(stream, func(leader *route.Target) error {
-						if stores, err := committer.mayStore(at, leader.Stream); !stores {
-							return err
-						}
-						return h.commit(leader, q.Group, offsets[at])
-					})
-				}
-				if codeOf(err, 0) == offsetMetadataTooLarge { // the answer has no place for a message
-					h.client.Warn(err, "topic", shorten(at.topic), "partition", at.partition, "group", q.Group)
-				}
-				if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
-					err = errRebalancing
-				}
-				answers[i] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(err, coordinatorLoadInProgress)}
-			})
+	for i, sent := range offsets {
+		stream, err := h.surelyToRead(sent.topicPartition, committer.catchUp)
+		isDeleted := committer.isMember && errors.Is(err, errUnknownTopic)
+		if isDeleted { // Java would retry this commit before its next join, and read nothing for five minutes
+			err = nil
 		}
+		if errs[i] = cmp.Or(err, committer.err, sent.check()); errs[i] != nil || isDeleted {
+			continue
+		}
+		tasks = append(tasks, func() {
+			errs[i] = leaders.ask(stream, func(leader *route.Target) error {
+				if stores, err := committer.mayStore(sent.topicPartition, leader.Stream); !stores {
+					return err
+				}
+				return h.commit(leader, group, sent)
+			})
+		})
 	}
 	bytes := min(len(tasks), commitsAtOnce) * commitBytes
 	h.memory.add(bytes)
-	defer h.memory.add(-bytes)
 	runAtOnce(tasks, commitsAtOnce)
+	h.memory.add(-bytes)
+
+	codes := make(map[topicPartition]int16, len(offsets))
+	for i, err := range errs {
+		at := offsets[i].topicPartition
+		if errors.Is(err, errNoQuorum) && mustJoin() { // see groups_withheld.go
+			err = errRebalancing
+		}
+		codes[at] = codeOf(err, coordinatorLoadInProgress)
+		if codes[at] == offsetMetadataTooLarge { // the answer has no place for a message
+			h.client.Warn(err, "topic", shorten(at.topic), "partition", at.partition, "group", group)
+		}
+	}
+	return codes
 }
 
 // keepsMetadata reports whether commits store their metadata. Nodes of release 0.9 can't read a log that has some.
@@ -89,6 +92,7 @@ func (h *handlers) keepsMetadata() bool {
 
 // sentOffset is what a client commits for one partition.
 type sentOffset struct {
+	topicPartition
 	offset   int64
 	metadata string
 }
@@ -100,17 +104,23 @@ func (o sentOffset) check() error {
 	return nil
 }
 
-// lastOffsets returns each partition's offset. If a request repeats a partition, the last one counts, as on Kafka. Its
-// entries are stored side by side, so they must all store that one.
-func lastOffsets(q *kmsg.OffsetCommitRequest, withMetadata bool) map[topicPartition]sentOffset {
-	offsets := map[topicPartition]sentOffset{}
-	for _, t := range q.Topics {
-		for _, p := range t.Partitions {
-			sent := sentOffset{offset: p.Offset}
-			if withMetadata && p.Metadata != nil {
-				sent.metadata = *p.Metadata
+// lastOffsets returns each partition's offset. If a partition is repeated, the last one counts, as on Kafka.
+func lastOffsets(requests []*kmsg.OffsetCommitRequest, withMetadata bool) (offsets []sentOffset) {
+	index := map[topicPartition]int{}
+	for _, q := range requests {
+		for _, t := range q.Topics {
+			for _, p := range t.Partitions {
+				sent := sentOffset{topicPartition: topicPartition{topic: t.Topic, partition: p.Partition}, offset: p.Offset}
+				if withMetadata && p.Metadata != nil {
+					sent.metadata = *p.Metadata
+				}
+				if i, repeated := index[sent.topicPartition]; repeated {
+					offsets[i] = sent
+				} else {
+					index[sent.topicPartition] = len(offsets)
+					offsets = append(offsets, sent)
+				}
 			}
-			offsets[topicPartition{topic: t.Topic, partition: p.Partition}] = sent
 		}
 	}
 	return offsets

@@ -65,6 +65,9 @@ func (s *session) accept(h header) (job, error) {
 		s.in.account = s.client.Account()
 	}
 	s.login.note("connection_name", h.clientID)
+	if h.key != kmsg.OffsetCommit {
+		s.commits = nil
+	}
 	switch {
 	case !isServed(h.key, h.version):
 		s.in.skip(s.in.left)
@@ -94,6 +97,8 @@ func (s *session) accept(h header) (job, error) {
 	case *kmsg.SASLAuthenticateRequest:
 		a, err := s.login.authenticate(q)
 		return s.ready(h, a), err
+	case *kmsg.OffsetCommitRequest:
+		return s.acceptCommit(h, q, weight), nil
 	case *kmsg.JoinGroupRequest:
 		j := newJoining(q, h.clientID)
 		a := q.ResponseKind().(*kmsg.JoinGroupResponse)
@@ -106,6 +111,17 @@ func (s *session) accept(h header) (job, error) {
 		a := calls[h.key].handle(&s.handlers, q)
 		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
 	}}, nil
+}
+
+func (s *session) acceptCommit(h header, q *kmsg.OffsetCommitRequest, weight int) job {
+	if s.commits == nil || !s.commits.add(q) {
+		s.commits = &commitRun{requests: []*kmsg.OffsetCommitRequest{q}}
+	}
+	run := s.commits
+	return job{bytes: weight, run: func() error {
+		a := run.answer(&s.handlers, q)
+		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
+	}}
 }
 
 func (s *session) acceptFetch(h header) (job, error) {

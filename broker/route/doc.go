@@ -16,7 +16,8 @@
 //
 // Invariants:
 //   - The frames of one publisher reach the replica in the order in which the client sent them.
-//   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap).
+//   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap). The
+//     exception is a Kafka batch that is out of sequence, because the leader judges the later ones too.
 //   - A query for an offset sees the stores that this node's clients made before, unless they were dropped.
 //   - A Relay's Reader gives out each committed chunk once and in order, whichever replicas supply them.
 package route

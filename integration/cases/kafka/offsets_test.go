@@ -57,6 +57,54 @@ func TestOffsets_commits(t *testing.T) {
 	dial(t, n).wantPosition("new", "orders", 3)
 }
 
+// A consumer that commits each record asynchronously would otherwise lose its session behind its own commits.
+func TestOffsets_queuedCommitsShareSyncs(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b", "c")
+	type row struct {
+		q    kmsg.Request
+		code int16
+		want string // of an OffsetFetch
+	}
+	const commits = 2000
+	var rows []row
+	for i := range int64(commits) {
+		rows = append(rows, row{q: annotated("app", 10+i, ":note")})
+	}
+	stranger := commit("app", "orders", 7)
+	stranger.MemberID = "unknown"
+	rows = append(rows,
+		row{q: commit("app", "orders", -3), code: 1},
+		row{q: annotated("app", 5, fullMetadata+"m"), code: offsetMetadataTooLarge},
+		row{q: stranger, code: 25},
+		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2009:note"},
+		row{q: commit("app", "orders", 2)},
+		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2"},
+		row{q: commit("app", "orders", 1)},
+		row{q: commit("new", "orders", 2)},
+		row{q: commit("new", "orders", latest)}, // needs the position before it
+		row{q: offsetFetch("app", "orders", 0), want: "orders/0=1"},
+		row{q: offsetFetch("new", "orders", 0), want: "orders/0=3"},
+	)
+	before := metric(t, n, "shared_log_syncs_total")
+	var requests []kmsg.Request
+	for _, r := range rows {
+		requests = append(requests, r.q)
+	}
+	c.send(requests...)
+	for i, r := range rows {
+		a := c.receive(r.q)
+		same(t, fmt.Sprint("the code of request ", i), codeOf(a), r.code)
+		if r.want != "" {
+			same(t, fmt.Sprint("K4: the offset at request ", i), positions(a), r.want)
+		}
+	}
+	if syncs := metric(t, n, "shared_log_syncs_total") - before; syncs > commits/2 {
+		t.Errorf("%d commits took %d syncs", commits, syncs)
+	}
+}
+
 // OffsetFetch gives -1 for "no offset", so a script that copies a group's offsets commits that number.
 func TestOffsets_commitOfMinusOne(t *testing.T) {
 	n, c := start(t)
@@ -184,23 +232,19 @@ func TestOffsets_afterGrowth(t *testing.T) {
 }
 
 func TestOffsets_aMillionCommitsPushOutNoMessage(t *testing.T) {
-	const commits, connections, groups = 1_000_000, 20, 20
+	const connections, groups = 20, 20
 	n, c := start(t, slices.Concat(rig.RetainOften, rig.TrackingSettings)...)
 	c.create("orders", 1, "segment.bytes=65536", "retention.bytes=131072")
 	for range 12 {
 		c.store("orders", filler(10, 1000)...)
 	}
-	// A million requests take half a minute, so in the quick form each one commits its partition many times.
-	perRequest := scaletest.Pick(50, 1)
-	rounds := int64(commits / connections / groups / perRequest)
+	rounds := int64(scaletest.Pick(20_000, 1_000_000) / connections / groups)
 	together(t, connections, func(t *testing.T, i int) {
 		c := dial(t, n)
 		requests := make([]kmsg.Request, groups)
 		for round := range rounds {
 			for g := range requests {
-				q := commit(fmt.Sprintf("group-%d-%0100d", i, g), "orders", (round+1)%120) // long names fill the log sooner
-				q.Topics[0].Partitions = slices.Repeat(q.Topics[0].Partitions, perRequest)
-				requests[g] = q
+				requests[g] = commit(fmt.Sprintf("group-%d-%0100d", i, g), "orders", (round+1)%120) // long names fill the log sooner
 			}
 			c.send(requests...)
 			for _, q := range requests {
