@@ -161,16 +161,12 @@ func (p *Pending) countVictims(s *State, use func(string) Use, excess int) (vict
 	return victims, total
 }
 
-// evictionOrder yields the names of a leader's stored and pending offsets, the least recently written first.
+// evictionOrder yields the names of a leader's stored and pending offsets, in the order that they will have in the log.
+// A pending one may precede a stored one, because commits are written ahead of older updates.
 func (p *Pending) evictionOrder(s *State) iter.Seq[string] {
 	return func(yield func(string) bool) {
-		for name := range s.Offsets() {
-			if p.updates.byRef[name] == nil && !yield(name) {
-				return
-			}
-		}
-		for e := p.updates.front(); e != nil; e = p.updates.after(e) {
-			if !e.value.forget && !yield(e.ref) {
+		for e := range s.storedAndPending(p) {
+			if !e.value.forgotten && !yield(e.ref) {
 				return
 			}
 		}

@@ -18,15 +18,15 @@ type StoredOffset struct {
 // Pending updates override the state.
 func (p *Pending) StoredOffsets(s *State) []StoredOffset {
 	list := make([]StoredOffset, 0, s.offsets.len()+p.updates.len())
-	s.storedAndPending(p, func(e *entry[stored]) {
+	for e := range s.storedAndPending(p) {
 		if e.value.forgotten {
-			return
+			continue
 		}
 		list = append(list, StoredOffset{
 			Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Pending: p.updates.byRef[e.ref] != nil,
 			Metadata: e.value.metadata,
 		})
-	})
+	}
 	return list
 }
 

@@ -2,6 +2,7 @@ package tracking
 
 import (
 	"encoding/binary"
+	"iter"
 	"math"
 	"slices"
 	"strings"
@@ -66,41 +67,43 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 			w.publisher(&entry[publisher]{ref: u.Ref, major: uint64(s.last.LSN), value: publisher{sequence: u.Sequence, batches: &u.Batches}})
 		}
 	}
-	s.storedAndPending(pending, func(e *entry[stored]) {
-		if omitted(e, &o) {
-			return
+	for e := range s.storedAndPending(pending) {
+		if !omitted(e, &o) {
+			w.stored(e, &o)
 		}
-		w.stored(e, &o)
-	})
+	}
 	return w.finish()
 }
 
-// storedAndPending visits stored offsets and pending updates, merged in key order. A pending update
-// hides the stored offset of the same reference.
-func (s *State) storedAndPending(pending *Pending, visit func(*entry[stored])) {
-	var p *entry[update]
-	if pending != nil {
-		p = pending.updates.front()
-	}
-	e := s.offsets.front()
-	for e != nil || p != nil {
-		if e != nil && pending != nil && pending.updates.byRef[e.ref] != nil {
-			e = s.offsets.after(e)
-			continue
+// storedAndPending yields stored offsets and pending updates, merged in key order. A pending update
+// hides the stored offset of the same reference. An entry is valid only until the next one.
+func (s *State) storedAndPending(pending *Pending) iter.Seq[*entry[stored]] {
+	return func(yield func(*entry[stored]) bool) {
+		var p *entry[update]
+		if pending != nil {
+			p = pending.updates.front()
 		}
-		if p != nil {
-			u := entry[stored]{ref: p.ref, major: p.major, minor: p.minor, value: stored{
-				offset: p.value.offset, time: p.value.time, forgotten: p.value.forget,
-			}}
-			if e == nil || u.before(e) {
-				u.value.metadata = metadataOf(s, p)
-				visit(&u)
-				p = pending.updates.after(p)
+		var u entry[stored]
+		for e := s.offsets.front(); e != nil || p != nil; {
+			if e != nil && pending != nil && pending.updates.byRef[e.ref] != nil {
+				e = s.offsets.after(e)
 				continue
 			}
+			if p != nil {
+				u = entry[stored]{ref: p.ref, major: p.major, minor: p.minor}
+			}
+			next := e
+			if isPendingNext := p != nil && (e == nil || u.before(e)); isPendingNext {
+				u.value = stored{offset: p.value.offset, time: p.value.time, forgotten: p.value.forget, metadata: metadataOf(s, p)}
+				next = &u
+				p = pending.updates.after(p)
+			} else {
+				e = s.offsets.after(e)
+			}
+			if !yield(next) {
+				return
+			}
 		}
-		visit(e)
-		e = s.offsets.after(e)
 	}
 }
 

@@ -83,8 +83,8 @@ func (t *table[V]) add(ref string, major, minor uint64) *entry[V] {
 	return e
 }
 
-// place inserts e in key order. It searches from the back, because only keys from the same chunk
-// are usually higher than a new one.
+// place inserts e in key order. It searches from the back, because few keys are higher than a new one:
+// those from the same chunk, and those of commits that have overtaken a paced store.
 func (t *table[V]) place(e *entry[V]) {
 	at := t.root.prev
 	for at != &t.root && e.before(at) {
