@@ -28,7 +28,7 @@ func (n *Node) GiveUp(stuck []chunk.Incarnation) {
 	})
 }
 
-// giveUp fails the batches that wait for the log or for their commit. They would otherwise count as
+// giveUp fails the batches that wait for the log, for their commit or for a round of checks. They would otherwise count as
 // unconfirmed for good, and block the other streams of their connections and nodes.
 func (a *assembly) giveUp() {
 	a.givingUp.Store(false)
@@ -38,6 +38,10 @@ func (a *assembly) giveUp() {
 	for a.waiting.Len() > 0 {
 		a.waiting.Pop().batch.fail(ErrStuck)
 	}
+	for _, waiting := range a.refused {
+		a.fail(waiting.batch, ErrStuck)
+	}
+	a.refused = nil
 	for a.held.Len() > 0 {
 		a.refuseForBacklog(a.held.Pop())
 	}

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -116,8 +117,18 @@ func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
 // refuseAfterChecks waits for a round of checks (F3), because these refusals can end a producer. A deposed leader lacks
 // the batches that its successor has stored, and would see a gap where there is none.
 func (a *assembly) refuseAfterChecks(b *Batch, refusal error) {
-	a.awaitTail(func(err error) { a.fail(b, cmp.Or(err, refusal)) })
+	waiting := &refusedBatch{batch: b}
+	a.refused = append(a.refused, waiting)
+	a.awaitTail(func(err error) {
+		if i := slices.Index(a.refused, waiting); i >= 0 { // else giveUp has failed it
+			a.refused = slices.Delete(a.refused, i, i+1)
+			a.fail(b, cmp.Or(err, refusal))
+		}
+	})
 }
+
+// refusedBatch waits for a round of checks. A batch's own address would not identify it, because batches are reused.
+type refusedBatch struct{ batch *Batch }
 
 // listedBatches are a producer's batches for the trailer of the open chunk.
 //

@@ -184,3 +184,22 @@ func TestKafkaBatches_ofAConnectedProducerOutliveTheCap(t *testing.T) {
 		f.send(f.declare(p.Reference()), 0, 10, "m").want(t, 0, nil)
 	})
 }
+
+// Its bytes would otherwise count as unconfirmed until the quorum returns.
+func TestKafkaBatches_aStuckLeaderFailsARefusedOne(t *testing.T) {
+	c := newCluster(t)
+	l := c.lead(1, "n1", "n2", "n3")
+	p := l.declare(kafkaName(1))
+	l.send(p, 0, 10, "m").want(t, 0, nil)
+	c.link("n2", false)
+	c.link("n3", false)
+	gap := l.send(p, 30, 10, "m")
+	l.turn(func() {})
+	l.node.GiveUp([]chunk.Incarnation{streamUnderTest})
+	gap.want(t, unknownBase, ErrStuck)
+	c.link("n2", true)
+	l.wantSequence(kafkaName(1), 10) // follows the checks that the batch has waited for
+	if answers := len(gap.sink.errs); answers != 1 {
+		t.Errorf("the batch has %d answers", answers)
+	}
+}
