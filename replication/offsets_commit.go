@@ -2,6 +2,7 @@ package replication
 
 import (
 	"slices"
+	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -28,13 +29,16 @@ func (r *Replica) CommitOffset(epoch chunk.Epoch, consumerName string, offset ch
 	if !tracking.ReplacesStart(offset) { // any remembered start would overrule this offset, so it becomes the start too
 		changes = append(changes, TrackingChange{Reference: tracking.StartName(consumerName), Offset: offset})
 	}
-	r.callAfterStores(changes, func(err error) {
-		if err == nil {
-			err = r.commits.take(epoch, changes, done)
-		}
+	r.inbox.call(func(err error) {
 		if err != nil {
 			done(err)
+			return
 		}
+		r.commits.inOrder(changes, func() {
+			if err := r.commits.take(epoch, changes, done); err != nil {
+				done(err)
+			}
+		})
 	})
 }
 
@@ -44,18 +48,25 @@ func (r *Replica) BeginQueryCommit(consumerName string, answer func(stored track
 		answer(tracking.StoredOffset{}, false, err)
 		return
 	}
-	r.callAfterStores(nil, func(err error) {
-		var ok bool
-		if err == nil {
-			_, ok, err = r.pacing.query(consumerName)
-		}
-		if !ok {
+	r.inbox.call(func(err error) {
+		if err != nil {
 			answer(tracking.StoredOffset{}, false, err)
 			return
 		}
-		stored, ok := r.pacing.pending.StoredOffset(r.core.run.log.Tracking(), []byte(consumerName))
-		answer(stored, ok, nil)
+		answer(r.pacing.queryCommit(consumerName))
 	})
+}
+
+func (p *pacing) queryCommit(name string) (tracking.StoredOffset, bool, error) {
+	p.takeStores()
+	if _, ok, err := p.query(name); ok {
+		stored, _ := p.pending.StoredOffset(p.core.run.log.Tracking(), []byte(name))
+		return stored, true, nil
+	} else if err != nil {
+		return tracking.StoredOffset{}, false, err
+	}
+	offset, waitsForPoll := p.stores.lookup(name)
+	return tracking.StoredOffset{Name: name, Offset: offset}, waitsForPoll, nil
 }
 
 // commits writes the offsets whose clients wait, at the end of the turn that takes them.
@@ -69,11 +80,41 @@ type commits struct {
 	editor   *editor
 	requests *requests
 
-	// These describe the commits of this turn.
-	waiting []func(error)
-	names   []string   // whose pending offsets they need
-	addName bool       // one of the names is not in the log
-	tail    chunk.Tail // when the last one was taken
+	polling   map[string]int  // how many commits of each name wait for a poll (F10)
+	lastWrite chunk.Timestamp // monotonic
+
+	// These describe the commits that are taken and not written.
+	waiting  []func(error)
+	names    []string   // whose pending offsets they need
+	needsAll bool       // they need all pending offsets: a new name must come with the rewrites that protect others (F10)
+	tail     chunk.Tail // when the last one was taken
+}
+
+// commitsAtFloorEvery is the milliseconds between a stream's writes of commits while the disk is at its floor. At their
+// full rate they could use up the space below it, which the node needs to run. Refusing them would stop the consumers.
+const commitsAtFloorEvery = 1000
+
+// inOrder runs take after the clients' earlier stores and commits of the name, and after a poll if it may evict another.
+// A name that has an offset passes the work that waits for a poll, because that can take seconds.
+func (c *commits) inOrder(changes []TrackingChange, take func()) {
+	p := c.pacing
+	p.takeStores()
+	name := changes[0].Reference
+	needsPoll := p.mayEvict(changes)
+	if _, has, _ := p.lookup(name); has && !needsPoll && c.polling[name] == 0 {
+		take()
+		return
+	}
+	if c.polling == nil {
+		c.polling = map[string]int{}
+	}
+	c.polling[name]++
+	p.usage.inOrder(needsPoll, func() {
+		if c.polling[name]--; c.polling[name] == 0 {
+			delete(c.polling, name)
+		}
+		take()
+	})
 }
 
 // take makes a commit pending. Its own change is the first. If take returns nil, done is called later.
@@ -91,35 +132,44 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 		return ErrMetadataFull
 	}
 	p.observeStart()
-	p.usage.touch(name) // the cap must not undo the commit at once
+	wasUnused := p.usage.touch(name) // the cap must not undo the commit at once
 	p.protect(func() {
 		for i := range changes {
 			p.change(&changes[i])
 			_, isLogged := state.Offset([]byte(changes[i].Reference))
-			c.addName = c.addName || !isLogged
+			c.needsAll = c.needsAll || !isLogged
 			c.names = append(c.names, changes[i].Reference)
 		}
 		if tracking.ReplacesStart(changes[0].Offset) && p.forgetStart([]byte(name)) {
 			c.names = append(c.names, tracking.StartName(name))
 		}
 	})
+	if before := p.pending.Version(); wasUnused { // a pending name may be about to evict this one
+		p.pending.RewriteUsed(state, p.usage.of)
+		c.needsAll = c.needsAll || p.pending.Version() != before
+	}
 	p.stores.countCommit()
 	c.tail = c.core.run.protocol.Tail()
 	c.waiting = append(c.waiting, done)
 	return nil
 }
 
-// write appends the turn's commits, and answers them when the log is committed up to there.
+// write appends the taken commits, and answers them when the log is committed up to there. flush means that they can't wait.
 //
 // If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
 // a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
 // round of checks (F3).
-func (c *commits) write() {
+func (c *commits) write(flush bool) {
 	if len(c.waiting) == 0 {
 		return
 	}
-	if c.addName {
-		c.pacing.flush() // a new name must come with the rewrites that protect others from the cap (F10)
+	if wait := c.lastWrite + commitsAtFloorEvery - c.core.monotonic; wait > 0 && !flush && c.core.node.disk.full() {
+		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
+		return
+	}
+	c.lastWrite = c.core.monotonic
+	if c.needsAll {
+		c.pacing.flush()
 	} else {
 		c.writeNamed()
 	}
@@ -156,12 +206,12 @@ func (c *commits) writeNamed() {
 	}
 }
 
-// takeAnswer ends the turn's list, and returns the function that answers all its commits.
+// takeAnswer ends the list, and returns the function that answers all its commits.
 func (c *commits) takeAnswer() func(error) {
 	waiting := c.waiting
 	c.waiting = nil
 	c.names = nil
-	c.addName = false
+	c.needsAll = false
 	return func(err error) {
 		for _, done := range waiting {
 			done(err)

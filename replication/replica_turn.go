@@ -126,7 +126,7 @@ func (r *Replica) appendDue() {
 		r.pacing.takeAllStores()
 		r.pacing.expedite()
 	}
-	r.commits.write()
+	r.commits.write(flush)
 	r.assembly.finishIfDue(flush)
 	r.pacing.writeDelta()
 	if r.retention.takeRollCheck() && c.failed == nil {

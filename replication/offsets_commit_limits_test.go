@@ -1,0 +1,97 @@
+package replication
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// atTheCap returns a leader whose log has as many names as it may keep: old0 to old3.
+func atTheCap(t *testing.T) polledFixture {
+	f := newPolled(t, func(s *Settings) { s.Pacing = tracking.Pacing{FloorBytesPerSecond: 1, IntervalMax: 3_600_000} })
+	f.storeMany("old", 4)
+	f.wantNames("[old0 old1 old2 old3]")
+	return f
+}
+
+// awaitStores lets a turn take the clients' stores, in virtual time.
+func awaitStores() { time.Sleep(2 * storesEvery) }
+
+// A commit overtakes pending offsets, so the name of one of those can be the oldest.
+func TestCommit_leavesTheCapItsOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := atTheCap(t)
+		f.must(f.replica.StoreOffset("old0", 5))
+		awaitStores()
+		f.commit("old3", 7, "")
+		f.storeMany("new", 1)
+		awaitStores()
+		f.answer(true, "old0", "old1", "old2", "new0")
+		f.wantNames("[new0 old0 old1 old2]")
+	})
+}
+
+func TestCommit_protectsItsNameFromAPendingOne(t *testing.T) {
+	for _, offset := range []chunk.Offset{1, 2} { // the logged value, and another
+		synctest.Test(t, func(t *testing.T) {
+			f := atTheCap(t)
+			f.storeMany("new", 1)
+			awaitStores()
+			f.answer(true, "new0")
+			f.commit("old0", offset, "")
+			f.wantNames("[new0 old0 old2 old3]")
+		})
+	}
+}
+
+// A poll takes seconds while a node is silent.
+func TestCommit_waitsOnlyForItsOwnPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := atTheCap(t)
+		f.storeMany("new", 1)
+		awaitStores()
+		f.commit("old3", 9, "m")
+		f.wantCommit("old3", 9, "m")
+		f.wantCommit("new0", 1, "")
+
+		first := f.beginCommit("old3", 0, "") // its start is a new name
+		second := f.beginCommit("old3", 10, "")
+		if synctest.Wait(); len(first)+len(second) > 0 {
+			t.Error("a commit has passed the poll that it needs, or an earlier commit")
+		}
+		f.answer(true, "old3")
+		f.must(<-first)
+		f.must(<-second)
+		f.wantCommit("old3", 10, "")
+	})
+}
+
+func TestCommit_slowsDownAtTheDisksFloor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newSmallDisk(t)
+		defer d.stop()
+		metadata := strings.Repeat("m", tracking.MetadataLengthMax)
+		d.commit("g", 1, metadata)
+		d.leave(250 << 10)
+		d.wait()
+		began := time.Now()
+		const commits = 10
+		for i := range chunk.Offset(commits) {
+			d.commit("g", 2+i, metadata)
+		}
+		if took := time.Since(began); took < (commits-1)*time.Second || took > commits*time.Second {
+			t.Errorf("%d commits took %s", commits, took)
+		}
+		d.leave(2 << 20)
+		d.wait()
+		began = time.Now()
+		d.commit("g", 100, metadata)
+		if d.commit("g", 101, metadata); time.Since(began) > 0 {
+			t.Errorf("with free space, commits took %s", time.Since(began))
+		}
+	})
+}
