@@ -41,7 +41,7 @@ var checkers = []struct {
 	{"a subscription skips no message", "deliveries", noneSkipped, nil},
 	{"no delivered message is revoked", "delivered messages", noneRevoked, nil},
 	{"the committed offset never falls or passes the end", "deliveries", committedOffsets, nil},
-	{"one writer's stored offset stays within the window", "queries", singleWriters, nil},
+	{"one writer's stored offset stays within the window, and its commit has none", "queries", singleWriters, nil},
 	{"a stored offset with several writers is linearizable", "queries", severalWriters, nil},
 	{"a sequence lies between the confirmed and the sent ids", "queries", sequences, nil},
 	{"creating and deleting streams is linearizable", "operations", nil, streamNames},

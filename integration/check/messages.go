@@ -8,9 +8,14 @@ import (
 	"github.com/millrace/millrace/integration/history"
 )
 
-// noneLost is V1. A confirm that names an offset promises that place too.
+// noneLost is V1. A confirm that names an offset promises that place too. Kafka's confirms must name one.
 func noneLost(v *resultBuilder, s *stream) {
 	requireStored(v, s, s.sent)
+	for _, p := range s.ops[history.Publish] {
+		if s.Kafka && succeeded(p) && p.Value == 0 {
+			v.fail(ops{p}, "%v was confirmed without an offset", id{p.Messages[0].Producer, p.Messages[0].First})
+		}
+	}
 	for offset, m := range s.stored() {
 		if m.confirmed == nil || m.confirmed.Value == 0 {
 			continue

@@ -25,14 +25,24 @@ const (
 )
 
 // singleWriters is V13.
-func singleWriters(v *resultBuilder, s *stream) { storedOffsets(v, s, false) }
+func singleWriters(v *resultBuilder, s *stream) {
+	storedOffsets(v, s, false)
+	groupOffsets(v, s, false)
+}
 
 // severalWriters is V14.
-func severalWriters(v *resultBuilder, s *stream) { storedOffsets(v, s, true) }
+func severalWriters(v *resultBuilder, s *stream) {
+	storedOffsets(v, s, true)
+	groupOffsets(v, s, true)
+}
+
+func hasSeveralClients(list ops) bool {
+	return slices.ContainsFunc(list, func(op *history.Op) bool { return op.Client != list[0].Client })
+}
 
 func storedOffsets(v *resultBuilder, s *stream, several bool) {
 	for _, stores := range groupBy(s.ops[history.Store], referenceOf) {
-		if several != slices.ContainsFunc(stores, func(op *history.Op) bool { return op.Client != stores[0].Client }) {
+		if several != hasSeveralClients(stores) {
 			continue
 		}
 		queries := filter(s.ops[history.Query], func(q *history.Op) bool { return succeeded(q) && q.Reference == stores[0].Reference })

@@ -13,16 +13,18 @@ type Kind string
 
 // The kinds of operations, with the fields of Op that each one uses.
 const (
-	Publish     Kind = "publish"     // Reference, Filter, and one span in Messages; Value is the offset after it, if the client was told
-	Sequence    Kind = "sequence"    // Reference; Value is the last publishing id
-	Subscribe   Kind = "subscribe"   // Session, Offset, Filter; Reference names a group, and each turn is a session
-	Deliver     Kind = "deliver"     // Session, Offset, Messages, Chunk; Value is the committed offset
-	Unsubscribe Kind = "unsubscribe" // Session
-	Store       Kind = "store"       // Reference, Session, Value
-	Query       Kind = "query"       // Reference, Session; Value is the stored offset, or 0 if there is none
-	Create      Kind = "create"      // fails if the stream exists
-	Delete      Kind = "delete"      // fails if the stream is missing
-	Lookup      Kind = "lookup"      // fails if the stream is missing
+	Publish     Kind = "publish"      // Reference, Filter, and one span in Messages; Value is the offset after it, if the client was told
+	Sequence    Kind = "sequence"     // Reference; Value is the last publishing id
+	Subscribe   Kind = "subscribe"    // Session, Offset, Filter; Reference names a group, and each turn is a session
+	Deliver     Kind = "deliver"      // Session, Offset, Messages, Chunk; Value is the committed offset
+	Unsubscribe Kind = "unsubscribe"  // Session
+	Store       Kind = "store"        // Reference, Session, Value
+	Query       Kind = "query"        // Reference, Session; Value is the stored offset, or 0 if there is none
+	Commit      Kind = "commit"       // of a Kafka group: Reference, Value, Metadata
+	FetchCommit Kind = "fetch-commit" // Reference; Value and Metadata are the answer, and Value is 0 if there is no commit
+	Create      Kind = "create"       // fails if the stream exists
+	Delete      Kind = "delete"       // fails if the stream is missing
+	Lookup      Kind = "lookup"       // fails if the stream is missing
 )
 
 // Result tells whether an operation took effect.
@@ -53,6 +55,7 @@ type Op struct {
 	Session   uint32        `json:"session,omitempty"` // unique in the run
 	Offset    uint64        `json:"offset,omitempty"`
 	Value     uint64        `json:"value,omitempty"`
+	Metadata  string        `json:"metadata,omitempty"`
 	Messages  []Span        `json:"messages,omitempty"`
 	Chunk     Chunk         `json:"chunk,omitzero"`      // zero if the client library hides chunks
 	Coalesced bool          `json:"coalesced,omitempty"` // Chunk may stand for several stored ones
@@ -165,6 +168,8 @@ type Stream struct {
 	AgeMax       time.Duration `json:"age_max,omitempty"`
 	// Operated means that the operator changes its limits and replicas, and deletes it for a while.
 	Operated bool `json:"operated,omitempty"`
+	// Kafka means that its producers are idempotent ones on the Kafka port, and that each batch fits a chunk.
+	Kafka bool `json:"kafka,omitempty"`
 }
 
 // Replica is the content of a replica's files after the run.
