@@ -150,7 +150,8 @@ for run in {1..6}; do # three nodes and five take turns
 done
 step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1
 step torture-bucket-5 make torture SEED=32 TIME=5m OPERATOR=1 BUCKET=1 # five nodes
-step torture-kafka make torture SEED=33 TIME=4m KAFKA=1
+step torture-kafka make torture SEED=33 TIME=4m KAFKA=1 FAULTS=power-loss-all,kill-leader,cut-leader,transfer,power-loss,pause-leader,kill-all,mute-leader
+step torture-kafka-random make torture SEED=34 TIME=4m KAFKA=1 # five nodes
 step pipeline-1 make torture SEED=41 TIME=5m OPERATOR=1 PIPELINE=1
 step pipeline-2 make torture SEED=42 TIME=5m OPERATOR=1 PIPELINE=1 # five nodes
 step pipeline-3 make torture SEED=43 TIME=5m OPERATOR=1 PIPELINE=1 BUCKET=1

@@ -62,7 +62,8 @@ func judge(dir string) (passed string, violated []string, err error) {
 		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h))
 	}
 	if records, withOffset := kafkaRecords(h); records > 0 {
-		fmt.Printf("FIGURE Kafka: seed %d, %d records were acknowledged, %d of them without an offset\n", h.Run.Seed, records, records-withOffset)
+		fmt.Printf("FIGURE Kafka: seed %d, %d records were acknowledged, %d of them without an offset, and %d commits\n",
+			h.Run.Seed, records, records-withOffset, kafkaCommits(h))
 	}
 	if h.Run.Pipeline {
 		fmt.Printf("FIGURE pipeline: seed %d, %s\n", h.Run.Seed, check.Pipeline(h.Steps))
@@ -117,6 +118,16 @@ func kafkaRecords(h *history.History) (all, withOffset uint64) {
 		}
 	}
 	return all, withOffset
+}
+
+// kafkaCommits counts the acknowledged commits of Kafka's groups.
+func kafkaCommits(h *history.History) (count int) {
+	for _, op := range h.Ops {
+		if op.Kind == history.Commit && op.Result == history.OK {
+			count++
+		}
+	}
+	return count
 }
 
 func printCommands(h *history.History) {

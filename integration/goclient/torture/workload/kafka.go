@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/integration/history"
 )
 
-// KafkaStream is the stream that Kafka's producers write to.
+// KafkaStream is the stream that Kafka's producers write to, and in which its groups commit.
 const KafkaStream = "kafka"
 
 const (
@@ -26,7 +26,9 @@ const (
 	kafkaBacklogMax = 500
 )
 
-var overKafka = &history.Stream{Name: KafkaStream, MessageBytes: 100, SegmentBytes: 256 << 10}
+var overKafka = &history.Stream{Name: KafkaStream, MessageBytes: 100, SegmentBytes: 256 << 10, Kafka: true}
+
+var kafkaLogin = kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())
 
 // AddKafka is for nodes with the Kafka port. Call it before Start.
 func AddKafka() { streams = append(streams, overKafka) }
@@ -67,7 +69,7 @@ func (s *session) openKafka(to target) (*kgo.Client, error) {
 		return (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, addr)
 	}
 	return kgo.NewClient(
-		kgo.SeedBrokers(bootstrap), kgo.Dialer(dial), kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism()),
+		kgo.SeedBrokers(bootstrap), kgo.Dialer(dial), kafkaLogin,
 		kgo.DefaultProduceTopic(s.stream.Name), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(kafkaBatchBytes),
 		kgo.ProduceRequestTimeout(timeout), kgo.RequestTimeoutOverhead(timeout), kgo.MetadataMinAge(s.pace), kgo.AlwaysRetryEOF(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return s.pace }), // the default is longer than the time between two faults

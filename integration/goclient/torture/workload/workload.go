@@ -183,6 +183,12 @@ func (w *Workload) startClients(pace time.Duration) {
 	if slices.Contains(streams, overKafka) {
 		w.start(overKafka, "Kafka producer", pace, kafkaProducer(theLeader))
 		w.start(overKafka, "forwarded Kafka producer", pace, kafkaProducer(anyNode))
+		w.start(overKafka, "Kafka committer", pace, kafkaCommitter("plain", withoutMetadata()))
+		w.start(overKafka, "Kafka committer with metadata", pace, kafkaCommitter("noted", withMetadata(rising())))
+		offsets := scattered()
+		for i := range 3 {
+			w.start(overKafka, fmt.Sprint("Kafka committer ", i), 3*pace, kafkaCommitter("joint", withMetadata(offsets)))
+		}
 	}
 	for _, s := range quiet {
 		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
