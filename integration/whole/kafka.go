@@ -21,14 +21,14 @@ import (
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	produce CODEC…                  starts an idempotent producer for each codec, one that is not idempotent, two that give
-//	                                batches up, two readers, and a topic whose records expire
+//	                                batches up, the rovers, two readers, and a topic whose records expire
 //	burst PACE [STEP PARTITION]     lets each producer send batches at about that distance, and returns in the middle;
 //	                                the step is kill, stop, drain or cut, and hits that partition's leader at that moment
 //	visit                           starts a producer through each node, which writes to each partition once and leaves
 //
 // These steps need a settled cluster:
 //
-//	calls [large]                   checks the answers to single requests, or to those of many megabytes; see kafka_calls.go
+//	calls [large]                   checks the answers to single requests, or to the costly ones; see kafka_calls.go
 //	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
 //	                                it needs five nodes, and leaves two of them killed
 //	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
@@ -57,12 +57,14 @@ type kafkaApp struct {
 	ledger     kafkaLedger
 	bursts     []chan time.Duration // one for each lasting producer
 	readers    []*kafkaReader
+	rovers     []*roving
 	impatient  []int // the ledger's ids of those producers
 	probed     []int // machines
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
 	mixed, static, absent *kafkaGroup
 
 	partitions atomic.Int32 // of kafkaTopic
+	disasters  atomic.Int32 // the failovers and restores of kafkaTopic
 	paused     atomic.Bool  // the producers send nothing new
 	finishing  atomic.Bool  // the probes end
 	rolling    atomic.Bool  // K6 applies
@@ -108,7 +110,7 @@ func (w *world) doForKafka(s step) (done bool) {
 	case s.verb == "trials":
 		w.runTrials()
 	case s.verb == "calls" && len(s.words) > 0:
-		w.runLargeTrial()
+		w.runLargeTrials()
 	case s.verb == "calls":
 		w.runCallTrials()
 	case s.verb == "salvage":
@@ -146,6 +148,8 @@ func (w *world) startKafkaClients(codecs []string) {
 	for _, p := range k.partitionsOf(kafkaTopic)[:firstPartitions] {
 		k.startImpatientProducer(p)
 	}
+	k.startResendingProducers()
+	k.startCommitters()
 	w.startExpiringTopic()
 	k.startReader("steady", time.Hour)
 	k.startReader("restless", 4*time.Second)
@@ -171,6 +175,7 @@ func (w *world) hitPartition(verb string, partition int) {
 // equip gives a node that is about to start the port, and its probes.
 func (k *kafkaApp) equip(machine int, c *config.Config) {
 	openKafkaPort(c, machine, k.oneAddress)
+	c.Tracking.Publishers = 4 * kafkaProducersMax // Kafka's producers get a quarter
 	if !k.autoCreates() {
 		c.KafkaAutoCreate = "off"
 	}
@@ -294,6 +299,7 @@ func (w *world) catchUpKafka() kafkaLogs {
 		})
 	}
 	k.paused.Store(true)
+	w.awaitRovers()
 	w.demand("K5", func() string {
 		return unless(k.ledger.unanswered() == 0, fmt.Sprintf("the producers still wait for %d records", k.ledger.unanswered()))
 	})

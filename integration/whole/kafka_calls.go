@@ -34,6 +34,7 @@ var callTrials = []struct {
 	rule, name string
 	run        func(*callTrial)
 }{
+	{"K4", "moved", (*callTrial).metadataOfMovedGroups},
 	{"K9", "fields", (*callTrial).recordFields},
 	{"K9", "codecs", (*callTrial).codecs},
 	{"K9", "stored", (*callTrial).recordsOnTheStreamPort},
@@ -45,6 +46,7 @@ var callTrials = []struct {
 	{"K10", "producers", (*callTrial).manyProducers},
 	{"K10", "predecessor", (*callTrial).failedPredecessor},
 	{"K10", "wrap", (*callTrial).wrappingSequences},
+	{"K10", "uncovered", (*callTrial).batchesThatNothingCovers},
 	{"K11", "full", (*callTrial).fullAnswers},
 	{"K11", "polls", (*callTrial).longPolls},
 	{"K11", "bounds", (*callTrial).fetchBounds},
@@ -54,6 +56,7 @@ var callTrials = []struct {
 	{"K12", "age", (*callTrial).retentionByAge},
 	{"K14", "commits", (*callTrial).commits},
 	{"K14", "lists", (*callTrial).commitsOfManyPartitions},
+	{"K14", "notes", (*callTrial).commitMetadata},
 	{"K14", "versions", (*callTrial).groupsInEachVersion},
 	{"K14", "tools", (*callTrial).groupsInTools},
 	{"K14", "metadata", (*callTrial).metadata},
@@ -80,11 +83,17 @@ func (w *world) runCallTrials() {
 	w.conduct(parts...)
 }
 
-// runLargeTrial is a step of its own, because it takes much memory.
-func (w *world) runLargeTrial() {
+// runLargeTrials is a step of its own, because they take much memory and CPU time.
+func (w *world) runLargeTrials() {
 	defer w.network.speedUp()() // or megabytes would hold up the nodes' heartbeats
 	large := w.newCallTrial("K9", "large")
-	w.conduct(func() { large.runAlone((*callTrial).largeRecords) })
+	evicted := w.newCallTrial("K10", "evicted")
+	crowded := w.newCallTrial("K14", "crowded")
+	w.conduct(
+		func() { large.runAlone((*callTrial).largeRecords) },
+		func() { evicted.runAlone((*callTrial).evictedProducers) },
+		func() { crowded.runAlone((*callTrial).sharedMetadata) },
+	)
 }
 
 func (w *world) newCallTrial(rule, name string) *callTrial {

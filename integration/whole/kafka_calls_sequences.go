@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -39,9 +40,8 @@ func (c *trialConn) writeAt(at sequence, log *expectedLog, samples []sample) seq
 }
 
 func (t *callTrial) resentBatches() {
-	const batches, size, remembered = 8, 3, 5
-	home := t.anyNode()
-	c := t.connectTo(home)
+	const batches, size = 8, 3
+	c := t.connect()
 	log := c.newTopic("resent", 1)[0]
 	c.write(log, anySamples(7)) // so that offsets differ from sequences
 	first := c.initProducer()
@@ -55,8 +55,8 @@ func (t *callTrial) resentBatches() {
 		c.write(log, anySamples(1))
 	}
 	next := first.plus(batches * size)
-	for _, c := range []*trialConn{c, t.connectTo(home), c} {
-		for i := batches - remembered; i < batches; i++ {
+	for _, c := range append(t.connectToAll(), c) {
+		for i := batches - rememberedBatches; i < batches; i++ {
 			got := c.produce(sent[i])
 			t.check(got.err == nil && got.base == bases[i], "a resent batch gets %+v, not %v", got, log.at(bases[i]))
 		}
@@ -67,22 +67,83 @@ func (t *callTrial) resentBatches() {
 		}
 	}
 
-	other := t.connectTo((home + 1) % len(t.seeds))
-	for range 2 {
-		got := other.produce(sent[batches-1])
-		t.check(isAcknowledged(got.err) && (got.base < -size || got.base == bases[batches-1]), "a batch that is resent to another node gets %+v", got)
-	}
-	next = other.writeAt(next, log, anySamples(size))
-	next = c.writeAt(next, log, anySamples(size))
+	next = t.connect().writeAt(next, log, anySamples(size))
+	c.writeAt(next, log, anySamples(size))
+	c.expectLog(log, 0)
+}
 
-	// A new leader may hold only the first part of a batch. The third node knows nothing of that part.
+// batchesThatNothingCovers has sequences without their batches, as a restore leaves them.
+func (t *callTrial) batchesThatNothingCovers() {
+	c := t.connect()
+	log := c.newStream("uncovered", "")
+	first := c.initProducer()
+	old := anySamples(3)
+	next := c.writeAt(first, log, old)
+	t.skipSequences(log, next.plus(2))
+	for _, c := range t.connectToAll() {
+		got := c.produce(log.gets(first.batch(old)))
+		t.check(isAcknowledged(got.err) && got.base < -3, "an old batch that nothing covers gets %v", got)
+	}
 	whole := anySamples(5)
-	c.writeAt(next, log, whole[:2])
-	got := t.connectTo((home + 2) % len(t.seeds)).produce(log.gets(next.batch(whole)))
-	t.check(isAcknowledged(got.err) && (got.base < -5 || got.base == log.end()-2), "a batch whose first part is stored gets %+v", got)
+	got := t.connect().produce(log.gets(next.batch(whole)))
+	t.check(isAcknowledged(got.err) && got.base < -5, "a batch whose first part is stored gets %v", got)
 	log.samples = append(log.samples, whole[2:]...)
 	c.writeAt(next.plus(len(whole)), log, anySamples(1))
-	c.expectLog(log, 0)
+	c.expectLog(log, log.base)
+}
+
+// skipSequences lets a producer go on at a later sequence. A stream publisher under its name writes one message, at
+// whose end the expected log begins anew.
+func (t *callTrial) skipSequences(log *expectedLog, next sequence) {
+	ctx, cancel := context.WithTimeout(context.Background(), consumeTimeout)
+	defer cancel()
+	streams, err := client.DialLeader(ctx, t.streamConfig(), log.topic)
+	t.expect("a stream client", err, nil)
+	defer streams.Abort()
+	p, err := streams.DeclarePublisher(ctx, client.PublisherConfig{Stream: log.topic, Reference: tracking.KafkaProducerName(next.producer, 0, log.topic, 0)})
+	t.expect("a publisher", err, nil)
+	t.expect("a message", errors.Join(p.Send(uint64(next.number), nil), p.Drain(ctx), p.Close(ctx)), nil)
+	log.base = log.end() + 1
+	log.samples = nil
+}
+
+// kafkaProducersMax is the lowest cap that a partition can have.
+const kafkaProducersMax = 1024
+
+// evictedProducers lets more producers come and go than a partition keeps. One that it has forgotten must be refused,
+// or its resent batch would be stored twice. One that stays connected keeps its batches.
+func (t *callTrial) evictedProducers() {
+	const crowd, inFlight = kafkaProducersMax + 64, 64
+	staying := t.connect()
+	log := staying.newTopic("evicted", 1)[0]
+	leaving := t.connect()
+	kept := staying.initProducer()
+	evicted := leaving.initProducer()
+	samples := anySamples(2)
+	staying.writeAt(kept, log, samples)
+	second := leaving.writeAt(evicted, log, samples)
+	next := leaving.writeAt(second, log, samples)
+	_ = leaving.Close() // it has all its answers
+	for range crowd / inFlight {
+		c := t.connect()
+		for range inFlight {
+			c.post(produceRequest(acksAll, log.gets(sequence{producer: rand.Int64()}.batch(samples[:1]))))
+		}
+		for range inFlight {
+			t.expectStored("a new producer's batch", c.nextProduced()[log.topicPartition], log, samples[:1])
+		}
+		_ = c.Close() // likewise
+	}
+
+	got := staying.produce(log.gets(kept.batch(samples)))
+	t.check(got == produced{}, "a connected producer resends its batch at offset 0, and gets %v", got)
+	for _, c := range t.connectToAll() {
+		t.expect("the resent batch of an evicted producer", c.produce(log.gets(second.batch(samples))).err, kerr.UnknownProducerID)
+		t.expect("its next batch", c.produce(log.gets(next.batch(samples))).err, kerr.UnknownProducerID)
+	}
+	staying.writeAt(evicted.nextEpoch(), log, samples)
+	staying.expectOffsetAt(log.topicPartition, latestOffset, log.end())
+	t.app.events.add("evicted producers", 1)
 }
 
 func (t *callTrial) gapsAndEpochs() {
@@ -173,22 +234,13 @@ func (t *callTrial) failedPredecessor() {
 	c.expectLog(log, 0)
 }
 
-// wrappingSequences goes on from the highest sequence to 0. A stream publisher under the producer's name saves it two
-// billion records.
+// wrappingSequences goes on from the highest sequence to 0.
 func (t *callTrial) wrappingSequences() {
 	c := t.connect()
 	log := c.newStream("wrap", "")
 	next := c.initProducer()
 	next.number = math.MaxInt32 - 4
-	ctx, cancel := context.WithTimeout(context.Background(), consumeTimeout)
-	defer cancel()
-	streams, err := client.DialLeader(ctx, t.streamConfig(), log.topic)
-	t.expect("a stream client", err, nil)
-	defer streams.Abort()
-	p, err := streams.DeclarePublisher(ctx, client.PublisherConfig{Stream: log.topic, Reference: tracking.KafkaProducerName(next.producer, 0, log.topic, 0)})
-	t.expect("a publisher", err, nil)
-	t.expect("a message", errors.Join(p.Send(uint64(next.number), nil), p.Drain(ctx), p.Close(ctx)), nil)
-	log.base = 1
+	t.skipSequences(log, next)
 	for range 4 {
 		at, base, samples := next, log.end(), anySamples(3)
 		next = c.writeAt(at, log, samples)

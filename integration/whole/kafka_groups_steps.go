@@ -147,7 +147,7 @@ func (w *world) growTopic(count int) {
 	added := k.partitionsOf(kafkaTopic)[before:]
 	for _, p := range added {
 		if k.route == nil { // a recovery would move that start
-			k.ledger.addCommit(kafkaCommit{group: k.absent.name, at: p.at(0)})
+			k.ledger.addCommit(newCommitLog(k.absent.name, p, groupPosition{}))
 		}
 	}
 	w.conduct(func() {

@@ -16,7 +16,9 @@ type kafkaLedger struct {
 	answered  int                     // the records that are acknowledged or given up
 	ends      [firstPartitions]int64  // of kafkaTopic, after the highest offset that a producer was told
 	seen      map[partitionOffset]int // the number of the record that a reader has found there
-	commits   []kafkaCommit
+	// commits has the groups that commit only once, and the starts that a new partition has for a group.
+	commits    []*commitLog
+	committers []*commitLog // of the groups that keep committing through one node
 	// warned has the time at which each producer last learned that the cluster lacks some of its records.
 	warned map[int]time.Time
 }
@@ -51,7 +53,8 @@ type kafkaRecord struct {
 	told         partitionOffset // the offset is negative if the answer to a resent batch had none
 	acknowledged time.Time       // or zero
 	lost         bool            // in a disaster, within the rules
-	// inDoubt means that it had no answer during a disaster. Its producer may then send it again under a new epoch.
+	// inDoubt means that it had no answer during a disaster. Its producer may then send it again under a new epoch,
+	// or be told no offset.
 	inDoubt bool
 	fate    recordFate
 }
@@ -65,12 +68,6 @@ const (
 	mayBeStored            // its producer has given it up
 	neverStored            // it has the sequences of other records
 )
-
-// kafkaCommit is the offset of a group that commits only once, or the start that a new partition has for it.
-type kafkaCommit struct {
-	group string
-	at    partitionOffset
-}
 
 func (l *kafkaLedger) addProducer() (producer int) {
 	l.mu.Lock()
@@ -142,16 +139,35 @@ func (l *kafkaLedger) endOf(partition int32) int64 {
 	return l.ends[partition]
 }
 
-func (l *kafkaLedger) addCommit(c kafkaCommit) {
+func (l *kafkaLedger) addCommit(c *commitLog) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.commits = append(l.commits, c)
 }
 
-func (l *kafkaLedger) allCommits() []kafkaCommit {
+func (l *kafkaLedger) addCommitter(c *commitLog) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return slices.Clip(l.commits)
+	l.committers = append(l.committers, c)
+}
+
+func (l *kafkaLedger) allCommits() []*commitLog {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Concat(l.commits, l.committers)
+}
+
+// anyCommitLog returns the last of commits or one of committers, or nil if there is none.
+func (l *kafkaLedger) anyCommitLog() *commitLog {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case len(l.commits) > 0 && rand.IntN(4) == 0:
+		return l.commits[len(l.commits)-1]
+	case len(l.committers) > 0:
+		return l.committers[rand.IntN(len(l.committers))]
+	}
+	return nil
 }
 
 // see notes which record a reader has found at a place.
@@ -188,7 +204,6 @@ func (l *kafkaLedger) compare(logs kafkaLogs) error {
 				return err
 			}
 			r := l.records[e.number-1]
-			wrongOffset := r.told.offset >= 0 && r.told.offset != at.offset
 			switch {
 			case r.fate == neverStored:
 				return fmt.Errorf("K10: %v has record %d, whose sequences belong to other records", at, e.number)
@@ -202,7 +217,7 @@ func (l *kafkaLedger) compare(logs kafkaLogs) error {
 				return fmt.Errorf("K1: %v has a second copy of record %d", at, e.number)
 			case e.number < last[r.producer]:
 				return fmt.Errorf("K1: %v has record %d, after record %d of the same producer", at, e.number, last[r.producer])
-			case wrongOffset || r.told.partition != at.partition:
+			case r.told != at:
 				return fmt.Errorf("K1: %v has record %d, but its producer was told %v", at, e.number, r.told)
 			}
 			stored[e.number] = true

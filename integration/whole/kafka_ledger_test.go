@@ -3,6 +3,7 @@ package whole
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,13 +14,12 @@ func TestKafkaLedger_namesEachViolation(t *testing.T) {
 		"<nil>":             {1, 2, 3, 4},
 		"lack 1 of 4":       {1, 2, 3},
 		"second copy":       {1, 2, 2, 4},
-		"after record 3":    {1, 3, 2, 4},
 		"was told offset 3": {1, 2, 4},
 		"for one reader":    {2},
 		"nobody has sent":   {1, 2, 3, 4, 5},
 	} {
 		var l kafkaLedger
-		for _, told := range []int64{0, -1 << 40, -1, 3} {
+		for _, told := range []int64{0, 1, 2, 3} {
 			l.acknowledge(l.addRecord(1), kafkaPartition(0).at(told))
 		}
 		if err := l.see(1, kafkaPartition(0).at(0)); err != nil {
@@ -31,6 +31,31 @@ func TestKafkaLedger_namesEachViolation(t *testing.T) {
 		}
 		if got := fmt.Sprint(l.compare(kafkaLogs{kafkaPartition(0): log})); !strings.Contains(got, want) {
 			t.Errorf("the log %v gives %q, want %q", numbers, got, want)
+		}
+	}
+}
+
+func TestKafkaLedger_wantsTheOrderOfSending(t *testing.T) {
+	var l kafkaLedger
+	l.acknowledge(l.addRecord(1), kafkaPartition(0).at(1))
+	l.acknowledge(l.addRecord(1), kafkaPartition(0).at(0))
+	log := storedLog{entries: []entry{{offset: 0, number: 2}, {offset: 1, number: 1}}}
+	if got := fmt.Sprint(l.compare(kafkaLogs{kafkaPartition(0): log})); !strings.Contains(got, "after record 2") {
+		t.Errorf("two swapped records give %q", got)
+	}
+}
+
+func TestKafkaLedger_acceptsANegativeOffsetOnlyAfterADisaster(t *testing.T) {
+	logs := kafkaLogs{kafkaPartition(0): storedLog{entries: []entry{{number: 1}}}}
+	for disaster, want := range map[bool]string{true: "<nil>", false: "was told offset -1"} {
+		var l kafkaLedger
+		number := l.addRecord(1)
+		if disaster {
+			l.acceptLoss(logs, time.Time{})
+		}
+		l.acknowledge(number, kafkaPartition(0).at(-1))
+		if got := fmt.Sprint(l.compare(logs)); !strings.Contains(got, want) {
+			t.Errorf("with a disaster %t, it gives %q", disaster, got)
 		}
 	}
 }
@@ -94,7 +119,7 @@ func TestKafkaLedger_judgesEachFate(t *testing.T) {
 		} else {
 			l.giveUp(second, c.fate)
 		}
-		l.acknowledge(l.addRecord(1), kafkaPartition(0).at(-1))
+		l.acknowledge(l.addRecord(1), kafkaPartition(0).at(int64(slices.Index(c.log, 3))))
 		var log storedLog
 		for offset, number := range c.log {
 			log.entries = append(log.entries, entry{offset: uint64(offset), number: number})

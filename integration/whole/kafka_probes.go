@@ -28,8 +28,13 @@ func (k *kafkaApp) startProbes(machine int) {
 	go k.repeat(machine, "ListOffsets", probeEvery, k.probeEnd)
 	go k.repeat(machine, "Fetch", probeEvery, k.probeFetch)
 	go k.replay(machine)
-	go k.repeat(machine, "OffsetFetch", probeEvery, k.probeLastCommit)
+	go k.repeat(machine, "OffsetFetch", probeEvery, k.probeCommit)
 	go k.repeat(machine, "OffsetCommit", 4*probeEvery, k.commitNewGroup)
+	for number := range int32(firstPartitions) {
+		c := k.newCommitter(kafkaPartition(number))
+		k.ledger.addCommitter(c.log)
+		go k.repeat(machine, "further commits", 3*probeEvery, c.commitDuringFaults)
+	}
 }
 
 func (k *kafkaApp) repeat(machine int, call string, every time.Duration, ask probe) {
@@ -81,9 +86,13 @@ func (k *kafkaApp) commitNewGroup(ctx context.Context, node kmsg.Requestor, end 
 			k.fail("K3: a commit of -1 has moved the new group %s to %d in %v", group, offset, end.partition)
 		}
 	}
-	acknowledged := commitOffset(ctx, node, group, end)
-	if acknowledged {
-		k.ledger.addCommit(kafkaCommit{group: group, at: end})
+	return k.commitOnce(ctx, node, group, end)
+}
+
+func (k *kafkaApp) commitOnce(ctx context.Context, node kmsg.Requestor, group string, at partitionOffset) (acknowledged bool) {
+	l := newCommitLog(group, at.partition, noPosition)
+	if acknowledged = l.commit(ctx, node, groupPosition{offset: at.offset}); acknowledged {
+		k.ledger.addCommit(l)
 	}
 	return acknowledged
 }
@@ -93,51 +102,14 @@ func (k *kafkaApp) commitInBurst(p topicPartition, pace time.Duration) {
 	c := k.dialAnyNode()
 	defer c.Close()
 	for end := time.Now().Add(pace * kafkaBurstRounds / 2); time.Now().Before(end); time.Sleep(pace / 4) {
-		commit := kafkaCommit{group: fmt.Sprintf("once-%x", rand.Uint64()), at: p.at(k.ledger.endOf(p.number))}
-		if !commitOffset(context.Background(), c, commit.group, commit.at) {
+		if !k.commitOnce(context.Background(), c, fmt.Sprintf("once-%x", rand.Uint64()), p.at(k.ledger.endOf(p.number))) {
 			return
 		}
-		k.ledger.addCommit(commit)
 	}
 }
 
-func (k *kafkaApp) probeLastCommit(ctx context.Context, node kmsg.Requestor, _ partitionOffset) bool {
-	commits := k.ledger.allCommits()
-	return len(commits) > 0 && k.checkCommit(ctx, node, commits[len(commits)-1])
-}
-
-func (k *kafkaApp) checkCommit(ctx context.Context, node kmsg.Requestor, c kafkaCommit) (answered bool) {
-	offset, answered := fetchOffset(ctx, node, c.group, c.at.partition)
-	if answered && offset != c.at.offset {
-		k.fail("K4: OffsetFetch gives %d, although %s must go on at %v", offset, c.group, c.at)
-	}
-	return answered
-}
-
-// commitOffset commits without a member.
-func commitOffset(ctx context.Context, node kmsg.Requestor, group string, at partitionOffset) (acknowledged bool) {
-	answer, err := commitRequest(group, at).RequestWith(ctx, node)
-	return err == nil && answer.Topics[0].Partitions[0].ErrorCode == 0
-}
-
-func commitRequest(group string, at partitionOffset) *kmsg.OffsetCommitRequest {
-	q := kmsg.NewPtrOffsetCommitRequest()
-	q.Group = group
-	q.Generation = -1
-	partitions := []kmsg.OffsetCommitRequestTopicPartition{{Partition: at.partition.number, Offset: at.offset}}
-	q.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: at.partition.topic, Partitions: partitions}}
-	return q
-}
-
-// fetchOffset returns -1 for "no offset". It heeds only the partition's code, as some clients do.
-func fetchOffset(ctx context.Context, node kmsg.Requestor, group string, p topicPartition) (offset int64, answered bool) {
-	q := kmsg.NewOffsetFetchRequest()
-	q.Group = group
-	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: p.topic, Partitions: []int32{p.number}}}
-	answer, err := q.RequestWith(ctx, node)
-	if err != nil || len(answer.Topics) == 0 { // franz-go answers by itself if it finds no coordinator
-		return 0, false
-	}
-	got := answer.Topics[0].Partitions[0]
-	return got.Offset, got.ErrorCode == 0
+// probeCommit asks for the newest group, or for that of any node's committer.
+func (k *kafkaApp) probeCommit(ctx context.Context, node kmsg.Requestor, _ partitionOffset) bool {
+	l := k.ledger.anyCommitLog()
+	return l != nil && k.checkCommit(ctx, node, l)
 }

@@ -104,7 +104,7 @@ func (k *kafkaApp) startVisitor(machine int) {
 	}()
 }
 
-// sendRound sends a few records to each partition. Now and then they are so many that their batch spans two chunks.
+// sendRound sends a few records to each partition. Now and then they are more than a quiet stream puts into a chunk.
 func (p *kafkaProducer) sendRound(partitions []topicPartition) {
 	if now := p.app.partitions.Load(); now != p.partitions {
 		p.partitions = now

@@ -21,9 +21,8 @@ type impatientProducer struct {
 }
 
 type impatientBatch struct {
-	at       sequence
-	numbers  []int // in the ledger
-	attempts int   // that are left
+	*numberedBatch
+	attempts int // that are left
 }
 
 const inFlightMax = 5
@@ -47,20 +46,11 @@ func (k *kafkaApp) startImpatientProducer(partition topicPartition) {
 }
 
 func (p *impatientProducer) newBatch(at sequence, count int) *impatientBatch {
-	b := &impatientBatch{at: at, attempts: 1 + rand.IntN(4)}
-	for range count {
-		b.numbers = append(b.numbers, p.app.ledger.addRecord(p.id))
-	}
-	return b
+	return &impatientBatch{numberedBatch: p.app.ledger.addBatch(p.id, at, count), attempts: 1 + rand.IntN(4)}
 }
 
 func (p *impatientProducer) request(b *impatientBatch) *kmsg.ProduceRequest {
-	var samples []sample
-	for _, number := range b.numbers {
-		value := numberedValue(number)
-		samples = append(samples, sample{key: value[:numberBytes], value: value, millis: 1})
-	}
-	q := produceRequest(acksAll, p.partition.gets(b.at.batch(samples)))
+	q := b.request(p.partition)
 	q.TimeoutMillis = 1000 // a cut lasts longer
 	return drawVersion(q)
 }
@@ -155,15 +145,12 @@ func (p *impatientProducer) disconnect() {
 }
 
 func (p *impatientProducer) acknowledge(b *impatientBatch, got produced) {
-	for i, number := range b.numbers {
-		p.app.ledger.acknowledge(number, p.partition.at(got.base+int64(i)))
-	}
+	b.base = got.base
+	p.app.ledger.acknowledgeBatch(b.numberedBatch, p.partition)
 }
 
 func (p *impatientProducer) giveUp(b *impatientBatch, fate recordFate) {
-	for _, number := range b.numbers {
-		p.app.ledger.giveUp(number, fate)
-	}
+	p.app.ledger.giveUpBatch(b.numberedBatch, fate)
 	p.app.events.add("given-up batches", 1)
 }
 

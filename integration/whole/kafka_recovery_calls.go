@@ -111,7 +111,7 @@ func (r *recovery) acrossTheGap() {
 	first := end - int64(len(r.resent))
 	r.check(first > r.lostEnd+1000, "a lost batch is sent again, and gets the offset %d, although the log had reached %d", first, r.lostEnd)
 	again := c.produce(r.partition.gets(r.lost.batch(r.resent))) // this node has confirmed the lost copy
-	r.check(isAcknowledged(again.err) && (again.base < 0 || again.base == first), "a batch at offset %d is resent, and gets %v", first, again)
+	r.check(again == produced{base: first}, "a batch at offset %d is resent, and gets %v", first, again)
 	c.expectOffsetAt(r.partition, latestOffset, end)
 	time.Sleep(spreadTime)
 	for _, reader := range r.readers {

@@ -19,6 +19,8 @@ func (p *sites) startKafka() {
 	p.kafka = newKafkaApp(p.workload.platform)
 	p.startMixedGroup(2)
 	p.kafka.startProducer(kgo.NoCompression())
+	p.kafka.startResendingProducers()
+	p.kafka.startCommitters()
 	go p.kafka.tail()
 }
 
@@ -115,6 +117,7 @@ func (p *sites) recoverKafka(d disaster) {
 		return
 	}
 	p.events.add("lost kafka records", p.kafka.ledger.acceptLoss(p.readTopics(), d.saved))
+	p.kafka.disasters.Add(1)
 	p.events.add("kafka recoveries", 1)
 	p.hearWitness(false)
 }
