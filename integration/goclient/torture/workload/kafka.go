@@ -2,6 +2,7 @@ package workload
 
 import (
 	"context"
+	"io"
 	"math/rand/v2"
 	"net"
 	"sync"
@@ -24,6 +25,8 @@ const (
 	kafkaBurstMax   = 40 // records
 	// kafkaBacklogMax bounds the records that wait for the end of a fault.
 	kafkaBacklogMax = 500
+	// readsPerLoss loses an answer about once a second.
+	readsPerLoss = 100
 )
 
 var overKafka = &history.Stream{Name: KafkaStream, MessageBytes: 100, SegmentBytes: 256 << 10, Kafka: true}
@@ -66,7 +69,11 @@ func (s *session) openKafka(to target) (*kgo.Client, error) {
 		if nodes := *s.nodes.Load(); to == anyNode || addr == bootstrap {
 			addr = nodes[int(dials.Add(1))%len(nodes)].kafka
 		}
-		return (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, addr)
+		c, err := (&net.Dialer{Timeout: timeout}).DialContext(ctx, network, addr)
+		if err == nil && to == anyNode {
+			c = lossyConn{c}
+		}
+		return c, err
 	}
 	return kgo.NewClient(
 		kgo.SeedBrokers(bootstrap), kgo.Dialer(dial), kafkaLogin,
@@ -74,6 +81,18 @@ func (s *session) openKafka(to target) (*kgo.Client, error) {
 		kgo.ProduceRequestTimeout(timeout), kgo.RequestTimeoutOverhead(timeout), kgo.MetadataMinAge(s.pace), kgo.AlwaysRetryEOF(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return s.pace }), // the default is longer than the time between two faults
 	)
+}
+
+// lossyConn now and then breaks when an answer has arrived, so that the producer resends stored batches through
+// another node. Faults rarely do that, because a batch is committed only a moment before its answer.
+type lossyConn struct{ net.Conn }
+
+func (c lossyConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	if err == nil && rand.N(readsPerLoss) == 0 {
+		return 0, io.EOF
+	}
+	return n, err
 }
 
 func (s *session) produce(c *kgo.Client, number uint64, done func()) {
