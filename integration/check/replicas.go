@@ -37,6 +37,9 @@ func trackingAgrees(v *resultBuilder, s *stream) {
 			v.failAt(s.finished, "%s has the offsets %v and sequences %v, but %s has %v and %v",
 				r.Node, r.Offsets, r.Sequences, first.Node, first.Offsets, first.Sequences)
 		}
+		if first := s.replicas[0]; !maps.Equal(r.Kafka, first.Kafka) {
+			v.failAt(s.finished, "%s has the metadata and batches %.80q, but %s has %.80q", r.Node, r.Kafka, first.Node, first.Kafka)
+		}
 		written := map[history.Kind]map[string]uint64{history.Query: r.Offsets, history.Sequence: r.Sequences}
 		for _, q := range slices.Concat(s.ops[history.Query], s.ops[history.Sequence]) {
 			if q.Client == history.Final && q.Node == r.Node && succeeded(q) && q.Value != written[q.Kind][q.Reference] {

@@ -182,7 +182,9 @@ type Replica struct {
 	Chunks    []Chunk           `json:"chunks"`
 	Offsets   map[string]uint64 `json:"offsets"`
 	Sequences map[string]uint64 `json:"sequences"`
-	Problem   string            `json:"problem,omitempty"` // from the verification of the files
+	// Kafka has each group's metadata and each producer's last batches, by name.
+	Kafka   map[string]string `json:"kafka,omitempty"`
+	Problem string            `json:"problem,omitempty"` // from the verification of the files
 }
 
 // Recovery tells how long a client or a stream's replicas took to work again after the last fault.

@@ -159,16 +159,22 @@ func (w *Workload) readDisk(n *harness.Node, settled []admin.Stream) {
 func replicaOf(d *harness.Disk) *history.Replica {
 	r := &history.Replica{
 		First: uint64(d.First), Next: uint64(d.Next), Tail: fmt.Sprint(d.Tail, d.Digest),
-		Offsets: map[string]uint64{}, Sequences: map[string]uint64{},
+		Offsets: map[string]uint64{}, Sequences: map[string]uint64{}, Kafka: map[string]string{},
 	}
 	for _, line := range d.Chunks {
 		r.Chunks = append(r.Chunks, chunkOf(line))
 	}
 	for reference, stored := range d.Offsets {
 		r.Offsets[reference] = uint64(stored.Offset)
+		if stored.Metadata != "" {
+			r.Kafka[reference] = stored.Metadata
+		}
 	}
 	for reference, sequence := range d.Publishers {
 		r.Sequences[reference] = sequence.Last
+		if sequence.Batches.Len() > 0 {
+			r.Kafka[reference] = fmt.Sprint(sequence.Batches)
+		}
 	}
 	if d.Problem != nil {
 		r.Problem = d.Problem.Error()
