@@ -97,6 +97,24 @@ func wantTopicIDs(t *testing.T, want topicIDs, nodes ...*harness.Node) {
 	}
 }
 
+func moveLeaders(t *testing.T, to *harness.Node, streams ...string) {
+	t.Helper()
+	for _, stream := range streams {
+		rig.Retry(t, countedWithin, func() error {
+			return to.Call("PUT", "/api/v1/streams/%2F/"+stream+"/leader", admin.LeaderRequest{Node: to.Name}, nil)
+		})
+	}
+}
+
+func wantLeader(t *testing.T, c *harness.Cluster, want *harness.Node, streams ...string) {
+	t.Helper()
+	for _, stream := range streams {
+		if got := c.Leader(stream); got != want {
+			t.Fatalf("%s leads %s, want %s", got.Name, stream, want.Name)
+		}
+	}
+}
+
 // The topics get their ids at the end of a rolling upgrade from 0.9. Leaders move before and after that.
 //
 // A node also serves the partitions that it does not lead, so a client that ignores a new leader shows that only
@@ -107,11 +125,7 @@ func TestKafkaRunning_upgrade(t *testing.T) {
 	r := newTopicsRun(t, c.Nodes[0], c.KafkaAddrs()...)
 	halt := programs.start(r)
 	leadAllAt := func(n *harness.Node) {
-		for _, stream := range topicStreams() {
-			rig.Retry(t, countedWithin, func() error {
-				return n.Call("PUT", "/api/v1/streams/%2F/"+stream+"/leader", admin.LeaderRequest{Node: n.Name}, nil)
-			})
-		}
+		moveLeaders(t, n, topicStreams()...)
 		r.catchUp("the leaders have moved to " + n.Name)
 	}
 	restartUpgraded := func(n *harness.Node) {
@@ -224,29 +238,44 @@ type switchedSites struct {
 type clusterStarter func(t testing.TB, nodes int, args ...string) *harness.Cluster
 
 func startSwitchedSites(t *testing.T, programs runningPrograms, primary, standby clusterStarter) *switchedSites {
+	s := startSitesBehind(t, func(balancer string) string { return balancer }, primary, standby)
+	s.halt = programs.start(s.run)
+	return s
+}
+
+// startSitesBehind starts no application. The nodes advertise the address that front gives for their load balancer.
+func startSitesBehind(t *testing.T, front func(balancer string) string, primary, standby clusterStarter) *switchedSites {
 	s := &switchedSites{}
 	s.routed.Store(new([]string))
-	addr := fmt.Sprint("localhost:", harness.StartBalancer(t, func() []string { return *s.routed.Load() }))
+	addr := front(fmt.Sprint("localhost:", harness.StartBalancer(t, func() []string { return *s.routed.Load() })))
 	s.primary = primary(t, 3, harness.WithKafka, "--kafka-advertised", addr)
 	s.standby = standby(t, 3, harness.WithKafka, "--kafka-advertised", addr)
 	s.routed.Store(new(s.primary.KafkaAddrs()))
 	rig.Site{T: t, Node: s.primary.Nodes[0]}.Run("user add mover --tags administrator")
 	s.run = newTopicsRun(t, s.primary.Nodes[0], addr)
-	s.halt = programs.start(s.run)
 	return s
 }
 
-// switchOver lets the standby follow the primary, and swaps their roles. Moving the address closes no connection.
 func (s *switchedSites) switchOver(feed string) {
+	s.follow(feed)
+	s.swap(feed)
+	s.run.catchUp("the switch of " + feed)
+}
+
+// follow returns once the standby has caught up with the primary.
+func (s *switchedSites) follow(feed string) {
 	operator := rig.Site{T: s.run.t, Node: s.standby.Nodes[0]}
 	operator.Run("mirror create "+feed+" --all --replace --from-http", strings.Replace(s.primary.Nodes[0].HTTP, "//", "//mover@", 1))
 	for _, stream := range topicStreams() {
 		operator.Await(stream, mirror.CaughtUp, 1)
 	}
-	operator.Run("mirror switch", feed)
+}
+
+// swap makes a planned switch. Moving the address closes no connection.
+func (s *switchedSites) swap(feed string) {
+	rig.Site{T: s.run.t, Node: s.standby.Nodes[0]}.Run("mirror switch", feed)
 	s.primary, s.standby = s.standby, s.primary
 	s.routed.Store(new(s.primary.KafkaAddrs()))
-	s.run.catchUp("the switch of " + feed)
 }
 
 // finish first makes the clients do without the former primary, and without a leader of the new one.

@@ -9,14 +9,17 @@ const kafka = new Kafka({ brokers: BROKERS.split(","), sasl: { mechanism: "plain
 
 /** @returns {Promise<void>} */
 async function produce() {
-  const producer = kafka.producer()
+  const idempotent = SETTINGS === "enable.idempotence=true"
+  const producer = kafka.producer({ idempotent })
   await producer.connect()
   for await (const line of createInterface({ input: process.stdin })) {
     const [topic, value] = line.split(" ")
-    producer.send({ topic, messages: [{ key: value, value }] }).then(
+    const sent = producer.send({ topic, messages: [{ key: value, value }] }).then(
       ([stored]) => console.log(`record ${stored.topicName} ${stored.partition} ${stored.baseOffset} ${value}`),
       (error) => console.log(`failed ${value} ${error}`),
     )
+    // KafkaJS numbers a batch anew at each attempt, so concurrent sends could swap their sequences.
+    if (idempotent) await sent
   }
   await producer.disconnect()
 }
