@@ -12,7 +12,10 @@ package clients
 // It prints the same "record" line for an acknowledgement, or else "failed VALUE REASON". It ends if the library
 // can't go on. The application on Spring lacks this role.
 //
-// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications and TestKafkaLibraries to those.
+// Only the Java application has the role commit, in which it joins GROUP and obeys the lines of its input. It answers
+// "commit OFFSET METADATA" with "done", and "fetch" with "done" and each partition's OFFSET:METADATA, or else with "failed REASON".
+//
+// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications, TestKafkaLibraries and TestKafkaResends_toANewLeader to those.
 // With -artifacts, go test keeps all logs.
 
 import (

@@ -6,9 +6,12 @@ import java.time.Duration;
 import java.util.List;
 import java.util.Properties;
 import java.util.concurrent.CountDownLatch;
+import java.util.stream.Collectors;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
+import org.apache.kafka.clients.consumer.OffsetAndMetadata;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
@@ -23,10 +26,10 @@ public class Program {
         "sasl.jaas.config",
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"%s\" password=\"%s\";"
             .formatted(System.getenv("LOGIN"), System.getenv("PASSWORD")));
-    if ("produce".equals(System.getenv("ROLE"))) {
-      produce(settings);
-    } else {
-      consume(settings);
+    switch (System.getenv("ROLE")) {
+      case "produce" -> produce(settings);
+      case "commit" -> commit(settings);
+      default -> consume(settings);
     }
   }
 
@@ -62,6 +65,39 @@ public class Program {
     } finally {
       closed.countDown();
     }
+  }
+
+  static void commit(Properties settings) {
+    settings.put("group.id", System.getenv("GROUP"));
+    settings.put("client.id", System.getenv("GROUP"));
+    settings.put("enable.auto.commit", "false");
+    try (var consumer = new KafkaConsumer<>(settings, new StringDeserializer(), new StringDeserializer())) {
+      consumer.subscribe(List.of(System.getenv("TOPICS").split(",")));
+      new BufferedReader(new InputStreamReader(System.in)).lines().forEach(line -> {
+        try {
+          System.out.println("done " + obey(consumer, line.split(" ")));
+        } catch (KafkaException error) {
+          System.out.println("failed " + error);
+        }
+      });
+    }
+  }
+
+  static String obey(KafkaConsumer<?, ?> consumer, String[] words) {
+    while (consumer.assignment().isEmpty()) {
+      consumer.poll(Duration.ofMillis(100));
+    }
+    var partitions = consumer.assignment();
+    consumer.pause(partitions); // the offsets are made up, so there is nothing to read
+    consumer.poll(Duration.ZERO);
+    if (words[0].equals("fetch")) {
+      return consumer.committed(partitions).values().stream()
+          .map(stored -> stored == null ? "-1:" : stored.offset() + ":" + stored.metadata())
+          .collect(Collectors.joining(" "));
+    }
+    var position = new OffsetAndMetadata(Long.parseLong(words[1]), words[2]);
+    consumer.commitSync(partitions.stream().collect(Collectors.toMap(partition -> partition, partition -> position)));
+    return "";
   }
 
   static void print(String topic, int partition, long offset, String value) {
