@@ -2,6 +2,7 @@ package replication
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -104,7 +105,7 @@ func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
 		b.Whole = true
 		b.BaseOffset = v.base
 		a.confirmDuplicate(b, ref)
-	case v.refusal == ErrProducerUnknown && a.epochs.hasStored(state, ref.producer):
+	case errors.Is(v.refusal, ErrProducerUnknown) && a.epochs.hasStored(state, ref.producer):
 		a.refuseAfterChecks(b, ErrSequenceGap)
 	case v.refusal != nil:
 		a.refuseAfterChecks(b, v.refusal)
