@@ -454,7 +454,9 @@ func ruleRevokedPartition(g *ruleGroup, kind scriptedKind) {
 	b := g.join(kind)
 	a.awaitAnswer(kmsg.Heartbeat, began, 27)
 	a.note("gone")
-	g.run("consumer", "activate", topic+"-1", g.name)
+	for _, partition := range []string{"-0", "-1"} { // the members' ids decide which of them is due to move
+		g.run("consumer", "activate", topic+partition, g.name)
+	}
 	g.awaitShared(b)
 	resumed := time.Now()
 	a.do("resume")
