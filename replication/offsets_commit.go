@@ -72,8 +72,8 @@ func (p *pacing) queryCommit(name string) (tracking.StoredOffset, bool, error) {
 // commits writes the offsets whose clients wait, at the end of the turn that takes them.
 //
 // Two cheaper ways fail. The followers' pending offsets (F5) are not safe, because a follower drops them when it restarts
-// or begins a session. And waiting for the pacer would allow a client only a few commits a second. The pacer is not what
-// bounds the offsets on disk: rolls and compaction do that, however many deltas there are.
+// or begins a session. And waiting for the pacer would allow a client only a few commits a second. Nor is the pacer needed to
+// bound the offsets on disk. Once a segment has many deltas, the next one begins with a snapshot, and compaction drops them.
 type commits struct {
 	core     *core
 	pacing   *pacing
@@ -90,9 +90,10 @@ type commits struct {
 	tail     chunk.Tail // when the last one was taken
 }
 
-// commitsAtFloorEvery is the milliseconds between a stream's writes of commits while the disk is at its floor. At their
-// full rate they could use up the space below it, which the node needs to run. Refusing them would stop the consumers.
-const commitsAtFloorEvery = 1000
+// commitsSlowlyEvery is the milliseconds between a stream's writes of commits on a disk that is almost full. Messages stop
+// at the disk's floor. Commits go on, because consumers need them, and may take half of the space below it. At their full
+// rate they could also take the rest, which the node needs to run.
+const commitsSlowlyEvery = 1000
 
 // inOrder runs take after the clients' earlier stores and commits of the name, and after a poll if it may evict another.
 // A name that has an offset passes the work that waits for a poll, because that can take seconds.
@@ -154,7 +155,8 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 	return nil
 }
 
-// write appends the taken commits, and answers them when the log is committed up to there. flush means that they can't wait.
+// write appends the taken commits, and answers them when the log is committed up to there. With flush, as before a
+// handover, it does so even on a disk that is almost full.
 //
 // If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
 // a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
@@ -163,7 +165,7 @@ func (c *commits) write(flush bool) {
 	if len(c.waiting) == 0 {
 		return
 	}
-	if wait := c.lastWrite + commitsAtFloorEvery - c.core.monotonic; wait > 0 && !flush && c.core.node.disk.full() {
+	if wait := c.lastWrite + commitsSlowlyEvery - c.core.monotonic; wait > 0 && !flush && c.core.node.disk.slowsCommits() {
 		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
 		return
 	}

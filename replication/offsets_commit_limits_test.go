@@ -70,13 +70,13 @@ func TestCommit_waitsOnlyForItsOwnPoll(t *testing.T) {
 	})
 }
 
-func TestCommit_slowsDownAtTheDisksFloor(t *testing.T) {
+func TestCommit_slowsDownAtHalfOfTheDisksFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
 		defer d.stop()
 		metadata := strings.Repeat("m", tracking.MetadataLengthMax)
 		d.commit("g", 1, metadata)
-		d.leave(250 << 10)
+		d.leave(120 << 10)
 		d.wait()
 		began := time.Now()
 		const commits = 10
@@ -86,12 +86,12 @@ func TestCommit_slowsDownAtTheDisksFloor(t *testing.T) {
 		if took := time.Since(began); took < (commits-1)*time.Second || took > commits*time.Second {
 			t.Errorf("%d commits took %s", commits, took)
 		}
-		d.leave(2 << 20)
+		d.leave(250 << 10) // still below the floor
 		d.wait()
 		began = time.Now()
 		d.commit("g", 100, metadata)
 		if d.commit("g", 101, metadata); time.Since(began) > 0 {
-			t.Errorf("with free space, commits took %s", time.Since(began))
+			t.Errorf("above half of the floor, commits took %s", time.Since(began))
 		}
 	})
 }
