@@ -272,9 +272,9 @@ var nodeConditions = []condition[Health]{{
 }, {
 	kind: "commit_metadata_full", level: LevelWarning, subjects: noticed("commit_metadata_full"),
 	text: func(h *Health) string {
-		return because("Kafka commits whose metadata grows beyond 256 bytes are refused, because such metadata takes the stream's 1 MiB", some(h.MetadataFull, h.MetadataFullStreams))
+		return because("Kafka commits whose metadata grows beyond 256 bytes are refused, because the stream's 1 MiB for such metadata is used up", some(h.MetadataFull, h.MetadataFullStreams))
 	},
-	remedy: "delete the offsets of groups that are gone; millrace tracking list STREAM shows them",
+	remedy: "delete the offsets of groups that are gone; millrace tracking list STREAM -o json shows each one's metadata_bytes",
 }, {
 	kind: "ids_out_of_order", level: LevelWarning, subjects: noticed("ids_out_of_order"),
 	text: func(h *Health) string {

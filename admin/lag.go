@@ -148,6 +148,9 @@ func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	if scanned := o != nil && c.Position > tracking.After(o.Offset); scanned || c.Subscribed || c.Remembered {
 		out.Position = uint64(c.Position)
 	}
+	if o != nil {
+		out.MetadataBytes = len(o.Metadata)
+	}
 	if o != nil && o.Offset != tracking.AtStart {
 		out.Value = uint64(o.Offset)
 		out.State = cmp.Or(when(o.Pending, "pending"), "written")

@@ -2401,6 +2401,7 @@ components:
         elsewhere: {type: boolean, description: 'the consumer has no offset, remembered start or subscription in this stream, so every message is unread'}
         remembered: {type: boolean, description: 'a remembered start decides where some kind of consumer goes on under this name; the lag then counts from position, which is absent for 0'}
         position: {type: integer, description: 'where the lag counts from, if a remembered start, a subscription or its filter decides that'}
+        metadata_bytes: {type: integer, description: the length of the metadata that a Kafka client has committed with the offset}
         stale: {type: boolean, description: retention has taken messages that were not read}
         ahead: {type: boolean, description: 'the stored offset is above that of the next message, and the stream is neither a mirror nor being restored'}
         lsn: {type: integer, description: 'the chunk that carries the value; only writers have this field and sessions'}
