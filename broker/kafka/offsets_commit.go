@@ -38,7 +38,7 @@ func checkGroupID(id string) error {
 	return nil
 }
 
-// offsetCommit stores the offsets of a commitRun under the group's id, and returns each partition's code.
+// offsetCommit stores the offsets of queuedCommits under the group's id, and returns each partition's code.
 // It ignores the timestamp of version 1 and the retention of versions 2 to 4, because offsets don't expire by them.
 func (h *handlers) offsetCommit(requests []*kmsg.OffsetCommitRequest) map[topicPartition]int16 {
 	group := requests[0].Group
@@ -154,14 +154,19 @@ func (h *handlers) commit(leader *route.Target, group string, sent sentOffset) e
 	return h.storePosition(leader, group, chunk.Offset(sent.offset), sent.metadata)
 }
 
-// storePosition makes a group go on at an offset. Unless commits are paced, it returns nil only when a majority has
-// synced that offset.
+// storePosition makes a group go on at an offset. It returns nil only when a majority has synced that offset.
+//
+// Paced commits are the exception: a crash can lose the last ones, and the group then repeats records. But if it lost a
+// group's first, the group would have no offset, and skip to the end. So a connection's first commit is always synced.
+// That also clears the metadata of earlier commits, which paced ones don't replace.
 func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset, metadata string) error {
 	name := offsetName{stream: leader.Stream.Incarnation, timeline: leader.Stream.Timeline().ID, group: group}
-	if h.config.PacedCommits {
-		return h.storePaced(leader, name, tracking.Before(next))
+	stored := tracking.Before(next)
+	isFirst := !h.names.has(name)
+	if h.config.PacedCommits && !isFirst {
+		return leader.CommitPaced(group, stored)
 	}
-	switch err := leader.Commit(group, tracking.Before(next), metadata); {
+	switch err := leader.Commit(group, stored, metadata); {
 	case errors.Is(err, replication.ErrMetadataFull):
 		return errMetadataFull
 	case errors.Is(err, replication.ErrReferenceInUse): // a mirror keeps its own position under that name
@@ -169,24 +174,8 @@ func (h *handlers) storePosition(leader *route.Target, group string, next chunk.
 	case err != nil:
 		return err
 	}
-	if !h.names.has(name) {
+	if isFirst {
 		h.names.add(name)
 	}
 	return nil
-}
-
-// storePaced stores an offset as the stream port does, so a crash can lose the last ones, and the group then repeats
-// records. But if it lost a group's first store, the group would have no offset, and skip to the end. So a
-// connection's first commit waits until the name has a durable value.
-func (h *handlers) storePaced(leader *route.Target, name offsetName, stored chunk.Offset) error {
-	if err := leader.StoreStartNow(name.group, stored); err != nil {
-		return err
-	}
-	if !h.names.has(name) {
-		if err := leader.StoreIfAbsent(name.group, stored); err != nil {
-			return err
-		}
-		h.names.add(name)
-	}
-	return leader.StoreNow(name.group, stored)
 }

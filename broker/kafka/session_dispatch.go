@@ -115,11 +115,11 @@ func (s *session) accept(h header) (job, error) {
 
 func (s *session) acceptCommit(h header, q *kmsg.OffsetCommitRequest, weight int) job {
 	if s.commits == nil || !s.commits.add(q) {
-		s.commits = &commitRun{requests: []*kmsg.OffsetCommitRequest{q}}
+		s.commits = &queuedCommits{requests: []*kmsg.OffsetCommitRequest{q}}
 	}
-	run := s.commits
+	commits := s.commits
 	return job{bytes: weight, run: func() error {
-		a := run.answer(&s.handlers, q)
+		a := commits.answer(&s.handlers, q)
 		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
 	}}
 }

@@ -14,7 +14,7 @@ import (
 const commitsMax = 256
 
 // Commit stores an offset with its metadata, and returns nil only when a majority has synced them (rule F11 in
-// replication/PROTOCOL.md). The metadata must be empty until all nodes know metadata version 10.
+// replication/PROTOCOL.md). The commit's metadata must be empty until all nodes run release 0.10.
 func (t *Target) Commit(consumerName string, offset chunk.Offset, metadata string) error {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return err
@@ -50,10 +50,7 @@ func (p *peer) reserveCommit(w *wait.Waiter) error {
 // commitAtOlderNode keeps the same promise with a leader of release 0.9. StoreIfAbsent writes all pending offsets and
 // waits for their commit, and a query for a sequence makes a round of checks (F3). A mirror refuses that query.
 func (t *Target) commitAtOlderNode(consumerName string, offset chunk.Offset) error {
-	if err := t.StoreStartNow(consumerName, offset); err != nil {
-		return err
-	}
-	if err := t.StoreNow(consumerName, offset); err != nil {
+	if err := t.CommitPaced(consumerName, offset); err != nil {
 		return err
 	}
 	if err := t.StoreIfAbsent(consumerName, offset); err != nil || t.Stream.Mirrored() {
@@ -63,13 +60,14 @@ func (t *Target) commitAtOlderNode(consumerName string, offset chunk.Offset) err
 	return err
 }
 
-// StoreStartNow precedes a StoreNow that stands for a commit. Any remembered start would overrule a stored 0, even a
-// later one, so the 0 becomes the start too.
-func (t *Target) StoreStartNow(consumerName string, offset chunk.Offset) error {
-	if tracking.ReplacesStart(offset) {
-		return nil
+// CommitPaced is Commit without metadata, and without waiting for a sync.
+func (t *Target) CommitPaced(consumerName string, offset chunk.Offset) error {
+	if !tracking.ReplacesStart(offset) { // any remembered start would overrule this offset, so it becomes the start too
+		if err := t.StoreNow(tracking.StartName(consumerName), offset); err != nil {
+			return err
+		}
 	}
-	return t.StoreNow(tracking.StartName(consumerName), offset)
+	return t.StoreNow(consumerName, offset)
 }
 
 func (s *Server) commit(body []byte, reply replyFunc) {

@@ -76,8 +76,16 @@ func TestCommitMetadata_limits(t *testing.T) {
 	awaitLog(t, n, "have used up", "group=app")
 	c.want(0, annotated("app", 2, fullMetadata[:tracking.SmallMetadataLengthMax]))
 
+	// These queue up behind the first, and the refused one must not fail the others.
+	queued := []kmsg.Request{commit("other", "orders", 2), annotated("app", 3, "a"), annotated("app", 4, "b"), annotated("app", 5, fullMetadata)}
+	c.send(queued...)
+	for i, code := range []int16{0, 0, 0, offsetMetadataTooLarge} {
+		same(t, fmt.Sprint("the code of queued commit ", i), codeOf(c.receive(queued[i])), code)
+	}
+	same(t, "K4: after them", c.allPositions("app"), "orders/0=4b")
+
 	remedy := rig.AwaitProblem(t, n, "commit_metadata_full")
-	remedy.Run("tracking list orders-0", "gone0")
+	remedy.Run("tracking list orders-0 -o json", `"metadata_bytes": 4096`)
 	run(t, n, "tracking delete orders-0 gone0 --yes")
 	remedy.Ends()
 	c.want(0, annotated("app", 2, fullMetadata))
@@ -109,4 +117,19 @@ func TestCommitMetadata_isDroppedByPacedCommits(t *testing.T) {
 	n.Kill()
 	n.Restart()
 	dial(t, n).wantPosition("new", "orders", 3)
+}
+
+func TestCommitMetadata_doesNotOutlastPacedCommits(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.want(0, annotated("app", 10, ":done"))
+	for _, commits := range []string{"paced", "synced"} {
+		n.Stop()
+		n.AddArgs("--kafka-commits=" + commits)
+		n.Restart()
+		c = dial(t, n)
+		c.await(0, offsetFetch("app", "orders", 0))
+		c.wantPosition("app", "orders", 10)
+		c.want(0, commit("app", "orders", 10))
+	}
 }

@@ -68,9 +68,10 @@ func TestOffsets_queuedCommitsShareSyncs(t *testing.T) {
 		want string // of an OffsetFetch
 	}
 	const commits = 2000
+	note := fullMetadata[:300]
 	var rows []row
 	for i := range int64(commits) {
-		rows = append(rows, row{q: annotated("app", 10+i, ":note")})
+		rows = append(rows, row{q: annotated("app", 10+i, note)})
 	}
 	stranger := commit("app", "orders", 7)
 	stranger.MemberID = "unknown"
@@ -78,7 +79,7 @@ func TestOffsets_queuedCommitsShareSyncs(t *testing.T) {
 		row{q: commit("app", "orders", -3), code: 1},
 		row{q: annotated("app", 5, fullMetadata+"m"), code: offsetMetadataTooLarge},
 		row{q: stranger, code: 25},
-		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2009:note"},
+		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2009" + note},
 		row{q: commit("app", "orders", 2)},
 		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2"},
 		row{q: commit("app", "orders", 1)},
