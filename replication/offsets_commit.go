@@ -69,7 +69,7 @@ func (p *pacing) queryCommit(name string) (tracking.StoredOffset, bool, error) {
 	return tracking.StoredOffset{Name: name, Offset: offset}, waitsForPoll, nil
 }
 
-// commits writes the offsets whose clients wait, at the end of the turn that takes them.
+// commits writes the offsets whose clients wait, as promptly as messages.
 //
 // Two cheaper ways fail. The followers' pending offsets (F5) are not safe, because a follower drops them when it restarts
 // or begins a session. And waiting for the pacer would allow a client only a few commits a second. Nor is the pacer needed to
@@ -156,17 +156,13 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 }
 
 // write appends the taken commits, and answers them when the log is committed up to there. With flush, as before a
-// handover, it does so even on a disk that is almost full.
+// handover, it does so even if they are not due.
 //
 // If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
 // a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
 // round of checks (F3).
 func (c *commits) write(flush bool) {
-	if len(c.waiting) == 0 {
-		return
-	}
-	if wait := c.lastWrite + commitsSlowlyEvery - c.core.monotonic; wait > 0 && !flush && c.core.node.disk.slowsCommits() {
-		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
+	if len(c.waiting) == 0 || !flush && !c.isDue() {
 		return
 	}
 	c.lastWrite = c.core.monotonic
@@ -186,6 +182,16 @@ func (c *commits) write(flush bool) {
 	default:
 		c.editor.answerAtTail(nil, func(_ []string, err error) { answer(err) })
 	}
+}
+
+// isDue reports whether the commits should be written now. If not, a later turn is certain.
+func (c *commits) isDue() bool {
+	if wait := c.lastWrite + commitsSlowlyEvery - c.core.monotonic; wait > 0 && c.core.node.disk.slowsCommits() {
+		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
+		return false
+	}
+	// Like messages, they collect while a sync is in flight. They need the next one anyway, and one chunk is cheaper than many.
+	return !c.core.run.syncing || c.core.syncIsOvertaken()
 }
 
 // writeNamed writes only the commits' own names, and does not charge the pacer. Otherwise each commit would write the

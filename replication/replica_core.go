@@ -211,6 +211,23 @@ func (c *core) startSync() {
 	}
 }
 
+// overtakenAfter is more than the sync of a sound disk takes. Until then, waiting for the sync
+// costs little and makes larger chunks.
+const overtakenAfter = 10 * time.Millisecond
+
+// syncIsOvertaken reports whether the sync in flight is slow, and the followers have committed the whole
+// log without it. The next chunk then need not wait for that sync (G5).
+func (c *core) syncIsOvertaken() bool {
+	if commit, _ := c.run.protocol.Commit(); commit < c.run.protocol.Tail().LSN {
+		return false
+	}
+	wait := c.run.syncBegan + overtakenAfter - c.uptime
+	if wait > 0 {
+		c.wakeAt(c.now.Add(wait))
+	}
+	return wait <= 0
+}
+
 // finishSync tells the protocol how far the log is durable.
 func (c *core) finishSync(e *event) {
 	c.run.syncing = false

@@ -2,8 +2,8 @@ package route
 
 import (
 	"cmp"
-	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
@@ -55,12 +55,14 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 func (t *Target) await(done <-chan error) error { return t.router.await(done, t.waiter.Closed) }
 
 func (r *Router) await(done <-chan error, closed <-chan struct{}) error {
-	ctx, cancel := context.WithTimeout(r.context, r.config.RequestTimeout)
-	defer cancel()
+	timeout := time.NewTimer(r.config.RequestTimeout)
+	defer timeout.Stop()
 	select {
 	case err := <-done:
 		return err
-	case <-ctx.Done():
+	case <-timeout.C:
+		return ErrUnavailable
+	case <-r.context.Done():
 		return ErrUnavailable
 	case <-closed:
 		return wait.ErrClosed
