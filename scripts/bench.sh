@@ -8,7 +8,7 @@
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
 #   powerloss the start of 10,000 streams after a power loss, beside 0.4, in ROUNDS (3); needs root
-#   release   one busy stream beside the last release, in 15 rounds
+#   release   one busy stream, and stored offsets, beside the last release, in 15 rounds
 #   amqp      publishing and consuming over AMQP 0-9-1 beside RabbitMQ; needs micromamba
 #   standby   mirrors of another cluster over a long or slow link, beside their goals; about two minutes
 #   mirror    a mirror that copies from RabbitMQ; needs micromamba, and 11 GB in /dev/shm

@@ -116,6 +116,7 @@ var fullReplay = atLeast(0.8 * diskReadBytes / 1e6)
 var releaseRows = []row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
+	{"R3", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{{rate, released1, ratioAtLeast(0.95)}}},
 }
 
 // 0.8 is the last release that runs into a disk's cap again and again.
