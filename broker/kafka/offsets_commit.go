@@ -38,14 +38,13 @@ func checkGroupID(id string) error {
 	return nil
 }
 
-// offsetCommit stores the offsets of queuedCommits under the group's id, and returns each partition's code.
+// offsetCommit stores offsets for the sender of a request, under its group's id, and returns each partition's code.
 // It ignores the timestamp of version 1 and the retention of versions 2 to 4, because offsets don't expire by them.
-func (h *handlers) offsetCommit(requests []*kmsg.OffsetCommitRequest) map[topicPartition]int16 {
-	group := requests[0].Group
+func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, offsets []sentOffset) map[topicPartition]int16 {
+	group := q.Group
 	leaders := &leaders{client: h.client}
-	committer := h.committer(requests[0])
+	committer := h.committer(q)
 	mustJoin := sync.OnceValue(func() bool { return h.mustJoin(committer.caller) })
-	offsets := lastOffsets(requests, h.keepsMetadata())
 	errs := make([]error, len(offsets))
 	var tasks []func()
 	for i, sent := range offsets {

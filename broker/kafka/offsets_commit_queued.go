@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"maps"
 	"slices"
 	"sync"
 
@@ -22,9 +21,8 @@ type queuedCommits struct {
 	begun    bool
 
 	// The writer goroutine owns these.
-	codes      map[topicPartition]int16
-	unanswered int
-	oneByOne   bool // some metadata was refused, and that of the earlier requests may fit
+	codes                  map[topicPartition]int16
+	requestCount, answered int
 }
 
 // add appends a request, unless it needs a sync of its own or comes too late.
@@ -61,26 +59,40 @@ func canShareSync(q *kmsg.OffsetCommitRequest) bool {
 func (c *queuedCommits) answer(h *handlers, q *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	if c.codes == nil {
 		requests := c.begin()
-		c.codes = h.offsetCommit(requests)
-		c.unanswered = len(requests)
-		c.oneByOne = len(requests) > 1 && slices.Contains(slices.Collect(maps.Values(c.codes)), offsetMetadataTooLarge)
+		c.codes = h.offsetCommit(q, lastOffsets(requests, h.keepsMetadata()))
+		c.requestCount = len(requests)
 	}
-	if c.oneByOne {
-		c.codes = h.offsetCommit([]*kmsg.OffsetCommitRequest{q})
-	}
+	own := c.storeAlone(h, q)
 	a := q.ResponseKind().(*kmsg.OffsetCommitResponse)
 	for _, t := range q.Topics {
 		answers := make([]kmsg.OffsetCommitResponseTopicPartition, len(t.Partitions))
 		for i, p := range t.Partitions {
-			answers[i].Partition = p.Partition
-			answers[i].ErrorCode = c.codes[topicPartition{topic: t.Topic, partition: p.Partition}]
+			at := topicPartition{topic: t.Topic, partition: p.Partition}
+			code, isOwn := own[at]
+			if !isOwn {
+				code = c.codes[at]
+			}
+			answers[i] = kmsg.OffsetCommitResponseTopicPartition{Partition: p.Partition, ErrorCode: code}
 		}
 		a.Topics = append(a.Topics, kmsg.OffsetCommitResponseTopic{Topic: t.Topic, Partitions: answers})
 	}
-	if c.unanswered--; c.unanswered == 0 {
+	if c.answered++; c.answered == c.requestCount {
 		c.codes = nil // an idle connection keeps its last commits
 	}
 	return a
+}
+
+// storeAlone stores a request's own offsets in the partitions that had no room for the last metadata, because its own may fit.
+func (c *queuedCommits) storeAlone(h *handlers, q *kmsg.OffsetCommitRequest) map[topicPartition]int16 {
+	if c.requestCount == 1 {
+		return nil
+	}
+	offsets := lastOffsets([]*kmsg.OffsetCommitRequest{q}, h.keepsMetadata())
+	offsets = slices.DeleteFunc(offsets, func(o sentOffset) bool { return c.codes[o.topicPartition] != offsetMetadataTooLarge })
+	if len(offsets) == 0 {
+		return nil
+	}
+	return h.offsetCommit(q, offsets)
 }
 
 func (c *queuedCommits) begin() []*kmsg.OffsetCommitRequest {
