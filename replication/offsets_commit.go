@@ -85,9 +85,10 @@ type commits struct {
 
 	// These describe the commits that are taken and not written.
 	waiting  []func(error)
-	names    []string   // whose pending offsets they need
-	needsAll bool       // they need all pending offsets: a new name must come with the rewrites that protect others (F10)
-	tail     chunk.Tail // when the last one was taken
+	names    []string // whose pending offsets they need
+	needsAll bool     // they need all pending offsets: a new name must come with the rewrites that protect others (F10)
+	// The log's tail when the first one was taken, and when the last one was.
+	firstTail, tail chunk.Tail
 }
 
 // commitsSlowlyEvery is the milliseconds between a stream's writes of commits on a disk that is almost full. Messages stop
@@ -102,7 +103,7 @@ func (c *commits) inOrder(changes []TrackingChange, take func()) {
 	p.takeStores()
 	name := changes[0].Reference
 	needsPoll := p.mayEvict(changes)
-	if _, has, _ := p.lookup(name); has && !needsPoll && c.polling[name] == 0 {
+	if _, has, _ := p.lookup(name); has && !needsPoll && c.polling[name] == 0 && !p.stores.waitsForPoll(name) {
 		take()
 		return
 	}
@@ -141,9 +142,6 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 			c.needsAll = c.needsAll || !isLogged
 			c.names = append(c.names, changes[i].Reference)
 		}
-		if tracking.ReplacesStart(changes[0].Offset) && p.forgetStart([]byte(name)) {
-			c.names = append(c.names, tracking.StartName(name))
-		}
 	})
 	if before := p.pending.Version(); wasUnused { // a pending name may be about to evict this one
 		p.pending.RewriteUsed(state, p.usage.of)
@@ -151,21 +149,21 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 	}
 	p.stores.countCommit()
 	c.tail = c.core.run.protocol.Tail()
+	if !c.waits() {
+		c.firstTail = c.tail
+	}
 	c.waiting = append(c.waiting, done)
 	return nil
 }
 
-// write appends the taken commits, and answers them when the log is committed up to there. With flush, as before a
-// handover, it does so even if they are not due.
+// write appends the taken commits, and answers them when the log is committed up to there.
 //
 // If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
 // a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
 // round of checks (F3).
-func (c *commits) write(flush bool) {
-	if len(c.waiting) == 0 || !flush && !c.isDue() {
-		return
-	}
+func (c *commits) write() {
 	c.lastWrite = c.core.monotonic
+	c.forgetStarts()
 	if c.needsAll {
 		c.pacing.flush()
 	} else {
@@ -184,14 +182,29 @@ func (c *commits) write(flush bool) {
 	}
 }
 
+// waits reports whether commits are taken and not written.
+func (c *commits) waits() bool { return len(c.waiting) > 0 }
+
 // isDue reports whether the commits should be written now. If not, a later turn is certain.
-func (c *commits) isDue() bool {
+func (c *commits) isDue(syncIsOvertaken bool) bool {
 	if wait := c.lastWrite + commitsSlowlyEvery - c.core.monotonic; wait > 0 && c.core.node.disk.slowsCommits() {
 		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
 		return false
 	}
-	// Like messages, they collect while a sync is in flight. They need the next one anyway, and one chunk is cheaper than many.
-	return !c.core.run.syncing || c.core.syncIsOvertaken()
+	// Like messages, they collect while a sync is in flight. They need the next one anyway, and one chunk is cheaper than
+	// many. But large chunks of messages don't wait, and the followers may commit those without this disk.
+	return !c.core.run.syncing || syncIsOvertaken || c.core.run.protocol.Tail() != c.firstTail
+}
+
+// forgetStarts deletes the remembered starts that the commits replace. It must not come before the write. The followers
+// would hold the deletion without an offset that has metadata (F12), and after an election the group would have neither.
+func (c *commits) forgetStarts() {
+	for _, name := range c.names {
+		offset, has, _ := c.pacing.lookup(name)
+		if has && tracking.ReplacesStart(offset) && c.pacing.forgetStart([]byte(name)) {
+			c.names = append(c.names, tracking.StartName(name))
+		}
+	}
 }
 
 // writeNamed writes only the commits' own names, and does not charge the pacer. Otherwise each commit would write the

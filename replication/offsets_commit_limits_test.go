@@ -95,3 +95,19 @@ func TestCommit_slowsDownAtHalfOfTheDisksFloor(t *testing.T) {
 		}
 	})
 }
+
+func TestCommit_followsAStoreThatWaitsForAPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := atTheCap(t)
+		first := f.beginCommit("new", 1, "")
+		poll := <-f.polls
+		f.must(f.replica.StoreOffset("new", 2)) // needs the next poll
+		awaitStores()
+		poll(Usage{Names: tracking.Uses{}, Complete: true})
+		f.must(<-first)
+		last := f.beginCommit("new", 3, "m")
+		f.answer(true, "new")
+		f.must(<-last)
+		f.wantCommit("new", 3, "m")
+	})
+}

@@ -6,9 +6,11 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -218,4 +220,48 @@ func TestCommit_refusals(t *testing.T) {
 	if err := <-done; !errors.Is(err, ErrNotLeader) {
 		t.Errorf("a commit for another epoch: %v", err)
 	}
+}
+
+// newHangingFixture returns a leader whose sync of a commit of "other" hangs, so that later commits are not written.
+func newHangingFixture(t *testing.T, before func(*fixture)) (f *fixture, release func()) {
+	f = newFixture(t, vfstest.NewFaulty(vfstest.NewMem()), "data")
+	f.must(f.store.Journal().Raise(journal.Format9))
+	f.lead(1)
+	before(f)
+	release = f.hangSyncs()
+	f.beginCommit("other", 1, "")
+	synctest.Wait()
+	return f, release
+}
+
+// An election report would otherwise delete the start, and lack the offset.
+func TestCommit_keepsTheStartUntilItIsWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		start := tracking.StartName("g")
+		f, release := newHangingFixture(t, func(f *fixture) {
+			f.wantChanged([]string{start}, TrackingChange{Reference: start, Offset: 19})
+			f.publish(f.declare(""), message{body: "m"}) // paced offsets now wait for the next message
+		})
+		done := f.beginCommit("g", 30, "m")
+		synctest.Wait()
+		f.wantOffset(start, 19)
+		release()
+		f.must(<-done)
+		f.wantNoOffset(start)
+	})
+}
+
+func TestCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f, release := newHangingFixture(t, func(f *fixture) { f.commit("g", 1, "") })
+		var before, after int64
+		f.turn(func() { _, before = f.replica.pacing.pacer.Share() })
+		done := f.beginCommit("g", 2, "")
+		time.Sleep(time.Second) // virtual
+		release()
+		f.must(<-done)
+		if f.turn(func() { _, after = f.replica.pacing.pacer.Share() }); after != before {
+			t.Errorf("the pacer was charged %d bytes", after-before)
+		}
+	})
 }

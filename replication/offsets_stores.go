@@ -233,6 +233,14 @@ func (s *stores) lookup(consumerName string) (chunk.Offset, bool) {
 	return 0, false
 }
 
+// waitsForPoll reports whether a turn has left a store of the reference for later.
+func (s *stores) waitsForPoll(consumerName string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	e := s.latest[consumerName]
+	return e != nil && e.changed && e.poll != 0
+}
+
 // storedOffset is one value that a turn takes.
 type storedOffset struct {
 	consumerName []byte

@@ -126,9 +126,16 @@ func (r *Replica) appendDue() {
 		r.pacing.takeAllStores()
 		r.pacing.expedite()
 	}
-	r.commits.write(flush)
-	r.assembly.finishIfDue(flush)
-	r.pacing.writeDelta()
+	// Asking once serves both alike: after the first one's chunk, the followers would no longer have the whole log.
+	waits := r.commits.waits() || r.assembly.draft.open
+	overtaken := waits && c.run.syncing && c.syncIsOvertaken()
+	if r.commits.waits() && (flush || r.commits.isDue(overtaken)) {
+		r.commits.write()
+	}
+	r.assembly.finishIfDue(flush, overtaken)
+	if !r.commits.waits() || r.pacing.urgent { // the delta would take the commits along, and charge the pacer for them
+		r.pacing.writeDelta()
+	}
 	if r.retention.takeRollCheck() && c.failed == nil {
 		switch {
 		case r.damage.endsUnit():

@@ -3,9 +3,12 @@ package replication
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
@@ -31,6 +34,32 @@ func TestSlowDisk_underTheLeader(t *testing.T) {
 	for i := range uint64(5) {
 		l.publish(p, numbered(i, 1, 10)...)
 	}
+	release()
+	c.agree(l, "n2", "n3")
+}
+
+// Both wait until the followers have the whole log, which the other's next chunk ends.
+func TestSlowDisk_starvesNeitherMessagesNorCommits(t *testing.T) {
+	c := newCluster(t, faulty)
+	l := c.lead(1, "n1", "n2", "n3")
+	p := l.declare("")
+	release := l.hang(vfstest.OpSync)
+	var stops atomic.Bool
+	var groups sync.WaitGroup
+	for g := range 20 {
+		groups.Go(func() {
+			for offset := chunk.Offset(1); !stops.Load(); offset++ {
+				if err := <-l.beginCommit(fmt.Sprint(g), offset, ""); err != nil {
+					t.Error(err)
+				}
+			}
+		})
+	}
+	for i := range uint64(20) {
+		l.publish(p, numbered(i, 1, 10)...)
+	}
+	stops.Store(true)
+	groups.Wait()
 	release()
 	c.agree(l, "n2", "n3")
 }
