@@ -30,8 +30,6 @@ func (instant) StoreOffsetFrom(replication.Origin, string, chunk.Offset) (uint64
 func (instant) StoreLate(string, chunk.Epoch, []tracking.Held) tracking.Receipt {
 	return tracking.Receipt{}
 }
-func (instant) CommitOffset(chunk.Epoch, string, chunk.Offset, string, func(error))     {}
-func (instant) BeginQueryCommit(string, func(tracking.StoredOffset, bool, error))       {}
 func (instant) BeginChangeTracking([]replication.TrackingChange, func([]string, error)) {}
 
 func (instant) QueryOffset(string) (chunk.Offset, bool, error) { return 0, false, nil }

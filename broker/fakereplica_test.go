@@ -306,15 +306,6 @@ func (r *fakeReplica) pause(on bool) {
 	r.paused = on
 }
 
-// CommitOffset and BeginQueryCommit serve only the Kafka port, whose tests use real replicas.
-func (r *fakeReplica) CommitOffset(chunk.Epoch, string, chunk.Offset, string, func(error)) {
-	panic("a fake replica takes no commits")
-}
-
-func (r *fakeReplica) BeginQueryCommit(string, func(tracking.StoredOffset, bool, error)) {
-	panic("a fake replica takes no commits")
-}
-
 // BeginChangeTracking knows only changes with New.
 func (r *fakeReplica) BeginChangeTracking(changes []replication.TrackingChange, done func([]string, error)) {
 	var err error

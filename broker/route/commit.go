@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -13,27 +14,48 @@ import (
 // room on the link for the metadata's requests.
 const commitsMax = 256
 
+// committer is a Replica that takes commits. These methods can't join Replica, because that would break its other
+// implementations. One without them is treated like a leader of release 0.9. Both call back once, from any goroutine.
+type committer interface {
+	CommitOffset(epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
+	BeginQueryCommit(reference string, answer func(stored tracking.StoredOffset, known bool, err error))
+}
+
+var _ committer = (*replication.Replica)(nil)
+
 // Commit stores an offset with its metadata, and returns nil only when a majority has synced them (rule F11 in
 // replication/PROTOCOL.md). The commit's metadata must be empty until all nodes run release 0.10.
 func (t *Target) Commit(consumerName string, offset chunk.Offset, metadata string) error {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return err
 	}
+	err := t.commit(offsetCommit{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: offset, consumerName: consumerName, metadata: metadata})
+	if errors.Is(err, errMalformedRequest) && metadata == "" {
+		return t.commitAtOlderNode(consumerName, offset)
+	}
+	return err
+}
+
+func (t *Target) commit(c offsetCommit) error {
 	if t.peer == nil {
 		done := make(chan error, 1)
-		t.replica.CommitOffset(t.Stream.Epoch, consumerName, offset, metadata, func(err error) { done <- err })
+		commitHere(t.replica, c, func(err error) { done <- err })
 		return t.await(done)
 	}
 	if err := t.peer.reserveCommit(t.waiter); err != nil {
 		return err
 	}
 	defer func() { <-t.peer.commits }()
-	c := offsetCommit{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: offset, consumerName: consumerName, metadata: metadata}
 	_, err := t.peer.call(t.waiter, methodCommit, c.append(nil))
-	if errors.Is(err, errMalformedRequest) && metadata == "" {
-		return t.commitAtOlderNode(consumerName, offset)
-	}
 	return err
+}
+
+func commitHere(replica Replica, c offsetCommit, done func(error)) {
+	if r, ok := replica.(committer); ok {
+		r.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, done)
+	} else {
+		done(errMalformedRequest)
+	}
 }
 
 func (p *peer) reserveCommit(w *wait.Waiter) error {
@@ -80,7 +102,7 @@ func (s *Server) commit(body []byte, reply replyFunc) {
 		reply.with(nil, err)
 		return
 	}
-	replica.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, func(err error) { reply.with(nil, err) })
+	commitHere(replica, c, func(err error) { reply.with(nil, err) })
 }
 
 // Committed is a stored offset with the metadata of its commit.
@@ -95,7 +117,14 @@ func (t *Target) QueryCommit(consumerName string) (Committed, error) {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return Committed{}, err
 	}
-	q := nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: consumerName}
+	found, err := t.queryCommit(nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: consumerName})
+	if errors.Is(err, errMalformedRequest) { // a leader of release 0.9 has no metadata
+		found.Offset, found.Known, err = t.QueryOffset(consumerName)
+	}
+	return found, err
+}
+
+func (t *Target) queryCommit(q nameQuery) (Committed, error) {
 	if t.peer == nil {
 		var found Committed
 		done := make(chan error, 1)
@@ -109,11 +138,7 @@ func (t *Target) QueryCommit(consumerName string) (Committed, error) {
 		return found, nil
 	}
 	body, err := t.peer.call(t.waiter, methodQueryCommit, q.append(nil))
-	switch {
-	case errors.Is(err, errMalformedRequest): // a leader of release 0.9 has no metadata
-		offset, known, err := t.QueryOffset(consumerName)
-		return Committed{Offset: offset, Known: known}, err
-	case err != nil:
+	if err != nil {
 		return Committed{}, err
 	}
 	return decodeCommitted(body)
@@ -126,7 +151,12 @@ func (s *Server) queryCommit(body []byte, reply replyFunc) {
 }
 
 func (r *Router) queryCommitHere(replica Replica, q nameQuery, answer func(Committed, error)) {
-	replica.BeginQueryCommit(q.reference, func(stored tracking.StoredOffset, known bool, err error) {
+	leader, ok := replica.(committer)
+	if !ok {
+		answer(Committed{}, errMalformedRequest)
+		return
+	}
+	leader.BeginQueryCommit(q.reference, func(stored tracking.StoredOffset, known bool, err error) {
 		if err == nil && !known {
 			r.misses.add(q)
 		}

@@ -33,10 +33,6 @@ type Replica interface {
 	// BeginChangeTracking calls done once, from any goroutine, when the changes are committed.
 	BeginChangeTracking(changes []replication.TrackingChange, done func(changed []string, err error))
 	QueryOffset(reference string) (offset chunk.Offset, known bool, err error)
-	// CommitOffset stores an offset with its metadata. It calls done once, from any goroutine, when they are committed.
-	CommitOffset(epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
-	// BeginQueryCommit finds both. It calls answer once, from any goroutine.
-	BeginQueryCommit(reference string, answer func(stored tracking.StoredOffset, known bool, err error))
 	Log
 	// Count returns the number of records between two offsets. It may read from the disk.
 	Count(from, to chunk.Offset) uint64
