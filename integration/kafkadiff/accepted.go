@@ -94,6 +94,7 @@ var accepted = []row{
 			{step: noted("Metadata", "by id"), path: "Brokers listed|ClusterID|ControllerID|TopicID"},
 			{step: "ListOffsets", path: code, kafka: "35", millrace: "3"},
 			{step: "OffsetCommit", path: code, kafka: "22", millrace: "25"},
+			{step: "OffsetCommit .*…4097B…", path: code, kafka: "3|25", millrace: "12"},
 			{step: noted("OffsetCommit", "a generation without a member") + ".* Generation:1 ", path: code, kafka: "3", millrace: "25"},
 			{step: "DescribeConfigs", path: code, kafka: "17", millrace: "3"},
 			{step: "DescribeConfigs", path: `resource\S+ (again\S+ )?` + code, kafka: "-1", millrace: "42"},
@@ -238,14 +239,20 @@ var accepted = []row{
 		matches: []match{{step: aboutGroups, path: `group\("(|[^"]*…256B…[^"]*)"\) (\S+ )*` + code, millrace: "24", diverges: true}},
 	},
 	{
-		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it refuses lower ones",
+		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it drops their metadata, and refuses lower ones",
 		reason: "KafkaJS means that, and the other ports need a real offset.",
 		matches: []match{
 			{step: "OffsetFetch", path: "Offset", kafka: "-2", millrace: "0", diverges: true},
 			{step: "OffsetFetch", path: "Offset", kafka: "-1", millrace: offset, when: wasMovedToEnd, diverges: true},
 			{step: "OffsetFetch", path: "listed", millrace: absent, when: hasOnlyMinusOne},
+			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`, when: followsNegativeCommit},
 			{step: "OffsetCommit .*Offset:-3 ", path: code, kafka: "0", millrace: "1", diverges: true},
 		},
+	},
+	{
+		title: "a partition twice in a commit", kafka: "checks the metadata of each entry", millrace: "checks only the last entry, and answers all with its code",
+		reason:  "Only that one is stored.",
+		matches: []match{{step: noted("OffsetCommit", "a partition twice") + ".*…4097B…", path: code, kafka: "0|12", millrace: "0|12", diverges: true}},
 	},
 	{
 		title: "a member's commit", kafka: "stores it if the generation is the group's, and refuses it for a missing partition", millrace: "stores it if the member holds the partition, and otherwise drops it without an error",

@@ -122,6 +122,12 @@ func wasMovedToEnd(d Difference) bool {
 	return !last.givesPosition() && d.Millrace == d.answers[last.index+1][partition+"Offset"]
 }
 
+// followsNegativeCommit holds if the last commit stored another offset than its own.
+func followsNegativeCommit(d Difference) bool {
+	list := d.commits()
+	return len(list) > 0 && list[len(list)-1].offset < 0
+}
+
 // isUnchangedByNonHolder holds if the last commit was another member's, and Millrace still has the offset before it.
 func isUnchangedByNonHolder(d Difference) bool {
 	list := d.commits()
