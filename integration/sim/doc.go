@@ -36,8 +36,8 @@
 // Some seeds have gaps in the offsets, and nodes that lose a MANIFEST (copier.go).
 //
 // Some seeds have Kafka's clients (kafka.go): groups that commit offsets with metadata, and
-// idempotent producers. Both also turn to deposed leaders. What they may be told follows from
-// their own requests and from where their records are, so it does not depend on package tracking.
+// idempotent producers. Both also turn to deposed leaders. The checker derives the allowed answers
+// from their own requests and from where their records are, so it does not depend on package tracking.
 //
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must
 // agree. The decisions of the coordinator and of package hosting are the product's own too.
