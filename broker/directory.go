@@ -48,7 +48,8 @@ type CreateSuperStream struct {
 	Name       string
 	Partitions []catalog.Partition
 	Arguments  catalog.Arguments
-	Creator    string // user name
+	Creator    string               // user name
+	Kafka      catalog.KafkaConfigs // the topic's configs, if the Kafka port creates it
 }
 
 // The broker reaches replicas and other nodes through these types. Package route describes them.

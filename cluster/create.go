@@ -40,6 +40,8 @@ type CreateStream struct {
 	Partition bool `json:"-"`
 	// Replaces is set in a failback; see catalog.NewStream. It needs catalog.Release07.
 	Replaces catalog.Replacement `json:",omitzero"`
+	// Kafka, if set, holds the configs of the stream's topic. It needs catalog.Release010.
+	Kafka catalog.KafkaConfigs `json:",omitzero"`
 }
 
 func (r CreateStream) replaces() bool { return r.Replaces.Stream != 0 }
@@ -89,6 +91,8 @@ type NewSuperStream struct {
 	Arguments  catalog.Arguments // of each partition
 	Creator    string            // user name
 	Local      protocol.NodeID   // the node that the client is connected to; "" is this one
+	// Kafka, if set, holds the topic's configs. It needs catalog.Release010.
+	Kafka catalog.KafkaConfigs
 }
 
 // CreateSuperStream creates a super stream with all its partitions, or nothing, and waits for
@@ -121,7 +125,7 @@ func (c *Cluster) CreateSuperStream(ctx context.Context, request NewSuperStream)
 		})
 	}
 	err = c.raft.LogUnrecorded(ctx, func(ctx context.Context) error {
-		return c.creator.createSuper(ctx, superCreation{request.VHost, name, streams, request.Partitions})
+		return c.creator.createSuper(ctx, superCreation{VHost: request.VHost, Name: name, Streams: streams, Partitions: request.Partitions, Kafka: request.Kafka})
 	}, &catalog.CreateSuperStream{VHost: request.VHost, Name: name})
 	return c.logOthers(c.propagateUnless(ctx, err), request.VHost, name, request.Arguments)
 }
@@ -131,6 +135,7 @@ type superCreation struct {
 	VHost, Name string
 	Streams     []CreateStream
 	Partitions  []catalog.Partition
+	Kafka       catalog.KafkaConfigs `json:",omitzero"`
 }
 
 // newIncarnation returns 64 random bits, but never 0.

@@ -24,7 +24,7 @@ func TestCreate_appliesOnce(t *testing.T) {
 			},
 			"partition": {
 				func(s CreateStream) error {
-					return c.creator.createSuper(within(t), superCreation{"/", "super", []CreateStream{s}, []catalog.Partition{{Stream: s.Name, Key: "k"}}})
+					return c.creator.createSuper(within(t), superCreation{VHost: "/", Name: "super", Streams: []CreateStream{s}, Partitions: []catalog.Partition{{Stream: s.Name, Key: "k"}}})
 				},
 				func() error { return c.DeleteSuperStream(within(t), "/", "super", ForGood) },
 				catalog.ErrSuperStreamExists,
@@ -78,7 +78,7 @@ func TestCreate_lateCopySparesANewerSuperStream(t *testing.T) {
 		c := open(t, t.TempDir(), r)
 		request := func(partition string) superCreation {
 			stream := CreateStream{VHost: "/", Name: partition, Incarnation: newIncarnation()}
-			return superCreation{"/", "super", []CreateStream{stream}, []catalog.Partition{{Stream: partition, Key: "k"}}}
+			return superCreation{VHost: "/", Name: "super", Streams: []CreateStream{stream}, Partitions: []catalog.Partition{{Stream: partition, Key: "k"}}}
 		}
 		old := request("old")
 		if err := errors.Join(c.creator.createSuper(within(t), old), c.DeleteSuperStream(within(t), "/", "super", ForGood)); err != nil {

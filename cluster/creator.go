@@ -78,7 +78,7 @@ func (c *creator) createSuperHere(ctx context.Context, request superCreation) er
 	if len(request.Streams) != len(request.Partitions) {
 		return fmt.Errorf("%w: %d partitions with %d binding keys", catalog.ErrBadArgument, len(request.Streams), len(request.Partitions))
 	}
-	body := &catalog.CreateSuperStream{VHost: request.VHost, Name: request.Name}
+	body := &catalog.CreateSuperStream{VHost: request.VHost, Name: request.Name, Kafka: request.Kafka}
 	placer := c.placer()
 	for i, s := range request.Streams {
 		stream, err := c.place(placer, s)
@@ -253,7 +253,7 @@ func (c *creator) place(placer *planner.Placer, request CreateStream) (catalog.N
 	return catalog.NewStream{
 		VHost: request.VHost, Name: request.Name, Arguments: request.Arguments, Creator: request.Creator,
 		Incarnation: request.Incarnation, Replicas: place.Replicas, Preferred: place.Leader, Origin: request.Origin, Copies: request.Copies,
-		Mirror: request.Mirror, Stored: request.Stored, Replaces: request.Replaces,
+		Mirror: request.Mirror, Stored: request.Stored, Replaces: request.Replaces, Kafka: request.Kafka,
 	}, nil
 }
 

@@ -19,7 +19,7 @@ func changesDefinitions(body catalog.Body) bool {
 		*catalog.DeclareExchange, *catalog.DeleteExchange, *catalog.Bind, *catalog.Unbind,
 		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.BindPartitions, *catalog.UnbindPartition,
 		*catalog.DeleteStreams, *catalog.UndeleteStreams, *catalog.RenameStream,
-		*catalog.SetRetention, *catalog.ChangePolicies:
+		*catalog.SetRetention, *catalog.ChangePolicies, *catalog.SetKafkaConfigs, *catalog.DeleteKafkaRecords:
 		return true
 	}
 	return false

@@ -112,7 +112,10 @@ func (c Command) events(before, after *State) (list []Event) {
 	t := auditor{before: before, after: after, at: c.At}
 	t.audit(c.Body)
 	t.auditAutoDeleted(c.Body)
-	for _, d := range joined(t.entries) {
+	if _, replaceable := c.Body.(*DeleteKafkaRecords); !replaceable {
+		t.entries = joined(t.entries)
+	}
+	for _, d := range t.entries {
 		e := Event{At: c.At, By: c.By.bounded(), AuditEntry: d.Bounded()}
 		for _, s := range []*State{before, after} {
 			if v, ok := s.VHost(d.VHost); ok {
@@ -132,14 +135,26 @@ func (r *record) begin(at chunk.Timestamp) {
 }
 
 func (r *record) add(e Event) {
+	if e.Action == deletedRecordsAction {
+		for _, old := range r.events.all() {
+			if e.replaces(old) {
+				r.remove(old)
+				break
+			}
+		}
+	}
 	e.Serial = r.last + 1
 	r.put(&e)
 	if class := e.Class.index(); r.counts[class] > EventsMax {
 		old := r.expendable(e.Class)
-		r.events = r.events.remove(old.Serial)
-		r.count(old, -1)
+		r.remove(old)
 		r.since[class] = max(r.since[class], old.At+1)
 	}
+}
+
+func (r *record) remove(e *Event) {
+	r.events = r.events.remove(e.Serial)
+	r.count(e, -1)
 }
 
 func (r *record) put(e *Event) {

@@ -140,6 +140,12 @@ func (a *auditor) auditStreams(body Body) bool {
 		a.stream(c.Incarnation, SettingEvent, "changed the limits of stream", pairsText(limits))
 	case *TrimStream:
 		a.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
+	case *SetKafkaConfigs:
+		a.kafkaConfigs(c)
+	case *DeleteKafkaRecords:
+		for _, t := range c.Topics {
+			a.kafkaDeletion(c.VHost, t)
+		}
 	case *RecoverStreams:
 		for _, x := range c.Streams {
 			a.stream(x.Stream, DeletionEvent, "recovered stream", listed("from "+string(x.From), when(len(x.GivenUp) > 0, fmt.Sprint("without ", x.GivenUp)), gapsText(x.Gaps)))

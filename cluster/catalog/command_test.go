@@ -176,11 +176,16 @@ func story() []Body {
 		&SetFeedPassword{"whole", 1_700_000_000_000, "q"},
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "restored", Incarnation: 0xbad, Replicas: full.Replicas, Mirror: true, Replaces: Replacement{0xbac, "kept"}}}},
 		&DrainNodes{IDs: []protocol.NodeID{"n2"}, Leaving: true, Running: []protocol.NodeID{"n1", "n2"}},
-		&BindPartitions{"/", "super", []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
+		&BindPartitions{VHost: "/", Name: "super", Partitions: []Partition{{Stream: "pair", Key: "p"}, {Stream: "restored", Key: "r"}}},
 		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true, Owned: KafkaPartitions{"full": {0}}, UserMax: new(10)},
 		&AssignKafkaMember{Member: KafkaMemberRef{"/", "app", consumer.ID}, Generation: 1, Withheld: KafkaPartitions{"full": {0}}},
 		&JoinKafkaGroup{VHost: "/", Group: "app", Consumer: KafkaConsumer{ID: "other"}, New: true},
 		&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{"other", 2}}},
+		&SetKafkaConfigs{VHost: "/", Topic: "full", Changes: []KafkaConfigsChange{{
+			Streams: []chunk.Incarnation{full.Incarnation},
+			To:      KafkaConfigs{`{"max.message.bytes":"9","retention.bytes":"5","retention.ms":"1000"}`, 5, "1s", Given(9)},
+		}}},
+		&DeleteKafkaRecords{"/", []KafkaDeletion{{"full", []KafkaStartMove{{full.Incarnation, Trim{2500, 1_600_000_000_002}, Trim{2000, 1_600_000_000_001}}}}}},
 	}
 }
 

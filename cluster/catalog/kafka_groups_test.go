@@ -41,7 +41,7 @@ func (w *kafkaWorld) createTopic(name string, partitions int) Body {
 func (w *kafkaWorld) grow(topic string) {
 	key := strconv.Itoa(len(w.state.KafkaTopic("/", topic).Streams))
 	w.do(&CreateStreams{Streams: []NewStream{w.newStream(topic + "-" + key)}})
-	w.do(&BindPartitions{"/", topic, []Partition{{Stream: topic + "-" + key, Key: key}}})
+	w.do(&BindPartitions{VHost: "/", Name: topic, Partitions: []Partition{{Stream: topic + "-" + key, Key: key}}})
 }
 
 func recoveryOf(s *Stream) Body {

@@ -164,7 +164,7 @@ func changeTopics(w *kafkaWorld, random *rand.Rand) {
 	case 3:
 		w.do(recoveryOf(s))
 	case 4:
-		w.do(&BindPartitions{"/", "all", []Partition{{Stream: s.Name, Key: s.Name}}})
+		w.do(&BindPartitions{VHost: "/", Name: "all", Partitions: []Partition{{Stream: s.Name, Key: s.Name}}})
 	case 5:
 		w.do(&UnbindPartition{"/", "all", s.Name, s.Name})
 	case 6:

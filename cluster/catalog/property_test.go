@@ -75,6 +75,9 @@ func (g *generator) body(s *State) Body {
 	case 3:
 		return &DeleteStreams{Streams: []OldStream{{st.VHost, st.Name, st.Incarnation}}}
 	case 4:
+		if s.Agreed() >= Release010 && g.n%2 == 0 {
+			return kafkaChange(st, g.n/2)
+		}
 		age := []string{"", "1h", "3h"}[g.IntN(3)]
 		return &SetRetention{st.VHost, st.Name, st.Incarnation, RetentionChange{MaxAge: &age}}
 	case 5:

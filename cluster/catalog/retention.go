@@ -211,6 +211,11 @@ type Trim struct {
 	Newest chunk.Timestamp `json:"newest"` // of the last message that goes
 }
 
+// exceeds reports whether a trim goes further than another.
+func (t Trim) exceeds(other Trim) bool {
+	return cmp.Or(cmp.Compare(t.Newest, other.Newest), cmp.Compare(t.Before, other.Before)) > 0
+}
+
 // TrimStream records a trim, unless the stream has one that goes further.
 type TrimStream struct {
 	Stream chunk.Incarnation `json:"stream"`
@@ -226,7 +231,7 @@ func (c *TrimStream) apply(e *edit) []Outcome {
 		return singleResult(r)
 	case c.Trim.Before == 0:
 		return singleResult(refuse(ErrBadArgument, "no message lies before offset 0"))
-	case cmp.Or(cmp.Compare(c.Trim.Newest, s.Trim.Newest), cmp.Compare(c.Trim.Before, s.Trim.Before)) > 0:
+	case c.Trim.exceeds(s.Trim):
 		s.Trim = c.Trim
 		e.putStream(s)
 	}

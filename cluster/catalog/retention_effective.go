@@ -44,11 +44,19 @@ func (s Source) String() string {
 // Retention decides the stream's limits, each by itself. A policy replaces the declared argument,
 // and a limit that was set on the stream replaces both. An operator policy caps a policy and a
 // set limit. As in RabbitMQ, it replaces the declared argument even if that is lower.
+// A topic's Kafka configs take the place of the declared arguments.
 func (s *Stream) Retention() (r Retention) {
 	set := s.setLimits()
-	r.MaxLengthBytes, r.BytesFrom = decide(s, set.MaxLengthBytes, s.Arguments.MaxLengthBytes.Value,
-		s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
-	r.MaxAge, r.AgeFrom = decide(s, set.MaxAge, s.Arguments.MaxAge, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
+	length := s.Arguments.MaxLengthBytes.Value
+	if s.Kafka.Text != "" && !set.MaxLengthBytes {
+		length = s.Kafka.MaxLengthBytes
+	}
+	age := s.Arguments.MaxAge
+	if s.Kafka.Text != "" && !set.MaxAge {
+		age = s.Kafka.MaxAge
+	}
+	r.MaxLengthBytes, r.BytesFrom = decide(s, set.MaxLengthBytes, length, s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
+	r.MaxAge, r.AgeFrom = decide(s, set.MaxAge, age, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
 	return r
 }
 

@@ -36,6 +36,8 @@ type NewStream struct {
 	Stored Stored `json:"stored,omitzero" since:"6"`
 	// Replaces, if set, lets a mirror take the name and the bindings of a stream.
 	Replaces Replacement `json:"replaces,omitzero" since:"8"`
+	// Kafka, if set, holds the configs of the stream's topic.
+	Kafka KafkaConfigs `json:"kafka,omitzero" since:"10"`
 }
 
 // Origin says where a stream begins, and from which backup it is restored.
@@ -160,12 +162,15 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {
 		return nil, r
 	}
+	if r := n.Kafka.check(); r != nil {
+		return nil, r
+	}
 	replicas, r := e.voters(n.Replicas)
 	if r != nil {
 		return nil, r
 	}
 	stream := &Stream{
-		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments,
+		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments, Kafka: n.Kafka,
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
 	}

@@ -96,6 +96,8 @@ type CreateSuperStream struct {
 	VHost      string         `json:"vhost"`
 	Name       string         `json:"name"`
 	Partitions []NewPartition `json:"partitions"` // all of the same virtual host
+	// Kafka, if set, is for each partition. It stands here once, because there may be a thousand of them.
+	Kafka KafkaConfigs `json:"kafka,omitzero" since:"10"`
 }
 
 func (*CreateSuperStream) kind() string { return "superstream.create" }
@@ -138,6 +140,7 @@ func (c *CreateSuperStream) create(e *edit) *Refusal {
 		if _, ok := e.Stream(p.VHost, p.Name); ok {
 			return refuse(ErrStreamExists, "partition %q in virtual host %q", p.Name, p.VHost)
 		}
+		p.Kafka = cmp.Or(p.Kafka, c.Kafka)
 		stream, r := e.newStream(p.NewStream)
 		if r != nil {
 			return r
@@ -246,6 +249,8 @@ type BindPartitions struct {
 	VHost      string      `json:"vhost"`
 	Name       string      `json:"name"` // of the super stream
 	Partitions []Partition `json:"partitions"`
+	// Grows gives the new partitions the Kafka configs of the last old one.
+	Grows bool `json:"grows,omitempty" since:"10"`
 }
 
 func (*BindPartitions) kind() string { return "superstream.bind-all" }
@@ -257,6 +262,9 @@ func (c *BindPartitions) apply(e *edit) []Outcome {
 		if outcomes := bind.apply(e); outcomes[0].Refusal != nil {
 			*e = before
 			return outcomes
+		}
+		if old, _ := before.SuperStream(c.VHost, c.Name); c.Grows && len(old.Partitions) > 0 && old.Index(p.Stream, p.Key) < 0 {
+			e.inheritKafkaConfigs(c.VHost, p.Stream, old.Partitions[len(old.Partitions)-1].Stream)
 		}
 	}
 	return singleResult(nil)

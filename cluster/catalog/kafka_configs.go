@@ -1,0 +1,230 @@
+package catalog
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// KafkaAlterTag lets a user change existing topics and delete offsets through the Kafka port. Programs send those
+// calls to releases that refuse them, and carry on. Without a tag, an upgrade would make them delete messages.
+const KafkaAlterTag = "kafka-alter"
+
+// kafkaConfigsBytesMax bounds a topic's configs as JSON. All of Kafka's configs together need 1.3 KiB.
+const kafkaConfigsBytesMax = 4 << 10
+
+// KafkaConfigs are a topic's configs, as the Kafka port was given them. Each partition has a copy.
+//
+// Their limits take the place of the declared ones, so policies and set limits override them. The declaration itself
+// stays, because clients of the other ports repeat it. The zero value means that the declaration counts, while an
+// empty set of configs lifts both limits.
+type KafkaConfigs struct {
+	Text string `json:"text"` // a JSON object with sorted keys
+
+	// The proposer derives these from Text, so a later release may read Text differently. Zero is no limit.
+	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
+	MaxAge         string `json:"max-age,omitempty"`
+	BatchBytesMax  Number `json:"max-batch-bytes,omitzero"`
+}
+
+// NewKafkaConfigs returns the zero value for a nil map. It checks only the size and the enforced numbers, so that it
+// accepts the configs of a newer release.
+func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
+	if configs == nil {
+		return k, nil
+	}
+	text, _ := json.Marshal(configs) // strings always encode
+	if k.Text = string(text); len(text) > kafkaConfigsBytesMax {
+		return KafkaConfigs{}, refuse(ErrBadArgument, "a topic's configs have %d bytes as JSON, but at most %d are allowed", len(text), kafkaConfigsBytesMax)
+	}
+	for _, name := range []string{"max.message.bytes", "retention.bytes", "retention.ms"} {
+		value, given := configs[name]
+		if !given {
+			continue
+		}
+		n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
+		switch {
+		case err != nil:
+			return KafkaConfigs{}, refuse(ErrBadArgument, "%s is %.100q, but must be a whole number", name, value)
+		case n < 0: // no limit
+		case name == "max.message.bytes":
+			k.BatchBytesMax = Given(n)
+		case name == "retention.bytes":
+			k.MaxLengthBytes = max(n, 1)
+		case n < foreverMillis:
+			k.MaxAge = fmt.Sprint(max((n+999)/1000, 1), "s")
+		}
+	}
+	return k, nil
+}
+
+// foreverMillis, 292 years, is more than a stream's max-age can hold. Applications write the highest number for "no limit".
+const foreverMillis = math.MaxInt64 / int64(time.Millisecond)
+
+// Map returns the configs as they were written, or nil for the zero value.
+func (k KafkaConfigs) Map() (configs map[string]string) {
+	if k.Text != "" {
+		_ = json.Unmarshal([]byte(k.Text), &configs) // check has tried it
+	}
+	return configs
+}
+
+// check repeats what the proposer should have checked, because it may run another release.
+func (k KafkaConfigs) check() *Refusal {
+	if k == (KafkaConfigs{}) {
+		return nil
+	}
+	var configs map[string]string
+	if len(k.Text) > kafkaConfigsBytesMax || json.Unmarshal([]byte(k.Text), &configs) != nil || configs == nil {
+		return refuse(ErrBadArgument, "a topic's configs must be a JSON object of strings, with at most %d bytes", kafkaConfigsBytesMax)
+	}
+	if k.MaxLengthBytes < 0 || k.BatchBytesMax.Value < 0 {
+		return refuse(ErrBadArgument, "a topic's configs have a negative limit")
+	}
+	if k.MaxAge == "" {
+		return nil
+	}
+	return new(Arguments).parseMaxAge(keyMaxAge, k.MaxAge)
+}
+
+// TopicConfigs returns the Kafka configs that a stream was given. Without any, it returns those that the stream's
+// declaration implies. The result is never nil.
+func (s *Stream) TopicConfigs() map[string]string {
+	if s.Kafka.Text != "" {
+		return s.Kafka.Map()
+	}
+	configs := map[string]string{}
+	declared := s.AsDeclared()
+	if seconds, ok := declared.MaxAgeSeconds(); ok {
+		configs["retention.ms"] = fmt.Sprint(seconds * 1000)
+	}
+	if length, ok := declared.MaxLength(); ok {
+		configs["retention.bytes"] = fmt.Sprint(length)
+	}
+	if declared.SegmentBytes.Given {
+		configs["segment.bytes"] = fmt.Sprint(declared.SegmentBytes.Value)
+	}
+	return configs
+}
+
+// SetKafkaConfigs replaces the configs of all its streams, or of none.
+//
+// It is refused with ErrStaleVersion unless each stream has the configs that the proposer has seen. So two concurrent
+// edits don't undo each other, and the catalog needs no rules for Kafka's configs, which would tie them to a version.
+type SetKafkaConfigs struct {
+	VHost string `json:"vhost"`
+	// Topic is set if a client of the Kafka port makes the change. The streams must then be exactly its partitions.
+	Topic   string               `json:"topic,omitempty"`
+	Changes []KafkaConfigsChange `json:"changes"`
+}
+
+// KafkaConfigsChange is the change of some streams that have the same configs.
+type KafkaConfigsChange struct {
+	Streams []chunk.Incarnation `json:"streams"`
+	From    KafkaConfigs        `json:"from,omitzero"`
+	To      KafkaConfigs        `json:"to,omitzero"`
+}
+
+func (*SetKafkaConfigs) kind() string { return "kafka.configs" }
+
+func (c *SetKafkaConfigs) apply(e *edit) []Outcome {
+	before := *e
+	r := c.set(e)
+	if r != nil {
+		*e = before
+	}
+	return singleResult(r)
+}
+
+func (c *SetKafkaConfigs) set(e *edit) *Refusal {
+	named := map[string]bool{}
+	for _, change := range c.Changes {
+		if r := change.To.check(); r != nil {
+			return r
+		}
+		for _, incarnation := range change.Streams {
+			s, r := e.modify(incarnation)
+			switch {
+			case r != nil:
+				return r
+			case s.VHost != c.VHost:
+				return refuse(ErrStreamMissing, "incarnation %s", incarnation)
+			case c.Topic != "" && s.Mirrored():
+				return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
+			case s.Kafka == change.To: // a repetition
+			case s.Kafka != change.From:
+				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
+			default:
+				s.Kafka = change.To
+				e.putStream(s)
+			}
+			named[s.Name] = true
+		}
+	}
+	if c.Topic == "" {
+		return nil
+	}
+	partitions := e.KafkaTopic(c.VHost, c.Topic).Streams
+	if len(partitions) != len(named) || slices.ContainsFunc(partitions, func(name string) bool { return !named[name] }) {
+		return refuse(ErrStaleVersion, "the partitions of %q have changed", c.Topic)
+	}
+	return nil
+}
+
+// inheritKafkaConfigs gives a new partition the configs that another one has at this moment. They may have changed since
+// the new one was created.
+func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
+	from, exists := e.Stream(vhost, model)
+	if s, _ := e.Stream(vhost, name); exists && s.Kafka != from.Kafka {
+		changed, _ := e.modify(s.Incarnation)
+		changed.Kafka = from.Kafka
+		e.putStream(changed)
+	}
+}
+
+// kafkaConfigs records one entry for a topic, and otherwise one for each stream.
+func (a *auditor) kafkaConfigs(c *SetKafkaConfigs) {
+	for _, change := range c.Changes {
+		for _, incarnation := range change.Streams {
+			old, was := a.before.Incarnation(incarnation)
+			now, is := a.after.Incarnation(incarnation)
+			if !was || !is || old.Kafka == now.Kafka {
+				continue
+			}
+			details := configsChangeText(old.TopicConfigs(), now.TopicConfigs())
+			if c.Topic != "" {
+				a.add(true, AuditEntry{SettingEvent, "changed the configs of topic", c.VHost, c.Topic, details})
+				return
+			}
+			a.add(true, AuditEntry{SettingEvent, "changed the Kafka configs of stream", c.VHost, now.Name, details})
+		}
+	}
+}
+
+// configsChangeText puts the retention first, because long details are truncated.
+func configsChangeText(old, now map[string]string) string {
+	all := maps.Clone(old)
+	maps.Copy(all, now)
+	var limits, others []string
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		from, had := old[name]
+		to, has := now[name]
+		if had == has && from == to {
+			continue
+		}
+		text := fmt.Sprintf("%s %s (was %s)", name, either(has, to, "unset"), either(had, from, "unset"))
+		if strings.HasPrefix(name, "retention.") {
+			limits = append(limits, text)
+		} else {
+			others = append(others, text)
+		}
+	}
+	return listed(append(limits, others...)...)
+}

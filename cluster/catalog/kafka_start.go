@@ -1,0 +1,106 @@
+package catalog
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// DeleteKafkaRecords raises the starts of partitions for the Kafka port, and trims the whole units below them. It changes
+// all of them or none. Neither a start nor a trim ever falls.
+type DeleteKafkaRecords struct {
+	VHost  string          `json:"vhost"`
+	Topics []KafkaDeletion `json:"topics"`
+}
+
+// KafkaDeletion names the records that go in one topic.
+type KafkaDeletion struct {
+	Topic      string           `json:"topic"`
+	Partitions []KafkaStartMove `json:"partitions"`
+}
+
+// KafkaStartMove names the records that go in one partition.
+type KafkaStartMove struct {
+	Stream chunk.Incarnation `json:"stream"`
+	Start  Trim              `json:"start"`
+	// Trim ends with a unit, because the bucket ignores a trim inside a chunk. It is zero if no whole unit goes.
+	Trim Trim `json:"trim,omitzero"`
+}
+
+func (*DeleteKafkaRecords) kind() string { return "kafka.delete-records" }
+
+func (c *DeleteKafkaRecords) apply(e *edit) []Outcome {
+	before := *e
+	for _, t := range c.Topics {
+		for _, p := range t.Partitions {
+			if r := p.apply(e, c.VHost); r != nil {
+				*e = before
+				return singleResult(r)
+			}
+		}
+	}
+	return singleResult(nil)
+}
+
+func (p KafkaStartMove) apply(e *edit, vhost string) *Refusal {
+	s, r := e.modify(p.Stream)
+	switch {
+	case r != nil:
+		return r
+	case s.VHost != vhost:
+		return refuse(ErrStreamMissing, "incarnation %s", p.Stream)
+	case s.Mirrored():
+		return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
+	case p.Start.Before == 0:
+		return refuse(ErrBadArgument, "no message lies before offset 0")
+	case p.Trim.Before > p.Start.Before:
+		return refuse(ErrBadArgument, "a trim before offset %d would delete more than the start %d", p.Trim.Before, p.Start.Before)
+	}
+	raises := p.Start.exceeds(s.KafkaStart)
+	if raises {
+		s.KafkaStart = p.Start
+	}
+	trims := p.Trim.Before > 0 && p.Trim.exceeds(s.Trim)
+	if trims {
+		s.Trim = p.Trim
+	}
+	if raises || trims {
+		e.putStream(s)
+	}
+	return nil
+}
+
+// deletedRecordsAction also identifies the events that a later one replaces, so rewording it needs a new version.
+const deletedRecordsAction = "deleted records of topic"
+
+// kafkaDeletion lists the starts of all partitions, because the entry replaces the user's earlier one.
+func (a *auditor) kafkaDeletion(vhost string, d KafkaDeletion) {
+	changed := slices.ContainsFunc(d.Partitions, func(p KafkaStartMove) bool {
+		old, was := a.before.Incarnation(p.Stream)
+		now, is := a.after.Incarnation(p.Stream)
+		return was && is && old != now
+	})
+	if !changed {
+		return
+	}
+	var starts []string
+	for i, name := range a.after.KafkaTopic(vhost, d.Topic).Streams {
+		if s, ok := a.after.Stream(vhost, name); ok && s.KafkaStart.Before > 0 {
+			starts = append(starts, fmt.Sprintf("%d:%d", i, s.KafkaStart.Before))
+		}
+	}
+	// Concerns takes a truncated deletion to be about any stream, so the list ends before the bound does.
+	shown := min(len(starts), startsShownMax)
+	more := when(shown < len(starts), fmt.Sprintf("and %d more", len(starts)-shown))
+	a.add(true, AuditEntry{DeletionEvent, deletedRecordsAction, vhost, d.Topic, listed("before partition:offset "+listed(starts[:shown]...), more)})
+}
+
+// startsShownMax of the longest starts fit into detailsBytesMax.
+const startsShownMax = 18
+
+// replaces reports whether an event takes the place of an earlier one. Kafka Streams deletes records twice a minute
+// from each thread, which would soon push out all other deletions.
+func (e *Event) replaces(old *Event) bool {
+	return old.Action == e.Action && old.Name == e.Name && old.VHost == e.VHost && old.Created == e.Created && old.By.User == e.By.User
+}
