@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -65,8 +64,8 @@ func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
 	return k, nil
 }
 
-// foreverMillis, 292 years, is more than a stream's max-age can hold. Applications write the highest number for "no limit".
-const foreverMillis = math.MaxInt64 / int64(time.Millisecond)
+// foreverMillis, 292 years, is more than a node's nanoseconds can hold. Applications write the highest number for "no limit".
+const foreverMillis = math.MaxInt64 / 1_000_000
 
 // Map returns the configs as they were written, or nil for the zero value.
 func (k KafkaConfigs) Map() (configs map[string]string) {
