@@ -45,8 +45,12 @@ const subjectsMax = 200
 // SetNotices adds the node's notices, except those of deleted streams.
 func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 	for _, n := range list {
-		if name, ok := n.Text.(broker.TopicName); ok {
-			h.addInvalidTopic(name, view)
+		switch text := n.Text.(type) {
+		case broker.TopicName:
+			h.addInvalidTopic(text, view)
+			continue
+		case broker.RefusedAlter:
+			h.addRefusedAlter(text, view)
 			continue
 		}
 		stream, exists := view.Incarnation(chunk.Incarnation(n.Subject.Stream))
@@ -66,6 +70,14 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 			h.StalledInGap = appendNamed(h.StalledInGap, n.Text.String())
 		}
 		h.Notices = append(h.Notices, Notice{Kind: n.Kind.Code, Subject: subject})
+	}
+}
+
+// addRefusedAlter adds a refused call, unless its user has got the tag since.
+func (h *Health) addRefusedAlter(r broker.RefusedAlter, view *catalog.State) {
+	if user, local := view.User(r.User); !local || !slices.Contains(user.Tags, catalog.KafkaAlterTag) {
+		h.Notices = append(h.Notices, Notice{Kind: broker.AlterRefused.Code, Subject: Subject{VHost: r.VHost, Stream: r.Topic}})
+		h.RefusedAlters = appendNamed(h.RefusedAlters, r.String())
 	}
 }
 

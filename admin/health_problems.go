@@ -71,6 +71,8 @@ type Health struct {
 	StalledInGap []string `json:"stalled_in_gap,omitempty"`
 	// InvalidTopics says why some topics of Kafka's groups and clients are not valid.
 	InvalidTopics []string `json:"invalid_topics,omitempty"`
+	// RefusedAlters has recent calls of Kafka clients whose users lack the tag kafka-alter.
+	RefusedAlters []string `json:"refused_alters,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
@@ -83,7 +85,7 @@ type Health struct {
 	// MissingPermissions counts the permissions on streams that paused clients wait for. Paused has some of them.
 	MissingPermissions int      `json:"missing_permissions,omitempty"`
 	Paused             []string `json:"paused,omitempty"`
-	// Notices has the subjects of the six problems above.
+	// Notices has the subjects of the problems above.
 	Notices []Notice `json:"notices,omitempty"`
 
 	// ShortStreams counts the streams that keep less than the node's definitions.file asks for. Short has some of them.
@@ -314,6 +316,12 @@ var nodeConditions = []condition[Health]{{
 		return because("Kafka groups or clients use names that are not valid topics, so they get nothing from those", strings.Join(h.InvalidTopics, "; "))
 	},
 	remedy: "if a partition was deleted, run millrace stream undelete; if it was unbound, unbind the later ones too, and bind all of them again in order; if the name collides with a stream or topic that is no longer used, delete that one; otherwise correct the subscription",
+}, {
+	kind: "kafka_alter_refused", level: LevelWarning, subjects: noticed("kafka_alter_refused"),
+	text: func(h *Health) string {
+		return because("within the last 15 minutes, calls of Kafka clients were refused, because their users lack the tag kafka-alter", strings.Join(h.RefusedAlters, ", "))
+	},
+	remedy: "if the user may change topics, and delete records and offsets, run millrace user tags USER kafka-alter, followed by its present tags; otherwise make the change yourself, or stop the client from sending it",
 }, {
 	kind: "permission_missing", level: LevelWarning, subjects: noticed("permission_missing"),
 	text: func(h *Health) string {

@@ -1845,6 +1845,7 @@ components:
         starts_ahead: {type: array, items: {type: string}, description: recent subscriptions that began beyond the end of their stream}
         stalled_in_gap: {type: array, items: {type: string}, description: Kafka clients that have recently fetched at rising offsets inside an offset gap}
         invalid_topics: {type: array, items: {type: string}, description: "Kafka groups and clients that use a name which is not a valid topic, with the reason"}
+        refused_alters: {type: array, items: {type: string}, description: "recent calls of Kafka clients whose users lack the tag kafka-alter"}
         missing_permissions: {type: integer, description: permissions on streams that paused Java clients wait for}
         paused: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
@@ -2528,7 +2529,7 @@ components:
       type: object
       properties:
         name: {type: string}
-        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker, resume]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, kafka-alter, management, monitoring, policymaker, resume]}}
         password: {type: boolean, description: 'false if the user needs a certificate to log in'}
         vhosts: {type: array, description: to which it has permissions, items: {type: string}}
         limits: {$ref: '#/components/schemas/UserLimits'}
@@ -2555,7 +2556,7 @@ components:
     UserTags:
       type: object
       properties:
-        tags: {type: array, items: {type: string, enum: [administrator, impersonator, management, monitoring, policymaker, resume]}}
+        tags: {type: array, items: {type: string, enum: [administrator, impersonator, kafka-alter, management, monitoring, policymaker, resume]}}
     Permission:
       type: object
       properties:

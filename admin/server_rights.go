@@ -11,7 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// Tags are the tags that a user can have. All but the last mean the same as in RabbitMQ:
+// Tags are the tags that a user can have. All but the last two mean the same as in RabbitMQ:
 //
 //   - management sees the virtual hosts in which the user has a permission, their streams,
 //     and the user's own connections, publishers and consumers.
@@ -20,7 +20,8 @@ import (
 //   - administrator can do everything, including users, permissions and profiles.
 //   - impersonator may publish with the user_id of another user. It opens no HTTP API.
 //   - resume has the node store the offsets of AMQP consumers without arguments. It opens no HTTP API.
-var Tags = []string{administratorTag, ImpersonatorTag, managementTag, monitoringTag, policymakerTag, catalog.ResumeTag}
+//   - kafka-alter may change existing topics and delete offsets through the Kafka port. It opens no HTTP API.
+var Tags = []string{administratorTag, ImpersonatorTag, catalog.KafkaAlterTag, managementTag, monitoringTag, policymakerTag, catalog.ResumeTag}
 
 // ImpersonatorTag counts only on the AMQP port.
 const ImpersonatorTag = logins.ImpersonatorTag

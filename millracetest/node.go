@@ -45,7 +45,7 @@ type Node struct {
 type Option = func(*config.Config)
 
 // WithKafka is the Option that turns the Kafka port on, at Node.KafkaAddr. As with "millrace dev --kafka", its
-// clients need no login, and may create a topic by asking for it.
+// clients need no login, and may create a topic by asking for it. The user guest gets the tag kafka-alter.
 func WithKafka(c *config.Config) { c.KafkaAddr = anyPort }
 
 const (

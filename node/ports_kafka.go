@@ -98,6 +98,7 @@ func (n *Node) openKafka() error {
 		AddressByPeer: n.ports.kafkaByPeer,
 		NoteHeartbeat: n.cluster.NoteHeartbeat,
 		ConsumerNames: n.http.api.Peers.ConsumerNames,
+		PlanTrim:      n.http.api.Peers.PlanTrim,
 	})
 	if err := n.serveProtocol("Kafka clients", n.pausedWithoutService(n.ports.Kafka), n.pausedWithoutService(n.ports.KafkaTLS), sessions); err != nil {
 		return err

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,9 @@ const guest = "guest"
 // cluster founds none, so it does not need the password's file any more.
 func firstUsers(c *config.Config) ([]catalog.User, error) {
 	tags := []string{catalog.AdministratorTag}
+	if c.Dev && cmp.Or(c.KafkaAddr, c.KafkaTLSAddr) != "" {
+		tags = append(tags, catalog.KafkaAlterTag)
+	}
 	name, given := c.FirstAdministrator()
 	if !given && !c.Image.LacksPassword {
 		return []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: tags}}, nil

@@ -37,11 +37,17 @@ var calls = map[kmsg.Key]call{
 	kmsg.LeaveGroup:       handled(0, 4, (*handlers).leaveGroup),
 	kmsg.ListGroups:       handled(0, 4, (*handlers).listGroups),
 	kmsg.DescribeGroups:   handled(0, 5, (*handlers).describeGroups),
-	kmsg.CreateTopics:     handled(0, 4, (*handlers).createTopics),
+	kmsg.CreateTopics:     handled(0, 7, (*handlers).createTopics),
 	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
 	kmsg.DeleteTopics:     handled(0, 5, (*handlers).deleteTopics),
 	kmsg.DescribeConfigs:  handled(0, 4, (*handlers).describeConfigs),
+	kmsg.AlterConfigs:     handled(0, 2, (*handlers).alterConfigs),
+	kmsg.DeleteRecords:    handled(0, 2, (*handlers).deleteRecords),
+	kmsg.DescribeACLs:     handled(0, 3, (*handlers).describeACLs),
+	kmsg.CreateACLs:       handled(0, 3, (*handlers).createACLs),
+	kmsg.DeleteACLs:       handled(0, 3, (*handlers).deleteACLs),
 
+	kmsg.IncrementalAlterConfigs:    handled(0, 1, (*handlers).incrementalAlterConfigs),
 	kmsg.AlterPartitionAssignments:  handled(0, 0, (*handlers).alterReassignments),
 	kmsg.ListPartitionReassignments: handled(0, 0, (*handlers).listReassignments),
 }

@@ -2,31 +2,36 @@ package kafka
 
 import (
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
 )
 
-type topicConfig = kmsg.DescribeConfigsResponseResourceConfig
+type describedConfig = kmsg.DescribeConfigsResponseResourceConfig
+
+// resource is something that has configs.
+type resource struct {
+	kind kmsg.ConfigResourceType
+	name string
+}
+
+var errResource = refuse(invalidRequest, "only topics and this cluster's brokers have configs")
 
 func (h *handlers) describeConfigs(q *kmsg.DescribeConfigsRequest, a *kmsg.DescribeConfigsResponse) {
-	type resource struct {
-		kind kmsg.ConfigResourceType
-		name string
-	}
 	described := map[resource]bool{} // so that a small request can't ask for a huge answer
+	lists := configLists{}
 	for _, r := range q.Resources {
 		key := resource{kind: r.ResourceType, name: r.ResourceName}
 		if described[key] {
 			continue
 		}
 		described[key] = true
-		configs, err := h.configsOf(key.kind, key.name)
+		configs, err := h.configsOf(key, lists)
 		if len(r.ConfigNames) > 0 {
-			configs = slices.DeleteFunc(configs, func(c topicConfig) bool { return !slices.Contains(r.ConfigNames, c.Name) })
+			configs = onlyNamed(configs, r.ConfigNames)
 		}
 		a.Resources = append(a.Resources, kmsg.DescribeConfigsResponseResource{
 			ResourceType: key.kind, ResourceName: key.name, Configs: configs, ErrorCode: codeOf(err, requestTimedOut), ErrorMessage: messageOf(err),
@@ -34,50 +39,140 @@ func (h *handlers) describeConfigs(q *kmsg.DescribeConfigsRequest, a *kmsg.Descr
 	}
 }
 
-var errResource = refuse(invalidRequest, "only topics and this cluster's brokers have configs")
+func onlyNamed(configs []describedConfig, names []string) (named []describedConfig) {
+	for _, c := range configs {
+		if slices.Contains(names, c.Name) {
+			named = append(named, c)
+		}
+	}
+	return named
+}
 
-func (h *handlers) configsOf(kind kmsg.ConfigResourceType, name string) ([]topicConfig, error) {
-	switch kind {
+func (h *handlers) configsOf(r resource, lists configLists) ([]describedConfig, error) {
+	switch r.kind {
 	case kmsg.ConfigResourceTypeTopic:
-		return h.topicConfigs(name)
+		t, err := h.topics.visible(r.name)
+		if err != nil {
+			return nil, err
+		}
+		streams, err := h.topics.streams(t)
+		if err != nil {
+			return nil, err
+		}
+		return lists.of(h.stateOf(streams)), nil
 	case kmsg.ConfigResourceTypeBroker:
-		return h.brokerConfigs(name)
+		return h.brokerConfigs(r.name)
 	}
 	return nil, errResource
 }
 
-// topicConfigs returns what is in force on partition 0.
-func (h *handlers) topicConfigs(name string) ([]topicConfig, error) {
-	t, err := h.topics.visible(name)
-	if err != nil {
-		return nil, err
+// configState is all that decides a topic's configs.
+type configState struct {
+	declared catalog.KafkaConfigs
+	// millis and bytes are the limits in force, or empty if each partition has the declared one.
+	millis, bytes string
+	segmentBytes  int64
+	messageBytes  int
+	replicas      int
+}
+
+// stateOf goes by partition 0, but shows a limit that is overridden on any partition.
+func (h *handlers) stateOf(streams []*catalog.Stream) configState {
+	first := streams[0]
+	state := configState{
+		declared: first.Kafka, segmentBytes: first.InForce().SegmentSize(), messageBytes: h.client.MessageBytesMax(), replicas: len(first.Voters()),
 	}
-	stream, err := h.topics.stream(t, 0)
-	if err != nil {
-		return nil, err
+	if first.Kafka.Text == "" {
+		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // three numbers
 	}
-	arguments := stream.InForce()
-	millis := int64(unlimited)
-	if seconds, ok := arguments.MaxAgeSeconds(); ok {
-		millis = min(seconds, math.MaxInt64/1000) * 1000
+	for _, s := range slices.Backward(streams) {
+		for _, o := range overridesOf(s) {
+			if o.config == topicconfig.RetentionMillis {
+				state.millis = o.inForce
+			} else {
+				state.bytes = o.inForce
+			}
+		}
 	}
-	length, hasLength := arguments.MaxLength()
-	if !hasLength {
-		length = unlimited
+	return state
+}
+
+// override is a policy or an operator's limit that takes the place of a topic's own limit on one partition.
+type override struct {
+	config, inForce string
+	by              catalog.Source
+}
+
+// overridesOf leaves out an override that has the value of the partition's own limit.
+func overridesOf(s *catalog.Stream) (list []override) {
+	own := (&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka}).Retention()
+	has := s.Retention()
+	ownSeconds, _ := catalog.ParseAge(own.MaxAge)
+	if seconds, _ := catalog.ParseAge(has.MaxAge); seconds != ownSeconds {
+		list = append(list, override{config: topicconfig.RetentionMillis, inForce: limitText(seconds * 1000), by: has.AgeFrom})
 	}
-	return []topicConfig{
-		newConfig(cleanupPolicy, "delete", kmsg.ConfigTypeList, false),
-		newConfig("max.message.bytes", h.client.MessageBytesMax(), kmsg.ConfigTypeInt, false),
-		newConfig("message.timestamp.type", "CreateTime", kmsg.ConfigTypeString, false),
-		newConfig(minInSyncReplicas, quorum(len(stream.Voters())), kmsg.ConfigTypeInt, false),
-		newConfig(retentionBytes, length, kmsg.ConfigTypeLong, hasLength),
-		newConfig(retentionMillis, millis, kmsg.ConfigTypeLong, millis != unlimited),
-		newConfig(segmentBytes, arguments.SegmentSize(), kmsg.ConfigTypeLong, stream.Arguments.SegmentBytes.Given),
-	}, nil
+	if has.MaxLengthBytes != own.MaxLengthBytes {
+		list = append(list, override{config: topicconfig.RetentionBytes, inForce: limitText(has.MaxLengthBytes), by: has.BytesFrom})
+	}
+	return list
+}
+
+func limitText(limit int64) string {
+	if limit == 0 {
+		return "-1"
+	}
+	return fmt.Sprint(limit)
+}
+
+// configLists lets the topics of one answer share their lists, which take 6 KB each.
+type configLists map[configState][]describedConfig
+
+func (l configLists) of(state configState) []describedConfig {
+	if l[state] == nil {
+		l[state] = state.list()
+	}
+	return l[state]
+}
+
+// list has each config of the table, because Spring fails at one that it misses. Tools compare strings, and manage the
+// configs whose source is the topic. So the value and the source are:
+//
+//	              declared                          not declared
+//	in force      as written, topic                 the default, default
+//	overridden    the value in force, topic         the value in force, cluster
+//
+// With another source, no tool could remove an overridden config, and it would return when the override ends.
+func (s configState) list() []describedConfig {
+	declared := s.declared.Map()
+	overridden := map[string]string{topicconfig.RetentionMillis: s.millis, topicconfig.RetentionBytes: s.bytes}
+	defaults := map[string]any{
+		topicconfig.MaxMessageBytes: s.messageBytes, topicconfig.MinInSyncReplicas: quorum(s.replicas), topicconfig.SegmentBytes: s.segmentBytes,
+	}
+	list := make([]describedConfig, 0, len(topicconfig.All))
+	for _, row := range topicconfig.All {
+		value := row.Default
+		source := kmsg.ConfigSourceDefaultConfig
+		if own, varies := defaults[row.Name]; varies {
+			value = fmt.Sprint(own)
+		}
+		written, isDeclared := declared[row.Name]
+		if isDeclared {
+			value = written
+		}
+		if inForce := overridden[row.Name]; inForce != "" {
+			value = inForce
+			source = kmsg.ConfigSourceDynamicDefaultBrokerConfig
+		}
+		if isDeclared {
+			source = kmsg.ConfigSourceDynamicTopicConfig
+		}
+		list = append(list, describedConfig{Name: row.Name, Value: &value, ConfigType: kmsg.ConfigType(row.Type), IsDefault: !isDeclared, Source: source})
+	}
+	return list
 }
 
 // brokerConfigs answers for any node with this one's settings, because one address may stand for all nodes.
-func (h *handlers) brokerConfigs(number string) ([]topicConfig, error) {
+func (h *handlers) brokerConfigs(number string) ([]describedConfig, error) {
 	view := h.client.Directory().View()
 	known := number == "" // the cluster's defaults
 	for n := range view.Nodes() {
@@ -89,18 +184,17 @@ func (h *handlers) brokerConfigs(number string) ([]topicConfig, error) {
 	if !known {
 		return nil, errResource
 	}
-	return []topicConfig{
-		newConfig("auto.create.topics.enable", h.config.AutoCreate, kmsg.ConfigTypeBoolean, false),
-		newConfig("default.replication.factor", min(catalog.Arguments{}.Copies(), view.StayingNodes()), kmsg.ConfigTypeInt, false),
-		newConfig("message.max.bytes", h.client.MessageBytesMax(), kmsg.ConfigTypeInt, false),
-		newConfig("num.partitions", 1, kmsg.ConfigTypeInt, false),
+	replicas := min(catalog.Arguments{}.Copies(), view.StayingNodes())
+	return []describedConfig{
+		brokerConfig("auto.create.topics.enable", h.config.AutoCreate, kmsg.ConfigTypeBoolean),
+		brokerConfig("default.replication.factor", replicas, kmsg.ConfigTypeInt),
+		brokerConfig("delete.topic.enable", true, kmsg.ConfigTypeBoolean),
+		brokerConfig("message.max.bytes", h.client.MessageBytesMax(), kmsg.ConfigTypeInt),
+		brokerConfig(topicconfig.MinInSyncReplicas, quorum(replicas), kmsg.ConfigTypeInt),
+		brokerConfig("num.partitions", 1, kmsg.ConfigTypeInt),
 	}, nil
 }
 
-func newConfig(name string, value any, kind kmsg.ConfigType, setOnTopic bool) topicConfig {
-	c := topicConfig{Name: name, Value: new(fmt.Sprint(value)), ConfigType: kind, IsDefault: !setOnTopic, Source: kmsg.ConfigSourceDefaultConfig}
-	if setOnTopic {
-		c.Source = kmsg.ConfigSourceDynamicTopicConfig
-	}
-	return c
+func brokerConfig(name string, value any, kind kmsg.ConfigType) describedConfig {
+	return describedConfig{Name: name, Value: new(fmt.Sprint(value)), ConfigType: kind, ReadOnly: true, IsDefault: true, Source: kmsg.ConfigSourceDefaultConfig}
 }

@@ -10,6 +10,7 @@
 //   - calls, errors: what the port serves, and the code of each refusal.
 //   - session, request, login: one connection, its bytes and its user.
 //   - topics, nodes: which streams a topic's name means, and Kafka's view of the cluster.
+//   - configs, records, acls: what tools change. topics_alter_guard decides who may.
 //   - memory: the buffers, and how the parts count against the node's budget.
 //   - leaders: how a request asks the streams' leaders.
 //   - produce, producers, unpack: how records come in.

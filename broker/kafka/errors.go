@@ -47,12 +47,16 @@ const (
 	duplicateSequenceNumber            = 46
 	invalidProducerEpoch               = 47
 	transactionalIDAuthorizationFailed = 53
+	securityDisabled                   = 54
 	saslAuthenticationFailed           = 58
 	unknownProducerID                  = 59
+	nonEmptyGroup                      = 68
+	groupIDNotFound                    = 69
 	fetchSessionIDNotFound             = 70
 	memberIDRequired                   = 79
 	groupMaxSizeReached                = 81
 	fencedInstanceID                   = 82
+	groupSubscribedToTopic             = 86
 	invalidRecord                      = 87
 )
 

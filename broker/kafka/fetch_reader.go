@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire/kafka"
 )
 
@@ -53,6 +54,7 @@ type reader struct {
 	cursor       cursor.Cursor
 	next         chunk.Offset // where the client goes on
 	confirmedEnd chunk.Offset // the leader's end when the reader was opened, or 0
+	voidStart    catalog.Trim // a start of DeleteRecords that hides nothing from this reader
 	err          error        // ends the reader
 
 	stop       stop
@@ -72,9 +74,11 @@ func (r *reader) isOpen() bool { return r.opened.Load() }
 // isValidFor reports whether the reader may go on in a stream. It may not if its offsets can mean
 // other records now, because the stream was created again (a new incarnation), or was restored or
 // recovered (a new timeline). Nor may it once the stream is promoted or demoted, because open
-// checks no offset against a mirror's end.
+// checks no offset against a mirror's end, or once DeleteRecords has moved the start past it.
 func (r *reader) isValidFor(stream *catalog.Stream) bool {
-	return stream.Incarnation == r.stream.Incarnation && stream.Timeline() == r.stream.Timeline() && stream.Mirrored() == r.stream.Mirrored()
+	sameLog := stream.Incarnation == r.stream.Incarnation && stream.Timeline() == r.stream.Timeline()
+	passed := stream.KafkaStart != r.stream.KafkaStart && r.next < stream.KafkaStart.Before
+	return sameLog && stream.Mirrored() == r.stream.Mirrored() && !passed
 }
 
 // open places the cursor at next. It runs in the background.
@@ -89,7 +93,7 @@ func (r *reader) isValidFor(stream *catalog.Stream) bool {
 // fails, the client still gets what the replica has.
 //
 // An offset that retention has deleted passes here. The cursor then begins at a later message, and
-// addRecords notices the jump.
+// addRecords notices the jump. One that DeleteRecords has hidden causes no jump, so it is checked here.
 func (r *reader) open() (err error) {
 	c := r.client
 	if r.relay, err = c.OpenRelay(r.stream.Name); err != nil {
@@ -102,12 +106,16 @@ func (r *reader) open() (err error) {
 	r.unfollow = c.Follow(r.stream.Incarnation, r.relay, &broker.ConsumerHooks{Advanced: r.cursor.Wake, Changed: r.cursor.Wake})
 	_, committed := r.relay.Committed()
 	mayBeBeyondEnd := r.next > max(committed, r.stream.Gaps.End()) && !r.stream.Mirrored()
-	if mayBeBeyondEnd {
-		if err := (&leaders{client: c}).ask(r.stream, r.checkEnd); err != nil {
-			return err
-		}
-	} else {
+	switch {
+	case r.next < r.stream.KafkaStart.Before:
+		err = (&leaders{client: c}).ask(r.stream, r.checkStart)
+	case mayBeBeyondEnd:
+		err = (&leaders{client: c}).ask(r.stream, r.checkEnd)
+	default:
 		_ = askLeader(c, r.stream, r.learnRange)
+	}
+	if err != nil {
+		return err
 	}
 	start := route.Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: r.next}, Ahead: r.next >= committed}
 	return r.cursor.Open(r.relay, start, r.next)
@@ -120,6 +128,19 @@ func (r *reader) checkEnd(leader *route.Target) error {
 	}
 	r.client.ReportStartAhead(r.stream, "", r.next, r.confirmedEnd)
 	return errOutOfRange
+}
+
+// checkStart is checkEnd for an offset that DeleteRecords may have hidden.
+func (r *reader) checkStart(leader *route.Target) error {
+	first, _, err := visibleRange(leader)
+	switch {
+	case err != nil:
+		return err
+	case tracking.Expired(r.next, first, leader.Stream.Gaps) > 0:
+		return errOutOfRange
+	}
+	r.voidStart = leader.Stream.KafkaStart
+	return r.checkEnd(leader)
 }
 
 // learnRange keeps a client that reads up to the high watermark from stopping early on a replica that lags.
@@ -152,7 +173,16 @@ func (r *reader) bounds() (first, end int64) {
 	}
 	_, committed := r.relay.Committed()
 	end = int64(max(committed, r.confirmedEnd, r.next))
-	return min(int64(r.first.Load()), end), end
+	return min(int64(max(chunk.Offset(r.first.Load()), r.deletedBefore())), end), end
+}
+
+// deletedBefore returns the start that DeleteRecords has set, unless the reader has found records below it.
+func (r *reader) deletedBefore() chunk.Offset {
+	now, exists := r.client.Directory().View().Incarnation(r.stream.Incarnation)
+	if !exists || now.KafkaStart == r.voidStart || now.KafkaStart.Before > r.next {
+		return 0
+	}
+	return now.KafkaStart.Before
 }
 
 // read is one turn. It sets stop or err.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -114,7 +113,7 @@ func (h *handlers) position(leader *route.Target, group string) (offset int64, m
 	case err != nil, !known, next > math.MaxInt64: // operators exempt a partition with the highest number
 		return noOffset, "", err
 	case stored == tracking.AtStart: // retention may have deleted offset 0, and "out of range" would skip the rest too
-		next, err = leader.Resolve(segstore.Spec{Kind: segstore.First})
+		next, _, err = visibleRange(leader)
 	}
 	if err != nil || next != tracking.After(committed.Offset) {
 		return int64(next), "", err

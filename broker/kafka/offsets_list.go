@@ -47,17 +47,21 @@ func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.Lis
 	switch {
 	case err != nil:
 		return err
-	case timestamp == earliest:
-		p.Offset = int64(first)
-		return nil
 	case timestamp == latest:
 		p.Offset = int64(end)
 		return nil
-	case timestamp < 0:
+	case timestamp < earliest:
 		return refuse(unsupportedVersion, "the time %d needs a later version of ListOffsets", timestamp)
 	}
+	if first, err = visibleFirst(leader, first, end); err != nil {
+		return err
+	}
+	if timestamp == earliest {
+		p.Offset = int64(first)
+		return nil
+	}
 	offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(timestamp)})
-	if err != nil || offset >= end {
+	if offset = max(offset, first); err != nil || offset >= end {
 		return err
 	}
 	header, err := h.chunkAt(leader.Stream, offset)

@@ -93,6 +93,9 @@ func (o *output) finish(j job) bool {
 
 // answer writes a response.
 func (o *output) answer(correlation int32, a kmsg.Response) error {
+	if configs, ok := a.(*kmsg.DescribeConfigsResponse); ok {
+		return o.answerConfigs(correlation, configs)
+	}
 	tagged := a.IsFlexible() && kmsg.Key(a.Key()) != kmsg.ApiVersions // that header never changes, so that any client can read it
 	buf := a.AppendTo(appendAnswerHeader(o.socket.Buf, correlation, tagged))
 	binary.BigEndian.PutUint32(buf, uint32(len(buf)-4))

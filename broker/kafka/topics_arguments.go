@@ -1,42 +1,36 @@
 package kafka
 
 import (
-	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
 )
-
-// The configs that a topic can be created with.
-const (
-	cleanupPolicy     = "cleanup.policy"
-	minInSyncReplicas = "min.insync.replicas"
-	retentionBytes    = "retention.bytes"
-	retentionMillis   = "retention.ms"
-	segmentBytes      = "segment.bytes"
-)
-
-// unlimited is the value of a retention config without a limit.
-const unlimited = -1
 
 func quorum(replicas int) int64 { return int64(replicas/2 + 1) }
 
-// topicArguments translates a new topic's replication factor and configs into its streams' arguments.
+// declaration is what a new topic's streams are created with.
+type declaration struct {
+	arguments catalog.Arguments
+	configs   catalog.KafkaConfigs
+	replicas  int
+}
+
+// declare translates a new topic's replication factor and configs. The limits become arguments too, so that clients of the
+// other ports can repeat the declaration.
 //
 // The factor never lowers the default. Many applications ask for 1 only because they were written against one broker.
-func topicArguments(view *catalog.State, vhost string, x *catalog.SuperStream, t *kmsg.CreateTopicsRequestTopic) (catalog.Arguments, error) {
+func declare(view *catalog.State, vhost string, x *catalog.SuperStream, t *kmsg.CreateTopicsRequestTopic) (d declaration, err error) {
 	factor := int(t.ReplicationFactor)
 	nodes := max(view.StayingNodes(), 1)
 	if factor == 0 || factor < byDefault || factor > nodes {
-		return catalog.Arguments{}, refuse(invalidReplicationFactor, "the replication factor is %d, but must be from 1 to the number of nodes, which is %d", factor, nodes)
+		return d, refuse(invalidReplicationFactor, "the replication factor is %d, but must be from 1 to the number of nodes, which is %d", factor, nodes)
 	}
 	given := map[string]string{}
 	replicas := catalog.CopiesMax
@@ -48,51 +42,75 @@ func topicArguments(view *catalog.State, vhost string, x *catalog.SuperStream, t
 		replicas = factor
 		given["initial-cluster-size"] = strconv.Itoa(factor)
 	}
+	d.replicas = min(replicas, nodes)
 	configs := map[string]string{} // as on Kafka, the last value of a repeated one counts
 	for _, c := range t.Configs {
 		if c.Value != nil {
 			configs[c.Name] = *c.Value
 		}
 	}
+	if err := checkConfigs(configs, d.replicas); err != nil {
+		return d, err
+	}
+	if d.configs, err = catalog.NewKafkaConfigs(configs); err != nil {
+		return d, err
+	}
+	if d.configs.MaxAge != "" {
+		given["max-age"] = d.configs.MaxAge
+	}
+	if d.configs.MaxLengthBytes > 0 {
+		given["max-length-bytes"] = fmt.Sprint(d.configs.MaxLengthBytes)
+	}
+	if size, ok := configs[topicconfig.SegmentBytes]; ok {
+		given["stream-max-segment-size-bytes"] = strings.TrimSpace(size)
+	}
+	upgrading := view.Requires(catalog.Release010)
+	if upgrading != nil {
+		if err := checkNeedNoField(configs, upgrading); err != nil {
+			return d, err
+		}
+	}
+	if upgrading != nil || len(configs) == 0 {
+		d.configs = catalog.KafkaConfigs{}
+	}
+	d.arguments, err = catalog.ParseArguments(given)
+	return d, err
+}
+
+// foresee returns the partitions as a creation would make them, except that their replicas have no nodes.
+func (d declaration) foresee(view *catalog.State, vhost string, x *catalog.SuperStream) (streams []*catalog.Stream) {
+	policies := view.PoliciesOf(vhost)
+	replicas := slices.Repeat([]catalog.Replica{{Voter: true}}, d.replicas)
+	for _, name := range x.Streams() {
+		s := &catalog.Stream{VHost: vhost, Name: name, Arguments: policies.Preset(name, d.arguments), Kafka: d.configs, Replicas: replicas}
+		policies.Govern(s)
+		streams = append(streams, s)
+	}
+	return streams
+}
+
+// checkConfigs checks new values for a topic with that many replicas.
+func checkConfigs(configs map[string]string, replicas int) error {
+	err := topicconfig.Check(configs)
+	value := configs[topicconfig.MinInSyncReplicas]
+	if wanted, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64); err == nil && wanted > quorum(replicas) {
+		why := fmt.Errorf("a majority of the replicas acknowledges a record, which is %d of %d", quorum(replicas), replicas)
+		err = topicconfig.Refusal(topicconfig.MinInSyncReplicas, value, why)
+	}
+	if err != nil {
+		return refuse(invalidConfig, "%v", err)
+	}
+	return nil
+}
+
+// checkNeedNoField takes the configs that release 0.9 takes. Its nodes can't keep catalog.KafkaConfigs.
+func checkNeedNoField(configs map[string]string, upgrading error) error {
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		if err := translateConfig(given, name, strings.TrimSpace(configs[name]), min(replicas, nodes)); err != nil {
-			return catalog.Arguments{}, refuse(invalidConfig, "%.100s=%.100s is not supported: %v", name, configs[name], err)
+		switch name {
+		case topicconfig.CleanupPolicy, topicconfig.MinInSyncReplicas, topicconfig.RetentionBytes, topicconfig.RetentionMillis, topicconfig.SegmentBytes:
+		default:
+			return refuse(invalidConfig, "%v", topicconfig.Refusal(name, configs[name], upgrading))
 		}
 	}
-	return catalog.ParseArguments(given)
+	return nil
 }
-
-// translateConfig adds a config's argument to given, if it has one.
-func translateConfig(given map[string]string, name, value string, replicas int) error {
-	n, err := strconv.ParseInt(value, 10, 64)
-	switch name {
-	case cleanupPolicy:
-		if value != "delete" {
-			return errors.New("topics are never compacted, so only delete is possible")
-		}
-	case minInSyncReplicas:
-		if err != nil || n < 1 || n > quorum(replicas) {
-			return fmt.Errorf("a majority of the replicas acknowledges a record, which is %d of %d", quorum(replicas), replicas)
-		}
-	case retentionMillis:
-		if err != nil || n < unlimited {
-			return errors.New("use milliseconds, or -1 for no limit")
-		}
-		if n != unlimited && n < foreverMillis {
-			given["max-age"] = fmt.Sprint(max((n+999)/1000, 1), "s")
-		}
-	case retentionBytes:
-		if n != unlimited {
-			given["max-length-bytes"] = value
-		}
-	case segmentBytes:
-		given["stream-max-segment-size-bytes"] = value
-	default:
-		return errors.New("a topic takes only retention.ms, retention.bytes, segment.bytes, cleanup.policy and min.insync.replicas")
-	}
-	_, err = catalog.ParseArguments(given)
-	return err
-}
-
-// foreverMillis, 292 years, is more than a stream's max-age can hold. Applications write the highest number for "no limit".
-const foreverMillis = math.MaxInt64 / int64(time.Millisecond)

@@ -19,11 +19,37 @@ const (
 	partitionsMax = 1000
 )
 
+// configsListedMax bounds the topics of one answer that come with their configs. Each list takes 6 KB, and with
+// validate_only a request may have thousands of topics.
+const configsListedMax = 500
+
 func (h *handlers) createTopics(q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopicsResponse) {
+	listed := 0
 	for _, t := range q.Topics {
-		err := h.createTopic(&t, q.ValidateOnly)
-		a.Topics = append(a.Topics, kmsg.CreateTopicsResponseTopic{Topic: t.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+		streams, err := h.createTopic(&t, q.ValidateOnly)
+		answer := kmsg.NewCreateTopicsResponseTopic()
+		answer.Topic = t.Topic
+		answer.ErrorCode = changeCode(err)
+		answer.ErrorMessage = messageOf(err)
+		if err == nil {
+			answer.TopicID = topicID(h.client.Directory().View(), t.Topic)
+			answer.NumPartitions = int32(len(streams))
+			answer.ReplicationFactor = int16(len(streams[0].Replicas))
+			if listed++; listed <= configsListedMax {
+				answer.Configs = createdConfigs(h.stateOf(streams))
+			} else {
+				answer.ConfigErrorCode = policyViolation
+			}
+		}
+		a.Topics = append(a.Topics, answer)
 	}
+}
+
+func createdConfigs(state configState) (list []kmsg.CreateTopicsResponseTopicConfig) {
+	for _, c := range state.list() {
+		list = append(list, kmsg.CreateTopicsResponseTopicConfig{Name: c.Name, Value: c.Value, Source: int8(c.Source)})
+	}
+	return list
 }
 
 // changeCode is codeOf for a change of the catalog, whose other refusals are final.
@@ -34,36 +60,43 @@ func changeCode(err error) int16 {
 	return codeOf(err, requestTimedOut)
 }
 
-// createTopic creates a super stream even for one partition, so that the topic can grow.
-func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bool) error {
+// createTopic creates a super stream even for one partition, so that the topic can grow. It returns the partitions.
+func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bool) ([]*catalog.Stream, error) {
 	c := h.client
 	view := c.Directory().View()
 	x, err := newSuperStream(t)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if !c.MayOwn(x.Name, x.Streams()) {
-		return h.topics.denyOwning(x.Name)
+		return nil, h.topics.denyOwning(x.Name)
 	}
 	if err := checkNamesFree(view, c.VHost(), x); err != nil {
-		return err
+		return nil, err
 	}
-	arguments, err := topicArguments(view, c.VHost(), x, t)
+	d, err := declare(view, c.VHost(), x, t)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if err := checkQuotas(view, c.VHost(), x, c.Config().Streams); err != nil {
 		c.Warn(err)
-		return err
+		return nil, err
 	}
 	if validateOnly {
-		return nil
+		return d.foresee(view, c.VHost(), x), nil
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	return c.Directory().CreateSuperStream(ctx, broker.CreateSuperStream{
-		VHost: c.VHost(), Name: x.Name, Partitions: x.Partitions, Arguments: arguments, Creator: c.Login().Identity().Name,
+	err = c.Directory().CreateSuperStream(ctx, broker.CreateSuperStream{
+		VHost: c.VHost(), Name: x.Name, Partitions: x.Partitions, Arguments: d.arguments, Kafka: d.configs, Creator: c.Login().Identity().Name,
 	})
+	if err != nil {
+		return nil, err
+	}
+	if streams, err := h.topics.streams(topic{Streams: x.Streams()}); err == nil {
+		return streams, nil
+	}
+	return d.foresee(view, c.VHost(), x), nil // somebody has deleted it already
 }
 
 func newSuperStream(t *kmsg.CreateTopicsRequestTopic) (*catalog.SuperStream, error) {

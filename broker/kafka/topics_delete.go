@@ -27,23 +27,34 @@ func (h *handlers) deleteTopic(name string, catchUp func() error) error {
 	if err := catchUp(); err != nil { // the checks below need all partitions
 		return err
 	}
-	t, err := h.topics.find(name)
+	t, err := h.topics.toDelete(name)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.RequestContext()
 	defer cancel()
-	switch {
-	case t.Super && !c.MayOwn(name, t.Streams):
-		return h.topics.denyOwning(name)
-	case t.Super && slices.ContainsFunc(t.Streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
-		return refuse(invalidTopic, "%q binds streams that are topics of their own, and deleting it would delete those too", name)
-	case t.Super:
+	if t.Super {
 		return c.Directory().DeleteSuperStream(ctx, c.VHost(), name, forGood)
-	case isPartition(c.Directory().View(), c.VHost(), name):
-		return refuse(invalidTopic, "%q is a partition: delete its whole topic", name)
 	}
 	return c.Directory().DeleteStream(ctx, c.VHost(), name, forGood)
+}
+
+// toDelete finds a topic that has all its streams to itself, and whose partitions the user owns. The caller has checked
+// the configure permission on the name.
+func (ts *topics) toDelete(name string) (topic, error) {
+	c := ts.client
+	t, err := ts.find(name)
+	switch {
+	case err != nil:
+		return t, err
+	case t.Super && !c.MayOwn(name, t.Streams):
+		return t, ts.denyOwning(name)
+	case t.Super && slices.ContainsFunc(t.Streams, func(stream string) bool { return !isOwnPartition(name, stream) }):
+		return t, refuse(invalidTopic, "%q binds streams that are topics of their own, and deleting or changing it would affect those too", name)
+	case !t.Super && isPartition(c.Directory().View(), c.VHost(), name):
+		return t, refuse(invalidTopic, "%q is a partition: delete or change its whole topic", name)
+	}
+	return t, nil
 }
 
 func isPartition(view *catalog.State, vhost, stream string) bool {

@@ -92,7 +92,7 @@ func (h *handlers) findIllegal(name string, catchUp func() error) (topic, error)
 
 // autoCreate leaves a topic unknown that it can't create, so that the client waits for somebody else to do so.
 func (h *handlers) autoCreate(name string) (topic, error) {
-	err := h.createTopic(&kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: byDefault, ReplicationFactor: byDefault}, false)
+	_, err := h.createTopic(&kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: byDefault, ReplicationFactor: byDefault}, false)
 	t, missing := h.topics.find(name)
 	if err == nil || missing == nil {
 		return t, missing

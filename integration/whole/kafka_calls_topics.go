@@ -2,6 +2,7 @@ package whole
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -43,7 +44,8 @@ func (c *trialConn) expectLimits(topic string, partitions int, seconds, bytes in
 	c.check(age == seconds && length == bytes, "%s keeps %d s and %d bytes, not %d and %d", topic, age, length, seconds, bytes)
 	c.eachVersion(kmsg.DescribeConfigs, func(int16) {
 		got, err := c.configsOf(topic)
-		hasLimits := got["retention.ms"] == fmt.Sprint(max(1000*seconds, -1)) && got["retention.bytes"] == fmt.Sprint(bytes)
+		millis, _ := strconv.ParseInt(got["retention.ms"], 10, 64) // as it was written
+		hasLimits := min(millis, (millis+999)/1000) == seconds && got["retention.bytes"] == fmt.Sprint(bytes)
 		c.check(err == nil && hasLimits && got["cleanup.policy"] == "delete" && got["min.insync.replicas"] == "2", "the configs of %s are %v and %v", topic, got, err)
 	})
 }

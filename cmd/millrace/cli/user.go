@@ -100,7 +100,8 @@ const tagMeanings = `  management      see the virtual hosts where the user has 
   policymaker     management, and change the retention of streams there
   monitoring      management, and see all virtual hosts, all clients and the nodes
   administrator   everything
-  resume          nothing; its AMQP consumers resume after their acks without any arguments`
+  resume          nothing; its AMQP consumers resume after their acks without any arguments
+  kafka-alter     nothing; its Kafka clients may change topics, and delete records and offsets`
 
 func userAdd(t *terminal.Terminal) *cobra.Command {
 	var l apiCall

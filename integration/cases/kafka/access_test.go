@@ -44,6 +44,7 @@ func TestPermissions_ofEachCall(t *testing.T) {
 		owner.store(key.Name(), "a")
 	}
 	addUser(t, n, "app")
+	run(t, n, "user tags app kafka-alter")
 	permit(t, n, "/", "app", rights(""))
 	c := login(t, n, "app")
 	for key, x := range calls {
@@ -129,6 +130,7 @@ func TestTenants_stayApartInEachCall(t *testing.T) {
 	n, _ := start(t, refuseAtOnce)
 	run(t, n, "vhost add shop")
 	addUser(t, n, "app")
+	run(t, n, "user tags app kafka-alter")
 	permit(t, n, "shop", "app", everything)
 	eachCall(t, n, func(t *testing.T, topic string, x call) {
 		other := dial(t, n)
@@ -150,6 +152,7 @@ func TestTenants_stayApartInEachCall(t *testing.T) {
 
 		other.wantLog(topic, 0, "0:x 1:y 2:z")
 		other.wantPosition("app", topic, 3)
+		same(t, "the other tenant's configs", other.declared(topic), "retention.ms=7000000")
 	})
 	for _, name := range []string{"app", "/:app", "missing:app"} {
 		same(t, "the login of "+name, dial(t, n).authenticate("", name, "app"), 58)

@@ -46,7 +46,17 @@ var calls = map[kmsg.Key]call{
 	kmsg.CreatePartitions: {request: func(t string) kmsg.Request { return createPartitions(t, 9) }, done: 44, missing: 3, needs: []string{"R", "W"}},
 	kmsg.CreateTopics:     {request: func(t string) kmsg.Request { return createTopic(t, 1) }, done: 36, needs: []string{"CRcw"}},
 	kmsg.DeleteTopics:     {request: func(t string) kmsg.Request { return deleteTopic(t) }, missing: 3, needs: []string{"CRcw"}},
+	kmsg.AlterConfigs:     {request: func(t string) kmsg.Request { return alterConfigs(t, "flush.ms=7") }, missing: 3, needs: []string{"CRcw"}},
+	kmsg.DeleteRecords:    {request: func(t string) kmsg.Request { return deleteRecords(t, 1) }, missing: 3, needs: []string{"CRcw"}},
+	kmsg.DescribeACLs:     {request: func(string) kmsg.Request { return &kmsg.DescribeACLsRequest{Version: 3} }, done: 54, missing: 54},
+	kmsg.CreateACLs: {request: func(string) kmsg.Request {
+		return &kmsg.CreateACLsRequest{Version: 3, Creations: []kmsg.CreateACLsRequestCreation{{}}}
+	}, done: 54, missing: 54},
+	kmsg.DeleteACLs: {request: func(string) kmsg.Request {
+		return &kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{}}}
+	}, done: 54, missing: 54},
 
+	kmsg.IncrementalAlterConfigs:    {request: func(t string) kmsg.Request { return editConfigs(t, "flush.ms=7") }, missing: 3, needs: []string{"CRcw"}},
 	kmsg.AlterPartitionAssignments:  {request: func(t string) kmsg.Request { return reassign(t, 1) }, done: 38, missing: 38},
 	kmsg.ListPartitionReassignments: {request: func(string) kmsg.Request { return &kmsg.ListPartitionReassignmentsRequest{} }},
 }
@@ -138,6 +148,13 @@ func wantEffect(c *conn, topic string, answer kmsg.Response) {
 		same(t, "the state", a.Groups[0].State, "Empty")
 	case *kmsg.DescribeConfigsResponse:
 		same(t, "cleanup.policy", *a.Resources[0].Configs[0].Value, "delete")
+	case *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
+		same(t, "the configs", c.declared(topic), "flush.ms=7")
+	case *kmsg.DeleteRecordsResponse:
+		same(t, "the low watermark", a.Topics[0].Partitions[0].LowWatermark, 1)
+		same(t, "the start", c.offset(topic, earliest), 1)
+	case *kmsg.DescribeACLsResponse:
+		says(t, a.ErrorMessage, "millrace permission")
 	case *kmsg.DeleteTopicsResponse:
 		c.want(3, metadata(topic))
 	}
@@ -170,7 +187,7 @@ func TestCalls_ofTheLoginWorkInEachVersion(t *testing.T) {
 		c.want(0, &kmsg.SASLAuthenticateRequest{Version: version, SASLAuthBytes: token})
 		same(t, "topics", c.topics(), "orders")
 	}
-	c.send(kmsg.NewPtrCreateACLsRequest())
+	c.send(kmsg.NewPtrElectLeadersRequest())
 	c.wantClosed()
-	awaitLog(t, n, "CreateACLs")
+	awaitLog(t, n, "ElectLeaders")
 }

@@ -200,6 +200,18 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.Topics[0].ErrorCode
 	case *kmsg.DescribeConfigsResponse:
 		return a.Resources[0].ErrorCode
+	case *kmsg.AlterConfigsResponse:
+		return a.Resources[0].ErrorCode
+	case *kmsg.IncrementalAlterConfigsResponse:
+		return a.Resources[0].ErrorCode
+	case *kmsg.DeleteRecordsResponse:
+		return a.Topics[0].Partitions[0].ErrorCode
+	case *kmsg.DescribeACLsResponse:
+		return a.ErrorCode
+	case *kmsg.CreateACLsResponse:
+		return a.Results[0].ErrorCode
+	case *kmsg.DeleteACLsResponse:
+		return a.Results[0].ErrorCode
 	}
 	panic(fmt.Sprintf("codeOf lacks %T", answer))
 }

@@ -53,7 +53,7 @@ func createTopic(topic string, partitions int32, configs ...string) *kmsg.Create
 		name, value, _ := strings.Cut(config, "=")
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
-	return &kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: longPoll}
+	return &kmsg.CreateTopicsRequest{Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: longPoll}
 }
 
 func (c *conn) create(topic string, partitions int32, configs ...string) {
@@ -81,6 +81,56 @@ func reassign(topic string, partitions int32) *kmsg.AlterPartitionAssignmentsReq
 func describeConfigs(topic string, names ...string) *kmsg.DescribeConfigsRequest {
 	r := kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic, ConfigNames: names}
 	return &kmsg.DescribeConfigsRequest{Version: 4, Resources: []kmsg.DescribeConfigsRequestResource{r}}
+}
+
+// alterConfigs takes configs as name=value.
+func alterConfigs(topic string, configs ...string) *kmsg.AlterConfigsRequest {
+	r := kmsg.AlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		r.Configs = append(r.Configs, kmsg.AlterConfigsRequestResourceConfig{Name: name, Value: &value})
+	}
+	return &kmsg.AlterConfigsRequest{Version: 2, Resources: []kmsg.AlterConfigsRequestResource{r}}
+}
+
+// editConfigs takes edits as name=value, name+=items and name-=items. A bare name is deleted.
+func editConfigs(topic string, edits ...string) *kmsg.IncrementalAlterConfigsRequest {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
+	for _, edit := range edits {
+		name, value, hasValue := strings.Cut(edit, "=")
+		c := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: strings.TrimRight(name, "+-"), Value: &value}
+		switch {
+		case !hasValue:
+			c.Op = kmsg.IncrementalAlterConfigOpDelete
+			c.Value = nil
+		case strings.HasSuffix(name, "+"):
+			c.Op = kmsg.IncrementalAlterConfigOpAppend
+		case strings.HasSuffix(name, "-"):
+			c.Op = kmsg.IncrementalAlterConfigOpSubtract
+		}
+		r.Configs = append(r.Configs, c)
+	}
+	return &kmsg.IncrementalAlterConfigsRequest{Version: 1, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}}
+}
+
+func deleteRecords(topic string, offsets ...int64) *kmsg.DeleteRecordsRequest {
+	t := kmsg.DeleteRecordsRequestTopic{Topic: topic}
+	for i, offset := range offsets {
+		t.Partitions = append(t.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: int32(i), Offset: offset})
+	}
+	return &kmsg.DeleteRecordsRequest{Version: 2, Topics: []kmsg.DeleteRecordsRequestTopic{t}, TimeoutMillis: longPoll}
+}
+
+// declared returns name=value for each config that is set on a topic.
+func (c *conn) declared(topic string) string {
+	c.t.Helper()
+	var list []string
+	for _, config := range c.want(0, describeConfigs(topic)).(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
+		if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			list = append(list, config.Name+"="+*config.Value)
+		}
+	}
+	return strings.Join(list, " ")
 }
 
 // configs returns name=value for each config, with a star if it is set on the topic.

@@ -91,7 +91,7 @@ func TestTopics_refusedCreationsLeaveNothing(t *testing.T) {
 	refused(37, "partitions", createTopic("new", 0))
 	refused(37, "partitions", createTopic("new", math.MaxInt32))
 	refused(44, "6", createTopic("new", 4))
-	for _, config := range []string{"cleanup.policy=compact", "min.insync.replicas=2", "retention.ms=soon", "retention.bytes=-2", "segment.bytes=x", "compression.type=lz4"} {
+	for _, config := range []string{"cleanup.policy=compact", "min.insync.replicas=2", "retention.ms=soon", "retention.ms=-2", "segment.bytes=x", "compression.type=brotli"} {
 		refused(40, config, createTopic("new", 1, config))
 	}
 	q := createTopic("new", 1)
@@ -130,7 +130,7 @@ func TestTopics_configs(t *testing.T) {
 func TestTopics_theLastValueOfAConfigCounts(t *testing.T) {
 	_, c := start(t)
 	c.create("orders", 1, "retention.ms=60000", "retention.bytes=many", "retention.ms=-1", "retention.bytes=-1")
-	same(t, "the limits", c.configs(describeConfigs("orders", "retention.bytes", "retention.ms")), "retention.bytes=-1 retention.ms=-1")
+	same(t, "the limits", c.configs(describeConfigs("orders", "retention.bytes", "retention.ms")), "retention.bytes=-1* retention.ms=-1*")
 }
 
 func TestTopics_autoCreationAndDeletion(t *testing.T) {

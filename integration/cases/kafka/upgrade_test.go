@@ -29,6 +29,16 @@ func TestUpgrade_besideALeaderOfRelease09(t *testing.T) {
 		return dialOnceOpen(t, upgraded, "orders")
 	}
 
+	// Nodes of 0.9 can't keep configs, so the port takes what they take, and changes no topic.
+	run(t, upgraded, "user tags guest administrator kafka-alter")
+	early := dialOnceOpen(t, upgraded, "orders")
+	says(t, early.want(40, createTopic("new", 1, "compression.type=lz4")).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage, "upgrade")
+	early.create("new", 1, "retention.ms=60000", "cleanup.policy=delete")
+	for _, q := range changesOf("new") {
+		early.want(44, q)
+	}
+	same(t, "the configs", early.declared("new"), "retention.ms=60000")
+
 	// The client's node judges the batches, whichever release leads.
 	var end int64
 	var c *conn

@@ -8,7 +8,7 @@ const passwordFields = [
   { key: "password", label: "New password", type: "password", required: true },
   { key: "again", label: "Repeat the password", type: "password", required: true },
 ];
-const tagsField = (value) => ({ key: "tags", label: "Tags", type: "checkboxes", value, options: ["administrator", "impersonator", "management", "monitoring", "policymaker", "resume"] });
+const tagsField = (value) => ({ key: "tags", label: "Tags", type: "checkboxes", value, options: ["administrator", "impersonator", "kafka-alter", "management", "monitoring", "policymaker", "resume"] });
 const endsSessions = async () => ({ text: "A change signs the user out of the console." });
 
 function passwordOf(v) {

@@ -108,6 +108,20 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceKafkaConsumerStuck"}', value: 2}
 
+  - name: a Kafka client lacks the tag for its changes
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x40}
+      - {series: 'millrace_problems{instance="a", kind="kafka_alter_refused"}', values: 1x40}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 16m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="MillraceKafkaChangeRefused"}', value: 1}
+
   - name: an application leaks connections
     interval: 1m
     input_series:

@@ -1,0 +1,202 @@
+package kafka
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
+)
+
+// DeleteRecords names an exact offset, but a stream deletes only whole units. So the catalog keeps that offset as the
+// partition's start for this port, and the units below it are trimmed:
+//
+//	trimmed units │ hidden from this port only │ visible
+//	              ╰ the log's first offset     ╰ catalog.Stream.KafkaStart
+
+// visibleFirst returns a partition's log start offset, given the range of its log.
+//
+// The start hides no record that is younger than the last one that it was meant for. A log that returns from an old copy
+// gives its offsets out again, and those new records must stay visible.
+func visibleFirst(leader *route.Target, first, end chunk.Offset) (chunk.Offset, error) {
+	start := leader.Stream.KafkaStart
+	if start.Before <= first {
+		return first, nil
+	}
+	younger, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: start.Newest + 1})
+	return max(first, min(start.Before, younger, end)), err
+}
+
+// visibleRange is confirmedRange without the records that DeleteRecords has hidden. It may have to read the bucket.
+func visibleRange(leader *route.Target) (first, end chunk.Offset, err error) {
+	if first, end, err = confirmedRange(leader); err == nil {
+		first, err = visibleFirst(leader, first, end)
+	}
+	return first, end, err
+}
+
+// deletion is a request's part for one partition.
+type deletion struct {
+	offset int64 // as asked
+	err    error
+	start  chunk.Offset           // afterwards
+	move   catalog.KafkaStartMove // zero if nothing rises
+}
+
+// deleteRecords makes one change of the catalog for all partitions, or none if no start rises. Kafka Streams sends this call
+// twice a minute from each thread.
+func (h *handlers) deleteRecords(q *kmsg.DeleteRecordsRequest, a *kmsg.DeleteRecordsResponse) {
+	var topics []string
+	partitions := map[string][]int32{}
+	deletions := map[topicPartition]*deletion{}
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			at := topicPartition{topic: t.Topic, partition: p.Partition}
+			if partitions[t.Topic] == nil {
+				topics = append(topics, t.Topic)
+			}
+			if deletions[at] == nil {
+				partitions[t.Topic] = append(partitions[t.Topic], p.Partition)
+			}
+			deletions[at] = &deletion{offset: p.Offset} // as on Kafka, the last offset of a repeated partition counts
+		}
+	}
+	each := func(topic string, visit func(partition int32, d *deletion)) {
+		for _, partition := range partitions[topic] {
+			visit(partition, deletions[topicPartition{topic: topic, partition: partition}])
+		}
+	}
+
+	leaders := &leaders{client: h.client}
+	var tasks []func()
+	for _, topic := range topics {
+		t, refused := h.toAlter(kmsg.DeleteRecords, topic)
+		each(topic, func(partition int32, d *deletion) {
+			switch {
+			case refused != nil:
+				d.err = refused
+			case partition < 0 || int(partition) >= len(t.streams):
+				d.err = errUnknownTopic
+			default:
+				tasks = append(tasks, func() {
+					d.err = leaders.ask(t.streams[partition], func(leader *route.Target) error { return h.planDeletion(leader, d) })
+				})
+			}
+		})
+	}
+	runAll(tasks)
+
+	command := &catalog.DeleteKafkaRecords{VHost: h.client.VHost()}
+	for _, topic := range topics {
+		planned := catalog.KafkaDeletion{Topic: topic}
+		each(topic, func(_ int32, d *deletion) {
+			if d.rises() {
+				planned.Partitions = append(planned.Partitions, d.move)
+			}
+		})
+		if planned.Partitions != nil {
+			command.Topics = append(command.Topics, planned)
+		}
+	}
+	unrecorded := h.recordDeletion(command)
+
+	for _, topic := range topics {
+		answer := kmsg.DeleteRecordsResponseTopic{Topic: topic}
+		each(topic, func(partition int32, d *deletion) {
+			answer.Partitions = append(answer.Partitions, d.answer(partition, unrecorded))
+		})
+		a.Topics = append(a.Topics, answer)
+	}
+}
+
+func (d *deletion) rises() bool { return d.err == nil && d.move.Stream != 0 }
+
+func (d *deletion) answer(partition int32, unrecorded error) kmsg.DeleteRecordsResponseTopicPartition {
+	err := d.err
+	if d.rises() {
+		err = unrecorded
+	}
+	if err != nil {
+		return kmsg.DeleteRecordsResponseTopicPartition{Partition: partition, LowWatermark: noOffset, ErrorCode: codeOf(err, notLeaderOrFollower)}
+	}
+	return kmsg.DeleteRecordsResponseTopicPartition{Partition: partition, LowWatermark: int64(d.start)}
+}
+
+// recordDeletion tells a change that has not happened, which clients repeat, from one that still may.
+func (h *handlers) recordDeletion(command *catalog.DeleteKafkaRecords) error {
+	if command.Topics == nil {
+		return nil
+	}
+	ctx, cancel := h.client.RequestContext()
+	defer cancel()
+	err := h.client.Directory().Change(ctx, command)
+	switch _, refused := errors.AsType[*catalog.Refusal](err); {
+	case err == nil:
+		return nil
+	case refused: // one of the topics has just been deleted or demoted
+		return route.ErrUnavailable
+	}
+	return refuse(requestTimedOut, "the records may or may not be deleted: %v", err)
+}
+
+// planDeletion fills in d. It deletes nothing.
+func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
+	stream := leader.Stream
+	logFirst, end, err := confirmedRange(leader)
+	if err != nil {
+		return err
+	}
+	first, err := visibleFirst(leader, logFirst, end)
+	if err != nil {
+		return err
+	}
+	all := d.offset == latest
+	before := chunk.Offset(d.offset)
+	switch {
+	case all:
+		before = end
+	case d.offset < 0, before > max(end, stream.Gaps.End()):
+		return errOutOfRange
+	}
+	before = min(before, end) // a group may commit the end of an offset gap that no record follows yet
+	d.start = first
+	from := first
+	if all { // the records that are hidden already go too
+		from = logFirst
+	}
+	if tracking.Expired(from, before, stream.Gaps) == 0 {
+		return nil
+	}
+	last, err := h.chunkAt(stream, lastRecordBefore(before, stream.Gaps))
+	if err != nil {
+		return err
+	}
+	ctx, cancel := h.client.RequestContext()
+	defer cancel()
+	trim, err := h.config.PlanTrim(ctx, stream, before, all)
+	if err != nil {
+		return fmt.Errorf("%w: %w", route.ErrUnavailable, err)
+	}
+	d.start = before
+	start := catalog.Trim{Before: before, Newest: last.Timestamp}
+	if start != stream.KafkaStart || trim != stream.Trim { // a recorded trim may still be waiting for its turn
+		d.move = catalog.KafkaStartMove{Stream: stream.Incarnation, Start: start, Trim: trim}
+	}
+	return nil
+}
+
+// lastRecordBefore steps back over offset gaps. The caller knows that there is such a record.
+func lastRecordBefore(offset chunk.Offset, gaps chunk.Holes) chunk.Offset {
+	for _, gap := range slices.Backward(gaps) {
+		if gap.From < offset && offset <= gap.To {
+			offset = gap.From
+		}
+	}
+	return offset - 1
+}

@@ -1,0 +1,64 @@
+package kafka
+
+import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// This file decides who may change an existing topic, or delete offsets.
+
+// alterable is a topic that the user may change.
+type alterable struct {
+	topic
+	streams []*catalog.Stream // by partition
+}
+
+// checkAlter refuses a user without catalog.KafkaAlterTag with the given code, and everybody during an upgrade.
+func (h *handlers) checkAlter(call kmsg.Key, code int16) error {
+	return h.checkAlterOf(call, "", code)
+}
+
+// checkAlterOf also reports the refusal to operators, because Kafka Streams hides it while its topics grow.
+func (h *handlers) checkAlterOf(call kmsg.Key, topic string, code int16) error {
+	c := h.client
+	view := c.Directory().View()
+	if tags, _ := c.Login().Identity().Tags(view); !slices.Contains(tags, catalog.KafkaAlterTag) {
+		err := refuse(code, "%s needs the tag %s, which an administrator grants with millrace user tags", call.Name(), catalog.KafkaAlterTag)
+		c.Warn(err, "vhost", c.VHost())
+		c.ReportRefusedAlter(call.Name(), topic)
+		return err
+	}
+	if err := view.Requires(catalog.Release010); err != nil {
+		return refuse(policyViolation, "%s is not possible yet: %v", call.Name(), err)
+	}
+	return nil
+}
+
+// toAlter asks for the permissions of DeleteTopics, so a change gives the user no new power. The caller must have caught
+// up with the catalog, because the checks need all partitions.
+func (h *handlers) toAlter(call kmsg.Key, name string) (t alterable, err error) {
+	if !h.client.May(catalog.Configure, name) {
+		return t, h.topics.deny("configure", name)
+	}
+	if t.topic, err = h.topics.toDelete(name); err != nil {
+		return t, err
+	}
+	if err := h.checkAlterOf(call, name, topicAuthorizationFailed); err != nil {
+		return t, err
+	}
+	if t.streams, err = h.topics.streams(t.topic); err != nil {
+		return t, err
+	}
+	for _, s := range t.streams {
+		switch {
+		case s.Mirrored():
+			return t, refuse(policyViolation, "%q is a mirror or demoted: change the topic where it takes producers", s.Name)
+		case s.Restoring():
+			return t, refuse(policyViolation, "%q is being restored", s.Name)
+		}
+	}
+	return t, nil
+}

@@ -1,0 +1,173 @@
+//go:build cases
+
+package kafka
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/segstore/segfile"
+)
+
+// deleteBefore returns the low watermark of partition 0.
+func (c *conn) deleteBefore(topic string, offset int64) int64 {
+	c.t.Helper()
+	return c.want(0, deleteRecords(topic, offset)).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].LowWatermark
+}
+
+// wantStart checks each call that shows where partition 0 begins. The partition has a record there.
+func (c *conn) wantStart(topic string, want int64) {
+	c.t.Helper()
+	same(c.t, "the earliest offset", c.offset(topic, earliest), want)
+	same(c.t, "the offset for the time 0", c.offset(topic, 0), want)
+	p := fetched(c.want(0, fetch(topic, want)))[0]
+	same(c.t, "the first record", recordsOf(c.t, p)[0].Offset, want)
+	same(c.t, "the log start offset", p.LogStartOffset, want)
+	if want > 0 {
+		c.want(1, fetch(topic, want-1))
+		c.want(1, fetch(topic, 0))
+	}
+}
+
+func TestDeleteRecords_setsAnExactStart(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 48)
+	c.want(0, commit("new", "orders", earliest))
+	c.store("orders", "a", "b", "c", "d")
+	c.store("orders", "e")
+	reader := dial(t, n)
+	one := fetch("orders", 0)
+	one.MaxBytes = 1
+	reader.want(0, one)
+
+	same(t, "the low watermark", c.deleteBefore("orders", 2), 2)
+	reader.want(1, fetch("orders", 1)) // its reader was open at that offset
+	c.wantStart("orders", 2)
+	c.wantPosition("new", "orders", 2)
+	same(t, "a lower offset", c.deleteBefore("orders", 1), 2)
+	c.want(1, deleteRecords("orders", 6))
+	c.want(1, deleteRecords("orders", earliest))
+	same(t, "another port's messages", len(rig.Messages(t, rig.Dial(t, n), "orders-0", 0, 5)), 5)
+
+	offsets := make([]int64, 49)
+	offsets[0] = 3
+	offsets[1] = 1
+	offsets[2] = latest
+	var got []string
+	for _, p := range c.ask(deleteRecords("orders", offsets...)).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions {
+		if p.Partition < 4 || p.Partition == 48 {
+			got = append(got, fmt.Sprint(p.LowWatermark, "!", p.ErrorCode))
+		}
+	}
+	same(t, "the answers", fmt.Sprint(got), "[3!0 -1!1 0!0 0!0 -1!3]")
+
+	run(t, n, "super delete orders --yes")
+	run(t, n, "super undelete orders")
+	n.Kill()
+	n.Restart()
+	c = dialOnceOpen(t, n, "orders")
+	c.wantStart("orders", 3)
+
+	same(t, "the low watermark at the end", c.deleteBefore("orders", latest), 5)
+	rig.Eventually(t, "the other ports have no messages", func() bool { return describe(t, n, "orders-0").FirstOffset == 5 })
+	same(t, "the earliest offset", c.offset("orders", earliest), 5)
+	c.store("orders", "f")
+	c.wantStart("orders", 5)
+	deletions := 0
+	for _, e := range rig.GetJSON[admin.EventList](t, n, admin.EventsPath).Events {
+		if e.Action == "deleted records of topic" {
+			deletions++
+			same(t, "the audit entry", e.Details, "before partition:offset 0:5")
+		}
+	}
+	same(t, "audit entries", deletions, 1)
+}
+
+// A recovery without a gap gives the offsets out again, and the new records must not be hidden.
+func TestDeleteRecords_hidesNothingYounger(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b", "c", "d")
+	c.deleteBefore("orders", 3)
+	n.Stop()
+	folders, err := filepath.Glob(filepath.Join(n.DataDir, "streams", segfile.Hash("orders-0")+"-*"))
+	harness.Must(t, err)
+	harness.Must(t, os.RemoveAll(folders[0]))
+	n.Restart()
+	rig.AwaitProblem(t, n, "folder_missing").Run("stream recover orders-0 --yes --no-gap", "all messages are lost")
+	c = dialOnceOpen(t, n, "orders")
+	c.store("orders", "v", "w", "x", "y", "z")
+	c.wantStart("orders", 0)
+	same(t, "the low watermark", c.deleteBefore("orders", 1), 1)
+	c.wantStart("orders", 1)
+}
+
+func TestDeleteRecords_acrossAnOffsetGap(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b", "c")
+	folder := t.TempDir()
+	run(t, n, "backup "+folder)
+	run(t, n, "restore "+folder+" --only orders-0 --as copy")
+	c.deleteBefore("copy", 1)
+	c.wantStart("copy", 1)
+	c.deleteBefore("copy", 1000) // inside the gap, which no record follows yet
+	c.want(1, fetch("copy", 2))
+	after := c.store("copy", "d", "e")
+	c.wantLog("copy", c.offset("copy", earliest), fmt.Sprintf("%d:d %d:e", after, after+1))
+	c.deleteBefore("copy", after)
+	c.wantLog("copy", c.offset("copy", earliest), fmt.Sprintf("%d:d %d:e", after, after+1))
+	c.deleteBefore("copy", after+1)
+	c.wantStart("copy", after+1)
+}
+
+// The units below the start leave the disks and the bucket, and the start outlasts its leader.
+func TestDeleteRecords_freesWholeUnits(t *testing.T) {
+	t.Parallel()
+	const batches, perBatch = 60, 10
+	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest, "--retention-interval=100ms", "--leaders-balance=off",
+		"--bucket-url=file://"+t.TempDir(), "--bucket-streams=^tiered", "--bucket-interval=500ms", "--bucket-uploads-per-second=50", "--bucket-local-max-bytes=131072")
+	first := cluster.Nodes[0]
+	run(t, first, "user tags guest administrator kafka-alter")
+	c := dial(t, first)
+	topics := []string{"local", "tiered"}
+	for _, topic := range topics {
+		c.create(topic, 1, "segment.bytes=65536")
+		for range batches {
+			c.store(topic, filler(perBatch, 1000)...)
+		}
+	}
+	rig.Eventually(t, "only the bucket has the older half", func() bool {
+		return describe(t, cluster.Leader("tiered-0"), "tiered-0").History.Messages > batches*perBatch/2
+	})
+	for _, start := range []int64{203, 577} { // in the bucket, and on the disks
+		for _, topic := range topics {
+			leader := cluster.Leader(topic + "-0")
+			same(t, "the low watermark", dial(t, cluster.Others(leader)[0]).deleteBefore(topic, start), start)
+			for _, n := range cluster.Nodes {
+				dial(t, n).wantStart(topic, start)
+			}
+		}
+	}
+	for _, topic := range topics {
+		rig.Eventually(t, "the older units of "+topic+" are gone", func() bool { return describe(t, cluster.Leader(topic+"-0"), topic+"-0").FirstOffset > 500 })
+	}
+	leader := cluster.Leader("local-0")
+	dial(t, leader).deleteBefore("local", 595)
+	leader.Kill()
+	for _, n := range cluster.Others(leader) {
+		c := dialOnceOpen(t, n, "local")
+		c.await(0, fetch("local", 595))
+		c.wantStart("local", 595)
+		c.await(0, deleteRecords("tiered", 599))
+		c.await(0, fetch("tiered", 599))
+		c.wantStart("tiered", 599)
+	}
+}
