@@ -143,7 +143,7 @@ func TestEvents_ofForwardedCalls(t *testing.T) {
 		want := strings.ReplaceAll(`root created stream “NAME”
 root set a stored offset of stream “s” reference “NAME” to 7
 root set a stored offset of stream “s” reference “NAME” from 7 to 9
-root deleted a stored offset of stream “s” reference “NAME”
+root deleted a stored offset of stream “s” reference “NAME” at 9, next offset 10
 `, "NAME", name)
 		if got := n1.changes("root", "?name="+name); got != want {
 			t.Errorf("through %s:\n%s", name, got)

@@ -8,6 +8,7 @@
 //   - streams, superstreams, exchanges: what applications publish to.
 //   - retention, policies: the limits of streams.
 //   - tracking, lag, groups: stored offsets, how far consumers are behind, and single active consumers.
+//   - kafka: what the Kafka port borrows, to add partitions and to delete offsets.
 //   - connections, publishers: the connected clients, and the memory for publisher names.
 //   - users, quotas, auditlog: who may do what and how much, and who has changed what.
 //   - cluster, replicas: the members, and where the streams are.

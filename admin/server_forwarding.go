@@ -272,6 +272,11 @@ func (p *Peers) others(view *catalog.State) (nodes []string) {
 	return nodes
 }
 
+// running lists this node, and the members that are not known to be down.
+func (p *Peers) running(view *catalog.State) []string {
+	return append(slices.DeleteFunc(p.others(view), func(node string) bool { return p.checkUp(node) != nil }), p.self)
+}
+
 // Across is a list to which every node contributes a part.
 type Across[T any] struct {
 	Items   []T      `json:"items"`

@@ -60,27 +60,31 @@ func (a growthAPI) grow(r *Request, q GrowSuperStream) (any, error) {
 	if err := cmp.Or(err, r.View.Requires(catalog.Release07)); err != nil {
 		return nil, err
 	}
-	g, err := planGrowth(r.View, super, q)
+	g, names, err := a.prepare(r, super, q)
 	if err != nil {
 		return nil, err
 	}
-	out := Grown{DryRun: r.DryRun, Partitions: len(super.Partitions) + len(g.added), Added: orEmpty(namesOfStreams(g.planned))}
+	out := Grown{DryRun: r.DryRun, Partitions: len(super.Partitions) + len(g.added), Added: orEmpty(namesOfStreams(g.planned)), Consumers: names.consumerCount()}
 	if len(g.added) == 0 {
 		return out, nil
 	}
-	if err := a.checkEmpty(r, g.existing); err != nil {
-		return nil, err
-	}
-	names, err := a.names.collect(r.Context(), g.old)
-	if err != nil {
-		return nil, err
-	}
-	out.Consumers = names.consumerCount()
 	r.alwaysGuarded = true
 	if err := r.Report(g.findings(r.View, names.publishers)...); err != nil || r.DryRun {
 		return out, err
 	}
 	return out, a.carryOut(r.Context(), g, r.User)
+}
+
+// prepare plans a growth, and asks the leaders for what its findings need. It changes nothing.
+func (a growthAPI) prepare(r *Request, super *catalog.SuperStream, q GrowSuperStream) (g *growth, names clientNames, err error) {
+	if g, err = planGrowth(r.View, super, q); err != nil || len(g.added) == 0 {
+		return g, names, err
+	}
+	if err := a.checkEmpty(r, g.existing); err != nil {
+		return nil, names, err
+	}
+	names, err = a.names.collect(r.Context(), g.old)
+	return g, names, err
 }
 
 // checkEmpty keeps another application's messages out of the super stream.
@@ -121,6 +125,7 @@ func (a growthAPI) carryOut(ctx context.Context, g *growth, user string) error {
 func (a growthAPI) create(ctx context.Context, planned *catalog.Stream, user string) error {
 	err := a.cluster.CreateStream(ctx, cluster.CreateStream{
 		VHost: planned.VHost, Name: planned.Name, Arguments: planned.AsDeclared(), Copies: planned.ChosenCopies(), Creator: user, Partition: true,
+		Kafka: planned.Kafka,
 	})
 	if err != nil && !errors.Is(err, catalog.ErrStreamExists) {
 		return err

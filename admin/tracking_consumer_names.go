@@ -44,12 +44,9 @@ func consumerNamesRoute(local *LocalReplicas) Route {
 // ConsumerNames returns the names that have a stored offset or a remembered start in one of the streams, some of them
 // several times. It fails unless all leaders answer.
 func (p *Peers) ConsumerNames(ctx context.Context, streams []*catalog.Stream) (names []string, _ error) {
-	byLeader := map[string][]chunk.Incarnation{}
-	for _, s := range streams {
-		if !s.Led() {
-			return nil, fmt.Errorf("%w: %q", ErrNotLed, s.Name)
-		}
-		byLeader[string(s.Leader.Node)] = append(byLeader[string(s.Leader.Node)], s.Incarnation)
+	byLeader, err := incarnationsByLeader(streams)
+	if err != nil {
+		return nil, err
 	}
 	for _, part := range inParallel(slices.Collect(maps.Keys(byLeader)), func(node string) (all [][]byte, _ error) {
 		if err := p.checkUp(node); err != nil {
@@ -72,4 +69,16 @@ func (p *Peers) ConsumerNames(ctx context.Context, streams []*catalog.Stream) (n
 		}
 	}
 	return names, nil
+}
+
+// incarnationsByLeader fails unless each stream has a leader.
+func incarnationsByLeader(streams []*catalog.Stream) (map[string][]chunk.Incarnation, error) {
+	byLeader := map[string][]chunk.Incarnation{}
+	for _, s := range streams {
+		if !s.Led() {
+			return nil, fmt.Errorf("%w: %q", ErrNotLed, s.Name)
+		}
+		byLeader[string(s.Leader.Node)] = append(byLeader[string(s.Leader.Node)], s.Incarnation)
+	}
+	return byLeader, nil
 }

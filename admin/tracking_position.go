@@ -2,11 +2,13 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -74,4 +76,33 @@ func trackingSnapshot(r *Request, replica *replication.Replica) (*replication.Tr
 	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
 	defer cancel()
 	return await(ctx, replica.BeginTracked)
+}
+
+// queryPosition asks the leader's replica for one name's position. Unlike a snapshot, it costs nothing for other names.
+func queryPosition(r *Request, replica *replication.Replica, name string) (tracking.Position, error) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	return tracking.QueryPosition(func(name string) (chunk.Offset, bool, error) {
+		p, err := await(ctx, func(done func(tracking.Position, error)) {
+			replica.BeginQueryOffset(name, func(offset chunk.Offset, ok bool, err error) {
+				done(tracking.Position{Offset: offset, Stored: ok}, err)
+			})
+		})
+		return p.Offset, p.Stored, err
+	}, name, false)
+}
+
+// positionText describes a deleted position in the audit log, so that an operator can put it back. `tracking set` takes
+// the first number, and Kafka's tools take the second.
+func positionText(p tracking.Position) string {
+	stored, known := p.WithStart()
+	switch {
+	case !known:
+		return ""
+	case stored == tracking.AtStart:
+		return " at the start, next offset 0"
+	case !p.Stored:
+		return fmt.Sprintf(" with a remembered start after %d, next offset %d", stored, tracking.After(stored))
+	}
+	return fmt.Sprintf(" at %d, next offset %d", stored, tracking.After(stored))
 }

@@ -99,6 +99,11 @@ func (n *Node) openKafka() error {
 		NoteHeartbeat: n.cluster.NoteHeartbeat,
 		ConsumerNames: n.http.api.Peers.ConsumerNames,
 		PlanTrim:      n.http.api.Peers.PlanTrim,
+		Grow:          n.http.api.Kafka.Grow,
+		Connected:     n.http.api.Kafka.Connected,
+		Positions:     n.http.api.Kafka.Positions,
+		DeleteOffsets: n.http.api.Kafka.DeleteOffsets,
+		Sizes:         n.http.api.Kafka.Sizes,
 	})
 	if err := n.serveProtocol("Kafka clients", n.pausedWithoutService(n.ports.Kafka), n.pausedWithoutService(n.ports.KafkaTLS), sessions); err != nil {
 		return err

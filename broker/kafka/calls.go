@@ -30,8 +30,11 @@ var calls = map[kmsg.Key]call{
 	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
+	kmsg.DescribeLogDirs:  handled(0, 4, (*handlers).describeLogDirs),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
 	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
+	kmsg.OffsetDelete:     handled(0, 0, (*handlers).offsetDelete),
+	kmsg.DeleteGroups:     handled(0, 2, (*handlers).deleteGroups),
 	kmsg.SyncGroup:        handled(0, 5, (*handlers).syncGroup),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),
 	kmsg.LeaveGroup:       handled(0, 4, (*handlers).leaveGroup),

@@ -11,6 +11,7 @@
 //   - session, request, login: one connection, its bytes and its user.
 //   - topics, nodes: which streams a topic's name means, and Kafka's view of the cluster.
 //   - configs, records, acls: what tools change. topics_alter_guard decides who may.
+//   - partitions: how a topic grows, and the sizes of its partitions.
 //   - memory: the buffers, and how the parts count against the node's budget.
 //   - leaders: how a request asks the streams' leaders.
 //   - produce, producers, unpack: how records come in.

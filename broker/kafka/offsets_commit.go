@@ -139,10 +139,9 @@ func (h *handlers) surelyToRead(at topicPartition, catchUp func() error) (*catal
 // commit stores an offset as the client has sent it, which may be one of the two special values. Those store another
 // offset than the client's, which its metadata would not describe.
 func (h *handlers) commit(leader *route.Target, group string, sent sentOffset) error {
-	switch {
-	case leader.Stream.Mirror.Switched, leader.DropsStores(group):
-		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
-		return errStandby
+	switch err := h.checkStandby(leader, group); {
+	case err != nil:
+		return err
 	case sent.offset == earliest:
 		return h.storePosition(leader, group, 0, "")
 	case sent.offset == latest:
@@ -153,17 +152,34 @@ func (h *handlers) commit(leader *route.Target, group string, sent sentOffset) e
 	return h.storePosition(leader, group, chunk.Offset(sent.offset), sent.metadata)
 }
 
+// checkStandby refuses a change of an offset that another cluster owns.
+func (h *handlers) checkStandby(leader *route.Target, group string) error {
+	if leader.Stream.Mirror.Switched || leader.DropsStores(group) {
+		h.client.Warn(errStandby, "stream", leader.Stream.Name, "group", group)
+		return errStandby
+	}
+	return nil
+}
+
 // storePosition makes a group go on at an offset. It returns nil only when a majority has synced that offset.
 //
 // Paced commits are the exception: a crash can lose the last ones, and the group then repeats records. But if it lost a
 // group's first, the group would have no offset, and skip to the end. So a connection's first commit is always synced.
 // That also clears the metadata of earlier commits, which paced ones don't replace.
+//
+// The first commit after a deletion is synced too. The leader is asked whether the offset still exists, because
+// a deletion may come from any node and port, and could fail to tell this connection.
 func (h *handlers) storePosition(leader *route.Target, group string, next chunk.Offset, metadata string) error {
 	name := offsetName{stream: leader.Stream.Incarnation, timeline: leader.Stream.Timeline().ID, group: group}
 	stored := tracking.Before(next)
 	isFirst := !h.names.has(name)
 	if h.config.PacedCommits && !isFirst {
-		return leader.CommitPaced(group, stored)
+		switch _, exists, err := leader.QueryOffset(group); {
+		case err != nil:
+			return err
+		case exists:
+			return leader.CommitPaced(group, stored)
+		}
 	}
 	switch err := leader.Commit(group, stored, metadata); {
 	case errors.Is(err, replication.ErrMetadataFull):

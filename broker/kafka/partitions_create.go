@@ -1,33 +1,135 @@
 package kafka
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// createPartitions refuses. Growth has findings that an administrator must accept, and Spring sends this call
-// unasked at each deploy that raises the count.
+// growthTimeoutMax bounds the timeout that a client may ask for, because a growth holds up its connection.
+const growthTimeoutMax = 5 * time.Minute
+
+var errGrowthUnfinished = refuse(requestTimedOut, "the growth has not finished, as when a partition has no leader; repeat the request")
+
 func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.CreatePartitionsResponse) {
-	for _, asked := range q.Topics {
-		t, err := h.topics.visible(asked.Topic)
-		switch {
-		case err != nil:
-		case int(asked.Count) <= len(t.Streams):
-			err = refuse(invalidPartitions, "the topic has %d partitions already", len(t.Streams))
-		case !t.Super:
-			err = refuse(policyViolation, "%q is a single stream, and only a super stream can grow", asked.Topic)
+	catchUp := sync.OnceValue(h.client.CatchUp)
+	ctx, cancel := h.longContext(min(time.Duration(q.TimeoutMillis)*time.Millisecond, growthTimeoutMax))
+	defer cancel()
+	mentions := map[string]int{}
+	for _, t := range q.Topics {
+		mentions[t.Topic]++
+	}
+	for _, t := range q.Topics {
+		var err error
+		switch mentions[t.Topic] {
+		case 0:
+			continue
+		case 1:
+			if err = h.checkGrowth(&t, catchUp); err == nil {
+				err = h.grow(ctx, &t, q.ValidateOnly)
+			}
 		default:
-			err = refuse(policyViolation, "an administrator adds partitions with: %s", growCommand(h.client.VHost(), asked.Topic, asked.Count))
+			err = refuse(invalidRequest, "the request names the topic more than once")
+			mentions[t.Topic] = 0
 		}
-		a.Topics = append(a.Topics, kmsg.CreatePartitionsResponseTopic{Topic: asked.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+		a.Topics = append(a.Topics, kmsg.CreatePartitionsResponseTopic{Topic: t.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
 	}
 }
 
-func growCommand(vhost, topic string, partitions int32) string {
-	command := fmt.Sprintf("millrace stream grow %s --partitions %d", topic, partitions)
-	if vhost != defaultVHost {
-		command += " --vhost " + vhost
+// checkGrowth makes the checks that `stream grow` leaves out, because only administrators may run it.
+//
+// A count that is reached needs no tag. Every instance of a Spring application may send it, and ignores only that code.
+func (h *handlers) checkGrowth(asked *kmsg.CreatePartitionsRequestTopic, catchUp func() error) error {
+	if !h.topics.maySee(asked.Topic) {
+		return h.topics.deny("read or write", asked.Topic)
 	}
-	return command
+	if err := catchUp(); err != nil {
+		return err
+	}
+	switch t, err := h.topics.find(asked.Topic); {
+	case err != nil:
+		return err
+	case int(asked.Count) <= len(t.Streams):
+		return countReached(t)
+	case !t.Super:
+		return refuse(policyViolation, "%q is a single stream, and only a super stream can grow", asked.Topic)
+	case t.Keyed:
+		return refuse(policyViolation, "the super stream %q routes by binding keys, so new partitions need keys too: use millrace stream grow", asked.Topic)
+	}
+	t, err := h.toAlter(kmsg.CreatePartitions, asked.Topic)
+	switch {
+	case changeCode(err) == topicAuthorizationFailed:
+		return fmt.Errorf("%w; %s", err, h.growAdvice(asked))
+	case err != nil:
+		return err
+	case len(asked.Assignment) > 0:
+		return refuse(invalidReplicaAssignment, "Millrace places replicas itself: give only the number of partitions")
+	case asked.Count > partitionsMax: // not invalidPartitions, which Spring would ignore
+		return refuse(policyViolation, "a topic has at most %d partitions", partitionsMax)
+	}
+	var added []string
+	for i := len(t.streams); i < int(asked.Count); i++ {
+		added = append(added, partitionName(asked.Topic, strconv.Itoa(i)))
+	}
+	if !h.client.MayOwn(asked.Topic, added) {
+		return h.topics.denyOwning(asked.Topic)
+	}
+	return h.checkRoom(added)
+}
+
+func countReached(t topic) error {
+	return refuse(invalidPartitions, "the topic has %d partitions already", len(t.Streams))
+}
+
+// checkRoom applies the nodes' limit on streams. It does not count those that an interrupted growth has left.
+func (h *handlers) checkRoom(streams []string) error {
+	view := h.client.Directory().View()
+	missing := slices.DeleteFunc(streams, func(name string) bool {
+		_, exists := view.Stream(h.client.VHost(), name)
+		return exists
+	})
+	if len(missing) == 0 {
+		return nil
+	}
+	err := admission.CheckStreams(view, h.client.VHost(), missing[0], len(missing), h.client.Config().Streams)
+	if err != nil {
+		h.client.Warn(err)
+	}
+	return err
+}
+
+// grow logs each failure, because Spring and Kafka Streams carry on after it.
+func (h *handlers) grow(ctx context.Context, asked *kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
+	grows, err := h.config.Grow(ctx, h.client.VHost(), asked.Topic, int(asked.Count), validateOnly)
+	if err != nil {
+		h.client.Warn(fmt.Errorf("CreatePartitions has failed: %w", err), "vhost", h.client.VHost(), "topic", asked.Topic)
+	}
+	switch {
+	case errors.Is(err, catalog.ErrUnsafe):
+		return refuse(policyViolation, "%v; %s", err, h.growAdvice(asked))
+	case codeOf(err, requestTimedOut) == requestTimedOut: // its text is for operators
+		return errGrowthUnfinished
+	case err != nil || grows:
+		return err
+	}
+	t, err := h.topics.find(asked.Topic)
+	return cmp.Or(err, countReached(t))
+}
+
+func (h *handlers) growAdvice(asked *kmsg.CreatePartitionsRequestTopic) string {
+	advice := fmt.Sprintf("an administrator adds partitions with: millrace stream grow %s --partitions %d", asked.Topic, asked.Count)
+	if vhost := h.client.VHost(); vhost != defaultVHost {
+		advice += " --vhost " + vhost
+	}
+	return advice
 }

@@ -142,7 +142,7 @@ func (r *rightsTrial) tryDescriptions(c *trialConn) {
 	configs, err := c.configsOf("old")
 	r.expectAccess("DescribeConfigs", err, r.may.sees())
 	r.check(r.may.sees() || len(configs) == 0, "a refused DescribeConfigs has configs")
-	r.check(errors.Is(c.growTopic("old", 3), kerr.TopicAuthorizationFailed) != r.may.sees(), "CreatePartitions does not follow the rights %v", r.may)
+	r.check(errors.Is(c.growTopic("old", 2), kerr.TopicAuthorizationFailed) != r.may.sees(), "CreatePartitions does not follow the rights %v", r.may)
 	if r.may.sees() {
 		c.expectTopics(map[string]int{"old": 2})
 	} else {

@@ -34,7 +34,7 @@ var servedVersions = map[kmsg.Key]versionRange{
 	kmsg.Metadata: {0, 10}, kmsg.InitProducerID: {0, 4}, kmsg.Produce: {3, 9}, kmsg.Fetch: {4, 12},
 	kmsg.ListOffsets: {1, 6}, kmsg.FindCoordinator: {0, 3}, kmsg.OffsetCommit: {1, 8}, kmsg.OffsetFetch: {1, 7},
 	kmsg.JoinGroup: {0, 7}, kmsg.SyncGroup: {0, 5}, kmsg.Heartbeat: {0, 4}, kmsg.LeaveGroup: {0, 4},
-	kmsg.ListGroups: {0, 4}, kmsg.DescribeGroups: {0, 5},
+	kmsg.ListGroups: {0, 4}, kmsg.DescribeGroups: {0, 5}, kmsg.DeleteGroups: {0, 2}, kmsg.OffsetDelete: {0, 0}, kmsg.DescribeLogDirs: {0, 4},
 	kmsg.CreateTopics: {0, 7}, kmsg.DeleteTopics: {0, 5}, kmsg.DescribeConfigs: {0, 4}, kmsg.CreatePartitions: {0, 3},
 	kmsg.AlterConfigs: {0, 2}, kmsg.IncrementalAlterConfigs: {0, 1}, kmsg.DeleteRecords: {0, 2},
 	kmsg.DescribeACLs: {0, 3}, kmsg.CreateACLs: {0, 3}, kmsg.DeleteACLs: {0, 3},

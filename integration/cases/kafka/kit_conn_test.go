@@ -173,6 +173,15 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.Topics[0].Partitions[0].ErrorCode
 	case *kmsg.OffsetFetchResponse:
 		return cmp.Or(a.ErrorCode, a.Topics[0].Partitions[0].ErrorCode)
+	case *kmsg.OffsetDeleteResponse:
+		if a.ErrorCode != 0 {
+			return a.ErrorCode
+		}
+		return a.Topics[0].Partitions[0].ErrorCode
+	case *kmsg.DeleteGroupsResponse:
+		return a.Groups[0].ErrorCode
+	case *kmsg.DescribeLogDirsResponse:
+		return cmp.Or(a.ErrorCode, a.Dirs[0].ErrorCode)
 	case *kmsg.JoinGroupResponse:
 		return a.ErrorCode
 	case *kmsg.SyncGroupResponse:

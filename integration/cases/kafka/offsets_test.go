@@ -224,10 +224,7 @@ func TestOffsets_afterGrowth(t *testing.T) {
 	c.create("orders", 1)
 	c.want(0, produce("orders", sequenced(7, 0, "a")))
 	c.want(0, commit("app", "orders", 1))
-	const grow = "stream grow orders --partitions 2"
-	says(t, c.want(44, createPartitions("orders", 2)).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorMessage, "millrace "+grow)
-	c.want(37, createPartitions("orders", 1))
-	run(t, n, grow+" --yes")
+	run(t, n, "stream grow orders --partitions 2 --yes")
 	same(t, "the code of the new partition", produced(c.ask(produce("orders", batch("b"), batch("c"))))[1].ErrorCode, 0)
 	same(t, "K4: offsets", c.allPositions("app"), "orders/0=1 orders/1=0")
 }
