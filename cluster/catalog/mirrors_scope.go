@@ -109,6 +109,7 @@ type FollowSource struct {
 	Home            *string           `json:"home,omitempty"`
 	ConsumerDigests *string           `json:"references,omitempty"`
 	Timeline        *Timeline         `json:"timeline,omitempty" since:"6"`
+	Kafka           *KafkaConfigs     `json:"kafka,omitempty" since:"10"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -126,6 +127,12 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 	assign(&s.Mirror.ConsumerDigests, c.ConsumerDigests)
 	if len(s.Mirror.Home)+len(s.Mirror.ConsumerDigests) > ConsumerDigestsBytesMax+2*maxNameBytes {
 		return singleResult(refuse(ErrLimit, "the notes on the source of %q are too long", s.Name))
+	}
+	if c.Kafka != nil {
+		if r := c.Kafka.check(); r != nil {
+			return singleResult(r)
+		}
+		s.Kafka = *c.Kafka
 	}
 	if c.Limits != nil {
 		set := SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Change: *c.Limits}

@@ -18,6 +18,8 @@ type Retention struct {
 type Source struct {
 	Kind   SourceKind `json:"kind"`
 	Policy string     `json:"policy,omitempty"`
+	// Kafka is set with ByArgument if the topic's Kafka configs have replaced the declared limit with another one.
+	Kafka bool `json:"kafka,omitempty"`
 }
 
 // SourceKind is a way to give a stream a limit.
@@ -32,10 +34,12 @@ const (
 )
 
 func (s Source) String() string {
-	switch s.Kind {
-	case ByArgument:
+	switch {
+	case s.Kafka:
+		return "by its Kafka configs"
+	case s.Kind == ByArgument:
 		return "as declared"
-	case BySetting:
+	case s.Kind == BySetting:
 		return "set on the stream"
 	}
 	return fmt.Sprintf("by %s %q", s.Kind, s.Policy)
@@ -57,6 +61,11 @@ func (s *Stream) Retention() (r Retention) {
 	}
 	r.MaxLengthBytes, r.BytesFrom = decide(s, set.MaxLengthBytes, length, s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
 	r.MaxAge, r.AgeFrom = decide(s, set.MaxAge, age, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
+	if s.Kafka.Text != "" {
+		ageDiffers := age != s.Arguments.MaxAge && (lowerAge(age, s.Arguments.MaxAge) || lowerAge(s.Arguments.MaxAge, age))
+		r.BytesFrom.Kafka = r.BytesFrom.Kind == ByArgument && length != s.Arguments.MaxLengthBytes.Value
+		r.AgeFrom.Kafka = r.AgeFrom.Kind == ByArgument && ageDiffers
+	}
 	return r
 }
 
@@ -68,10 +77,10 @@ func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower fu
 		from.Kind = BySetting
 	} else if policy != none {
 		limit = policy
-		from = Source{ByPolicy, s.Policy.Name}
+		from = Source{Kind: ByPolicy, Policy: s.Policy.Name}
 	}
 	if operator != none && (from.Kind == ByArgument || lower(operator, limit)) {
-		return operator, Source{ByOperatorPolicy, s.OperatorPolicy.Name}
+		return operator, Source{Kind: ByOperatorPolicy, Policy: s.OperatorPolicy.Name}
 	}
 	return limit, from
 }
@@ -94,10 +103,10 @@ func (s *Stream) InForce() Arguments {
 // Sources returns the sources of the limits that are not as declared, by the keys of their arguments.
 func (r Retention) Sources() map[string]Source {
 	sources := map[string]Source{}
-	if r.BytesFrom.Kind != ByArgument {
+	if r.BytesFrom.Kind != ByArgument || r.BytesFrom.Kafka {
 		sources[keyMaxLengthBytes] = r.BytesFrom
 	}
-	if r.AgeFrom.Kind != ByArgument {
+	if r.AgeFrom.Kind != ByArgument || r.AgeFrom.Kafka {
 		sources[keyMaxAge] = r.AgeFrom
 	}
 	return sources
