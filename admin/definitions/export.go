@@ -103,10 +103,18 @@ func PermissionOf(p *catalog.Permission) admin.Permission {
 // QueueOf describes a stream. Its arguments stay as they were declared, because tools such as
 // Terraform delete a queue whose arguments have changed, and declare it again.
 func QueueOf(s *catalog.Stream) Queue {
-	changed := LimitValues(s.Arguments)
-	set := s.Setting().Map()
-	maps.DeleteFunc(changed, func(key string, _ json.RawMessage) bool { _, ok := set[key]; return !ok })
-	return Queue{Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())}, changed}
+	return Queue{
+		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
+		Retention: changeValues(s.WithoutKafka().Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), FromKafka: changeValues(s.KafkaLimits()),
+	}
+}
+
+// changeValues returns those of LimitValues that a change sets.
+func changeValues(change catalog.RetentionChange) Values {
+	values := LimitValues(change.In(catalog.Arguments{}))
+	set := change.Map()
+	maps.DeleteFunc(values, func(key string, _ json.RawMessage) bool { _, ok := set[key]; return !ok })
+	return values
 }
 
 // LimitValues returns both retention limits by the keys of policies. Null is no limit.

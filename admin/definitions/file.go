@@ -148,18 +148,19 @@ type Queue struct {
 	Resource
 	// Retention holds the limits that were set on a stream after its creation. Null lifts a limit.
 	Retention Values `json:"millrace_retention,omitempty"`
+	// KafkaConfigs are the configs of the topic to which the stream belongs. An empty object differs from none.
+	KafkaConfigs Values `json:"millrace_kafka_configs,omitzero"`
+	// FromKafka repeats the limits that Retention holds only for the releases that ignore KafkaConfigs.
+	FromKafka Values `json:"millrace_retention_from_kafka,omitempty"`
 }
 
-// changedLimits reads Retention.
-func (q *Queue) changedLimits() (catalog.RetentionChange, error) {
+// Settings returns what a stream has besides its declaration: the limits that were set on it, and its Kafka configs.
+func (q *Queue) Settings() (catalog.RetentionChange, catalog.KafkaConfigs, error) {
 	if others := slices.DeleteFunc(q.Retention.Keys(), isRetention); len(others) > 0 {
-		return catalog.RetentionChange{}, fmt.Errorf("millrace_retention holds %q, but the retention settings are max-age and max-length-bytes", others)
+		err := fmt.Errorf("millrace_retention holds %q, but the retention settings are max-age and max-length-bytes", others)
+		return catalog.RetentionChange{}, catalog.KafkaConfigs{}, err
 	}
-	limits := map[string]string{}
-	for key := range q.Retention {
-		limits[key] = q.Retention.Text(key)
-	}
-	return catalog.ParseRetention(limits)
+	return catalog.ParseExported(q.Retention.texts(), q.FromKafka.texts(), q.KafkaConfigs.texts())
 }
 
 // Stream returns the stream that an exported entry defines, with the preset of its policy.
@@ -167,8 +168,8 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments, unused, errArguments := q.Declaration().SplitArguments()
 	arguments, errUnused := arguments.WithOthers(unused)
 	arguments = policies.Preset(q.Name, arguments)
-	changed, errChanged := q.changedLimits()
-	return catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments}.With(changed), cmp.Or(errArguments, errUnused, errChanged)
+	changed, kafka, errChanged := q.Settings()
+	return catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka}.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }
 
 // isDurable takes a missing flag for true.
@@ -245,7 +246,7 @@ func (n notAnObject) Error() string { return fmt.Sprintf("%.40q must be an objec
 // offsetIn searches for the value, because the decoder gives no position for the errors
 // of UnmarshalJSON.
 func (n notAnObject) offsetIn(text []byte) int64 {
-	for _, key := range regexp.MustCompile(`"(arguments|definition|metadata|millrace_retention)"\s*:\s*`).FindAllIndex(text, -1) {
+	for _, key := range regexp.MustCompile(`"(arguments|definition|metadata|millrace_retention|millrace_retention_from_kafka|millrace_kafka_configs)"\s*:\s*`).FindAllIndex(text, -1) {
 		if bytes.HasPrefix(text[key[1]:], []byte(n)) {
 			return int64(key[1])
 		}
@@ -259,3 +260,27 @@ func (v Values) Keys() []string { return slices.Sorted(maps.Keys(v)) }
 // Text returns a string without its quotes, another value as written, and "" for null
 // or a missing member.
 func (v Values) Text(key string) string { return declare.Text(v[key]) }
+
+// texts returns the members as Text does. It returns nil for nil.
+func (v Values) texts() map[string]string {
+	if v == nil {
+		return nil
+	}
+	texts := map[string]string{}
+	for key := range v {
+		texts[key] = v.Text(key)
+	}
+	return texts
+}
+
+// valuesOf reverses texts.
+func valuesOf(texts map[string]string) Values {
+	if texts == nil {
+		return nil
+	}
+	values := Values{}
+	for key, text := range texts {
+		values[key] = encode(text)
+	}
+	return values
+}

@@ -145,9 +145,15 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	// shorten its retention. New streams come after the policies. Otherwise a policy would seem to shorten their
 	// retention, and be skipped.
 	existing, missing := p.queues(f)
-	p.streams(existing)
+	existing = p.streams(existing)
+	later := p.hiddenKafkaConfigs(existing)
 	p.policies(f)
-	p.streams(missing)
+	for _, s := range append(later, p.streams(missing)...) {
+		p.kafkaConfigs(s)
+	}
+	for _, s := range existing {
+		p.overriddenKafkaConfigs(s)
+	}
 	p.ties(f)
 	p.shortfalls(f)
 	p.exchanges(f)

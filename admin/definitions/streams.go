@@ -17,6 +17,7 @@ type plannedStream struct {
 	entry     Entry
 	arguments catalog.Arguments
 	changed   catalog.RetentionChange
+	kafka     catalog.KafkaConfigs
 }
 
 // queues returns the stream queues that can be read, and skips the other queues.
@@ -37,8 +38,8 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 		}
 		arguments, unused, err := q.Declaration().SplitArguments()
 		// Without its changed limits, the stream might delete messages that it should keep.
-		changed, errChanged := q.changedLimits()
-		if !p.accept(e, cmp.Or(err, errChanged, p.leftToFeed(e))) {
+		changed, kafka, errChanged := q.Settings()
+		if !p.accept(e, cmp.Or(err, errChanged, p.checkKafka(e, kafka), p.leftToFeed(e))) {
 			continue
 		}
 		if arguments, err = arguments.WithOthers(unused); err != nil {
@@ -47,49 +48,67 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 			e.Reason = fmt.Sprintf("the arguments %q have no effect on a stream", Values(unused).Keys())
 		}
 		if _, exists := p.state.Stream(e.VHost, e.Name); exists {
-			existing = append(existing, plannedStream{e, arguments, changed})
+			existing = append(existing, plannedStream{e, arguments, changed, kafka})
 		} else {
-			missing = append(missing, plannedStream{e, arguments, changed})
+			missing = append(missing, plannedStream{e, arguments, changed, kafka})
 		}
 	}
 	return existing, missing
 }
 
-// streams plans all creates first, so that they can run together, and then the changed limits.
-func (p *Plan) streams(list []plannedStream) {
+// streams plans all creates first, so that they can run together, and then the changed limits. It returns the
+// streams that are not skipped.
+func (p *Plan) streams(list []plannedStream) []plannedStream {
 	// The dry run on a copy of the catalog needs some node and some incarnation. The cluster chooses the real ones.
 	var someNode []protocol.NodeID
 	for n := range p.state.Nodes() {
 		someNode = []protocol.NodeID{n.ID}
 	}
-	before := p.state
 	list = slices.DeleteFunc(list, func(s plannedStream) bool {
 		stream := catalog.NewStream{
 			VHost: s.entry.VHost, Name: s.entry.Name, Arguments: p.state.Keepable(s.arguments), Creator: p.options.User,
 			Replicas: someNode, Incarnation: chunk.Incarnation(p.state.Version() + 1),
 		}
 		old, exists := p.state.Stream(stream.VHost, stream.Name)
+		if p.state.Agreed() >= catalog.Release010 {
+			stream.Kafka = s.kafka
+		}
 		return !p.change(s.entry, outcomeOf(exists, exists && old.Agrees(s.arguments)), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}})
 	})
 	for _, s := range list {
-		if _, existed := before.Stream(s.entry.VHost, s.entry.Name); s.changed != (catalog.RetentionChange{}) {
-			p.retention(&s, existed)
+		if s.kafka != (catalog.KafkaConfigs{}) {
+			s.changed.Unset = catalog.LimitSet{} // left to kafkaConfigs
 		}
+		p.retention(s.entry, s.changed)
 	}
+	return list
 }
 
 // retention plans the limits that were set on one stream.
-func (p *Plan) retention(s *plannedStream, existed bool) {
-	e := p.entry("retention setting", s.entry.VHost, s.entry.Name)
-	stream, _ := p.state.Stream(e.VHost, e.Name)
-	command := &catalog.SetRetention{VHost: e.VHost, Name: e.Name, Incarnation: stream.Incarnation, Change: s.changed}
-	if lowered := stream.With(s.changed).Retention().LoweredLimits(stream.Retention()); existed && lowered != "" {
-		if !p.options.ShortenRetention {
-			p.note(e, Skipped, "the stream exists, and "+lowered+" could delete its messages"+allowShortening)
-			return
-		}
-		e.Reason = "the stream exists and gets " + lowered + "; messages beyond that are deleted"
+func (p *Plan) retention(of Entry, change catalog.RetentionChange) {
+	if change == (catalog.RetentionChange{}) {
+		return
 	}
+	e := p.entry("retention setting", of.VHost, of.Name)
+	stream, _ := p.state.Stream(e.VHost, e.Name)
+	_, existed := p.before.Stream(e.VHost, e.Name)
+	if existed && !p.mayChangeLimits(&e, stream, stream.With(change)) {
+		return
+	}
+	command := &catalog.SetRetention{VHost: e.VHost, Name: e.Name, Incarnation: stream.Incarnation, Change: change}
 	_, result, changes := p.state.Do(catalog.Command{Body: command})
 	p.change(e, outcomeOf(existed, result.Err() == nil && len(changes) == 0), command)
+}
+
+// mayChangeLimits skips an entry that lowers a limit of an existing stream, unless the importer has allowed that.
+func (p *Plan) mayChangeLimits(e *Entry, before, after *catalog.Stream) bool {
+	switch lowered := after.Retention().LoweredLimits(before.Retention()); {
+	case lowered == "":
+	case p.options.ShortenRetention:
+		e.Reason = "the stream exists and gets " + lowered + "; messages beyond that are deleted"
+	default:
+		p.note(*e, Skipped, "the stream exists, and "+lowered+" could delete its messages"+allowShortening)
+		return false
+	}
+	return true
 }

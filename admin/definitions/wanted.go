@@ -41,11 +41,15 @@ func (f *File) WantedRetention() *WantedRetention {
 		}
 		w.policies[vhost] = lists
 	}
-	shared := map[[2]catalog.Retention]*catalog.Stream{} // most streams have the same limits
+	type settings struct {
+		inForce, declared catalog.Retention
+		kafka             catalog.KafkaConfigs
+	}
+	shared := map[settings]*catalog.Stream{} // most streams have the same limits
 	for _, q := range f.Queues {
 		name := [2]string{cmp.Or(q.VHost, home), q.Name}
 		if s, err := q.Stream(nil); err == nil && w.streams[name] == nil {
-			limits := [2]catalog.Retention{s.Retention(), (&catalog.Stream{Arguments: s.AsDeclared()}).Retention()}
+			limits := settings{inForce: s.Retention(), declared: (&catalog.Stream{Arguments: s.AsDeclared()}).Retention(), kafka: s.Kafka}
 			shared[limits] = cmp.Or(shared[limits], s)
 			w.streams[name] = shared[limits]
 		}
@@ -77,7 +81,7 @@ func (w *WantedRetention) Shortfalls(view *catalog.State) (list []string) {
 // no shortfall, because the file says nothing about the age. It is one if the file gives "orders" a year, or
 // if the file has a policy of that name which no longer matches "orders".
 func (w *WantedRetention) shortfall(s *catalog.Stream, policies catalog.Policies) string {
-	wanted := catalog.Stream{Arguments: s.AsDeclared()}
+	wanted := catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka}
 	declared := w.streams[[2]string{s.VHost, s.Name}]
 	if declared != nil {
 		wanted = *declared
@@ -86,8 +90,12 @@ func (w *WantedRetention) shortfall(s *catalog.Stream, policies catalog.Policies
 	policies.Govern(&wanted)
 	want := wanted.Retention()
 	has := s.Retention()
+	configures := declared != nil && declared.Kafka != catalog.KafkaConfigs{}
 	speaksOf := func(limited bool, wantFrom, hasFrom catalog.Source) bool {
 		sets := wantFrom.Kind != catalog.ByArgument || declared != nil && limited
+		if hasFrom.Kafka {
+			return sets || configures
+		}
 		name := catalog.PolicyName{Name: hasFrom.Policy, Operator: hasFrom.Kind == catalog.ByOperatorPolicy}
 		return sets || hasFrom.Kind == catalog.ByArgument || policies.Find(name) != nil
 	}

@@ -1,0 +1,86 @@
+package definitions
+
+import (
+	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// kafkaConfigsKind is the kind of the entry for a stream's Kafka configs.
+const kafkaConfigsKind = "Kafka setting"
+
+// checkKafka refuses the configs that the Kafka port would refuse, unless the stream has them already. A feed or a
+// restore may have copied those from a newer release.
+func (p *Plan) checkKafka(e Entry, configs catalog.KafkaConfigs) error {
+	old, exists := p.state.Stream(e.VHost, e.Name)
+	if configs == (catalog.KafkaConfigs{}) || exists && old.Kafka == configs {
+		return nil
+	}
+	return topicconfig.Check(configs.Map())
+}
+
+// hiddenKafkaConfigs plans the configs that change no limit in force, and returns the streams whose configs do.
+//
+// The first kind must come before the file's policies. One of those may let a stream go, which would then get the
+// limits of its old configs. The second kind must come after them, because one may override its shorter limits.
+func (p *Plan) hiddenKafkaConfigs(existing []plannedStream) (others []plannedStream) {
+	for _, s := range existing {
+		stream, _ := p.state.Stream(s.entry.VHost, s.entry.Name)
+		before := stream.Retention()
+		after := stream.WithKafka(s.kafka).Retention()
+		changesLimits := after.LoweredLimits(before) != "" || before.LoweredLimits(after) != ""
+		if changesLimits || p.state.Agreed() < catalog.Release010 {
+			others = append(others, s)
+		} else {
+			p.kafkaConfigs(s)
+		}
+	}
+	return others
+}
+
+// kafkaConfigs plans the configs of a stream that exists by now, and then the limits that the file takes back. In the
+// other order the stream would have the limits of its old configs for a moment. An entry without configs changes nothing.
+func (p *Plan) kafkaConfigs(s plannedStream) {
+	if s.kafka == (catalog.KafkaConfigs{}) {
+		return
+	}
+	e := p.entry(kafkaConfigsKind, s.entry.VHost, s.entry.Name)
+	stream, _ := p.state.Stream(e.VHost, e.Name)
+	if err := p.state.Requires(catalog.Release010); err != nil {
+		p.note(e, Skipped, "only their retention is imported, because "+err.Error())
+		change := s.asInFile(stream).KafkaLimits()
+		change.Unset.MaxLengthBytes = s.changed.Unset.MaxLengthBytes && change.MaxLengthBytes == nil
+		change.Unset.MaxAge = s.changed.Unset.MaxAge && change.MaxAge == nil
+		p.retention(e, change)
+		return
+	}
+	if _, existed := p.before.Stream(e.VHost, e.Name); !existed { // its creation has brought the configs
+		return
+	}
+	change := catalog.KafkaConfigsChange{Streams: []chunk.Incarnation{stream.Incarnation}, From: stream.Kafka, To: s.kafka}
+	command := &catalog.SetKafkaConfigs{VHost: e.VHost, Changes: []catalog.KafkaConfigsChange{change}}
+	if p.mayChangeLimits(&e, stream, stream.WithKafka(s.kafka)) && p.change(e, outcomeOf(true, stream.Kafka == s.kafka), command) {
+		p.retention(e, catalog.RetentionChange{Unset: s.changed.Unset})
+	}
+}
+
+// overriddenKafkaConfigs names a stream that keeps less than its configs in the file say, because of a limit that is
+// set on it here. An import takes such a limit back only if the file says so.
+func (p *Plan) overriddenKafkaConfigs(s plannedStream) {
+	stream, _ := p.state.Stream(s.entry.VHost, s.entry.Name)
+	if s.kafka == (catalog.KafkaConfigs{}) || stream.Kafka != s.kafka {
+		return
+	}
+	if lowered := stream.Retention().LoweredLimits(s.asInFile(stream).Retention()); lowered != "" {
+		p.note(p.entry("retention", s.entry.VHost, s.entry.Name), Skipped, "the stream has "+strings.ReplaceAll(lowered, " (was ", " (the file asks for ")+
+			"; millrace stream retention with the value default takes that back")
+	}
+}
+
+// asInFile returns the stream with the file's configs, and without the set limits that the file lacks.
+func (s *plannedStream) asInFile(stream *catalog.Stream) *catalog.Stream {
+	lacking := catalog.LimitSet{MaxLengthBytes: s.changed.MaxLengthBytes == nil, MaxAge: s.changed.MaxAge == nil}
+	return stream.With(catalog.RetentionChange{Unset: lacking}).WithKafka(s.kafka)
+}

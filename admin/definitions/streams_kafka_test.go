@@ -1,0 +1,150 @@
+package definitions
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// topicFile defines the stream s, which is declared with one day. members are added to its entry.
+func topicFile(members, policyAge string) []byte {
+	policies := ""
+	if pattern, age, ok := strings.Cut(policyAge, "="); ok {
+		policies = fmt.Sprintf(`{"name": "p", "pattern": %q, "definition": {"max-age": %q}}`, pattern, age)
+	}
+	return fmt.Appendf(nil, `{"queues": [{"name": "s", "type": "stream", "arguments": {"x-max-age": "1D"} %s}], "policies": [%s]}`, members, policies)
+}
+
+func configsOfDays(days int) string {
+	return fmt.Sprintf(`, "millrace_kafka_configs": {"retention.ms": "%d"}`, days*86_400_000)
+}
+
+func ageOf(view *catalog.State) string {
+	s, ok := view.Stream("/", "s")
+	if !ok {
+		return "no stream"
+	}
+	r := s.Retention()
+	seconds, _ := catalog.ParseAge(r.MaxAge)
+	return fmt.Sprintf("%dD %s", seconds/86_400, r.AgeFrom)
+}
+
+func TestExport_kafkaConfigs(t *testing.T) {
+	for configs, want := range map[string]string{
+		`{"retention.ms": 2592000000, "compression.type": "lz4"}`: `"millrace_retention":{"max-age":"2592000s"},` +
+			`"millrace_kafka_configs":{"compression.type":"lz4","retention.ms":"2592000000"},"millrace_retention_from_kafka":{"max-age":"2592000s"}}`,
+		`{}`:                           `"millrace_retention":{"max-age":null},"millrace_kafka_configs":{},"millrace_retention_from_kafka":{"max-age":null}}`,
+		`{"retention.ms": "86400000"}`: `"stream"},"millrace_kafka_configs":{"retention.ms":"86400000"}}`,
+		`null`:                         `"x-queue-type":"stream"}}`,
+	} {
+		first, _ := plan(t, topicFile(`, "millrace_kafka_configs": `+configs, ""), newCluster("0.10.0"), asGuest)
+		exported := encode(Export(first.state))
+		if !strings.Contains(string(exported), want) {
+			t.Errorf("%s is exported as %s", configs, exported)
+		}
+		if again, report := plan(t, exported, first.state, asGuest); len(again.steps) > 0 || strings.Contains(report, "skipped") {
+			t.Errorf("%s: the import of the own export changes something:\n%s", configs, report)
+		}
+		if copied, _ := plan(t, exported, newCluster("0.10.0"), asGuest); string(encode(Export(copied.state))) != string(exported) || ageOf(copied.state) != ageOf(first.state) {
+			t.Errorf("%s: the copy has %s", configs, ageOf(copied.state))
+		}
+		older, _ := plan(t, exported, newCluster("0.9.0"), asGuest)
+		if got := ageOf(older.state); strings.Fields(got)[0] != strings.Fields(ageOf(first.state))[0] {
+			t.Errorf("%s: a cluster with a node of 0.9 has %s", configs, got)
+		}
+	}
+}
+
+func TestPlan_kafkaConfigs(t *testing.T) {
+	const byConfigs, set, byPolicy = " by its Kafka configs", " set on the stream", ` by policy "p"`
+	month := topicFile(configsOfDays(30), "")
+	setTo := func(age string) string { return fmt.Sprintf(`, "millrace_retention": {"max-age": %q}`, age) }
+	for name, row := range map[string]struct {
+		release      string
+		before, file []byte
+		shorten      bool
+		want, says   string
+	}{
+		"a longer limit":          {"0.10.0", month, topicFile(configsOfDays(60), ""), false, "60D" + byConfigs, "updated Kafka setting"},
+		"a shorter limit":         {"0.10.0", month, topicFile(configsOfDays(7), ""), false, "30D" + byConfigs, "skipped Kafka setting"},
+		"an accepted shorter one": {"0.10.0", month, topicFile(configsOfDays(7), ""), true, "7D" + byConfigs, "messages beyond that are deleted"},
+		"a file without configs":  {"0.10.0", month, topicFile("", ""), true, "30D" + byConfigs, "unchanged stream"},
+		"a shorter policy":        {"0.10.0", month, topicFile("", "s=7D"), false, "30D" + byConfigs, "skipped policy"},
+		"a shorter set limit":     {"0.10.0", month, topicFile(setTo("7D"), ""), false, "30D" + byConfigs, "skipped retention setting"},
+		"a new policy overrides":  {"0.10.0", month, topicFile(configsOfDays(2), "s=60D"), true, "60D" + byPolicy, "updated Kafka setting"},
+		"a policy lets go":        {"0.10.0", topicFile("", "s=30D"), topicFile(configsOfDays(30), "other=30D"), true, "30D" + byConfigs, "updated policy"},
+		"a limit is taken back":   {"0.10.0", topicFile(setTo("30D"), ""), topicFile(configsOfDays(30)+setTo("default"), ""), true, "30D" + byConfigs, "updated retention setting"},
+		"a set limit stays":       {"0.10.0", topicFile(setTo("7D"), ""), month, false, "7D" + set, "the file asks for 2592000s"},
+
+		"an old node":            {"0.9.0", nil, month, false, "30D" + set, "only their retention is imported"},
+		"an old node, again":     {"0.9.0", month, topicFile(configsOfDays(60), ""), false, "60D" + set, "updated retention setting"},
+		"an old node, shorter":   {"0.9.0", month, topicFile(configsOfDays(7), ""), false, "30D" + set, "could delete its messages"},
+		"an old node and policy": {"0.9.0", nil, topicFile(configsOfDays(2), "s=60D"), false, "60D" + byPolicy, "only their retention is imported"},
+
+		"an unknown config": {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.msec": "1"}`, ""), false, "no stream", "retention.msec"},
+		"a refused config":  {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"message.timestamp.type": "LogAppendTime"}`, ""), true, "30D" + byConfigs, "message.timestamp.type"},
+		"a bad number":      {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": "7d"}`, ""), false, "no stream", "retention.ms"},
+		"a null":            {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": null}`, ""), false, "no stream", "retention.ms"},
+		"a list":            {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"cleanup.policy": ["delete"]}`, ""), false, "no stream", "cleanup.policy"},
+	} {
+		view := newCluster(row.release)
+		if row.before != nil {
+			first, _ := plan(t, row.before, view, asGuest)
+			view = first.state
+		}
+		options := asGuest
+		options.ShortenRetention = row.shorten
+		p, report := plan(t, row.file, view, options)
+		if got := ageOf(p.state); got != row.want || !strings.Contains(report, row.says) {
+			t.Errorf("%s: the stream has %s, and the report is:\n%s", name, got, report)
+		}
+		before, existed := view.Stream("/", "s")
+		if !existed {
+			continue
+		}
+		after, _ := p.state.Stream("/", "s")
+		for _, step := range p.steps {
+			view, _, _ = view.Do(catalog.Command{Body: step.command})
+			now, _ := view.Stream("/", "s")
+			if r := now.Retention(); r.LoweredLimits(before.Retention()) != "" && r.LoweredLimits(after.Retention()) != "" {
+				t.Errorf("%s: the stream has %s for a moment", name, ageOf(view))
+			}
+		}
+	}
+}
+
+func TestParse_kafkaConfigsMustBeObjects(t *testing.T) {
+	for _, key := range []string{"millrace_kafka_configs", "millrace_retention_from_kafka"} {
+		if _, err := Parse(topicFile(",\n\""+key+`": "retention.ms=1"`, "")); err == nil || !strings.HasPrefix(err.Error(), "line 2: ") {
+			t.Errorf("%s: %v", key, err)
+		}
+	}
+}
+
+func TestShortfalls_kafkaConfigs(t *testing.T) {
+	unlimited := func(members string) []byte {
+		return fmt.Appendf(nil, `{"queues": [{"name": "s", "type": "stream" %s}]}`, members)
+	}
+	for name, row := range map[string]struct {
+		cluster, file []byte
+		short         bool
+	}{
+		"the same configs":          {unlimited(configsOfDays(7)), unlimited(configsOfDays(7)), false},
+		"the file asks for more":    {unlimited(configsOfDays(7)), unlimited(configsOfDays(30)), true},
+		"the file lifts the limit":  {unlimited(configsOfDays(7)), unlimited(`, "millrace_kafka_configs": {}`), true},
+		"the file names no limit":   {unlimited(configsOfDays(7)), unlimited(""), false},
+		"the file lacks the stream": {unlimited(configsOfDays(7)), []byte(`{"queues": []}`), false},
+		"the file declares more":    {topicFile(`, "millrace_kafka_configs": {"retention.ms": "1000"}`, ""), topicFile("", ""), true},
+	} {
+		p, _ := plan(t, row.cluster, newCluster("0.10.0"), asGuest)
+		f, err := Parse(row.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if list := f.WantedRetention().Shortfalls(p.state); len(list) > 0 != row.short {
+			t.Errorf("%s: %q", name, list)
+		}
+	}
+}
