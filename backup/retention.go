@@ -4,14 +4,18 @@ import (
 	"cmp"
 	"maps"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// DescriptionOf records a stream's name, arguments and limits.
-func DescriptionOf(s *catalog.Stream) *archive.Description {
+// DescriptionOf records a stream's name, arguments, limits and Kafka configs.
+func DescriptionOf(stream *catalog.Stream) *archive.Description {
+	s := stream.WithoutKafka() // so the configs need no newer version of the file format
 	d := &archive.Description{
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
+		KafkaConfigs: stream.Kafka.Map(), FromKafka: stream.KafkaLimits().Map(),
 	}
 	// d.Set lists the limits that were set on the stream after its creation. It needs version 2 of the file format,
 	// which older releases can't read, so it is omitted if the arguments imply the same limits.
@@ -33,13 +37,30 @@ func (b *Begin) Stream() (_ *catalog.Stream, had catalog.Retention, _ error) {
 	inForce, errInForce := catalog.ParseArguments(b.Arguments)
 	declared, errOthers := declared.WithOthers(b.OtherArguments)
 	declared = declared.WithPreset(inForce)
-	setting, errSet := catalog.ParseRetention(b.Set)
 	saved := &catalog.Stream{Arguments: inForce, Declared: &declared}
-	if b.Set == nil {
-		setting = saved.Setting()
+	set := b.Set
+	if set == nil {
+		set = saved.Setting().Map()
 	}
-	stream := catalog.Stream{VHost: b.VHost, Name: b.Name, Arguments: declared}.With(setting)
+	setting, kafka, errSet := catalog.ParseExported(set, b.FromKafka, b.KafkaConfigs)
+	stream := catalog.Stream{VHost: b.VHost, Name: b.Name, Arguments: declared, Kafka: kafka}.With(setting)
 	return stream, saved.Retention(), cmp.Or(errDeclared, errInForce, errOthers, errSet)
+}
+
+// applySettings gives a stream that is being restored the Kafka configs and the set limits of saved. The stream
+// lacks the configs if an older release has begun the restore. They come first, because they replace set limits.
+func (s *service) applySettings(r *admin.Request, stream, saved *catalog.Stream) error {
+	if saved.Kafka != stream.Kafka && saved.Kafka != (catalog.KafkaConfigs{}) {
+		change := catalog.KafkaConfigsChange{Streams: []chunk.Incarnation{stream.Incarnation}, From: stream.Kafka, To: saved.Kafka}
+		result, err := s.Cluster.Propose(r.Context(), &catalog.SetKafkaConfigs{VHost: stream.VHost, Changes: []catalog.KafkaConfigsChange{change}})
+		if err := cmp.Or(err, result.Err()); err != nil {
+			return err
+		}
+	}
+	if maps.Equal(stream.Setting().Map(), saved.Setting().Map()) {
+		return nil
+	}
+	return s.Cluster.SetRetention(r.Context(), stream.VHost, stream.Name, exactSetting(r.View, saved))
 }
 
 // exactSetting returns the change after which a stream has the set limits of saved, and no others.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -92,6 +91,12 @@ type Catalog struct {
 	TakingOver bool `json:"taking_over,omitempty"`
 }
 
+// Ready is the answer to a command's first call. A node before 0.10 sends no body.
+type Ready struct {
+	// KafkaConfigs is set if the cluster can keep them.
+	KafkaConfigs bool `json:"kafka_configs,omitempty"`
+}
+
 // Begin asks for a stream to restore into.
 type Begin struct {
 	archive.Description
@@ -130,7 +135,7 @@ func Extend(server *admin.Server, parts admin.Parts) {
 		return admin.NewRoute(method, path, admin.Administrator, gated(handle))
 	}
 	server.Extend(
-		route("GET", Path+"ready", func(*admin.Request) (any, error) { return nil, nil }),
+		route("GET", Path+"ready", ready),
 		route("GET", Path+"catalog", s.catalog),
 		route("GET", Path+"stream", s.lookUp),
 		route("GET", Path+"room", s.freeSpace),
@@ -171,6 +176,10 @@ func gated(next admin.Handler) admin.Handler {
 		}
 		return result, err
 	}
+}
+
+func ready(r *admin.Request) (any, error) {
+	return Ready{KafkaConfigs: r.View.Agreed() >= catalog.Release010}, nil
 }
 
 // refresh brings the request's view up to date. A stale view would leave streams out of a backup.
@@ -267,6 +276,11 @@ func (s *service) begin(r *admin.Request) (any, error) {
 			return nil, fmt.Errorf("%q has its own replication factor: %w", body.Name, err)
 		}
 	}
+	if body.KafkaConfigs != nil {
+		if err := r.View.Requires(catalog.Release010); err != nil {
+			return nil, fmt.Errorf("%q has Kafka configs: %w", body.Name, err)
+		}
+	}
 	if body.Extended() {
 		if err := r.View.Requires(catalog.Release03); err != nil {
 			return nil, fmt.Errorf("%q has offset gaps, or sub-batches that share chunks: %w", body.Name, err)
@@ -279,7 +293,7 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	}
 	create := cluster.CreateStream{
 		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
-		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas,
+		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas, Kafka: saved.Kafka,
 	}
 	if a := body.Adopt; a != nil {
 		if r.View.Agreed() < catalog.Release05 || a.Stored.Since == 0 || a.LogFirst > chunk.CopiedOffsetMax {
@@ -301,9 +315,8 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if !ok {
 		return nil, fmt.Errorf("%w: %q was deleted meanwhile", catalog.ErrStreamMissing, body.Name)
 	}
-	if stream.Restoring() && stream.Origin.ID == body.Origin && !maps.Equal(stream.Setting().Map(), saved.Setting().Map()) {
-		change := exactSetting(r.View, saved)
-		return describe(stream), s.Cluster.SetRetention(r.Context(), body.VHost, body.Name, change)
+	if stream.Restoring() && stream.Origin.ID == body.Origin {
+		return describe(stream), s.applySettings(r, stream, saved)
 	}
 	return describe(stream), nil
 }

@@ -69,6 +69,10 @@ type Description struct {
 	// Set holds the limits that were set on the stream, with "" for a lifted one. If it is nil,
 	// they are those in which Arguments differ from Declared.
 	Set map[string]string `json:"set,omitzero"`
+	// KafkaConfigs are the configs of the topic to which the stream belongs. An empty map differs from nil.
+	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
+	// FromKafka repeats the limits that count as set only for the releases that ignore KafkaConfigs.
+	FromKafka map[string]string `json:"set_from_kafka,omitempty"`
 	// OtherArguments were declared, and have no effect.
 	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
 	// Replicas is the replication factor if it differs from the declared one.

@@ -115,7 +115,7 @@ func versionOfDefinitions(f *definitions.File) archive.Version {
 		return archive.Version3
 	}
 	isOtherTag := func(tag string) bool {
-		return !slices.Contains(admin.Tags, tag) || tag == admin.ImpersonatorTag || tag == catalog.ResumeTag
+		return !slices.Contains(admin.Tags, tag) || tag == admin.ImpersonatorTag || tag == catalog.ResumeTag || tag == catalog.KafkaAlterTag
 	}
 	if len(f.AllPolicies()) > 0 || hasExchanges(f) ||
 		slices.ContainsFunc(f.VHosts, func(v definitions.VHost) bool { return len(v.Metadata) > 0 }) ||

@@ -35,13 +35,18 @@ func (r *restore) refuse(entries ...definitions.Entry) {
 	}
 }
 
-// newQueues returns the definitions of the streams that the restore creates.
+// newQueues returns the definitions of the streams that the restore creates, for a dry run. They have no Kafka configs,
+// because an import refuses those of a newer release, and a restore keeps them.
 func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue {
 	jobs := indexBy(unfinishedJobs(r.jobs), (*importJob).key)
 	filled := slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
 		return jobs[key{q.VHost, q.Name}] == nil || existing[key{q.VHost, q.Name}] != nil
 	})
-	return append(filled, r.emptyQueues()...)
+	queues := append(filled, r.emptyQueues()...)
+	for i := range queues {
+		queues[i].KafkaConfigs = nil
+	}
+	return queues
 }
 
 // emptyQueues returns the definitions of the new streams that get no messages.

@@ -76,8 +76,10 @@ func (r *restore) emptyJobs() (jobs []*importJob, _ error) {
 		if err != nil {
 			return nil, about(q.VHost, q.Name, err)
 		}
+		r.retention.policies[q.VHost].Govern(stream) // a limit that a policy overrides must not become a set one
 		job := &importJob{vhost: q.VHost, name: q.Name, leavesGap: !r.noGap, report: reports[key{q.VHost, q.Name}]}
 		job.begin = backup.Begin{Description: *backup.DescriptionOf(stream), Origin: unsavedOrigin}
+		job.fitKafkaConfigs(r.session)
 		job.begin.First = chunk.Offset(stream.Arguments.InitialOffset.Value)
 		job.begin.Next = job.begin.First
 		job.report.Extent = job.begin.Extent

@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -32,6 +33,7 @@ const (
 // session is a command's connection to the cluster. Each goroutine needs its own copy.
 type session struct {
 	remote.API
+	ready                  backup.Ready
 	format                 string
 	dryRun, skipSpaceCheck bool
 	moved                  *atomic.Uint64  // bytes sent and received
@@ -63,8 +65,7 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		ctx := cmd.Context()
 		started := time.Now()
-		// This call is not retried, so a wrong address fails at once.
-		if err := s.Call(ctx, "GET", backup.Path+"ready", nil, nil); err != nil {
+		if err := s.askReady(ctx); err != nil {
 			return err
 		}
 		progress := terminal.ShowProgress(t, s.progress)
@@ -83,6 +84,18 @@ func define(cmd *cobra.Command, t *terminal.Terminal, run func(context.Context, 
 		return p
 	}
 	return cmd
+}
+
+// askReady makes the first call. It is not retried, so a wrong address fails at once.
+func (s *session) askReady(ctx context.Context) error {
+	var body remote.Binary
+	if err := s.Call(ctx, "GET", backup.Path+"ready", nil, &body); err != nil || len(body) == 0 {
+		return err
+	}
+	if err := json.Unmarshal(body, &s.ready); err != nil {
+		return terminal.Fail(terminal.Failed, "the answer of %s is invalid: %w", s.Addr, err)
+	}
+	return nil
 }
 
 func (s *session) progress() string {

@@ -182,6 +182,7 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	if !contents.EndsBeforeGap() {
 		j.begin.Gaps = nil // they refuse this too, so send it only for an offset gap that no chunk shows
 	}
+	j.fitKafkaConfigs(s)
 	j.report = reportOf(wouldImport, contents)
 	j.planGap(contents.Gaps)
 	for _, o := range contents.Offsets {
@@ -212,6 +213,15 @@ func (j *importJob) check(ctx context.Context, s *session, existing *backup.Stre
 	}
 	j.report.Outcome = importedBefore
 	return j.readGap(ctx, s)
+}
+
+// fitKafkaConfigs leaves out the Kafka configs if the cluster can't keep them. Their limits then count as set.
+func (j *importJob) fitKafkaConfigs(s *session) {
+	if j.begin.KafkaConfigs != nil && !s.ready.KafkaConfigs {
+		s.note("%q in %q keeps its retention, but not its Kafka configs, which need version 0.10.0 on all nodes", j.name, j.vhost)
+		j.begin.KafkaConfigs = nil
+		j.begin.FromKafka = nil
+	}
 }
 
 func (j *importJob) checkOrigin(existing *backup.Stream) error {

@@ -1,0 +1,69 @@
+package backup
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+func TestDescriptionOf_kafkaConfigs(t *testing.T) {
+	day := catalog.Stream{Arguments: catalog.Arguments{MaxAge: "1D"}}
+	governed := day
+	governed.Policy = catalog.Rule{Name: "week", MaxAge: "7D"}
+	month := map[string]string{"retention.ms": "2592000000", "retention.bytes": "700", "compression.type": "lz4"}
+	for name, row := range map[string]struct {
+		stream  *catalog.Stream
+		configs map[string]string
+	}{
+		"none":        {&day, nil},
+		"longer":      {&day, month},
+		"lifted":      {&day, map[string]string{}},
+		"a policy":    {&governed, month},
+		"a set limit": {day.With(catalog.RetentionChange{MaxAge: new("1D")}), month},
+	} {
+		kafka, _ := catalog.NewKafkaConfigs(row.configs)
+		stream := row.stream.WithKafka(kafka)
+		description := DescriptionOf(stream)
+		if description.Version() != DescriptionOf(row.stream).Version() {
+			t.Errorf("%s: the configs need version %d", name, description.Version())
+		}
+		text, _ := json.Marshal(description)
+		var b Begin
+		if err := json.Unmarshal(text, &b); err != nil {
+			t.Fatal(err)
+		}
+		restored, _, err := b.Stream()
+		if err != nil || restored.Kafka != kafka || fmt.Sprint(restored.Setting().Map()) != fmt.Sprint(stream.Setting().Map()) {
+			t.Errorf("%s: %s is restored as %+v: %v", name, text, restored, err)
+		}
+
+		// Release 0.9 ignores both fields.
+		b.KafkaConfigs = nil
+		b.FromKafka = nil
+		older, had, err := b.Stream()
+		older.Policy = stream.Policy
+		if r := older.Retention(); err != nil || r.MaxAge != stream.Retention().MaxAge || r.MaxLengthBytes != stream.Retention().MaxLengthBytes || r.LoweredLimits(had) != "" {
+			t.Errorf("%s: release 0.9 restores %s with %+v: %v", name, text, r, err)
+		}
+	}
+}
+
+func TestBegin_refusesBadKafkaConfigs(t *testing.T) {
+	for _, members := range []string{
+		`"kafka_configs": {"retention.ms": "a week"}`,
+		`"kafka_configs": {"max.message.bytes": ""}`,
+		fmt.Sprintf(`"kafka_configs": {"a": "%5000s"}`, ""),
+		`"kafka_configs": {}, "set": {"max-age": "soon"}, "set_from_kafka": {"max-age": "later"}`,
+	} {
+		var b Begin
+		if err := json.Unmarshal([]byte("{"+members+"}"), &b); err != nil {
+			t.Fatal(err)
+		}
+		if _, _, err := b.Stream(); !errors.Is(err, catalog.ErrBadArgument) {
+			t.Errorf("%.80s: %v", members, err)
+		}
+	}
+}
