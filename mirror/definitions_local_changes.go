@@ -61,6 +61,8 @@ func undoneLimits(before, after *catalog.State) (names []string) {
 		}
 		if a, b := old.Retention(), s.Retention(); a.LoweredLimits(b) != "" || b.LoweredLimits(a) != "" {
 			names = append(names, fmt.Sprintf("the retention of %q", s.Name))
+		} else if old.Kafka != s.Kafka {
+			names = append(names, fmt.Sprintf("the Kafka configs of %q", s.Name))
 		}
 	}
 	return names

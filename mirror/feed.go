@@ -18,24 +18,6 @@ import (
 // stepsAtOnce bounds the streams that one call works on together.
 const stepsAtOnce = 64
 
-// limitsFor returns the change after which a mirror keeps what its source keeps. A limit is set on
-// the mirror only if it is set on the source, or if the policies here would give another one.
-func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) {
-	want := source.Retention()
-	set := source.Setting()
-	change.Unset = catalog.LimitSet{MaxLengthBytes: true, MaxAge: true}
-	plain := mirror.With(change).Retention()
-	if set.MaxLengthBytes != nil || plain.MaxLengthBytes != want.MaxLengthBytes {
-		change.MaxLengthBytes = &want.MaxLengthBytes
-		change.Unset.MaxLengthBytes = false
-	}
-	if set.MaxAge != nil || plain.MaxAge != want.MaxAge {
-		change.MaxAge = &want.MaxAge
-		change.Unset.MaxAge = false
-	}
-	return change
-}
-
 // takeOver makes the catalog follow an offer: the streams and definitions that a feed has just read there.
 // Every step is idempotent, and none deletes a stream.
 func (s *Service) takeOver(ctx context.Context, f *catalog.Feed, from *source, o *sourceListing, accepted []catalog.Item) (findings, error) {
@@ -272,23 +254,22 @@ func (a adoption) current() (*catalog.Stream, error) {
 	return nil, fmt.Errorf("%w: it has changed meanwhile", catalog.ErrNoMirror)
 }
 
-// follow gives the mirror its source's limits, and attaches it to the feed. An existing mirror may
+// follow gives the mirror its source's limits and Kafka configs, and attaches it to the feed. An existing mirror may
 // hold the only copy of a stream that the source has replaced. So it gets shorter limits only
 // after it has caught up with that source.
 func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bool) (*catalog.Stream, error) {
 	if mirror.Mirror.Halted() && mirror.Mirror.Feed == a.feed.Name {
 		return mirror, nil
 	}
-	change := limitsFor(mirror, &a.stream.Stream)
-	after := mirror.With(change)
+	command, after := settingsFor(a.parts.Cluster.View(), mirror, &a.stream.Stream)
 	limit := func(ctx context.Context, _ *catalog.Stream) error {
-		if after.Arguments == mirror.Arguments && after.Set == mirror.Set {
+		if after.Arguments == mirror.Arguments && after.Set == mirror.Set && after.Kafka == mirror.Kafka {
 			return nil
 		}
 		if a.parts.Cluster.View().Agreed() < catalog.Release04 {
-			return propose(ctx, a.parts, &catalog.SetRetention{VHost: mirror.VHost, Name: mirror.Name, Incarnation: mirror.Incarnation, Change: change})
+			return propose(ctx, a.parts, &catalog.SetRetention{VHost: mirror.VHost, Name: mirror.Name, Incarnation: mirror.Incarnation, Change: *command.Limits})
 		}
-		return propose(ctx, a.parts, &catalog.FollowSource{Stream: mirror.Incarnation, Limits: &change})
+		return propose(ctx, a.parts, command)
 	}
 	steps := []func(context.Context, *catalog.Stream) error{limit, a.attach, a.noteHome, a.adoptTimeline}
 	if !created && after.Retention().LoweredLimits(mirror.Retention()) != "" {

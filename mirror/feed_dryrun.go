@@ -66,10 +66,10 @@ func (p *preview) row(s *listedStream) Mirror {
 		return row
 	}
 	mirror, _ := p.view.Stream(s.VHost, s.Name)
-	limits := limitsFor(mirror, &s.Stream)
-	_ = p.do(&catalog.FollowSource{Stream: mirror.Incarnation, Limits: &limits})                               // the limits were parsed
+	command, after := settingsFor(p.view, mirror, &s.Stream)
+	_ = p.do(command)                                                                                          // the limits were parsed
 	_ = p.do(&catalog.ChangeMirror{Stream: mirror.Incarnation, Step: catalog.MirrorAttach, Feed: p.feed.Name}) // it has no other feed
-	row.Reason = s.noteFor(mirror.With(limits))
+	row.Reason = s.noteFor(after)
 	return row
 }
 

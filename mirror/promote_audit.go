@@ -207,6 +207,13 @@ func (a *audit) limits(s *catalog.Stream, source *listedStream) {
 	if lowered := source.Retention().LoweredLimits(s.Retention()); lowered != "" {
 		a.add(Noted, KindRetention, qualifiedNameOf(s), "it keeps more than its source, which has %s", lowered)
 	}
+	switch {
+	case source.Kafka == (catalog.KafkaConfigs{}), source.Kafka == s.Kafka:
+	case a.here.Agreed() < catalog.Release010:
+		a.add(Noted, KindLeftOut, qualifiedNameOf(s), "it has only the retention of its source's Kafka configs, which need version 0.10.0 on all nodes")
+	default:
+		a.add(Noted, KindLeftOut, qualifiedNameOf(s), "its Kafka configs differ from its source's")
+	}
 }
 
 func (a *audit) replicas(s *catalog.Stream, source *listedStream) {

@@ -259,18 +259,14 @@ func policiesOf(file *definitions.File, home string) map[string]sourcePolicies {
 func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 	var arguments catalog.Arguments
 	arguments, o.note = usable(q.Arguments)
-	limits := map[string]string{}
-	for key := range q.Retention {
-		limits[key] = q.Retention.Text(key)
-	}
-	var set catalog.RetentionChange
-	set, o.err = catalog.ParseRetention(limits)
+	set, kafka, err := q.Settings()
+	o.err = err
 	if policies.unreadable != nil { // any limit could delete messages that the source keeps
 		set = catalog.RetentionChange{MaxLengthBytes: new(int64), MaxAge: new("")}
 		policies.list = nil
 		o.note = noLimits + policies.unreadable.Error()
 	}
-	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, arguments)}.With(set)
+	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, arguments), Kafka: kafka}.With(set)
 	policies.list.Govern(&o.Stream)
 	return o
 }

@@ -1,0 +1,52 @@
+package mirror
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/cluster/catalog"
+)
+
+// settingsFor returns the command that gives a mirror its source's Kafka configs and retention, and the mirror after it.
+// One command changes both, because the mirror could have shorter limits between two.
+//
+// A source without configs leaves those of the mirror, because it may be a standby of release 0.9 that was promoted.
+func settingsFor(view *catalog.State, mirror, source *catalog.Stream) (_ *catalog.FollowSource, after *catalog.Stream) {
+	if view.Agreed() < catalog.Release010 {
+		source = source.WithoutKafka()
+	}
+	after = mirror.WithKafka(cmp.Or(source.Kafka, mirror.Kafka))
+	change := limitsFor(after, source)
+	command := &catalog.FollowSource{Stream: mirror.Incarnation, Limits: &change}
+	if after.Kafka != mirror.Kafka {
+		command.Kafka = &source.Kafka
+	}
+	return command, after.With(change)
+}
+
+// limitsFor returns the change after which a mirror keeps what its source keeps. A limit is set on
+// the mirror only if it is set on the source, or if the policies here would give another one.
+func limitsFor(mirror, source *catalog.Stream) (change catalog.RetentionChange) {
+	want := source.Retention()
+	set := source.Setting()
+	if source.Kafka == (catalog.KafkaConfigs{}) {
+		// After a fail-back, the source may have set the limits only because it could not keep the mirror's configs.
+		own := mirror.KafkaLimits()
+		if own.MaxLengthBytes != nil {
+			set.MaxLengthBytes = nil
+		}
+		if own.MaxAge != nil {
+			set.MaxAge = nil
+		}
+	}
+	change.Unset = catalog.LimitSet{MaxLengthBytes: true, MaxAge: true}
+	plain := mirror.With(change).Retention()
+	if set.MaxLengthBytes != nil || plain.MaxLengthBytes != want.MaxLengthBytes {
+		change.MaxLengthBytes = &want.MaxLengthBytes
+		change.Unset.MaxLengthBytes = false
+	}
+	if set.MaxAge != nil || plain.MaxAge != want.MaxAge {
+		change.MaxAge = &want.MaxAge
+		change.Unset.MaxAge = false
+	}
+	return change
+}
