@@ -41,6 +41,10 @@ func (f Fencer) Fence(ctx context.Context, node protocol.NodeID, requests []plan
 	for len(requests) > 0 {
 		n := min(len(requests), planner.FrameStreams)
 		body, err := planner.EncodeFences(requests[:n])
+		for len(body) > planner.FrameBytes && n > 1 { // each stream brings its arguments and Kafka configs
+			n /= 2
+			body, err = planner.EncodeFences(requests[:n])
+		}
 		if err != nil {
 			return nil, err
 		}
