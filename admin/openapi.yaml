@@ -1994,8 +1994,9 @@ components:
           additionalProperties:
             type: object
             properties:
-              kind: {type: string, enum: [policy, set, operator policy]}
+              kind: {type: string, enum: [argument, policy, set, operator policy]}
               policy: {type: string}
+              kafka: {type: boolean, description: "set with the kind argument: the topic's Kafka configs have replaced the declared limit"}
         unknown: {type: string, description: why the leader's figures are missing}
         first_offset: {type: integer, description: the first message now}
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}
@@ -2190,6 +2191,7 @@ components:
         creator: {type: string}
         arguments: {type: object, additionalProperties: {type: string}, description: with the retention that is in force}
         limit_sources: *limitSources
+        kafka_configs: {type: object, additionalProperties: {type: string}, description: "the configs that its Kafka topic was given, as written; absent if there were none"}
         other_arguments: {type: object, description: the declared arguments that have no effect}
         leader: {type: string}
         epoch: {type: integer}

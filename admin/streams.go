@@ -34,6 +34,8 @@ type Stream struct {
 	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
 	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
+	// KafkaConfigs are those that its topic was given, as they were written. Sources says if a limit overrides one.
+	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
 	// OtherArguments were declared, and have no effect.
 	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
 	// WantedReplicas is the replication factor. A smaller cluster keeps one on each node.
@@ -274,7 +276,8 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
-		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
+		KafkaConfigs: stream.Kafka.Map(),
+		Leader:       string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}

@@ -34,8 +34,8 @@ func (q *vhostCall) differs(ctx context.Context, refused error, name string, ask
 	limits := ""
 	var others []string
 	for _, d := range admin.Differences(there.Arguments, asked) {
-		if there.Sources[d.Argument].Policy != "" {
-			continue // a policy hides the declared limit, which may well be the same
+		if source := there.Sources[d.Argument]; source.Policy != "" || source.Kafka {
+			continue // a policy or a Kafka config hides the declared limit, which may well be the same
 		}
 		switch d.Argument {
 		case "max-age":

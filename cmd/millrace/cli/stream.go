@@ -196,25 +196,33 @@ func describe(w io.Writer, s admin.Stream, wide bool) error {
 	if s.StatsOf == "" {
 		_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
-Figures      unknown: %s
+%sFigures      unknown: %s
 Replicas     %s   leader %s   epoch %d
-`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, s.Unknown,
+`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaConfigsLine(s.KafkaConfigs), s.Unknown,
 			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
 		return err
 	}
 	_, err := terminal.Fprintf(w, `Name         %s   vhost %s   created %s%s
 Arguments    %s
-Messages     %s   offsets %s up to %s%s
+%sMessages     %s   offsets %s up to %s%s
 Disk         %s in %s   messages %s   trailers %s   deltas %s   snapshots %s   filters %s   indexes %s
 %s
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
-		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments,
+		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaConfigsLine(s.KafkaConfigs),
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), gapText(&s.LogStats),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.StatsOf)
 	return err
+}
+
+// kafkaConfigsLine shows the configs that a stream's topic was given. It is empty if there are none.
+func kafkaConfigsLine(configs map[string]string) terminal.Paragraph {
+	if len(configs) == 0 {
+		return ""
+	}
+	return terminal.Paragraph(terminal.Sprintf("Kafka        %s\n", argumentsText(configs)))
 }
 
 // unusedText shows the arguments without effect as a client has typed them. The catalog keeps the

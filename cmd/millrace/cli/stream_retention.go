@@ -39,7 +39,7 @@ nobody writes to becomes empty. A message may stay a quarter of max-age longer, 
 whole unit is too old.
 
 Retention that you set here overrides a policy, and an operator policy caps it. The value
-"default" reverts to the policy, or else to the declared argument.
+"default" reverts to the policy, or else to the topic's Kafka configs or the declared argument.
 
 If the new retention deletes messages, the command asks first on a terminal. Without a
 terminal it proceeds, and prints what is deleted.

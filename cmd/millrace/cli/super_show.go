@@ -74,9 +74,13 @@ func (q *vhostCall) describeSuper(ctx context.Context, name string) error {
 	}
 	return output.PrintOne(q.Terminal.Out, q.format, s, func(w io.Writer) error {
 		messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
-		_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   size %s\n",
+		var configs map[string]string
+		if len(s.Partitions) > 0 { // the Kafka port reports those of the first partition too
+			configs = s.Partitions[0].Stream.KafkaConfigs
+		}
+		_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   size %s\n%s",
 			s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
-			messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text)
+			messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text, kafkaConfigsLine(configs))
 		return cmp.Or(err, table.Print(w, q.format))
 	})
 }

@@ -53,10 +53,11 @@ function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offse
 /**
  * Adds to a limit where it comes from, unless it is as declared.
  * @param {string} limit
- * @param {{kind: string, policy?: string}} [source]
+ * @param {{kind: string, policy?: string, kafka?: boolean}} [source]
  */
 function withSource(limit, source) {
   if (source?.policy) return html`${limit} <small>by ${source.kind} <a href=${href("policies")}>${source.policy}</a></small>`;
+  if (source?.kafka) return html`${limit} <small>by its Kafka configs</small>`;
   return source?.kind === "set" ? html`${limit} <small>set on the stream</small>` : limit;
 }
 
@@ -125,6 +126,7 @@ export function Stream({ user, at, params }) {
         <${Chart} title="Worst lag" from=${history} lines=${{ lag: "Messages" }} />
         <${Card} title="Replicas" from=${replicas}>${(rows) => html`<${Grid} name="replicas" rows=${rows} columns=${replicaColumns} />`}<//>
         <${Card} title="Retention" from=${retention}>${retentionFacts}<//>
+        ${Object.keys(s.kafka_configs ?? {}).length > 0 && html`<${Card} title="Kafka configs"><${Facts} list=${Object.entries(s.kafka_configs)} /><//>`}
       </div>
       ${user.administrator && html`<${StreamInBucket} stream=${s} />`}
       <${Card} title="Stored offsets" from=${tracking}>${() => html`
