@@ -116,6 +116,7 @@ step kafka-restore integration clients '^TestKafkaRunning_restore$' CASES=all CL
 step kafka-switch integration clients '^TestKafkaRunning_switch$' CASES=all CLIENTS=kafka-applications
 step kafka-resends integration clients '^TestKafkaResends_' CASES=all CLIENTS=kafka-applications
 step kafka-parallel-consumer integration clients '^TestKafkaParallelConsumer$' CASES=all CLIENTS=kafka-applications
+step kafka-older-copies integration cases/kafka '^TestOlderRelease_' CASES=all
 step kafka-upgrade-commits integration clients '^TestKafkaCommits_upgrade$' CASES=all CLIENTS=kafka-applications
 step kafka-frozen integration clients '^TestKafkaFrozenNode_' CASES=all CLIENTS=kafka-applications
 step kafka-offsets integration clients '^TestKafkaOffsets_' CASES=all CLIENTS=kafka-applications

@@ -1,0 +1,294 @@
+//go:build cases
+
+package kafka
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// The topic orders is created with one second and one megabyte. Then its age is lengthened and its size is lifted.
+// The new configs have texts that a copy through numbers would change.
+var (
+	createdConfigs = []string{"retention.bytes=1000000", "retention.ms=1000"}
+	alteredConfigs = []string{"compression.type=lz4", "min.cleanable.dirty.ratio=0.50", "retention.ms=2591999500"}
+)
+
+const (
+	alteredAge  = 30 * 24 * time.Hour
+	byConfigs   = "by its Kafka configs"
+	setOnStream = "set on the stream"
+)
+
+// startWithAlteredOrders is startWithOrders for that topic.
+func startWithAlteredOrders(t *testing.T, args ...string) (rig.Site, *conn) {
+	t.Helper()
+	n, c := start(t, args...)
+	c.create("orders", 1, createdConfigs...)
+	c.replaceOrdersConfigs(alteredConfigs...)
+	c.store("orders", "a", "b", "c", "d")
+	return rig.Site{T: t, Node: n}, c
+}
+
+func (c *conn) replaceOrdersConfigs(configs ...string) {
+	c.t.Helper()
+	c.want(0, alterConfigs("orders", configs...))
+}
+
+// checkCopiedConfigs compares the configs that have source 1.
+func checkCopiedConfigs(c *conn, topic string, want []string) error {
+	var got []string
+	for _, config := range c.ask(describeConfigs(topic)).(*kmsg.DescribeConfigsResponse).Resources[0].Configs {
+		if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			got = append(got, config.Name+"="+*config.Value)
+		}
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		return fmt.Errorf("%s has the configs %q, want %q", topic, got, want)
+	}
+	return nil
+}
+
+// awaitAlteredLimits waits until a stream's leader applies the altered limits, and checks where they come from.
+func awaitAlteredLimits(s rig.Site, path, source string) {
+	s.T.Helper()
+	rig.Retry(s.T, hangs, func() error {
+		var r admin.Retention
+		if err := s.Call("GET", path+"/retention", nil, &r); err != nil {
+			return err
+		}
+		sources := fmt.Sprint(r.Sources["max-age"], ", ", r.Sources["max-length-bytes"])
+		if r.MaxAgeMS != alteredAge.Milliseconds() || r.MaxBytes != 0 || sources != source+", "+source {
+			return fmt.Errorf("%s has %d ms and %d bytes (%s), want the altered limits %s", path, r.MaxAgeMS, r.MaxBytes, sources, source)
+		}
+		return nil
+	})
+}
+
+// wantAlteredOrders checks that a site has the topic as it was altered.
+func wantAlteredOrders(s rig.Site) *conn {
+	s.T.Helper()
+	c := dialOnceOpen(s.T, s.Node, "orders")
+	harness.Must(s.T, checkCopiedConfigs(c, "orders", alteredConfigs))
+	awaitAlteredLimits(s, streamPath("orders-0"), byConfigs)
+	c.wantLog("orders", 0, "0:a 1:b 2:c 3:d")
+	return c
+}
+
+func TestCopiedConfigs_afterARestartAndAnUndelete(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	a.Kill()
+	a.Restart()
+	wantAlteredOrders(a)
+	for _, line := range []string{"stream describe orders-0", "super describe orders"} {
+		a.Expect(0, "\nKafka        "+strings.Join(alteredConfigs, " ")+"\n", line)
+	}
+	a.Expect(0, "(max-age by its Kafka configs, max-bytes by its Kafka configs)", "stream describe orders-0")
+
+	a.Run("super delete orders --yes")
+	a.Run("super undelete orders")
+	wantAlteredOrders(a)
+
+	a.Run("super delete orders --yes")
+	a.Run("super undelete orders --lift-max-age")
+	harness.Must(t, checkCopiedConfigs(dial(t, a.Node), "orders", []string{alteredConfigs[0], alteredConfigs[1], "retention.ms=-1"}))
+	a.Run("stream retention orders --set max-age=default")
+	wantAlteredOrders(a)
+}
+
+func TestCopiedConfigs_afterARestoreOfFiles(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	folder := filepath.Join(t.TempDir(), "backup")
+	a.Run("backup", folder)
+	b := emptySite(t)
+	b.Run("policy set week ^orders --max-age 7d")
+	b.Expect(terminal.Unsafe, "would get shorter retention", "restore", folder)
+	b.Run("policy delete week")
+	b.Run("restore", folder)
+	wantAlteredOrders(b)
+
+	b.Run("restore --only orders-0 --as old", folder)
+	harness.Must(t, checkCopiedConfigs(dial(t, b.Node), "old", alteredConfigs))
+	b.Run("vhost add other")
+	b.Run("restore --only-vhost / --into-vhost other", folder)
+	awaitAlteredLimits(b, "/api/v1/streams/other/orders-0", byConfigs)
+	file := filepath.Join(t.TempDir(), "export")
+	b.Run("stream export old", file)
+	b.Run("stream import", file, "again")
+	harness.Must(t, checkCopiedConfigs(dial(t, b.Node), "again", alteredConfigs))
+}
+
+func TestCopiedConfigs_afterAnImportOfDefinitions(t *testing.T) {
+	a, c := startWithAlteredOrders(t)
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	a.Run("export definitions", file)
+	b := emptySite(t, "--definitions-file", file)
+	rig.Retry(t, hangs, func() error { return checkCopiedConfigs(dial(t, b.Node), "orders", alteredConfigs) })
+	awaitAlteredLimits(b, streamPath("orders-0"), byConfigs)
+
+	c.replaceOrdersConfigs()
+	a.Expect(1, "could delete its messages", "import definitions", file)
+	harness.Must(t, checkCopiedConfigs(c, "orders", nil))
+	a.Run("import definitions --accept retention", file)
+	wantAlteredOrders(a)
+}
+
+func TestCopiedConfigs_reachTheBucketAlone(t *testing.T) {
+	url := "file://" + t.TempDir()
+	flags := []string{"--bucket-url", url, "--bucket-interval", "200ms", "--bucket-uploads-per-second", "50"}
+	a, c := startWithAlteredOrders(t, flags...)
+	c.replaceOrdersConfigs(alteredConfigs[1:]...)
+	awaitUploads(t, url)
+	c.replaceOrdersConfigs(alteredConfigs...)
+	awaitUploads(t, url)
+	a.Kill()
+
+	b := emptySite(t)
+	b.Run("restore", url)
+	wantAlteredOrders(b)
+	old := rig.Site{T: t, Node: harness.Release09.Start(t, harness.WithKafka)}
+	runRelease09(old, "", "restore", url)
+	awaitAlteredLimits(old, streamPath("orders-0"), setOnStream)
+
+	heir := emptySite(t, flags...)
+	heir.Run("restore --take-over --yes", url)
+	wantAlteredOrders(heir)
+}
+
+func TestCopiedConfigs_followAFeedThereAndBack(t *testing.T) {
+	a, c := startWithAlteredOrders(t)
+	b := emptySite(t)
+	c.replaceOrdersConfigs("retention.ms=86400000")
+	follow(b, a)
+	b.Await("orders-0", mirror.CaughtUp, 4)
+	harness.Must(t, checkCopiedConfigs(dial(t, b.Node), "orders", []string{"retention.ms=86400000"}))
+	c.replaceOrdersConfigs(alteredConfigs...)
+	b.Run("mirror switch dr")
+	c = wantAlteredOrders(b)
+
+	a.Run("mirror create back --all", sourceFlag(b))
+	a.Await("orders-0", mirror.CaughtUp, 4)
+	shorter := []string{"retention.ms=3600000", "segment.ms=600000"}
+	c.replaceOrdersConfigs(shorter...)
+	a.Run("mirror switch back")
+	harness.Must(t, checkCopiedConfigs(dial(t, a.Node), "orders", shorter))
+}
+
+func TestCopiedConfigs_afterAReplacementAndAForcedPromotion(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	b := emptySite(t)
+	own := []string{"retention.ms=7200000"}
+	dial(t, b.Node).create("orders", 1, own...)
+	a.Run("user add mover --tags administrator")
+	b.Run("mirror create dr --all --replace --dry-run", sourceFlag(a))
+	b.Run("mirror create dr --all --replace", sourceFlag(a))
+	b.Await("orders-0", mirror.CaughtUp, 4)
+	a.Kill()
+	b.Run("mirror promote dr --force")
+	c := wantAlteredOrders(b)
+	streams := strings.Fields(b.Run("stream list -o name"))
+	harness.Must(t, checkCopiedConfigs(c, streams[len(streams)-1], own))
+}
+
+// wantOrdersKept checks that a site of release 0.9 keeps the records beyond the declared second.
+func wantOrdersKept(s rig.Site, since time.Time) {
+	s.T.Helper()
+	awaitAlteredLimits(s, streamPath("orders-0"), setOnStream)
+	rig.Eventually(s.T, "the declared second has passed", func() bool { return time.Since(since) > 1500*time.Millisecond })
+	s.Run("stream retention orders-0 --run")
+	dial(s.T, s.Node).wantLog("orders", 0, "0:a 1:b 2:c 3:d")
+}
+
+func TestOlderRelease_standbyKeepsALengthenedRetention(t *testing.T) {
+	a, c := startWithAlteredOrders(t)
+	old := rig.Site{T: t, Node: harness.Release09.Start(t, harness.WithKafka)}
+	upgraded := rig.Site{T: t, Node: harness.Release09.Start(t, harness.WithKafka)}
+	c.replaceOrdersConfigs("retention.ms=86400000", "retention.bytes=1000000")
+	follow(old, a)
+	old.Await("orders-0", mirror.CaughtUp, 4)
+	c.replaceOrdersConfigs(alteredConfigs...)
+	upgraded.Run("mirror create dr --all", sourceFlag(a))
+	awaitAlteredLimits(upgraded, streamPath("orders-0"), setOnStream)
+	upgraded.Stop()
+	harness.Must(t, upgraded.TryUpgrade())
+	awaitAlteredLimits(upgraded, streamPath("orders-0"), byConfigs)
+	wantAlteredOrders(upgraded)
+
+	runRelease09(old, "", "mirror", "switch", "dr")
+	wantOrdersKept(old, time.Now())
+
+	a.Run("mirror create back --all", sourceFlag(old))
+	a.Await("orders-0", mirror.CaughtUp, 4)
+	a.Run("mirror switch back")
+	wantAlteredOrders(a).replaceOrdersConfigs("retention.ms=-1") // no set limit has come back to refuse it
+}
+
+func TestOlderRelease_restoreKeepsALengthenedRetention(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	stored := time.Now()
+	folder := filepath.Join(t.TempDir(), "backup")
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	a.Run("backup", folder)
+	a.Run("export definitions", file)
+	old := rig.Site{T: t, Node: harness.Release09.Start(t, harness.WithKafka)}
+	runRelease09(old, "", "import", "definitions", file)
+	awaitAlteredLimits(old, streamPath("orders-0"), setOnStream)
+	old.Run("super delete orders --yes")
+	runRelease09(old, "", "restore", folder)
+	wantOrdersKept(old, stored)
+
+	// Each command also restores into the other release.
+	old.Expect(0, "keeps its retention, but not its Kafka configs", "restore --only orders-0 --as new", folder)
+	awaitAlteredLimits(old, streamPath("new"), setOnStream)
+	runRelease09(a, "", "restore", folder, "--only", "orders-0", "--as", "old")
+	awaitAlteredLimits(a, streamPath("old"), setOnStream)
+}
+
+// Release 0.9 begins the restore, and is interrupted before it opens the stream.
+func TestOlderRelease_interruptedRestoreGetsTheConfigs(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	folder := filepath.Join(t.TempDir(), "backup")
+	a.Run("backup", folder)
+	b := emptySite(t)
+	target, err := url.Parse(b.HTTP)
+	harness.Must(t, err)
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path == backup.Path+"finish" {
+			http.Error(w, "interrupted", http.StatusTeapot)
+			return
+		}
+		httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
+	}))
+	t.Cleanup(proxy.Close)
+	b.Run("user add mover --tags administrator") // guest may not come through a proxy
+	first := exec.Command(harness.Release09.Binary(t), "restore", folder, "--addr", proxy.URL, "--user", "mover")
+	first.Env = append(first.Environ(), "MILLRACE_PASSWORD="+rig.SourcePassword)
+	out, err := first.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "418") {
+		t.Fatalf("the first run was not interrupted: %v: %s", err, out)
+	}
+	if stream := describe(t, b.Node, "orders-0"); !stream.Restoring || stream.Sources["max-age"].Kind != catalog.BySetting {
+		t.Fatalf("the first run has left %+v", stream)
+	}
+	b.Run("restore", folder)
+	wantAlteredOrders(b)
+}
