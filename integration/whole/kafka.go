@@ -17,11 +17,11 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K15:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K16:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	produce CODEC…                  starts an idempotent producer for each codec, one that is not idempotent, two that give
-//	                                batches up, the rovers, two readers, and a topic whose records expire
+//	                                batches up, the rovers, two readers, a topic whose records expire, and the tools of K16
 //	burst PACE [STEP PARTITION]     lets each producer send batches at about that distance, and returns in the middle;
 //	                                the step is kill, stop, drain or cut, and hits that partition's leader at that moment
 //	visit                           starts a producer through each node, which writes to each partition once and leaves
@@ -58,6 +58,7 @@ type kafkaApp struct {
 	bursts     []chan time.Duration // one for each lasting producer
 	readers    []*kafkaReader
 	rovers     []*roving
+	tools      []*adminTool
 	impatient  []int // the ledger's ids of those producers
 	probed     []int // machines
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
@@ -151,6 +152,7 @@ func (w *world) startKafkaClients(codecs []string) {
 	k.startResendingProducers()
 	k.startCommitters()
 	w.startExpiringTopic()
+	w.startAdminTools()
 	k.startReader("steady", time.Hour)
 	k.startReader("restless", 4*time.Second)
 }
@@ -331,6 +333,7 @@ func (w *world) checkKafka() {
 	for _, r := range k.readers {
 		w.demand("K5", func() string { return r.backlog(logs) })
 	}
+	w.checkAdminTools()
 	c := k.open()
 	defer c.Close()
 	for _, commit := range k.ledger.allCommits() {
