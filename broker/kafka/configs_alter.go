@@ -141,7 +141,8 @@ func checkInForce(s catalog.Stream, configs catalog.KafkaConfigs, edits configEd
 	s.Kafka = configs
 	for _, o := range overridesOf(&s) {
 		if edits.sets(o.config) {
-			return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; an operator must lift that first",
+			return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
+				"declare that value, leave the config out, or ask an operator to lift the limit (see millrace stream retention)",
 				o.config, s.Name, o.inForce, o.by)
 		}
 	}
