@@ -231,6 +231,15 @@ func TestConfigs_ofManyTopicsAtOnce(t *testing.T) {
 			same(t, r.ResourceName, *r.Configs[at].Value, fmt.Sprint(i))
 		}
 	}
+
+	validated := createTopic("first", 1)
+	validated.ValidateOnly = true
+	for i := range 500 {
+		validated.Topics = append(validated.Topics, createTopic(fmt.Sprint("new", i), 1).Topics[0])
+	}
+	answers := c.want(0, validated).(*kmsg.CreateTopicsResponse).Topics
+	same(t, "the configs of topic 500", len(answers[499].Configs), len(kafkaConfigs))
+	same(t, "the codes of topic 501", fmt.Sprint(answers[500].ErrorCode, answers[500].ConfigErrorCode), "0 44")
 }
 
 // changesOf has the calls that change a topic's configs or records.
