@@ -1,6 +1,7 @@
 package console
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -24,4 +25,14 @@ func showKafka(t *testing.T, b *browser, n *harness.Node) {
 	harness.Must(t, c.CommitRecords(t.Context(), c.PollRecords(t.Context(), 1).Records()...))
 	b.do("kafkaKeys")
 	b.do("kafkaMember", n.Kafka)
+}
+
+func TestPages_kafkaConfigs(t *testing.T) {
+	t.Parallel()
+	b, n := startBrowser(t), harness.Start(t)
+	const file = `{"queues": [{"name": "altered", "type": "stream", "millrace_kafka_configs": {"compression.type": "lz4", "retention.ms": "2592000000"}}]}`
+	harness.Must(t, n.Call("POST", "/api/v1/definitions", json.RawMessage(file), nil))
+	b.do("connect", n.HTTP)
+	b.do("signIn", "guest", "guest")
+	b.do("kafkaConfigs")
 }

@@ -43,3 +43,9 @@ export async function kafkaMember(address) {
   await member.getByRole("link", { name: "ledger-1" }).click();
   await row("connections", /ledger-1 · kgo.*Kafka.*payments-0/).first().waitFor();
 }
+
+export async function kafkaConfigs() {
+  await open("stream?stream=altered");
+  await see(/Age limit\s*30 d.*by its Kafka configs/s);
+  await see(/Kafka configs\s*compression\.type\s*lz4\s*retention\.ms\s*2592000000/);
+}
