@@ -52,6 +52,11 @@ with_nodejs() { # pattern
   integration clients "$1" CASES=all CLIENTS=kafka-applications NODEJS="$PWD/build/nodejs/bin/node"
 }
 
+with_opentofu() {
+  [ -x build/opentofu/bin/tofu ] || micromamba create -y -p "$PWD/build/opentofu" -c conda-forge opentofu=1.11.5 || return
+  integration clients '^TestKafkaTerraform' CASES=all CLIENTS=kafka-tools TOFU="$PWD/build/opentofu/bin/tofu"
+}
+
 move_from_3_13() {
   local prefix=$PWD/build/rabbitmq-3.13
   [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
@@ -107,6 +112,11 @@ step kafka-applications-control integration clients '^TestKafkaApplications_onKa
 step kafka-groups env CASES=all go test ./integration/clients -run '^TestKafkaGroups$' -parallel 4 -count 1 -timeout 30m -v
 step kafka-franz integration clients '^TestKafkaFranzSuite$' CASES=all
 step kafka-tools integration clients '^TestKafkaTools_' CASES=all CLIENTS=kafka-tools
+step kafka-admin-tools integration clients '^TestKafkaAdminTools' CASES=all CLIENTS=kafka-tools
+step kafka-terraform with_opentofu # needs micromamba
+step kafka-spring-admin integration clients '^TestKafkaSpringAdmin' CASES=all CLIENTS=kafka-tools
+step kafka-strimzi integration clients '^TestKafkaStrimzi' CASES=all CLIENTS=kafka-tools
+step kafka-ui integration clients '^TestKafka(Quarkus)?UI' CASES=all CLIENTS=kafka-tools
 step kafka-data-tools integration clients '^TestKafkaDataTools_' CASES=all CLIENTS=kafka-data-tools
 step kafka-guide integration clients '^TestKafkaGuide_' CASES=all CLIENTS=kafka-applications
 step kafka-platformatic with_nodejs '^TestKafkaResume_platformatic$' # needs micromamba

@@ -34,11 +34,11 @@ type kafkaToolbox struct {
 	dir     string
 	cluster *harness.Cluster
 	brokers string
+	login   []string // the tools' arguments, unless they are anonymous
 }
 
 func startKafkaToolbox(t *testing.T) kafkaToolbox {
-	harness.LongCase(t)
-	skipUnlessChosen(t, "kafka-tools")
+	needKafkaTools(t)
 	dir := build(t, "kafka-tools", mavenBuild)
 	c := harness.StartCluster(t, 3, harness.WithKafka, "--kafka-anonymous-user=guest")
 	return kafkaToolbox{t: t, dir: dir, cluster: c, brokers: strings.Join(c.KafkaAddrs(), ",")}
@@ -52,7 +52,7 @@ func (k kafkaToolbox) java(ctx context.Context, args ...string) *exec.Cmd {
 }
 
 func (k kafkaToolbox) toolArgs(class, line string) []string {
-	return append([]string{class, "--bootstrap-server", k.brokers}, strings.Fields(line)...)
+	return slices.Concat([]string{class, "--bootstrap-server", k.brokers}, k.login, strings.Fields(line))
 }
 
 // run returns the output of a tool, which must succeed. kafka-consumer-groups exits with 0 after most errors.
@@ -172,7 +172,7 @@ func TestKafkaTools_topics(t *testing.T) {
 	k.want(kafkaTopics, "--describe --topic orders", `Topic: orders .*PartitionCount: 3 ReplicationFactor: 3 Configs: .*retention\.ms=86400000.*`,
 		fmt.Sprintf(partition, 0), fmt.Sprintf(partition, 1), fmt.Sprintf(partition, 2))
 	k.wantWords(kafkaTopics, "--describe --unavailable-partitions")
-	k.wantRefusal(k.toolArgs(kafkaTopics, "--alter --topic orders --partitions 4"), "millrace stream grow orders")
+	k.wantRefusal(k.toolArgs(kafkaTopics, "--alter --topic orders --partitions 4"), "kafka-alter", "millrace stream grow orders")
 
 	k.wantWords(kafkaTopics, "--delete --topic orders")
 	k.wantWords(kafkaTopics, "--list", "invoices")
