@@ -14,9 +14,8 @@ import (
 const trimPlanPath = "/peer/trim-plan"
 
 type trimPlanRequest struct {
-	Stream  chunk.Incarnation `json:"stream"`
-	Before  chunk.Offset      `json:"before"`
-	EndUnit bool              `json:"end_unit,omitempty"`
+	Stream chunk.Incarnation `json:"stream"`
+	Before chunk.Offset      `json:"before"`
 }
 
 // trimPlanRoute is for peers only. It chooses units as a trim does, but leaves it to the caller to record them.
@@ -26,25 +25,29 @@ func trimPlanRoute(local *LocalReplicas) Route {
 		if !ok {
 			return nil, ErrNotLed
 		}
+		all := q.Before == math.MaxUint64
 		stats := replica.Stats()
-		if stats.Role != replication.RoleLeading || q.Before > stats.Next {
+		if uncommitted := !all && q.Before > stats.Next; uncommitted || stats.Role != replication.RoleLeading {
 			return nil, ErrNotLed
 		}
 		mark := retention.Mark{Offset: q.Before, Time: math.MaxInt64}
 		report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
-			replica.Retention(replication.RetentionQuery{EndUnit: q.EndUnit, TrimAt: &mark}, done)
+			replica.Retention(replication.RetentionQuery{EndUnit: all, TrimAt: &mark}, done)
 		})
 		if err != nil {
 			return nil, err
 		}
 		trim, _ := retention.TrimUnits(report.Units, mark.Offset, mark.Time)
-		return catalog.Trim(trim), nil
+		if all {
+			err = awaitAll(r.Context(), replica, report, trim)
+		}
+		return catalog.Trim(trim), err
 	}))
 }
 
 // PlanTrim asks a stream's leader for the trim of all whole units before a committed offset. It is zero if there are none.
-// With endUnit, the leader first begins a new unit, as it does for a trim of all messages.
-func (p *Peers) PlanTrim(ctx context.Context, stream *catalog.Stream, before chunk.Offset, endUnit bool) (catalog.Trim, error) {
+// The highest offset stands for all messages, so the leader first begins a new unit.
+func (p *Peers) PlanTrim(ctx context.Context, stream *catalog.Stream, before chunk.Offset) (catalog.Trim, error) {
 	leader := string(stream.Leader.Node)
 	if !stream.Led() {
 		return catalog.Trim{}, fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
@@ -52,5 +55,5 @@ func (p *Peers) PlanTrim(ctx context.Context, stream *catalog.Stream, before chu
 	if err := p.checkUp(leader); err != nil {
 		return catalog.Trim{}, err
 	}
-	return Post[catalog.Trim](ctx, p, leader, trimPlanPath, "", trimPlanRequest{Stream: stream.Incarnation, Before: before, EndUnit: endUnit})
+	return Post[catalog.Trim](ctx, p, leader, trimPlanPath, "", trimPlanRequest{Stream: stream.Incarnation, Before: before})
 }

@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -21,16 +22,11 @@ import (
 //	              ╰ the log's first offset     ╰ catalog.Stream.KafkaStart
 
 // visibleFirst returns a partition's log start offset, given the range of its log.
-//
-// The start hides no record that is younger than the last one that it was meant for. A log that returns from an old copy
-// gives its offsets out again, and those new records must stay visible.
 func visibleFirst(leader *route.Target, first, end chunk.Offset) (chunk.Offset, error) {
-	start := leader.Stream.KafkaStart
-	if start.Before <= first {
-		return first, nil
-	}
-	younger, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: start.Newest + 1})
-	return max(first, min(start.Before, younger, end)), err
+	return leader.Stream.SkipDeleted(first, func(at chunk.Timestamp) (chunk.Offset, error) {
+		offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: at})
+		return min(offset, end), err
+	})
 }
 
 // visibleRange is confirmedRange without the records that DeleteRecords has hidden. It may have to read the bucket.
@@ -145,6 +141,9 @@ func (h *handlers) recordDeletion(command *catalog.DeleteKafkaRecords) error {
 	return refuse(requestTimedOut, "the records may or may not be deleted: %v", err)
 }
 
+// trimAll makes Config.PlanTrim end the newest unit, and cover every record.
+const trimAll = chunk.Offset(math.MaxUint64)
+
 // planDeletion fills in d. It deletes nothing.
 func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
 	stream := leader.Stream
@@ -156,32 +155,37 @@ func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
 	if err != nil {
 		return err
 	}
-	all := d.offset == latest
+	d.start = first
 	before := chunk.Offset(d.offset)
 	switch {
-	case all:
-		before = end
+	case d.offset == latest && logFirst == end:
+		return nil
+	case d.offset == latest: // the records that are hidden already go too
+		before = trimAll
 	case d.offset < 0, before > max(end, stream.Gaps.End()):
 		return errOutOfRange
+	default:
+		before = min(before, end) // a group may commit the end of an offset gap that no record follows yet
+		if tracking.Expired(first, before, stream.Gaps) == 0 {
+			return nil
+		}
 	}
-	before = min(before, end) // a group may commit the end of an offset gap that no record follows yet
-	d.start = first
-	from := first
-	if all { // the records that are hidden already go too
-		from = logFirst
+	ctx, cancel := h.client.RequestContext()
+	defer cancel()
+	trim, err := h.config.PlanTrim(ctx, stream, before)
+	if err != nil {
+		return fmt.Errorf("%w: %w", route.ErrUnavailable, err)
 	}
-	if tracking.Expired(from, before, stream.Gaps) == 0 {
+	if before == trimAll {
+		before = trim.Before // a producer may have moved the end meanwhile
+	}
+	if before == 0 { // retention has just deleted the last record
+		d.start = end
 		return nil
 	}
 	last, err := h.chunkAt(stream, lastRecordBefore(before, stream.Gaps))
 	if err != nil {
 		return err
-	}
-	ctx, cancel := h.client.RequestContext()
-	defer cancel()
-	trim, err := h.config.PlanTrim(ctx, stream, before, all)
-	if err != nil {
-		return fmt.Errorf("%w: %w", route.ErrUnavailable, err)
 	}
 	d.start = before
 	start := catalog.Trim{Before: before, Newest: last.Timestamp}

@@ -37,8 +37,8 @@ func (h *handlers) checkAlterOf(call kmsg.Key, topic string, code int16) error {
 	return nil
 }
 
-// toAlter asks for the permissions of DeleteTopics, so a change gives the user no new power. The caller must have caught
-// up with the catalog, because the checks need all partitions.
+// toAlter asks for the permissions of DeleteTopics, so a change gives the user no new power. A caller that changes all
+// partitions must have caught up with the catalog, so that the checks see them all.
 func (h *handlers) toAlter(call kmsg.Key, name string) (t alterable, err error) {
 	if !h.client.May(catalog.Configure, name) {
 		return t, h.topics.deny("configure", name)

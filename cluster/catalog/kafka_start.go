@@ -7,6 +7,19 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// SkipDeleted returns the first offset from a given one on that DeleteRecords has not named. storedSince returns the first
+// offset that the log has stored at a time or later, or else the log's end.
+//
+// The start hides no record that is younger than the last one that it was meant for. A log that returns from an old copy
+// gives its offsets out again, and those new records must stay visible.
+func (s *Stream) SkipDeleted(offset chunk.Offset, storedSince func(chunk.Timestamp) (chunk.Offset, error)) (chunk.Offset, error) {
+	if s.KafkaStart.Before <= offset {
+		return offset, nil
+	}
+	younger, err := storedSince(s.KafkaStart.Newest + 1)
+	return max(offset, min(s.KafkaStart.Before, younger)), err
+}
+
 // DeleteKafkaRecords raises the starts of partitions for the Kafka port, and trims the whole units below them. It changes
 // all of them or none. Neither a start nor a trim ever falls.
 type DeleteKafkaRecords struct {

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -188,6 +189,7 @@ func (w *world) checkAdminTools() {
 	for _, t := range k.tools {
 		w.demand("K5", func() string { return unless(t.checked.Load().After(began), "a tool gets no answer") })
 		w.demand("K16", t.records.obstacleToReadingAll)
+		w.checkRewind(t.records)
 	}
 	if len(k.tools) == 0 {
 		return
@@ -199,4 +201,20 @@ func (w *world) checkAdminTools() {
 			k.fail("K16: %s has the configs %s, and partition 0 has %s", name, s.Kafka.Text, first.Kafka.Text)
 		}
 	}
+}
+
+// checkRewind lets an operator move a group to the first record, which must not be a deleted one.
+func (w *world) checkRewind(m *managedRecords) {
+	const group = "rewound"
+	stream := partitionName(managedTopic, int(m.partition.number))
+	w.demand("K5", func() string {
+		return unless(w.administer(http.MethodPut, "streams", stream+"/tracking/"+group, `{"at":"first"}`), "no node moves a group in "+stream)
+	})
+	c := w.kafka.open()
+	defer c.Close()
+	w.demand("K16", func() string {
+		at, answered := fetchOffset(context.Background(), c, group, m.partition)
+		fits := m.deleted.Load() <= at && at <= m.doomed.Load()
+		return unless(answered && fits, fmt.Sprintf("a rewind leads to %v, although %d records are deleted", m.partition.at(at), m.deleted.Load()))
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -88,6 +89,50 @@ func TestDeleteRecords_setsAnExactStart(t *testing.T) {
 		}
 	}
 	same(t, "audit entries", deletions, 1)
+}
+
+// A group that is sent to a hidden record is out of range, and most then skip to the end.
+func TestDeleteRecords_aRewindEndsAtTheStart(t *testing.T) {
+	n, c := start(t, "--retention-interval=100ms")
+	c.create("orders", 1, "segment.bytes=65536")
+	for range 30 {
+		c.store("orders", filler(10, 1000)...)
+	}
+	hidden := time.UnixMilli(c.search("orders", 0).Timestamp).UTC().Format(time.RFC3339Nano)
+	for _, start := range []int64{5, 105} { // before and after the first trim
+		c.deleteBefore("orders", start)
+		rig.Eventually(t, "the units are gone", func() bool { return int64(describe(t, n, "orders-0").FirstOffset) > start-100 })
+		for _, to := range []string{"first", "@" + hidden} {
+			c.want(0, commit("billing", "orders", 300))
+			run(t, n, "tracking set orders billing --yes "+to)
+			c.wantPosition("billing", "orders", start)
+		}
+	}
+}
+
+func TestDeleteRecords_ofAllFreesTheDiskBesideAProducer(t *testing.T) {
+	n, c := start(t, "--retention-interval=100ms")
+	c.create("orders", 1)
+	done := make(chan struct{})
+	together(t, 2, func(t *testing.T, i int) {
+		c := dial(t, n)
+		if i == 0 {
+			for {
+				select {
+				case <-done:
+					return
+				default:
+					c.store("orders", "a")
+				}
+			}
+		}
+		defer close(done)
+		for range 5 {
+			c.store("orders", "b")
+			start := c.deleteBefore("orders", latest)
+			rig.Eventually(t, "the log begins at the start", func() bool { return int64(describe(t, n, "orders-0").FirstOffset) == start })
+		}
+	})
 }
 
 // A recovery without a gap gives the offsets out again, and the new records must not be hidden.
