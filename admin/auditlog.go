@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -81,11 +82,17 @@ func listEvents(r *Request) (any, error) {
 	excludes := func(key, value string) bool { return query.Has(key) && query.Get(key) != value }
 	list.Events = slices.DeleteFunc(list.Events, func(e Event) bool {
 		other := query.Has("name") && !(catalog.AuditEntry{Class: catalog.EventClass(e.Class), Name: e.Name, Details: e.Details}).Concerns(query.Get("name"))
+		other = other && !e.changesTopicOf(r.View, query.Get("name"))
 		return other || excludes("user", e.User) || excludes("vhost", e.VHost) || e.Time.UnixMilli() < since
 	})
 	list.Earlier = int(max(int64(len(list.Events))-limit, 0))
 	list.Events = list.Events[list.Earlier:]
 	return list, nil
+}
+
+// changesTopicOf reports whether the event is the Kafka port's change of a stream's topic. It names no partitions.
+func (e *Event) changesTopicOf(view *catalog.State, stream string) bool {
+	return strings.HasSuffix(e.Action, " of topic") && view.PartitionIndex(e.VHost, e.Name, stream) != catalog.Plain
 }
 
 // count reads a query parameter that is a whole number from 0 on.

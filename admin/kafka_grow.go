@@ -60,12 +60,28 @@ func (k *KafkaCalls) checkGrowth(r *Request, vhost, name string, partitions int)
 			return nil, refusalOf(f.Kind)
 		}
 	}
+	if name := g.keepingLess(r.View); name != "" {
+		return nil, growthRefusal(fmt.Sprintf("%q would keep less than %q, because a policy or bucket.streams selects only one of them", name, g.model.Name))
+	}
 	isPartition := setOf(namesOfStreams(slices.Concat(g.old, g.existing)))
 	clients, err := k.otherClients(r.Context(), vhost, func(c streamClient) bool { return isPartition[c.Stream] })
 	if len(clients) > 0 {
 		err = growthRefusal(fmt.Sprintf("a stream or AMQP client publishes to %q or consumes it, and may miss new partitions", clients[0].Stream))
 	}
 	return g, err
+}
+
+// keepingLess names a new partition that would have a lower limit than its model, or miss its tiered storage. An operator
+// gets a note for that, but a Kafka client can't.
+func (g *growth) keepingLess(view *catalog.State) string {
+	bucket := view.Bucket()
+	for _, s := range g.planned {
+		unsaved := bucket.Selects(g.model.Name) && !bucket.Selects(s.Name)
+		if unsaved || s.Retention().LoweredLimits(g.model.Retention()) != "" {
+			return s.Name
+		}
+	}
+	return ""
 }
 
 // refusalOf describes a finding without its text, which names other users and their publishers.

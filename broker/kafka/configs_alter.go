@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
 )
 
 var (
@@ -139,12 +140,16 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 // checkInForce refuses to set a limit that would be overridden. Its owner would rely on a retention that the topic lacks.
 func checkInForce(s catalog.Stream, configs catalog.KafkaConfigs, edits configEdits) error {
 	s.Kafka = configs
-	for _, o := range overridesOf(&s) {
-		if edits.sets(o.config) {
-			return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
-				"declare that value, leave the config out, or ask an operator to lift the limit (see millrace stream retention)",
-				o.config, s.Name, o.inForce, o.by)
-		}
+	overridden := func(config string, limit int64, by catalog.Source) error {
+		return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
+			"declare that value, or leave the config out (an operator sees the limit with millrace stream retention)", config, s.Name, limitText(limit), by)
+	}
+	own := ownLimitsOf(&s)
+	switch has := limitsOf(&s); {
+	case has.millis != own.millis && edits.sets(topicconfig.RetentionMillis):
+		return overridden(topicconfig.RetentionMillis, has.millis, s.Retention().AgeFrom)
+	case has.bytes != own.bytes && edits.sets(topicconfig.RetentionBytes):
+		return overridden(topicconfig.RetentionBytes, has.bytes, s.Retention().BytesFrom)
 	}
 	return nil
 }

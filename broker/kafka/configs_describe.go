@@ -1,7 +1,9 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -69,14 +71,15 @@ func (h *handlers) configsOf(r resource, lists configLists) ([]describedConfig, 
 // configState is all that decides a topic's configs.
 type configState struct {
 	declared catalog.KafkaConfigs
-	// millis and bytes are the limits in force, or empty if each partition has the declared one.
+	// millis and bytes are the limits in force, or empty if they are the declared ones.
 	millis, bytes string
 	segmentBytes  int64
 	messageBytes  int
 	replicas      int
 }
 
-// stateOf goes by partition 0, but shows a limit that is overridden on any partition.
+// stateOf goes by partition 0, but shows the lowest limits of all partitions. So no owner relies on a retention that one of
+// them lacks, and a tool sees a difference that it can repair.
 func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 	first := streams[0]
 	state := configState{
@@ -85,40 +88,43 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 	if first.Kafka.Text == "" {
 		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // three numbers
 	}
-	for _, s := range slices.Backward(streams) {
-		for _, o := range overridesOf(s) {
-			if o.config == topicconfig.RetentionMillis {
-				state.millis = o.inForce
-			} else {
-				state.bytes = o.inForce
-			}
-		}
+	lowest := limitsOf(first)
+	for _, s := range streams[1:] {
+		lowest = lowest.lowerOf(limitsOf(s))
+	}
+	own := ownLimitsOf(first)
+	if lowest.millis != own.millis {
+		state.millis = limitText(lowest.millis)
+	}
+	if lowest.bytes != own.bytes {
+		state.bytes = limitText(lowest.bytes)
 	}
 	return state
 }
 
-// override is a policy or an operator's limit that takes the place of a topic's own limit on one partition.
-type override struct {
-	config, inForce string
-	by              catalog.Source
+// limits are a partition's retention in Kafka's units. noLimit stands for none.
+type limits struct{ millis, bytes int64 }
+
+const noLimit = math.MaxInt64
+
+// limitsOf returns those in force.
+func limitsOf(s *catalog.Stream) limits {
+	r := s.Retention()
+	seconds, _ := catalog.ParseAge(r.MaxAge)
+	return limits{millis: cmp.Or(seconds*1000, noLimit), bytes: cmp.Or(r.MaxLengthBytes, noLimit)}
 }
 
-// overridesOf leaves out an override that has the value of the partition's own limit.
-func overridesOf(s *catalog.Stream) (list []override) {
-	own := (&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka}).Retention()
-	has := s.Retention()
-	ownSeconds, _ := catalog.ParseAge(own.MaxAge)
-	if seconds, _ := catalog.ParseAge(has.MaxAge); seconds != ownSeconds {
-		list = append(list, override{config: topicconfig.RetentionMillis, inForce: limitText(seconds * 1000), by: has.AgeFrom})
-	}
-	if has.MaxLengthBytes != own.MaxLengthBytes {
-		list = append(list, override{config: topicconfig.RetentionBytes, inForce: limitText(has.MaxLengthBytes), by: has.BytesFrom})
-	}
-	return list
+// ownLimitsOf returns those that would be in force without policies and set limits.
+func ownLimitsOf(s *catalog.Stream) limits {
+	return limitsOf(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka})
+}
+
+func (l limits) lowerOf(other limits) limits {
+	return limits{millis: min(l.millis, other.millis), bytes: min(l.bytes, other.bytes)}
 }
 
 func limitText(limit int64) string {
-	if limit == 0 {
+	if limit == noLimit {
 		return "-1"
 	}
 	return fmt.Sprint(limit)

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -74,15 +75,23 @@ func (q *vhostCall) describeSuper(ctx context.Context, name string) error {
 	}
 	return output.PrintOne(q.Terminal.Out, q.format, s, func(w io.Writer) error {
 		messages, size := superStats(statsKnown(s.Partitions...), s.Messages, s.UserBytes)
-		var configs map[string]string
-		if len(s.Partitions) > 0 { // the Kafka port reports those of the first partition too
-			configs = s.Partitions[0].Stream.KafkaConfigs
-		}
 		_, err := terminal.Fprintf(w, "Name         %s   vhost %s   created %s%s\nMessages     %s in %s   size %s\n%s",
 			s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), byCreator(s.Creator),
-			messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text, kafkaConfigsLine(configs))
+			messages.Text, output.Plural(len(s.Partitions), "partition"), size.Text, partitionConfigsLine(s.Partitions))
 		return cmp.Or(err, table.Print(w, q.format))
 	})
+}
+
+// partitionConfigsLine shows the Kafka configs only if all partitions have the same.
+func partitionConfigsLine(partitions []admin.Partition) terminal.Paragraph {
+	if len(partitions) == 0 {
+		return ""
+	}
+	first := partitions[0].Stream.KafkaConfigs
+	if slices.ContainsFunc(partitions, func(p admin.Partition) bool { return !maps.Equal(p.Stream.KafkaConfigs, first) }) {
+		return "Kafka        the partitions' configs differ; describe each one\n"
+	}
+	return kafkaConfigsLine(first)
 }
 
 func partitionListing(partitions []admin.Partition) *output.Listing {

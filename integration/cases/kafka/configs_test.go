@@ -173,8 +173,8 @@ func TestConfigs_yieldToAnOperator(t *testing.T) {
 		set, revoke func()
 	}{{
 		names:  "set on the stream",
-		set:    func() { run(t, n, "stream retention orders-1 --set max-age=1h") },
-		revoke: func() { run(t, n, "stream retention orders-1 --set max-age=default") },
+		set:    func() { run(t, n, "stream retention orders --set max-age=1h") },
+		revoke: func() { run(t, n, "stream retention orders --set max-age=default") },
 	}, {
 		names:  `policy "hour"`,
 		set:    func() { harness.Must(t, n.Call("PUT", n.Management+"/api/policies/%2F/hour", policy, nil)) },
@@ -198,6 +198,31 @@ func TestConfigs_yieldToAnOperator(t *testing.T) {
 		same(t, "no limit", described("retention.ms"), "-1 5")
 		c.want(0, editConfigs("orders", "retention.ms=60000"))
 	}
+}
+
+// Nobody may rely on a retention that one partition lacks.
+func TestConfigs_showThePartitionsLowestLimit(t *testing.T) {
+	const month = "retention.ms=2592000000"
+	n, c := start(t)
+	c.create("orders", 2, month)
+	file := t.TempDir() + "/definitions.json"
+	run(t, n, "export definitions "+file)
+	c.want(0, alterConfigs("orders", "retention.ms=3600000"))
+	c.want(0, createPartitions("orders", 10))
+	run(t, n, "import definitions "+file)
+	same(t, "the configs", c.declared("orders"), "retention.ms=3600000")
+	n.Run(t, "stream", "describe", "orders").Want(0, "configs differ")
+	c.want(0, editConfigs("orders", month))
+	same(t, "the repaired configs", c.declared("orders"), month)
+
+	run(t, n, "stream retention orders-9 --set max-age=1m")
+	same(t, "the configs with one set limit", c.declared("orders"), "retention.ms=60000")
+	run(t, n, "stream retention orders-9 --set max-age=default")
+
+	run(t, n, "policy set keep ^orders-[0-9]$ --max-age 365d")
+	says(t, c.want(44, createPartitions("orders", 11)).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorMessage, `"orders-10" would keep less`)
+	run(t, n, "policy set keep ^orders- --max-age 365d")
+	c.want(0, createPartitions("orders", 11))
 }
 
 func TestConfigs_maxMessageBytesLimitsABatch(t *testing.T) {
@@ -273,8 +298,8 @@ func TestAlterTag_isNeededEvenByAnAdministrator(t *testing.T) {
 		c.want(0, q)
 	}
 	var audited []string
-	for _, e := range rig.GetJSON[admin.EventList](t, n, admin.EventsPath).Events {
-		if e.User == "app" && e.Port == "kafka" && e.Name == "orders" {
+	for _, e := range rig.GetJSON[admin.EventList](t, n, admin.EventsPath+"?name=orders-0").Events {
+		if e.User == "app" && e.Port == "kafka" {
 			audited = append(audited, e.Class+": "+e.Details)
 		}
 	}
