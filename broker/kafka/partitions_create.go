@@ -72,7 +72,7 @@ func (h *handlers) checkGrowth(asked *kmsg.CreatePartitionsRequestTopic, catchUp
 		return fmt.Errorf("%w; %s", err, h.growAdvice(asked))
 	case err != nil:
 		return err
-	case len(asked.Assignment) > 0:
+	case asked.Assignment != nil:
 		return refuse(invalidReplicaAssignment, "Millrace places replicas itself: give only the number of partitions")
 	case asked.Count > partitionsMax: // not invalidPartitions, which Spring would ignore
 		return refuse(policyViolation, "a topic has at most %d partitions", partitionsMax)
