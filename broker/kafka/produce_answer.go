@@ -101,7 +101,10 @@ func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {
 	a.Partition = o.key.partition
 	a.ErrorCode = codeOf(err, notLeaderOrFollower)
 	a.ErrorMessage = messageOf(err)
-	a.LogStartOffset = 0 // at -1, Java retries unknownProducerID for ever instead of raising its epoch
+	a.LogStartOffset = 0                                     // at -1, Java retries unknownProducerID for ever instead of raising its epoch
+	if o.stream != nil && a.ErrorCode != unknownProducerID { // at a higher start, Java would restart its sequences in the same epoch
+		a.LogStartOffset = int64(o.stream.KafkaStart.Before)
+	}
 	switch a.ErrorCode {
 	case 0:
 		a.BaseOffset = o.base
