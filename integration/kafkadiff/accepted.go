@@ -2,9 +2,11 @@ package kafkadiff
 
 // Patterns that several rows share.
 const (
-	offset      = `\d+`
-	aboutGroups = "JoinGroup|SyncGroup|Heartbeat|LeaveGroup|DescribeGroups|OffsetCommit|OffsetFetch"
-	aConfig     = `(topic|resource)\S+ name\S+ `
+	offset       = `\d+`
+	aboutGroups  = "JoinGroup|SyncGroup|Heartbeat|LeaveGroup|DescribeGroups|OffsetCommit|OffsetFetch|OffsetDelete|DeleteGroups"
+	setsConfigs  = "CreateTopics|AlterConfigs|IncrementalAlterConfigs"
+	showsConfigs = "CreateTopics|DescribeConfigs"
+	aConfig      = `(topic|resource)\S+ name\S+ `
 )
 
 // noted matches a step of a call with one of some notes.
@@ -69,13 +71,13 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "fields without effect", kafka: "checks the name of the client's software, the assignor in SyncGroup, and the former id in InitProducerId; it refuses an empty transactional id, and a config without a value", millrace: "ignores them",
+		title: "fields without effect", kafka: "checks the name of the client's software, the assignor in SyncGroup, and the former id in InitProducerId; it refuses an empty transactional id, and a new topic's config without a value", millrace: "ignores them",
 		reason: "They change nothing here.",
 		matches: []match{
 			{step: `ApiVersions 3 {(ClientSoftwareName:"a\\x20b" )?ClientSoftwareVersion`, path: code, kafka: "42", millrace: "0"},
 			{step: `SyncGroup 5 .*(ProtocolType:"connect"|Protocol:"custom")`, path: code, kafka: "23", millrace: "0"},
 			{step: noted("InitProducerID", "an empty transactional id|an id without an epoch"), path: code, kafka: "42", millrace: "0"},
-			{step: `CreateTopics .*Configs:\[{Name:"[^"]*"}\]`, path: code, kafka: "40", millrace: "0", diverges: true},
+			{step: "CreateTopics", path: code, kafka: "40", millrace: "0", when: sets(`[^=]*`), diverges: true},
 		},
 	},
 	{
@@ -94,9 +96,11 @@ var accepted = []row{
 			{step: noted("Metadata", "by id"), path: "Brokers listed|ClusterID|ControllerID|TopicID"},
 			{step: "ListOffsets", path: code, kafka: "35", millrace: "3"},
 			{step: "OffsetCommit", path: code, kafka: "22", millrace: "25"},
-			{step: "OffsetCommit .*…4097B…", path: code, kafka: "3|25", millrace: "12"},
+			{step: "OffsetCommit .*…4097B…", path: code, kafka: "3|22|25", millrace: "12"},
 			{step: noted("OffsetCommit", "a generation without a member") + ".* Generation:1 ", path: code, kafka: "3", millrace: "25"},
-			{step: "DescribeConfigs", path: code, kafka: "17", millrace: "3"},
+			{step: "DescribeConfigs|AlterConfigs|IncrementalAlterConfigs", path: code, kafka: "17", millrace: "3"},
+			{step: noted("AlterConfigs", "a broker"), path: `resource\(""\) ` + code, kafka: "40", millrace: "44"},
+			{step: noted("IncrementalAlterConfigs", "an unknown operation"), path: code, kafka: "-1", millrace: "42"},
 			{step: "DescribeConfigs", path: `resource\S+ (again\S+ )?` + code, kafka: "-1", millrace: "42"},
 		},
 	},
@@ -116,70 +120,82 @@ var accepted = []row{
 		matches: []match{{step: noted("CreateTopics", "a name with an underscore"), path: code, kafka: "17", millrace: "0", diverges: true}},
 	},
 	{
-		title: "more partitions", kafka: "adds them", millrace: "answers `POLICY_VIOLATION`, with the command for an administrator",
-		reason:  "A [growth](super-streams.md) can affect the clients of other ports.",
-		matches: []match{{step: "CreatePartitions", path: code, kafka: "0", millrace: "44", diverges: true}},
+		title: "groups in new partitions", kafka: "leaves it to `auto.offset.reset` where a group begins", millrace: "gives each group of the topic the offset 0 there",
+		reason:  "With `latest`, a group would skip the records that arrive before it finds the partition.",
+		matches: []match{{step: "OffsetFetch", path: "Offset", kafka: "-1", millrace: "0", when: isInAddedPartition, diverges: true}},
 	},
 	{
 		title: "placing replicas", kafka: "takes an assignment of replicas", millrace: "refuses it",
 		reason: "It places replicas itself.",
 		matches: []match{
-			{step: noted("CreateTopics", "a placement"), path: code, kafka: "0", millrace: "39", diverges: true},
+			{step: noted("(CreateTopics|CreatePartitions)", "a placement"), path: code, kafka: "0", millrace: "39", diverges: true},
 			{step: "AlterPartitionAssignments", path: code, kafka: "0", millrace: "38"},
 		},
 	},
 	{
-		title: "other configs", kafka: "takes all of its configs, `retention.bytes` of 0 or below −1, and any `min.insync.replicas`", millrace: "answers `INVALID_CONFIG` for all but [those that it enforces](kafka.md#topics)",
+		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): a `cleanup.policy` other than `delete`, `LogAppendTime`, limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
 		reason: "It promises nothing that it doesn't do.",
-		matches: []match{{
-			step: `CreateTopics .*Name:("(compression.type|max.message.bytes|message.timestamp.type|segment.ms)"|"cleanup.policy" Value:"(compact|")|"retention.bytes" Value:"(0|-2)"|"min.insync.replicas" Value:"2")`,
-			path: code, kafka: "0", millrace: "40", diverges: true,
-		}},
+		matches: []match{{step: setsConfigs, path: code, kafka: "0", millrace: "40", diverges: true, when: sets(
+			`cleanup.policy(\+?=(compact.*)?|-=delete)|message.timestamp.type=LogAppendTime|(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
+				`(message.timestamp.*.max.ms|max.compaction.lag.ms)=[ +]*\d{1,10} *|max.decompressed.message.bytes=[ +]*\d{1,9} *|min.insync.replicas=[ +0]*([2-9]|\d\d+) *`,
+		)}},
 	},
 	{
-		title: "`segment.bytes`", kafka: "has a lower bound, and 32 bits", millrace: "takes any positive size of 64 bits, and raises a small one to 64 KiB",
-		reason: "It is the stream's own argument.",
+		title: "configs of another release", kafka: "knows only those of its own release", millrace: "takes and lists those of Kafka 3 and of Kafka 4",
+		reason: "Tools copy configs from both.",
 		matches: []match{
-			{step: `CreateTopics .*"segment.bytes" Value:"(1000|2147483648)"`, path: code, kafka: "40", millrace: "0", diverges: true},
-			{step: "DescribeConfigs", path: `name\("segment.bytes"\) Value`, kafka: `"1000"`, millrace: `"65536"`},
-			{step: "DescribeConfigs", path: `name\("segment.bytes"\) ConfigType`, kafka: "3", millrace: "5"},
+			{step: setsConfigs, path: code, kafka: "40", millrace: "0", when: setsConfigOfOtherRelease, diverges: true},
+			{step: showsConfigs, path: aConfig + "listed", kafka: absent, when: isConfigOfOtherRelease},
 		},
 	},
 	{
-		title: "`retention.ms`", kafka: "keeps the exact value", millrace: "rounds it up to whole seconds, and takes 292 years or more as −1",
-		reason: "A stream's `max-age` counts seconds.",
+		title: "a config's text", kafka: "shows its own form, such as `7` for `007`", millrace: "shows the text as it was written",
+		reason:  "Tools compare the strings.",
+		matches: []match{{step: showsConfigs, path: aConfig + "Value", when: isSameValueAsWritten}},
+	},
+	{
+		title: "`segment.bytes`", kafka: "has a lower bound and 32 bits, and applies a change", millrace: "takes any size from 1 B to 3 GB; it only remembers a change, and shows the size in force once the config is deleted",
+		reason: "It is the stream's own argument, which is fixed.",
 		matches: []match{
-			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"0"`, millrace: `"1000"`},
-			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"1500"`, millrace: `"2000"`},
-			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"9223372036854775807"`, millrace: `"-1"`},
+			{step: setsConfigs, path: code, kafka: "40", millrace: "0", when: sets(`segment.bytes=(\+?0*[1-9]\d{0,3}|2147483648)`), diverges: true},
+			{step: "DescribeConfigs", path: `name\("segment.bytes"\) Value`, kafka: `"1073741824"`, when: allOf(isUndeclared, wasWritten)},
 		},
 	},
 	{
-		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB", millrace: "keeps them without a limit, in segments of 500 MB",
+		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB, as their producer has compressed them", millrace: "keeps them without a limit, in segments of 500 MB, and reports `compression.type` as `uncompressed`",
 		reason: "All ports share a stream's defaults.",
 		matches: []match{
-			{step: "DescribeConfigs", path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
-			{step: "DescribeConfigs", path: `name\("segment.bytes"\) Value`, kafka: `"1073741824"`, millrace: `"500000000"`, when: isUndeclared},
+			{step: showsConfigs, path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
+			{step: showsConfigs, path: `name\("segment.bytes"\) Value`, kafka: `"1073741824"`, millrace: `"500000000"`, when: isUndeclared},
+			{step: showsConfigs, path: `name\("compression.type"\) Value`, kafka: `"producer"`, millrace: `"uncompressed"`, when: isUndeclared},
 		},
 	},
 	{
-		title: "configs that are not kept", kafka: "shows each declared config as set on the topic", millrace: "shows `cleanup.policy`, `min.insync.replicas` and a limit of −1 as defaults",
-		reason: "A stream keeps only the limits that it has.",
+		title: "the details of a config", kafka: "lists its synonyms, and says whether a default comes from the broker's settings", millrace: "lists no synonyms, and calls each such value a default",
+		reason: "Its settings have other names.",
 		matches: []match{
-			{step: "DescribeConfigs", path: `name\("(cleanup.policy|min.insync.replicas|retention.ms|retention.bytes)"\) Source`, kafka: "1", millrace: "5", when: isNoLimit},
-		},
-	},
-	{
-		title: "the list of configs", kafka: "describes all configs and loggers, with synonyms and the broker's sources", millrace: "describes seven configs of a topic and four of a broker, without those details",
-		reason: "It has no others.",
-		matches: []match{
-			{step: "DescribeConfigs", path: aConfig + "listed", millrace: absent, when: isOtherConfig},
 			{step: "DescribeConfigs", path: aConfig + `name\S+ (again\S+ )?listed`, millrace: absent},
-			{step: "DescribeConfigs", path: `resource\(""\) name\S+ listed`, kafka: absent},
-			{step: "DescribeConfigs", path: `resource\S+ name\S+ ReadOnly`, kafka: "true"},
-			{step: "DescribeConfigs", path: aConfig + "Source", kafka: "3|4", millrace: "5"},
+			{step: showsConfigs, path: aConfig + "Source", kafka: "3|4", millrace: "5"},
 			{step: "DescribeConfigs 0", path: aConfig + "IsDefault", kafka: "false"}, // Kafka 3.9 never sets it
+		},
+	},
+	{
+		title: "a broker's configs", kafka: "describes all configs and loggers, and can change many", millrace: "describes six read-only configs, and answers a change with `POLICY_VIOLATION`",
+		reason: "A node has [its own settings](settings.md).",
+		matches: []match{
+			{step: "DescribeConfigs", path: `resource\S+ name\S+ listed`, millrace: absent, when: isOtherBrokerConfig},
+			{step: "DescribeConfigs", path: `resource\(""\) name\S+ listed`, kafka: absent},
+			{step: "DescribeConfigs", path: `resource\S+ name\S+ ReadOnly`, kafka: "false", millrace: "true"},
 			{step: "DescribeConfigs .*ResourceType:8", path: `resource\S+ (again\S+ )?` + code, kafka: "0", millrace: "42"},
+			{step: noted("(Incremental)?AlterConfigs", "a broker"), path: `resource\S+ ` + code, kafka: "0", millrace: "44"},
+		},
+	},
+	{
+		title: "sizes", kafka: "reports the bytes of a partition's batches, and of the disk", millrace: "reports the bytes of a partition's files, with their stored offsets, and −1 for the disk",
+		reason: "It has its own format, and the disk's size needs the tag `monitoring`.",
+		matches: []match{
+			{step: "DescribeLogDirs", path: "Size", kafka: offset, millrace: `[1-9]\d*`},
+			{step: "DescribeLogDirs", path: "TotalBytes|UsableBytes", kafka: "valid", millrace: "-1"},
 		},
 	},
 
@@ -189,7 +205,7 @@ var accepted = []row{
 		reason: "All ports share the limit of a message.",
 		matches: []match{
 			{step: noted("Produce", "a large record"), path: code, kafka: "10", millrace: "0", diverges: true},
-			{step: "DescribeConfigs", path: `name\("(max.message|message.max).bytes"\) Value`, kafka: `"1048588"`, millrace: `"16777216"`},
+			{step: showsConfigs, path: `name\("(max.message|message.max).bytes"\) Value`, kafka: `"1048588"`, millrace: `"16777216"`, when: isUndeclared},
 		},
 	},
 	{
@@ -205,15 +221,17 @@ var accepted = []row{
 		reason: "Retention never uses them, and messages of other ports have none.",
 		matches: []match{
 			{step: noted("Produce", "a future timestamp"), path: code, kafka: "32", millrace: "0", diverges: true},
+			{step: showsConfigs, path: `name\("message.timestamp.after.max.ms"\) Value`, kafka: `"3600000"`, millrace: `"9223372036854775807"`, when: isUndeclared},
 			{step: "Fetch", path: "timestamp", kafka: "-1", millrace: `\d{13}`},
 		},
 	},
 	{
-		title: "a search by time", kafka: "uses the records' timestamps", millrace: "uses the time of storing",
+		title: "a search by time", kafka: "uses the records' timestamps, and may find nothing while it keeps a segment of deleted records", millrace: "uses the time of storing",
 		reason: "The log indexes only that.",
 		matches: []match{
 			{step: "ListOffsets", path: "Timestamp", millrace: `\d{13}`, when: searchesBetween(0, recordMillis*2)},
-			{step: "ListOffsets", path: "Offset", millrace: "0", when: searchesBetween(recordMillis, recordMillis*2)},
+			{step: "ListOffsets", path: "Offset", when: allOf(isLogStart, searchesBetween(recordMillis, recordMillis*2))},
+			{step: "ListOffsets", path: "Offset", kafka: "-1", millrace: `[1-9]\d*`, when: allOf(isLogStart, searchesBetween(0, 0))},
 		},
 	},
 	{
@@ -242,11 +260,19 @@ var accepted = []row{
 		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it drops their metadata, and refuses lower ones",
 		reason: "KafkaJS means that, and the other ports need a real offset.",
 		matches: []match{
-			{step: "OffsetFetch", path: "Offset", kafka: "-2", millrace: "0", diverges: true},
+			{step: "OffsetFetch", path: "Offset", kafka: "-2", when: isLogStart, diverges: true},
 			{step: "OffsetFetch", path: "Offset", kafka: "-1", millrace: offset, when: wasMovedToEnd, diverges: true},
 			{step: "OffsetFetch", path: "listed", millrace: absent, when: hasOnlyMinusOne},
 			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`, when: followsNegativeCommit},
 			{step: "OffsetCommit .*Offset:-3 ", path: code, kafka: "0", millrace: "1", diverges: true},
+		},
+	},
+	{
+		title: "a group at offset 0", kafka: "still reports 0 when that record is deleted", millrace: "reports the partition's first offset, without the commit's metadata",
+		reason: "It stores that commit as a start at the first record. Out of range, a group with `latest` would skip the remaining records.",
+		matches: []match{
+			{step: "OffsetFetch", path: "Offset", kafka: "0", when: isLogStart},
+			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`, when: hasLostOffsetZero},
 		},
 	},
 	{
@@ -304,6 +330,7 @@ var accepted = []row{
 		reason: "A stopped group is nothing but a consumer name in its streams.",
 		matches: []match{
 			{step: "ListGroups", path: "listed", millrace: absent, when: hasNoOffsets},
+			{step: "DeleteGroups|OffsetDelete", path: `group\S+ ` + code, kafka: "0", millrace: "69", when: hasNoOffsets},
 			{step: "DescribeGroups", path: "State", kafka: `"Empty"`, millrace: `"Dead"`, when: hasNoOffsets},
 			{step: "DescribeGroups", path: "ProtocolType", kafka: `"consumer"`, millrace: `""`, when: hasNoOffsets},
 			{step: "ListGroups|DescribeGroups", path: "ProtocolType", kafka: `""`, millrace: `"consumer"`},

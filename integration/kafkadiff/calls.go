@@ -28,12 +28,21 @@ var calls = map[kmsg.Key]versions{
 	kmsg.LeaveGroup:                 {newest: 4},
 	kmsg.ListGroups:                 {newest: 4},
 	kmsg.DescribeGroups:             {newest: 5},
-	kmsg.CreateTopics:               {onKafka4: 2, newest: 4},
+	kmsg.DeleteGroups:               {newest: 2},
+	kmsg.OffsetDelete:               {},
+	kmsg.CreateTopics:               {onKafka4: 2, newest: 7},
 	kmsg.DeleteTopics:               {onKafka4: 1, newest: 5},
 	kmsg.DescribeConfigs:            {onKafka4: 1, newest: 4},
+	kmsg.AlterConfigs:               {newest: 2},
+	kmsg.IncrementalAlterConfigs:    {newest: 1},
+	kmsg.DeleteRecords:              {newest: 2},
+	kmsg.DescribeLogDirs:            {onKafka4: 1, newest: 4},
 	kmsg.CreatePartitions:           {newest: 3},
 	kmsg.AlterPartitionAssignments:  {},
 	kmsg.ListPartitionReassignments: {},
+	kmsg.DescribeACLs:               {onKafka4: 1, newest: 3},
+	kmsg.CreateACLs:                 {onKafka4: 1, newest: 3},
+	kmsg.DeleteACLs:                 {onKafka4: 1, newest: 3},
 }
 
 // NamesOf names a range of a call's versions, as in "Fetch 4".

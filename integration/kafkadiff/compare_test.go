@@ -83,6 +83,17 @@ func TestCompare(t *testing.T) {
 	produced := func(note, kafka, millrace string) exchange {
 		return exchange{step: Step{request: &kmsg.ProduceRequest{Version: 9}, note: note}, path: `topic("a") partition(0) ` + code, kafka: kafka, millrace: millrace}
 	}
+	groupDeleted := func(millrace string) exchange {
+		return exchange{step: Step{request: &kmsg.DeleteGroupsRequest{Groups: []string{"g"}}}, path: `group("g") ` + code, kafka: "0", millrace: millrace}
+	}
+	altered := func(name, value, millrace string) exchange {
+		configs := []kmsg.AlterConfigsRequestResourceConfig{{Name: name, Value: &value}}
+		q := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceName: "a", Configs: configs}}}
+		return exchange{step: Step{request: q}, path: `topic("a") ` + code, kafka: "0", millrace: millrace}
+	}
+	shown := func(kafka, millrace string) exchange {
+		return exchange{step: Step{request: &kmsg.DescribeConfigsRequest{Version: 4}}, path: `topic("a") name("flush.ms") Value`, kafka: showText(kafka), millrace: showText(millrace)}
+	}
 	for _, c := range []struct {
 		name      string
 		exchanges []exchange
@@ -100,6 +111,16 @@ func TestCompare(t *testing.T) {
 		{"its neighbour", []exchange{committed("", -2), offsets(-2, 0), offsetAt(`group("g") topic("a") partition(1) `, 3, 4)}, 1},
 		{"a group without offsets is not listed", []exchange{committed("", -1), unlisted}, 0},
 		{"a group with an offset is not listed", []exchange{committed("", 5), unlisted}, 1},
+		{"a deleted group is not listed", []exchange{committed("", 5), groupDeleted("0"), unlisted}, 0},
+		{"a group with an offset is not found", []exchange{committed("", 5), groupDeleted("69")}, 1},
+		{"a deleted offset stays", []exchange{committed("", 5), groupDeleted("0"), offsets(-1, 5)}, 1},
+		{"offset 0 moves without a deletion", []exchange{committed("", 0), offsets(0, 3)}, 1},
+		{"an offset 0 from nowhere", []exchange{offsets(-1, 0)}, 1},
+		{"a promise is refused", []exchange{altered("cleanup.policy", "compact", "40")}, 0},
+		{"a harmless config is refused", []exchange{altered("cleanup.policy", "delete", "40")}, 1},
+		{"a config reads back as written", []exchange{altered("flush.ms", "007", "0"), shown("7", "007")}, 0},
+		{"it has another text", []exchange{altered("flush.ms", "7", "0"), shown("7", "007")}, 1},
+		{"it has an earlier value", []exchange{altered("flush.ms", "5", "0"), altered("flush.ms", "7", "0"), shown("7", "5")}, 1},
 		{"an unknown producer is refused", []exchange{produced("a first sequence above 0: 2 records", "0", "59")}, 0},
 		{"a known one is refused", []exchange{produced("in order: 2 records", "0", "59")}, 1},
 		{"a gap is stored", []exchange{produced("a gap: 2 records", "45", "0")}, 1},

@@ -47,17 +47,6 @@ func repeatsName(d Difference) bool {
 	return len(slices.DeleteFunc(named, func(name string) bool { return !strings.Contains(d.Path, name) })) > 1
 }
 
-func isUndeclared(d Difference) bool { return d.neighbour("Source") != "1" }
-
-// isNoLimit reports whether a config's value sets no limit on a stream.
-func isNoLimit(d Difference) bool {
-	return !strings.Contains(d.Path, `name("retention.`) || slices.Contains([]string{`"-1"`, `"9223372036854775807"`}, d.neighbour("Value"))
-}
-
-func isOtherConfig(d Difference) bool {
-	return !slices.ContainsFunc(slices.Concat(topicConfigs, brokerConfigs), func(name string) bool { return strings.Contains(d.Path, subject("name", name)) })
-}
-
 // searchesBetween holds if ListOffsets has asked for a time in that range.
 func searchesBetween(from, to int64) func(Difference) bool {
 	return func(d Difference) bool {
@@ -80,7 +69,7 @@ type commit struct {
 }
 
 // commits returns those that were stored before the step for the field's subject, which is a group or one of its
-// partitions. It leaves out those of topics that were deleted since.
+// partitions. It leaves out those that were deleted since, alone or with their group or topic.
 func (d Difference) commits() (list []commit) {
 	for i, step := range d.program.Steps[:d.index] {
 		switch q := step.request.(type) {
@@ -88,6 +77,12 @@ func (d Difference) commits() (list []commit) {
 			for _, name := range q.TopicNames {
 				list = slices.DeleteFunc(list, func(c commit) bool { return isAbout(c.path, subject("topic", name)) })
 			}
+		case *kmsg.DeleteGroupsRequest, *kmsg.OffsetDeleteRequest:
+			list = slices.DeleteFunc(list, func(c commit) bool {
+				group, _, _ := strings.Cut(c.path, "topic(")
+				_, isWhole := q.(*kmsg.DeleteGroupsRequest)
+				return d.answers[i][group+code] == "0" && (isWhole || d.answers[i][c.path+code] == "0")
+			})
 		case *kmsg.OffsetCommitRequest:
 			stored := map[string]commit{} // the last entry of a partition counts
 			for _, t := range q.Topics {
@@ -109,7 +104,7 @@ func hasOnlyMinusOne(d Difference) bool {
 	return len(list) > 0 && !slices.ContainsFunc(list, commit.givesPosition)
 }
 
-func (c commit) givesPosition() bool { return c.offset != latest }
+func (c commit) givesPosition() bool { return c.offset >= 0 || c.offset == earliest }
 
 // wasMovedToEnd holds if a commit of -1 has moved a group that had an offset to the end, which the next step has listed.
 func wasMovedToEnd(d Difference) bool {
@@ -145,4 +140,54 @@ func isUnchangedByNonHolder(d Difference) bool {
 func hasNoOffsets(d Difference) bool {
 	isRunning := d.neighbour("GroupState") == `"Stable"` || d.neighbour("State") == `"Stable"`
 	return !isRunning && !slices.ContainsFunc(d.commits(), commit.givesPosition)
+}
+
+// isLogStart holds if Millrace's value is where the partition begins.
+func isLogStart(d Difference) bool {
+	partition := subjectsOf(d.Path[strings.Index(d.Path, "topic("):]) + " "
+	start := "0"
+	for i, step := range d.program.Steps[:d.index] {
+		switch step.request.(type) {
+		case *kmsg.DeleteTopicsRequest:
+			if topic, _, _ := strings.Cut(partition, "partition("); d.answers[i][topic+code] == "0" {
+				start = "0"
+			}
+		case *kmsg.DeleteRecordsRequest:
+			if d.answers[i][partition+code] == "0" {
+				start = d.answers[i][partition+"LowWatermark"]
+			}
+		}
+	}
+	return d.Millrace == start
+}
+
+// hasLostOffsetZero holds if the group is at offset 0, and DeleteRecords has deleted that record.
+func hasLostOffsetZero(d Difference) bool {
+	d.Millrace = "0"
+	return d.neighbour("Offset") == "0" && !isLogStart(d)
+}
+
+// isInAddedPartition holds for a partition that has come after the group's commit in partition 0.
+func isInAddedPartition(d Difference) bool {
+	topic, partition, _ := strings.Cut(d.Path, "partition(")
+	first := d
+	first.Path = topic + subject("partition", 0)
+	list := first.commits()
+	if strings.HasPrefix(partition, "0)") || len(list) == 0 {
+		return false
+	}
+	for i := list[0].index; i < d.index; i++ {
+		if q, grows := d.program.Steps[i].request.(*kmsg.CreatePartitionsRequest); grows && !q.ValidateOnly {
+			if name := subject("topic", q.Topics[0].Topic); isAbout(d.Path, name) && d.answers[i][name+code] == "0" {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+func allOf(conditions ...func(Difference) bool) func(Difference) bool {
+	return func(d Difference) bool {
+		return !slices.ContainsFunc(conditions, func(holds func(Difference) bool) bool { return !holds(d) })
+	}
 }

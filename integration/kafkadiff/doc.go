@@ -10,10 +10,10 @@
 // recording in place of Kafka. Nor do the answers depend on timing:
 //
 //   - Each program has its own topics and groups, and sends one request at a time.
-//   - Kafka creates and deletes topics in the background, so such a step waits until that is done.
+//   - Kafka creates, changes and deletes topics in the background, so such a step waits until that is done.
 //   - A join or a leave lasts until all members have their partitions again.
 //   - A Fetch is repeated until it has reached the high watermark, because brokers may cut answers where they like.
-//   - No limit is low enough to delete a record, and no session times out.
+//   - Only DeleteRecords deletes records, because no limit is low enough, and no session times out.
 //
 // The programs therefore say nothing about clusters, retention or timeouts, and they have no permissions. The seeds
 // of integration/whole cover those. Two refusals agree if their codes do, whatever their texts.

@@ -9,7 +9,7 @@ import (
 
 const (
 	// actionsPerProgram is the length of a program. Most actions have a step that reads their change back.
-	actionsPerProgram = 110
+	actionsPerProgram = 130
 	// Every kafka3Every-th program may use the versions that Kafka 4 has dropped.
 	kafka3Every = 4
 
@@ -40,10 +40,12 @@ var actions = []struct {
 	{10, (*generator).fetch},
 	{6, (*generator).listOffsets},
 	{2, (*generator).initProducerID},
+	{3, (*generator).deleteRecords},
 
 	{12, (*generator).commit},
 	{5, (*generator).fetchOffsets},
 	{2, (*generator).findCoordinator},
+	{3, (*generator).deleteOffsets},
 
 	{6, (*generator).join},
 	{3, (*generator).joinOddly},
@@ -52,15 +54,23 @@ var actions = []struct {
 	{3, (*generator).sync},
 	{2, (*generator).listGroups},
 	{3, (*generator).describeGroups},
+	{3, (*generator).deleteGroups},
 
 	{5, (*generator).metadata},
 	{5, (*generator).createOddTopic},
 	{2, (*generator).deleteTopics},
-	{3, (*generator).describeConfigs},
 	{2, (*generator).createPartitions},
+	{2, (*generator).describeLogDirs},
 	{1, (*generator).alterReassignments},
 	{1, (*generator).listReassignments},
 
+	{3, (*generator).describeConfigs},
+	{2, (*generator).alterConfigs},
+	{5, (*generator).alterConfigsOddly},
+	{2, (*generator).tryConfigValues},
+	{1, (*generator).limitBatches},
+
+	{1, (*generator).manageACLs},
 	{2, (*generator).apiVersions},
 	{3, (*generator).login},
 }
@@ -102,6 +112,9 @@ func (g *generator) readEverything() {
 		g.add(&kmsg.OffsetFetchRequest{Version: g.versionFrom(kmsg.OffsetFetch, 2), Group: group.name})
 	}
 	g.listGroups()
+	for range calls[kmsg.DescribeLogDirs].newest + 1 { // in each version
+		g.describeLogDirs()
+	}
 }
 
 func (g *generator) add(q kmsg.Request) { g.addStep(Step{request: q}) }

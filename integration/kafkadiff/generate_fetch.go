@@ -31,7 +31,7 @@ func fetchAt(p *partitionModel, offset int64) kmsg.FetchRequestTopicPartition {
 
 func (g *generator) readBack(p *partitionModel, from int64) {
 	q := g.newFetch()
-	q.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{fetchAt(p, from)}}}
+	q.Topics = []kmsg.FetchRequestTopic{{Topic: p.topic, Partitions: []kmsg.FetchRequestTopicPartition{fetchAt(p, max(from, p.start))}}}
 	g.add(q)
 }
 
@@ -43,7 +43,7 @@ func (g *generator) fetch() {
 	for _, list := range g.somePartitions() {
 		t := kmsg.FetchRequestTopic{Topic: list[0].topic}
 		for _, p := range list {
-			at := fetchAt(p, mostly(g, 3, g.Int64N(p.end+1), 0, p.end, p.end+1, -1, -2, math.MaxInt64, math.MinInt64))
+			at := fetchAt(p, mostly(g, 3, p.start+g.Int64N(p.end-p.start+1), 0, p.end, p.end+1, -1, -2, math.MaxInt64, math.MinInt64))
 			at.PartitionMaxBytes = mostly[int32](g, 3, fetchBytes, 0, 1, 300, 5000, math.MaxInt32)
 			t.Partitions = append(t.Partitions, at)
 		}

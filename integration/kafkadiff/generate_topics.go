@@ -2,13 +2,16 @@ package kafkadiff
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// partitionsMax is the most partitions that a program gives a topic.
-const partitionsMax = 8
+const (
+	// partitionsMax is the most partitions that a program gives a topic.
+	partitionsMax = 8
+	// plainCreationMax is the last version of CreateTopics whose answer does not list all configs.
+	plainCreationMax = 4
+)
 
 type topicModel struct {
 	name       string
@@ -18,6 +21,7 @@ type topicModel struct {
 type partitionModel struct {
 	topic     string
 	number    int32
+	start     int64 // above 0 after a DeleteRecords
 	end       int64
 	producers []*producerModel
 }
@@ -59,38 +63,8 @@ func (g *generator) topicName() string {
 	return mostly(g, 4, pick(g, g.topics...).name, g.missingTopic())
 }
 
-func config(name, value string) kmsg.CreateTopicsRequestTopicConfig {
-	return kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value}
-}
-
-// ordinaryConfigs delete nothing while a program runs.
-var ordinaryConfigs = [][]kmsg.CreateTopicsRequestTopicConfig{
-	{config("retention.ms", "86400000"), config("retention.ms", "604800000"), config("retention.ms", "-1")},
-	{config("retention.bytes", "1073741824"), config("retention.bytes", "-1")},
-	{config("segment.bytes", "10485760")},
-	{config("cleanup.policy", "delete")},
-	{config("min.insync.replicas", "1")},
-}
-
-var oddConfigs = []kmsg.CreateTopicsRequestTopicConfig{
-	config("retention.ms", "0"), config("retention.ms", "1500"), config("retention.ms", "9223372036854775807"), config("retention.ms", "-2"),
-	config("retention.ms", " 60000 "), config("retention.ms", "1d"), config("retention.ms", ""), {Name: "retention.ms"},
-	config("retention.bytes", "0"), config("retention.bytes", "1"), config("retention.bytes", "-2"), config("retention.bytes", "1GB"),
-	config("retention.bytes", "9223372036854775807"),
-	config("segment.bytes", "0"), config("segment.bytes", "1000"), config("segment.bytes", "2147483647"), config("segment.bytes", "2147483648"),
-	config("cleanup.policy", "compact"), config("cleanup.policy", "compact,delete"), config("cleanup.policy", "DELETE"), config("cleanup.policy", ""),
-	config("min.insync.replicas", "0"), config("min.insync.replicas", "2"),
-	config("compression.type", "zstd"), config("max.message.bytes", "1000"), config("message.timestamp.type", "LogAppendTime"), config("segment.ms", "3600000"),
-	config("no.such.config", "1"), config("RETENTION.MS", "60000"), {Name: "no.such.config"},
-}
-
 func (g *generator) newTopic(name string, partitions int32) *kmsg.CreateTopicsRequest {
-	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1}
-	for _, values := range ordinaryConfigs {
-		if g.oneIn(3) {
-			t.Configs = append(t.Configs, pick(g, values...))
-		}
-	}
+	t := kmsg.CreateTopicsRequestTopic{Topic: name, NumPartitions: partitions, ReplicationFactor: 1, Configs: g.someOrdinaryConfigs()}
 	return &kmsg.CreateTopicsRequest{Version: g.version(kmsg.CreateTopics), Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: timeoutMillis}
 }
 
@@ -103,32 +77,26 @@ func (g *generator) createTopic(t *topicModel) {
 	for number := range count {
 		t.partitions = append(t.partitions, &partitionModel{topic: t.name, number: number})
 	}
-	g.add(g.newTopic(t.name, count))
+	q := g.newTopic(t.name, count)
+	q.Version = min(q.Version, plainCreationMax) // so that release 0.9 can run most of the program too
+	g.add(q)
 	g.readTopicBack(t.name)
 }
 
-func (g *generator) readTopicBack(name string) {
+func (g *generator) readTopicBack(name string, declared ...configValue) {
 	g.add(&kmsg.MetadataRequest{Version: g.version(kmsg.Metadata), Topics: []kmsg.MetadataRequestTopic{{Topic: &name}}})
-	g.add(&kmsg.DescribeConfigsRequest{Version: g.version(kmsg.DescribeConfigs), Resources: []kmsg.DescribeConfigsRequestResource{
-		{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: name, ConfigNames: topicConfigs},
-	}})
+	g.readConfigsBack(name, declared...)
 }
-
-// The configs that the port describes.
-var (
-	topicConfigs  = []string{"cleanup.policy", "max.message.bytes", "message.timestamp.type", "min.insync.replicas", "retention.bytes", "retention.ms", "segment.bytes"}
-	brokerConfigs = []string{"auto.create.topics.enable", "default.replication.factor", "message.max.bytes", "num.partitions"}
-)
 
 func (g *generator) createOddTopic() {
 	q := g.newTopic(g.scratchName(), 1)
 	t := &q.Topics[0]
 	step := Step{request: q}
-	oddConfig := variation{"an odd config", func() { t.Configs = []kmsg.CreateTopicsRequestTopicConfig{pick(g, oddConfigs...)} }}
+	oddConfig := variation{"an odd config", func() { t.Configs = []configValue{g.oddConfig()} }}
 	g.vary(&step, 1, []variation{
 		oddConfig, oddConfig, oddConfig, oddConfig, oddConfig, oddConfig,
 		{"a config twice", func() {
-			t.Configs = []kmsg.CreateTopicsRequestTopicConfig{config("retention.ms", "60000"), config("retention.ms", pick(g, "120000", "-1"))}
+			t.Configs = []configValue{config("retention.ms", "60000"), config("retention.ms", pick(g, "120000", "-1"))}
 		}},
 		{"an existing name", func() { t.Topic = pick(g, g.topics...).name }},
 		{"an illegal name", func() { t.Topic = pick(g, "", ".", "..", t.Topic+" x", t.Topic+"/x", t.Topic+"é", g.padded(250)) }},
@@ -151,7 +119,7 @@ func (g *generator) createOddTopic() {
 	})
 	q.ValidateOnly = q.Version >= 1 && g.oneIn(5)
 	g.addStep(step)
-	g.readTopicBack(q.Topics[0].Topic)
+	g.readTopicBack(q.Topics[0].Topic, q.Topics[0].Configs...)
 }
 
 func (g *generator) deleteTopics() {
@@ -210,37 +178,6 @@ func (g *generator) metadata() {
 		g.vary(&step, 4, []variation{{"by id", func() { q.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte{1}}} }}})
 	}
 	g.addStep(step)
-}
-
-func (g *generator) describeConfigs() {
-	q := &kmsg.DescribeConfigsRequest{Version: g.version(kmsg.DescribeConfigs), IncludeSynonyms: g.oneIn(4), IncludeDocumentation: g.oneIn(4)}
-	for range 1 + g.IntN(2) {
-		r := kmsg.DescribeConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: g.topicName()}
-		r.ConfigNames = mostly(g, 4, []string{pick(g, topicConfigs...), "no.such.config"}, nil, []string{})
-		if g.oneIn(3) {
-			r.ResourceType = mostly(g, 4, kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeUnknown)
-			r.ResourceName = mostly(g, 3, fmt.Sprint(theBroker), "", "77", "x")
-			r.ConfigNames = append(slices.Clone(brokerConfigs), "log.retention.hours")
-		}
-		q.Resources = append(q.Resources, r)
-	}
-	g.add(q)
-}
-
-func (g *generator) createPartitions() {
-	t := kmsg.CreatePartitionsRequestTopic{Topic: g.missingTopic(), Count: 2}
-	switch g.IntN(3) {
-	case 0:
-		existing := pick(g, g.topics...)
-		t = kmsg.CreatePartitionsRequestTopic{Topic: existing.name, Count: pick(g, -1, 0, int32(len(existing.partitions)))}
-	case 1:
-		t.Topic = g.scratchName()
-		g.add(g.newTopic(t.Topic, 1))
-	}
-	g.add(&kmsg.CreatePartitionsRequest{
-		Version: g.version(kmsg.CreatePartitions), Topics: []kmsg.CreatePartitionsRequestTopic{t}, TimeoutMillis: timeoutMillis, ValidateOnly: g.oneIn(4),
-	})
-	g.readTopicBack(t.Topic)
 }
 
 // alterReassignments moves nothing, because the cluster has one broker.

@@ -20,6 +20,7 @@ type session struct {
 	topics  map[string]bool // those that the broker has created
 	groups  map[string]bool // those that any step has named
 	members []*member       // in the order of their first joins, also those that have left
+	markers int             // see awaitConfigs
 }
 
 // Run returns the answer to each step. The broker must be a single node, which has not run this program before.
@@ -132,6 +133,8 @@ func (s *session) do(step Step) (Answer, error) {
 		err = s.awaitCreated(q.(*kmsg.CreateTopicsRequest), a)
 	case *kmsg.CreatePartitionsResponse:
 		err = s.awaitGrown(q.(*kmsg.CreatePartitionsRequest), a)
+	case *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
+		err = s.awaitConfigs()
 	case *kmsg.DeleteTopicsResponse:
 		err = s.awaitDeleted(a)
 	case *kmsg.LeaveGroupResponse:

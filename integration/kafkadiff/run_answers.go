@@ -45,6 +45,8 @@ func listsAll(q kmsg.Request) bool {
 	switch q := q.(type) {
 	case *kmsg.MetadataRequest:
 		return len(q.Topics) == 0
+	case *kmsg.DescribeLogDirsRequest:
+		return q.Topics == nil
 	case *kmsg.OffsetFetchRequest:
 		return q.Topics == nil
 	}
@@ -64,9 +66,9 @@ func (s *session) meaning(field string, value reflect.Value) (string, bool) {
 		return ifEqual(text, port, "the broker's"), true
 	case "MemberID", "LeaderID":
 		return s.memberName(text), true
-	case "ClusterID", "TopicID":
+	case "ClusterID", "TopicID", "Dir":
 		return strconv.FormatBool(!value.IsZero() && text != `""`), true
-	case "ProducerID", "FinalizedFeaturesEpoch":
+	case "ProducerID", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch":
 		return "valid", value.Int() >= 0
 	case "Generation", "SessionID":
 		return "valid", value.Int() > 0

@@ -92,9 +92,10 @@ func (s *session) neutralize(step Step, response kmsg.Response) {
 				m.MemberAssignment = describeAssignment(m.MemberAssignment, s.newestOf(m.ClientID))
 			}
 		}
-	case *kmsg.DescribeConfigsResponse:
-		for i := range a.Resources {
-			a.Resources[i].ResourceName = ifEqual(a.Resources[i].ResourceName, fmt.Sprint(s.nodeID), fmt.Sprint(theBroker))
+	case *kmsg.DescribeConfigsResponse, *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
+		for _, resource := range reflect.ValueOf(a).Elem().FieldByName("Resources").Seq2() {
+			name := resource.FieldByName("ResourceName")
+			name.SetString(ifEqual(name.String(), fmt.Sprint(s.nodeID), fmt.Sprint(theBroker)))
 		}
 	}
 }

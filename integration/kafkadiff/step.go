@@ -104,7 +104,8 @@ func showRequest(v reflect.Value) string {
 // changes reports whether the step may change a broker's state.
 func (s Step) changes() bool {
 	switch kmsg.Key(s.request.Key()) {
-	case kmsg.Produce, kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.LeaveGroup, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions:
+	case kmsg.Produce, kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.LeaveGroup, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
+		kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DeleteRecords, kmsg.DeleteGroups, kmsg.OffsetDelete:
 		return true
 	}
 	return false

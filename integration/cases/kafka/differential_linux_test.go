@@ -43,13 +43,13 @@ offsets.topic.num.partitions=1
 
 func TestDifferential_againstRecordedAnswers(t *testing.T) {
 	t.Parallel()
-	n := harness.StartCluster(t, 1, comparedNode...).Nodes[0]
+	n := startCompared(t)
 	result := compare(t, n, 1, recordedSeeds, recorded)
 	reportFaults(t, result)
 	wantAllCalls(t, n, result)
 }
 
-// The comparison can fail: it finds that 0.9 moves a new group to the end at a commit of -1.
+// The comparison can fail: it finds that 0.9 moves a new group to the end at a commit of -1, and forgets configs.
 func TestDifferential_findsFaultsOf09(t *testing.T) {
 	t.Parallel()
 	wantFaultsOf09(t, compare(t, harness.Release09.StartCluster(t, 1, comparedNode...).Nodes[0], 1, recordedSeeds, recorded))
@@ -77,7 +77,7 @@ func TestDifferential_againstKafka(t *testing.T) {
 		}
 		return answers, kafkadiff.Record(dir, p, version, answers)
 	}
-	n := harness.StartCluster(t, 1, comparedNode...).Nodes[0]
+	n := startCompared(t)
 	result := compare(t, n, first, last, onKafka)
 	reportFaults(t, result)
 	t.Logf("FIGURE %d programs with %d steps: %d fields compared, %d skipped, %d faults", last-first+1, result.Steps, result.Compared, result.Skipped, len(result.Faults))
@@ -97,6 +97,12 @@ func TestDifferential_againstKafka(t *testing.T) {
 		again := func(p kafkadiff.Program) ([]kafkadiff.Answer, error) { return kafkadiff.Recorded(dir, p) }
 		wantFaultsOf09(t, compare(t, harness.Release09.StartCluster(t, 1, comparedNode...).Nodes[0], first, last, again))
 	})
+}
+
+func startCompared(t *testing.T) *harness.Node {
+	n := harness.StartCluster(t, 1, comparedNode...).Nodes[0]
+	run(t, n, "user tags guest administrator kafka-alter")
+	return n
 }
 
 func recorded(p kafkadiff.Program) ([]kafkadiff.Answer, error) {
@@ -184,13 +190,15 @@ func wantAllCalls(t *testing.T, n *harness.Node, result *kafkadiff.Result) {
 
 func wantFaultsOf09(t *testing.T, result *kafkadiff.Result) {
 	skips := 0
+	unset := 0
 	for _, fault := range result.Faults {
 		if strings.HasSuffix(fault.Path, " Offset") && fault.Kafka == "-1" && strings.HasPrefix(fault.Step.String(), "OffsetFetch") {
 			skips++
 		}
+		if strings.HasSuffix(fault.Path, " Source") && fault.Kafka == "1" && fault.Millrace == "5" {
+			unset++
+		}
 	}
-	// Today's port has that difference too, so the table has a row for it.
-	unset := result.Accepted["configs that are not kept"]
 	t.Logf("FIGURE 0.9: %d faults; %d are offsets after a commit of -1, and %d fields show a config as unset", len(result.Faults), skips, unset)
 	if skips == 0 || unset == 0 {
 		t.Error("the programs have missed a known fault")
