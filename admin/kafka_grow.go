@@ -17,9 +17,9 @@ type growthRefusal string
 func (r growthRefusal) Error() string { return string(r) }
 func (growthRefusal) Unwrap() error   { return catalog.ErrUnsafe }
 
-// Grow gives a super stream a number of partitions as `stream grow` does, but accepts no finding. It returns false
-// without an error if the super stream has as many already. A refusal that a retry can't overcome is a
-// catalog.ErrUnsafe, and comes before any change.
+// Grow gives a super stream a number of partitions as `stream grow` does, but accepts no finding. If it returns false,
+// it has changed nothing. Without an error, the super stream then has as many already, and a refusal that a retry can't
+// overcome is a catalog.ErrUnsafe.
 func (k *KafkaCalls) Grow(ctx context.Context, vhost, name string, partitions int, dryRun bool) (grows bool, _ error) {
 	patience, cancel := context.WithTimeout(ctx, namesTimeout) // for the leaders of streams that another call is creating
 	defer cancel()

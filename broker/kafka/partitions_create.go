@@ -115,6 +115,8 @@ func (h *handlers) grow(ctx context.Context, asked *kmsg.CreatePartitionsRequest
 		h.client.Warn(fmt.Errorf("CreatePartitions has failed: %w", err), "vhost", h.client.VHost(), "topic", asked.Topic)
 	}
 	switch {
+	case err != nil && grows: // a final code would claim that nothing has changed
+		return errGrowthUnfinished
 	case errors.Is(err, catalog.ErrUnsafe):
 		return refuse(policyViolation, "%v; %s", err, h.growAdvice(asked))
 	case codeOf(err, requestTimedOut) == requestTimedOut: // its text is for operators

@@ -63,6 +63,15 @@ func TestUpgrade_besideALeaderOfRelease09(t *testing.T) {
 		c.commitOrders("app", offset, "dropped")
 		c.wantOrdersCommit("app", offset, "")
 	}
+
+	// Tools must wait for the last node, but an administrator's growth goes on working.
+	run(t, upgraded, "user tags guest administrator kafka-alter")
+	for _, q := range []kmsg.Request{deleteGroups("app"), offsetDelete("app", "orders", 0), createPartitions("orders", 2)} {
+		c.want(44, q)
+	}
+	same(t, "a partition has a size", c.sizes()["orders/0"] > 0, true)
+	run(t, upgraded, "stream grow orders --partitions 2 --yes")
+
 	old.Kill()
 	for _, n := range cluster.Others(old) {
 		n.Kill()
