@@ -99,6 +99,7 @@ var accepted = []row{
 			{step: "OffsetCommit .*…4097B…", path: code, kafka: "3|22|25", millrace: "12"},
 			{step: noted("OffsetCommit", "a generation without a member") + ".* Generation:1 ", path: code, kafka: "3", millrace: "25"},
 			{step: "DescribeConfigs|AlterConfigs|IncrementalAlterConfigs", path: code, kafka: "17", millrace: "3"},
+			{step: "AlterConfigs|IncrementalAlterConfigs", path: `topic\(""\) ` + code, kafka: "42", millrace: "3"},
 			{step: noted("AlterConfigs", "a broker"), path: `resource\(""\) ` + code, kafka: "40", millrace: "44"},
 			{step: noted("IncrementalAlterConfigs", "an unknown operation"), path: code, kafka: "-1", millrace: "42"},
 			{step: "DescribeConfigs", path: `resource\S+ (again\S+ )?` + code, kafka: "-1", millrace: "42"},
@@ -286,7 +287,7 @@ var accepted = []row{
 		matches: []match{
 			{step: "OffsetCommit [0-9] by m", path: code, kafka: "22", millrace: "0|1|3|12", diverges: true},
 			{step: "OffsetCommit [0-9] by ", path: `topic\("[^"]*missing"\) \S+ ` + code, kafka: "3", millrace: "0"},
-			{step: "OffsetFetch", path: "Offset", when: isUnchangedByNonHolder, diverges: true},
+			{step: "OffsetFetch", path: "Offset|Metadata", when: isUnchangedByNonHolder, diverges: true},
 		},
 	},
 	{

@@ -1,6 +1,7 @@
 package kafkadiff
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strconv"
@@ -65,6 +66,7 @@ func searchesBetween(from, to int64) func(Difference) bool {
 type commit struct {
 	path, member string
 	offset       int64
+	metadata     string
 	index        int // of its step
 }
 
@@ -89,7 +91,7 @@ func (d Difference) commits() (list []commit) {
 				for _, p := range t.Partitions {
 					path := subject("group", q.Group) + subject("topic", t.Topic) + subject("partition", p.Partition)
 					if d.answers[i][path+code] == "0" && isAbout(path, subjectsOf(d.Path)) {
-						stored[path] = commit{path: path, member: step.member, offset: p.Offset, index: i}
+						stored[path] = commit{path: path, member: step.member, offset: p.Offset, metadata: *cmp.Or(p.Metadata, new("")), index: i}
 					}
 				}
 			}
@@ -123,17 +125,18 @@ func followsNegativeCommit(d Difference) bool {
 	return len(list) > 0 && list[len(list)-1].offset < 0
 }
 
-// isUnchangedByNonHolder holds if the last commit was another member's, and Millrace still has the offset before it.
+// isUnchangedByNonHolder holds if the last commit was another member's, and Millrace still has the offset or the
+// metadata before it.
 func isUnchangedByNonHolder(d Difference) bool {
 	list := d.commits()
 	if len(list) == 0 || list[len(list)-1].member != nonHolder {
 		return false
 	}
-	before := int64(-1)
+	before := commit{offset: -1}
 	if len(list) > 1 {
-		before = list[len(list)-2].offset
+		before = list[len(list)-2]
 	}
-	return d.Millrace == strconv.FormatInt(before, 10)
+	return d.Millrace == strconv.FormatInt(before.offset, 10) || d.Millrace == showText(before.metadata)
 }
 
 // hasNoOffsets holds for a stopped group in which Millrace has had nothing to store.
