@@ -25,28 +25,23 @@ func trimPlanRoute(local *LocalReplicas) Route {
 		if !ok {
 			return nil, ErrNotLed
 		}
-		all := q.Before == math.MaxUint64
 		stats := replica.Stats()
-		if uncommitted := !all && q.Before > stats.Next; uncommitted || stats.Role != replication.RoleLeading {
+		if stats.Role != replication.RoleLeading || q.Before > stats.Next {
 			return nil, ErrNotLed
 		}
 		mark := retention.Mark{Offset: q.Before, Time: math.MaxInt64}
 		report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
-			replica.Retention(replication.RetentionQuery{EndUnit: all, TrimAt: &mark}, done)
+			replica.Retention(replication.RetentionQuery{TrimAt: &mark}, done)
 		})
 		if err != nil {
 			return nil, err
 		}
 		trim, _ := retention.TrimUnits(report.Units, mark.Offset, mark.Time)
-		if all {
-			err = awaitAll(r.Context(), replica, report, trim)
-		}
-		return catalog.Trim(trim), err
+		return catalog.Trim(trim), nil
 	}))
 }
 
 // PlanTrim asks a stream's leader for the trim of all whole units before a committed offset. It is zero if there are none.
-// The highest offset stands for all messages, so the leader first begins a new unit.
 func (p *Peers) PlanTrim(ctx context.Context, stream *catalog.Stream, before chunk.Offset) (catalog.Trim, error) {
 	leader := string(stream.Leader.Node)
 	if !stream.Led() {

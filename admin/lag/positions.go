@@ -60,6 +60,10 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	subscription, connected := m.Subscribed[name]
 	startAlone := known && !p.Stored
 	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
+	c.first = m.first
+	if !connected {
+		c.first = max(m.first, min(m.KafkaStart, m.next))
+	}
 	switch {
 	case connected && !p.Stored:
 		c.Position = subscription
@@ -76,13 +80,14 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	case known:
 		c.Position = max(next, progress[name].Scanned)
 	default:
-		c.Position = m.first
+		c.Position = c.first
 		c.Elsewhere = true
 		if _, expected := slices.BinarySearch(m.Expected, name); !expected {
 			return Consumer{}, false
 		}
 	}
-	c.Expired = tracking.Expired(c.Position, m.first, m.gaps)
+	c.Expired = tracking.Expired(c.Position, c.first, m.gaps)
+	c.ExpiredTotal += c.Expired - tracking.Expired(c.Position, m.first, m.gaps) // the replica counts only what it has deleted
 	return c, true
 }
 

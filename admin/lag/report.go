@@ -50,7 +50,8 @@ type Consumer struct {
 	AgeMS                 uint64 // of the first unread message that the stream still has
 	AgeKnown              bool
 
-	unread chunk.Offset // that message, if Messages is above 0
+	first  chunk.Offset // the first offset that this consumer can read
+	unread chunk.Offset // the first unread message, if Messages is above 0
 	cache
 }
 

@@ -34,6 +34,9 @@ type Stream struct {
 	BytesMax, SegmentBytes uint64 // 0 without a limit on size
 	// Copying is set for a mirror and during a restore, where offsets may arrive before their messages.
 	Copying bool
+	// KafkaStart is the offset below which DeleteRecords has hidden the records from Kafka's clients. They count as expired,
+	// except for a name whose subscription on another port can still read them.
+	KafkaStart chunk.Offset
 }
 
 // Measure returns the lag of the consumer with a name, or of all for "". It reads as much as that takes.
@@ -87,7 +90,7 @@ func (m *measurement) update(consumers []Consumer, now chunk.Timestamp) (lookups
 			c.AgeMS = before.AgeMS
 			c.AgeKnown = before.AgeKnown
 		}
-		c.unread = min(max(c.Position, m.first), m.next)
+		c.unread = min(max(c.Position, c.first), m.next)
 		m.setMessages(c)
 		c.setBacklog(sizes)
 		cached := c.span.holds(c.unread) && m.knowsGaps(c)

@@ -3,7 +3,6 @@ package kafka
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -141,34 +140,31 @@ func (h *handlers) recordDeletion(command *catalog.DeleteKafkaRecords) error {
 	return refuse(requestTimedOut, "the records may or may not be deleted: %v", err)
 }
 
-// trimAll makes Config.PlanTrim end the newest unit, and cover every record.
-const trimAll = chunk.Offset(math.MaxUint64)
-
 // planDeletion fills in d. It deletes nothing.
+//
+// Unlike `stream trim --all`, a deletion of all records leaves the newest unit. A standby is always a few records behind,
+// and would halt if its source had deleted those.
 func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
 	stream := leader.Stream
-	logFirst, end, err := confirmedRange(leader)
+	first, end, err := visibleRange(leader)
 	if err != nil {
 		return err
 	}
-	first, err := visibleFirst(leader, logFirst, end)
-	if err != nil {
-		return err
-	}
-	d.start = first
 	before := chunk.Offset(d.offset)
 	switch {
-	case d.offset == latest && logFirst == end:
-		return nil
-	case d.offset == latest: // the records that are hidden already go too
-		before = trimAll
+	case d.offset == latest:
+		before = end
 	case d.offset < 0, before > max(end, stream.Gaps.End()):
 		return errOutOfRange
-	default:
-		before = min(before, end) // a group may commit the end of an offset gap that no record follows yet
-		if tracking.Expired(first, before, stream.Gaps) == 0 {
-			return nil
-		}
+	}
+	before = min(before, end) // a group may commit the end of an offset gap that no record follows yet
+	if tracking.Expired(first, before, stream.Gaps) == 0 {
+		d.start = first
+		return nil
+	}
+	last, err := h.chunkAt(stream, lastRecordBefore(before, stream.Gaps))
+	if err != nil {
+		return err
 	}
 	ctx, cancel := h.client.RequestContext()
 	defer cancel()
@@ -176,22 +172,8 @@ func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", route.ErrUnavailable, err)
 	}
-	if before == trimAll {
-		before = trim.Before // a producer may have moved the end meanwhile
-	}
-	if before == 0 { // retention has just deleted the last record
-		d.start = end
-		return nil
-	}
-	last, err := h.chunkAt(stream, lastRecordBefore(before, stream.Gaps))
-	if err != nil {
-		return err
-	}
 	d.start = before
-	start := catalog.Trim{Before: before, Newest: last.Timestamp}
-	if start != stream.KafkaStart || trim != stream.Trim { // a recorded trim may still be waiting for its turn
-		d.move = catalog.KafkaStartMove{Stream: stream.Incarnation, Start: start, Trim: trim}
-	}
+	d.move = catalog.KafkaStartMove{Stream: stream.Incarnation, Start: catalog.Trim{Before: before, Newest: last.Timestamp}, Trim: trim}
 	return nil
 }
 

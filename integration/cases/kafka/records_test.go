@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +16,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
@@ -77,7 +80,6 @@ func TestDeleteRecords_setsAnExactStart(t *testing.T) {
 	c.wantStart("orders", 3)
 
 	same(t, "the low watermark at the end", c.deleteBefore("orders", latest), 5)
-	rig.Eventually(t, "the other ports have no messages", func() bool { return describe(t, n, "orders-0").FirstOffset == 5 })
 	same(t, "the earliest offset", c.offset("orders", earliest), 5)
 	c.store("orders", "f")
 	c.wantStart("orders", 5)
@@ -110,29 +112,38 @@ func TestDeleteRecords_aRewindEndsAtTheStart(t *testing.T) {
 	}
 }
 
-func TestDeleteRecords_ofAllFreesTheDiskBesideAProducer(t *testing.T) {
-	n, c := start(t, "--retention-interval=100ms")
+func TestDeleteRecords_countsAsExpired(t *testing.T) {
+	n, c := start(t)
 	c.create("orders", 1)
-	done := make(chan struct{})
-	together(t, 2, func(t *testing.T, i int) {
-		c := dial(t, n)
-		if i == 0 {
-			for {
-				select {
-				case <-done:
-					return
-				default:
-					c.store("orders", "a")
-				}
-			}
-		}
-		defer close(done)
-		for range 5 {
-			c.store("orders", "b")
-			start := c.deleteBefore("orders", latest)
-			rig.Eventually(t, "the log begins at the start", func() bool { return int64(describe(t, n, "orders-0").FirstOffset) == start })
-		}
+	c.store("orders", filler(100, 1)...)
+	c.want(0, commit("slow", "orders", 10))
+	c.want(0, commit("fast", "orders", 60))
+	c.deleteBefore("orders", 60)
+	for group, want := range map[string]string{"slow": "40 50 50", "fast": "40 0 0"} {
+		e := rig.GetJSON[admin.TrackingEntry](t, n, streamPath("orders-0")+"/tracking/"+group)
+		same(t, "the lag and the expired messages of "+group, fmt.Sprint(*e.Lag, e.Expired, e.ExpiredTotal), want)
+	}
+	n.Run(t, "check", "lag").Want(1, "50 messages expired before slow")
+	rig.Eventually(t, "the metric counts them", func() bool {
+		return regexp.MustCompile(`expired_messages_total.*"slow".* 50\n`).MatchString(n.Request("GET", "/metrics/streams", nil).Body)
 	})
+}
+
+// A standby is always a little behind, so the newest unit must stay.
+func TestDeleteRecords_ofAllLeavesAStandbyRunning(t *testing.T) {
+	primary, c := start(t, "--retention-interval=100ms")
+	standby := rig.Site{T: t, Node: harness.Start(t, harness.WithKafka)}
+	rig.Site{T: t, Node: primary}.Run("user add mover --tags administrator")
+	c.create("orders", 1)
+	c.store("orders", "a")
+	standby.Run("mirror create dr --all --from-http", strings.Replace(primary.HTTP, "//", "//mover@", 1))
+	standby.Await("orders-0", mirror.CaughtUp, 1)
+	standby.Node.Stop()
+	c.store("orders", "b", "c")
+	c.deleteBefore("orders", latest)
+	c.store("orders", "d")
+	standby.Node.Restart()
+	standby.Await("orders-0", mirror.CaughtUp, 4)
 }
 
 // A recovery without a gap gives the offsets out again, and the new records must not be hidden.
