@@ -9,7 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/topicconfig"
 )
 
 var (
@@ -113,12 +112,16 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		arguments catalog.Arguments
 	}
 	replicas := min(streams[0].WantedCopies(), max(view.StayingNodes(), 1))
+	limits, err := limitsNamedBy(edits, streams)
+	if err != nil {
+		return nil, err
+	}
 	indexes := map[start]int{}
 	for _, s := range streams {
 		key := start{configs: s.Kafka, arguments: s.AsDeclared()}
 		at, known := indexes[key]
 		if !known {
-			to, err := edits.appliedTo(s, replicas)
+			to, err := limits.spare(s, edits).appliedTo(s, replicas)
 			if err != nil {
 				return nil, err
 			}
@@ -127,7 +130,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			changes = append(changes, catalog.KafkaConfigsChange{From: s.Kafka, To: to})
 		}
 		changes[at].Streams = append(changes[at].Streams, s.Incarnation)
-		if err := checkInForce(*s, changes[at].To, edits); err != nil {
+		if err := limits.checkInForce(s.WithKafka(changes[at].To)); err != nil {
 			return nil, err
 		}
 	}
@@ -135,21 +138,4 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		return nil, nil
 	}
 	return changes, nil
-}
-
-// checkInForce refuses to set a limit that would be overridden. Its owner would rely on a retention that the topic lacks.
-func checkInForce(s catalog.Stream, configs catalog.KafkaConfigs, edits configEdits) error {
-	s.Kafka = configs
-	overridden := func(config string, limit int64, by catalog.Source) error {
-		return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
-			"declare that value, or leave the config out (an operator sees the limit with millrace stream retention)", config, s.Name, limitText(limit), by)
-	}
-	own := ownLimitsOf(&s)
-	switch has := limitsOf(&s); {
-	case has.millis != own.millis && edits.sets(topicconfig.RetentionMillis):
-		return overridden(topicconfig.RetentionMillis, has.millis, s.Retention().AgeFrom)
-	case has.bytes != own.bytes && edits.sets(topicconfig.RetentionBytes):
-		return overridden(topicconfig.RetentionBytes, has.bytes, s.Retention().BytesFrom)
-	}
-	return nil
 }

@@ -1,9 +1,7 @@
 package kafka
 
 import (
-	"cmp"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -71,11 +69,11 @@ func (h *handlers) configsOf(r resource, lists configLists) ([]describedConfig, 
 // configState is all that decides a topic's configs.
 type configState struct {
 	declared catalog.KafkaConfigs
-	// millis and bytes are the limits in force, or empty if they are the declared ones.
-	millis, bytes string
-	segmentBytes  int64
-	messageBytes  int
-	replicas      int
+	// inForce has a value for each of retentionLimits that is not the declared one.
+	inForce      [len(retentionLimits)]string
+	segmentBytes int64
+	messageBytes int
+	replicas     int
 }
 
 // stateOf goes by partition 0, but shows the lowest limits of all partitions. So no owner relies on a retention that one of
@@ -88,46 +86,12 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 	if first.Kafka.Text == "" {
 		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // three numbers
 	}
-	lowest := limitsOf(first)
-	for _, s := range streams[1:] {
-		lowest = lowest.lowerOf(limitsOf(s))
-	}
-	own := ownLimitsOf(first)
-	if lowest.millis != own.millis {
-		state.millis = limitText(lowest.millis)
-	}
-	if lowest.bytes != own.bytes {
-		state.bytes = limitText(lowest.bytes)
+	for i, l := range retentionLimits {
+		if lowest := l.lowest(streams); lowest != l.own(first) {
+			state.inForce[i] = limitText(lowest)
+		}
 	}
 	return state
-}
-
-// limits are a partition's retention in Kafka's units. noLimit stands for none.
-type limits struct{ millis, bytes int64 }
-
-const noLimit = math.MaxInt64
-
-// limitsOf returns those in force.
-func limitsOf(s *catalog.Stream) limits {
-	r := s.Retention()
-	seconds, _ := catalog.ParseAge(r.MaxAge)
-	return limits{millis: cmp.Or(seconds*1000, noLimit), bytes: cmp.Or(r.MaxLengthBytes, noLimit)}
-}
-
-// ownLimitsOf returns those that would be in force without policies and set limits.
-func ownLimitsOf(s *catalog.Stream) limits {
-	return limitsOf(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka})
-}
-
-func (l limits) lowerOf(other limits) limits {
-	return limits{millis: min(l.millis, other.millis), bytes: min(l.bytes, other.bytes)}
-}
-
-func limitText(limit int64) string {
-	if limit == noLimit {
-		return "-1"
-	}
-	return fmt.Sprint(limit)
 }
 
 // configLists lets the topics of one answer share their lists, which take 6 KB each.
@@ -150,7 +114,10 @@ func (l configLists) of(state configState) []describedConfig {
 // With another source, no tool could remove an overridden config, and it would return when the override ends.
 func (s configState) list() []describedConfig {
 	declared := s.declared.Map()
-	overridden := map[string]string{topicconfig.RetentionMillis: s.millis, topicconfig.RetentionBytes: s.bytes}
+	overridden := map[string]string{}
+	for i, l := range retentionLimits {
+		overridden[l.config] = s.inForce[i]
+	}
 	defaults := map[string]any{
 		topicconfig.MaxMessageBytes: s.messageBytes, topicconfig.MinInSyncReplicas: quorum(s.replicas), topicconfig.SegmentBytes: s.segmentBytes,
 	}

@@ -40,10 +40,6 @@ func (e configEdits) checkForm() error {
 	return nil
 }
 
-func (e configEdits) sets(name string) bool {
-	return slices.ContainsFunc(e.edits, func(edit configEdit) bool { return edit.name == name && edit.op == kmsg.IncrementalAlterConfigOpSet })
-}
-
 // appliedTo returns a stream's configs after the edits, which have passed checkForm.
 //
 // It checks only the values that change. A topic may have one that is refused now, such as the min.insync.replicas of a

@@ -200,6 +200,39 @@ func TestConfigs_yieldToAnOperator(t *testing.T) {
 	}
 }
 
+// Many tools send back all that they have read. Whatever an operator has overridden, that must shorten no partition's limit,
+// neither at once nor when the override ends.
+func TestConfigs_thatAreWrittenBackShortenNothing(t *testing.T) {
+	n, c := start(t)
+	for i, row := range []struct {
+		declared, set, lift string
+		code                int16
+	}{
+		{"retention.ms=2592000000", "stream retention NAME --set max-age=1h", "stream retention NAME --set max-age=default", 0},
+		{"retention.ms=2592000000", "stream retention NAME-1 --set max-age=1h", "stream retention NAME-1 --set max-age=default", 44},
+		{"retention.bytes=-1", "stream retention NAME-0 --set max-bytes=1GB", "stream retention NAME-0 --set max-bytes=default", 44},
+		{"retention.bytes=9000000000", "policy set brief ^NAME --max-bytes 1GB --yes", "policy delete brief --yes", 0},
+		{"flush.ms=1", "policy set brief ^NAME --max-age 1h --yes", "policy delete brief --yes", 0},
+	} {
+		topic := fmt.Sprint("t", i)
+		c.create(topic, 2, row.declared)
+		before := fmt.Sprint(describe(t, n, topic+"-0").Arguments, describe(t, n, topic+"-1").Arguments)
+		run(t, n, strings.ReplaceAll(row.set, "NAME", topic))
+		shown := strings.Fields(strings.ReplaceAll(c.configs(describeConfigs(topic)), "*", ""))
+		c.want(row.code, alterConfigs(topic, shown...))
+		c.want(row.code, editConfigs(topic, shown...))
+		run(t, n, strings.ReplaceAll(row.lift, "NAME", topic))
+		same(t, "the limits after "+row.set, fmt.Sprint(describe(t, n, topic+"-0").Arguments, describe(t, n, topic+"-1").Arguments), before)
+	}
+
+	// A longer limit is taken over, so that an operator can hand it to the topic's owner.
+	c.create("longer", 2, "retention.ms=60000")
+	run(t, n, "stream retention longer --set max-age=1h")
+	c.want(0, editConfigs("longer", "retention.ms=3600000"))
+	run(t, n, "stream retention longer --set max-age=default")
+	same(t, "the limit", c.declared("longer"), "retention.ms=3600000")
+}
+
 // Nobody may rely on a retention that one partition lacks.
 func TestConfigs_showThePartitionsLowestLimit(t *testing.T) {
 	const month = "retention.ms=2592000000"
@@ -212,6 +245,7 @@ func TestConfigs_showThePartitionsLowestLimit(t *testing.T) {
 	run(t, n, "import definitions "+file)
 	same(t, "the configs", c.declared("orders"), "retention.ms=3600000")
 	n.Run(t, "stream", "describe", "orders").Want(0, "configs differ")
+	says(t, c.want(44, alterConfigs("orders", "retention.ms=3600000")).(*kmsg.AlterConfigsResponse).Resources[0].ErrorMessage, `would shorten "orders-0"`)
 	c.want(0, editConfigs("orders", month))
 	same(t, "the repaired configs", c.declared("orders"), month)
 

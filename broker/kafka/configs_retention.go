@@ -1,0 +1,130 @@
+package kafka
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
+)
+
+// A partition has two values for each retention limit: its own, which its configs declare, and the one in force, which a
+// policy or an operator may have set. DescribeConfigs shows the lowest one in force, and many tools send back all that
+// they have read when they change any config. So a request that names the shown value may not mean it, and must shorten
+// no partition's own limit. For each partition, a request that names a limit does this:
+//
+//	the request names                      afterwards in force   result
+//	the shown value, below the own one     that value            the own limit stays, and returns after the override
+//	the shown value, below the own one     another value         refused: only other partitions have the shown one
+//	any other value                        that value            it becomes the own limit
+//	any other value                        another value         refused: the owner would rely on what the topic lacks
+
+// retentionLimit is one of the two configs that delete records.
+type retentionLimit struct {
+	config string
+	// in returns the limit in Kafka's unit, or 0 for none.
+	in func(catalog.Retention) (int64, catalog.Source)
+}
+
+var retentionLimits = [...]retentionLimit{{
+	config: topicconfig.RetentionBytes,
+	in:     func(r catalog.Retention) (int64, catalog.Source) { return r.MaxLengthBytes, r.BytesFrom },
+}, {
+	config: topicconfig.RetentionMillis,
+	in: func(r catalog.Retention) (int64, catalog.Source) {
+		seconds, _ := catalog.ParseAge(r.MaxAge)
+		return seconds * 1000, r.AgeFrom
+	},
+}}
+
+const noLimit = math.MaxInt64
+
+func limitText(limit int64) string {
+	if limit == noLimit {
+		return "-1"
+	}
+	return fmt.Sprint(limit)
+}
+
+func (l retentionLimit) inForce(s *catalog.Stream) int64 {
+	limit, _ := l.in(s.Retention())
+	return cmp.Or(limit, noLimit)
+}
+
+func (l retentionLimit) own(s *catalog.Stream) int64 {
+	return l.inForce(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka})
+}
+
+func (l retentionLimit) lowest(streams []*catalog.Stream) int64 {
+	lowest := int64(noLimit)
+	for _, s := range streams {
+		lowest = min(lowest, l.inForce(s))
+	}
+	return lowest
+}
+
+// namedLimit is a limit that a request sets.
+type namedLimit struct {
+	retentionLimit
+	edit    int // its index
+	value   int64
+	isShown bool
+}
+
+type namedLimits []namedLimit
+
+// limitsNamedBy checks their values, because spare may take them out of the edits.
+func limitsNamedBy(e configEdits, streams []*catalog.Stream) (list namedLimits, _ error) {
+	for _, l := range retentionLimits {
+		at := slices.IndexFunc(e.edits, func(edit configEdit) bool {
+			return edit.name == l.config && edit.op == kmsg.IncrementalAlterConfigOpSet
+		})
+		if at < 0 {
+			continue
+		}
+		alone := map[string]string{l.config: *e.edits[at].value}
+		configs, err := catalog.NewKafkaConfigs(alone)
+		if err := cmp.Or(checkConfigs(alone, len(streams[0].Replicas)), err); err != nil {
+			return nil, err
+		}
+		value := l.own(&catalog.Stream{Kafka: configs})
+		list = append(list, namedLimit{retentionLimit: l, edit: at, value: value, isShown: value == l.lowest(streams)})
+	}
+	return list, nil
+}
+
+// spare returns the edits for one partition. They keep its own limits where those exceed a shown value.
+func (list namedLimits) spare(s *catalog.Stream, e configEdits) configEdits {
+	e.edits = slices.Clone(e.edits)
+	for _, l := range list {
+		if !l.isShown || l.value >= l.own(s) {
+			continue
+		}
+		e.edits[l.edit].op = kmsg.IncrementalAlterConfigOpDelete
+		if written, declared := s.TopicConfigs()[l.config]; declared {
+			e.edits[l.edit] = configEdit{name: l.config, op: kmsg.IncrementalAlterConfigOpSet, value: &written}
+		}
+	}
+	return e
+}
+
+// checkInForce takes a partition as it would be after the change.
+func (list namedLimits) checkInForce(s *catalog.Stream) error {
+	for _, l := range list {
+		has := l.inForce(s)
+		switch _, by := l.in(s.Retention()); {
+		case has == l.value:
+		case by.Kind == catalog.ByArgument:
+			return refuse(policyViolation, "only some partitions have the %s %s that DescribeConfigs shows, and it would shorten %q from %s; "+
+				"give all partitions one limit first (an operator sees them with millrace stream retention)", l.config, limitText(l.value), s.Name, limitText(has))
+		default:
+			return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
+				"declare that value, or leave the config out (an operator sees the limit with millrace stream retention)", l.config, s.Name, limitText(has), by)
+		}
+	}
+	return nil
+}
