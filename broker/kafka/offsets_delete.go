@@ -35,18 +35,13 @@ func (h *handlers) offsetDelete(q *kmsg.OffsetDeleteRequest, a *kmsg.OffsetDelet
 	if a.ErrorCode = codeOf(err, coordinatorLoadInProgress); err != nil {
 		return
 	}
-	answered := map[topicPartition]bool{} // Kafka answers a repeated partition once, unless it does not know it
 	for _, t := range q.Topics {
 		answer := kmsg.OffsetDeleteResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			if at := (topicPartition{topic: t.Topic, partition: p.Partition}); !answered[at] {
-				answered[at] = !errors.Is(refused[at], errUnknownTopic)
-				answer.Partitions = append(answer.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: codeOf(refused[at], coordinatorLoadInProgress)})
-			}
+			code := codeOf(refused[topicPartition{topic: t.Topic, partition: p.Partition}], coordinatorLoadInProgress)
+			answer.Partitions = append(answer.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: p.Partition, ErrorCode: code})
 		}
-		if answer.Partitions != nil {
-			a.Topics = append(a.Topics, answer)
-		}
+		a.Topics = append(a.Topics, answer)
 	}
 }
 

@@ -59,6 +59,7 @@ var accepted = []row{
 			{step: noted("ListOffsets", "a partition twice"), path: code, kafka: "42", when: repeatsName},
 			{step: noted("Produce", "a partition twice"), path: `again\S+ listed`, kafka: absent, diverges: true},
 			{step: "Fetch|OffsetFetch|OffsetCommit", path: `again\S+ listed`, kafka: absent, when: repeatsName},
+			{step: "OffsetDelete", path: `again\S+ listed`, kafka: absent, when: allOf(isOnKafka3, repeatsName)},
 			{step: "DescribeConfigs|DescribeGroups", path: `again\S+ listed`, millrace: absent, when: repeatsName},
 		},
 	},

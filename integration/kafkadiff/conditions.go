@@ -19,6 +19,8 @@ func (d Difference) neighbour(field string) string {
 	return d.answers[d.index][parent+field]
 }
 
+func isOnKafka3(d Difference) bool { return d.program.NeedsKafka3 }
+
 func besideError(d Difference) bool { return d.neighbour(code) != "0" }
 
 // repeatsName reports whether the request names the field's subject twice.

@@ -38,7 +38,7 @@ func TestDeleteOffsets_needsTheTagAndIsAudited(t *testing.T) {
 	run(t, n, "user tags app kafka-alter")
 	c.want(29, offsetDelete("unseen", "hidden", 0))
 	c.want(69, offsetDelete("unseen", "orders", 0))
-	same(t, "codes", c.deletionCodes(offsetDelete("app", "orders", 0, 2, 3, 0)), "orders/0!0 orders/2!29 orders/3!3")
+	same(t, "codes", c.deletionCodes(offsetDelete("app", "orders", 0, 2, 3)), "orders/0!0 orders/2!29 orders/3!3")
 	c.want(0, offsetDelete("app", "orders", 0)) // the group still exists
 	same(t, "K4: offsets", owner.allPositions("app"), "hidden/0=9 orders/1=0 orders/2=7")
 	same(t, "codes", c.deletionCodes(deleteGroups("app", "unseen", "", "app", "missing")), "app!0 unseen!69 !24 missing!69")
