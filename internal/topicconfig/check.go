@@ -22,7 +22,7 @@ func Find(name string) (Config, bool) {
 // Check names the first config, by name, that is unknown or has a value which is refused.
 func Check(configs map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		err := errors.New("Kafka's topics have no such config")
+		err := errors.New("no topic config has this name")
 		if c, known := Find(name); known {
 			err = c.check(strings.TrimSpace(configs[name]))
 		}
