@@ -140,7 +140,7 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	out := TrackingEntry{
 		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere, Remembered: c.Remembered,
-		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal,
+		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal + c.Hidden,
 	}.Named(c.Name)
 	if c.AgeKnown {
 		out.LagMS = new(int64(c.AgeMS))

@@ -61,8 +61,8 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	startAlone := known && !p.Stored
 	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
 	c.first = m.first
-	if !connected {
-		c.first = max(m.first, min(m.KafkaStart, m.next))
+	if !connected && m.KafkaStart <= m.next { // a start beyond the end is from before a recovery, and hides nothing
+		c.first = max(m.first, m.KafkaStart)
 	}
 	switch {
 	case connected && !p.Stored:
@@ -87,7 +87,7 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 		}
 	}
 	c.Expired = tracking.Expired(c.Position, c.first, m.gaps)
-	c.ExpiredTotal += c.Expired - tracking.Expired(c.Position, m.first, m.gaps) // the replica counts only what it has deleted
+	c.Hidden = c.Expired - tracking.Expired(c.Position, m.first, m.gaps)
 	return c, true
 }
 

@@ -47,8 +47,11 @@ type Consumer struct {
 	// Expired counts the deleted messages from Position on. ExpiredTotal also counts those that the
 	// consumer has moved past, since the leader's election.
 	Expired, ExpiredTotal uint64
-	AgeMS                 uint64 // of the first unread message that the stream still has
-	AgeKnown              bool
+	// Hidden are those of Expired that only lie below Stream.KafkaStart. ExpiredTotal lacks them, because it raises an
+	// alert, and a program that deletes what it has processed is always a commit behind that start.
+	Hidden   uint64
+	AgeMS    uint64 // of the first unread message that the stream still has
+	AgeKnown bool
 
 	first  chunk.Offset // the first offset that this consumer can read
 	unread chunk.Offset // the first unread message, if Messages is above 0

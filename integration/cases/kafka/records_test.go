@@ -124,8 +124,10 @@ func TestDeleteRecords_countsAsExpired(t *testing.T) {
 		same(t, "the lag and the expired messages of "+group, fmt.Sprint(*e.Lag, e.Expired, e.ExpiredTotal), want)
 	}
 	n.Run(t, "check", "lag").Want(1, "50 messages expired before slow")
-	rig.Eventually(t, "the metric counts them", func() bool {
-		return regexp.MustCompile(`expired_messages_total.*"slow".* 50\n`).MatchString(n.Request("GET", "/metrics/streams", nil).Body)
+	// A program that deletes what it has processed looks the same until its next commit, so no alert may fire.
+	rig.Eventually(t, "the metrics have the lag, but no loss", func() bool {
+		metrics := n.Request("GET", "/metrics/streams", nil).Body
+		return regexp.MustCompile(`lag_messages\S*"slow"\S* 40\n`).MatchString(metrics) && regexp.MustCompile(`expired_messages_total\S*"slow"\S* 0\n`).MatchString(metrics)
 	})
 }
 
