@@ -104,10 +104,8 @@ func (list namedLimits) spare(s *catalog.Stream, e configEdits) configEdits {
 		if !l.isShown || l.value >= l.own(s) {
 			continue
 		}
-		e.edits[l.edit].op = kmsg.IncrementalAlterConfigOpDelete
-		if written, declared := s.TopicConfigs()[l.config]; declared {
-			e.edits[l.edit] = configEdit{name: l.config, op: kmsg.IncrementalAlterConfigOpSet, value: &written}
-		}
+		// The config must count as declared even without a limit, because Terraform waits until it reads its value back.
+		e.edits[l.edit].value = new(cmp.Or(s.TopicConfigs()[l.config], limitText(noLimit)))
 	}
 	return e
 }
@@ -123,7 +121,7 @@ func (list namedLimits) checkInForce(s *catalog.Stream) error {
 				"give all partitions one limit first (an operator sees them with millrace stream retention)", l.config, limitText(l.value), s.Name, limitText(has))
 		default:
 			return refuse(policyViolation, "%s would have no effect, because the partition %q has the limit %s, %s; "+
-				"declare that value, or leave the config out (an operator sees the limit with millrace stream retention)", l.config, s.Name, limitText(has), by)
+				"if all partitions have that limit, you can declare it; otherwise ask an operator to lift it (see millrace stream retention)", l.config, s.Name, limitText(has), by)
 		}
 	}
 	return nil

@@ -225,6 +225,14 @@ func TestConfigs_thatAreWrittenBackShortenNothing(t *testing.T) {
 		same(t, "the limits after "+row.set, fmt.Sprint(describe(t, n, topic+"-0").Arguments, describe(t, n, topic+"-1").Arguments), before)
 	}
 
+	// Terraform waits until it reads back what it has declared.
+	c.create("undeclared", 2)
+	run(t, n, "stream retention undeclared --set max-age=1h")
+	c.want(0, alterConfigs("undeclared", "retention.ms=3600000"))
+	same(t, "the limit", c.declared("undeclared"), "retention.ms=3600000")
+	run(t, n, "stream retention undeclared --set max-age=default")
+	same(t, "the limit afterwards", c.declared("undeclared"), "retention.ms=-1")
+
 	// A longer limit is taken over, so that an operator can hand it to the topic's owner.
 	c.create("longer", 2, "retention.ms=60000")
 	run(t, n, "stream retention longer --set max-age=1h")
