@@ -54,8 +54,8 @@ func TestGuideChecker(t *testing.T) {
 	}
 }
 
-// foreignNames look like ours, but are a flag of Docker, settings of Kafka, and a prefix of variables.
-var foreignNames = []string{"--env", "retention.ms", "retention.bytes", "MILLRACE_BUCKET"}
+// foreignNames look like ours, but are flags of Docker and Kafka's tools, settings of Kafka, and a prefix of variables.
+var foreignNames = []string{"--env", "--bootstrap-server", "retention.ms", "retention.bytes", "MILLRACE_BUCKET"}
 
 var (
 	fencedCode      = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")

@@ -85,7 +85,9 @@ func TestConfigs_areKeptOrRefusedByName(t *testing.T) {
 	same(t, "the number of described configs", len(defaults), len(kafkaConfigs))
 	c.create("copied", 1, defaults...)
 
-	created := c.want(0, createTopic("created", 48, all...)).(*kmsg.CreateTopicsResponse).Topics[0]
+	creation := createTopic("created", 48, all...)
+	creation.Version = 7
+	created := c.want(0, creation).(*kmsg.CreateTopicsResponse).Topics[0]
 	var answered []string
 	for _, config := range created.Configs {
 		answered = append(answered, config.Name+"="+*config.Value)
@@ -300,6 +302,7 @@ func TestConfigs_ofManyTopicsAtOnce(t *testing.T) {
 	}
 
 	validated := createTopic("first", 1)
+	validated.Version = 7
 	validated.ValidateOnly = true
 	for i := range 500 {
 		validated.Topics = append(validated.Topics, createTopic(fmt.Sprint("new", i), 1).Topics[0])

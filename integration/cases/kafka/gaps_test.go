@@ -82,7 +82,7 @@ func TestGap_ofATakeOver(t *testing.T) {
 	url := "file://" + t.TempDir()
 	lost, c := start(t, "--bucket-url", url, "--bucket-interval", "1s")
 	c.create("orders", 1)
-	c.store("orders", "a", "b")
+	c.await(0, produce("orders", batch("a", "b"))) // the stream gets a new epoch if the uploads begin just now
 	rig.Eventually(t, "the bucket has the records", func() bool {
 		var status bucket.Status
 		err := lost.Call("GET", bucket.Path, nil, &status)

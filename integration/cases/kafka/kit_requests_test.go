@@ -46,14 +46,14 @@ func (c *conn) topics() string {
 	return strings.Join(names, " ")
 }
 
-// createTopic takes configs as name=value.
+// createTopic takes configs as name=value. Its version is the newest one of release 0.9.
 func createTopic(topic string, partitions int32, configs ...string) *kmsg.CreateTopicsRequest {
 	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}
 	for _, config := range configs {
 		name, value, _ := strings.Cut(config, "=")
 		t.Configs = append(t.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
-	return &kmsg.CreateTopicsRequest{Version: 7, Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: longPoll}
+	return &kmsg.CreateTopicsRequest{Version: 4, Topics: []kmsg.CreateTopicsRequestTopic{t}, TimeoutMillis: longPoll}
 }
 
 func (c *conn) create(topic string, partitions int32, configs ...string) {

@@ -110,6 +110,7 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
 		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
 		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y", harness.WithKafka)
+		n.Run(t, "user", "tags", "guest", "administrator").Want(0) // a development node with that port adds kafka-alter
 		n.Run(t, "restore", "--no-gap", filepath.Join(dir, "backup")).Want(0)
 		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
 		var want, got map[string]any
