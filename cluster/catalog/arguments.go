@@ -22,7 +22,7 @@ const (
 
 // IsArgument reports whether a key names an argument that has an effect.
 func IsArgument(key string) bool {
-	return slices.Contains(presetKeys, key) || key == keyMaxLengthBytes || key == keyMaxAge || key == keyInitialOffset
+	return slices.Contains(presetKeys, key) || key == keyMaxLengthBytes || key == keyMaxAge || key == keyInitialOffset || key == KeyCompression
 }
 
 // Defaults and bounds of stream arguments.
@@ -80,6 +80,8 @@ type Arguments struct {
 	FilterBytes        Number `json:"stream-filter-size-bytes,omitzero"`
 	// InitialOffset is the offset of the first message.
 	InitialOffset Number `json:"stream-initial-offset,omitzero" since:"4"`
+	// Compression is the value of KeyCompression. Two creates agree even if they differ in it.
+	Compression string `json:"compression.type,omitempty" since:"10"`
 	// Others is a JSON object with the arguments that have no effect. Two creates agree even if
 	// they differ in these, because release 0.2 has dropped them.
 	Others string `json:"others,omitempty" since:"4"`
@@ -90,9 +92,10 @@ type Arguments struct {
 
 // ParseArguments reads the arguments of a create. A bad value is an
 // ErrBadArgument that names the key and the values it may have; the first one
-// in the order of the struct is reported. Unknown keys are left to OthersIn.
+// in the order of the struct is reported. Unknown keys are left to OthersIn,
+// and so is a bad value of KeyCompression.
 func ParseArguments(given map[string]string) (Arguments, error) {
-	var a Arguments
+	a := Arguments{Compression: compressionOf(given[KeyCompression])}
 	for _, p := range []struct {
 		key   string
 		parse func(key, text string) *Refusal
@@ -138,6 +141,9 @@ func (a Arguments) Map() map[string]string {
 	}
 	if a.LeaderLocator != "" {
 		m[keyLeaderLocator] = a.LeaderLocator
+	}
+	if a.Compression != "" {
+		m[KeyCompression] = a.Compression
 	}
 	return m
 }

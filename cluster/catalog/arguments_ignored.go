@@ -46,8 +46,11 @@ func (a Arguments) OthersIn(given map[string]string) map[string]json.RawMessage 
 }
 
 // Keepable drops the Preset (a policy's defaults) and the arguments that have no effect, unless all
-// members can keep them.
+// members can keep them. Until all members know compression.type, it is one of those arguments.
 func (s *State) Keepable(a Arguments) Arguments {
+	if s.Agreed() < Release010 {
+		a = a.WithIdleCompression()
+	}
 	if s.Agreed() < Release03 {
 		a.Others = ""
 	}

@@ -18,6 +18,7 @@
 //   - nodes, replicas, leaders: the members, and where the streams are.
 //   - groups: single active consumers.
 //   - kafka: Kafka's topics, and its consumers as members of those groups. Read kafka_groups.go first.
+//     kafka_compression.go says which streams store Kafka's batches as they came.
 //   - vhosts, users, quotas, auditlog: who may do what and how much, and who has changed what.
 //   - bucket, mirrors: tiered storage and standbys.
 //   - version: which commands all members know.

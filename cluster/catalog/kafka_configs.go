@@ -31,6 +31,7 @@ type KafkaConfigs struct {
 	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
 	MaxAge         string `json:"max-age,omitempty"`
 	BatchBytesMax  Number `json:"max-batch-bytes,omitzero"`
+	Compression    string `json:"compression.type,omitempty"`
 }
 
 // NewKafkaConfigs returns the zero value for a nil map. It checks only the size and the enforced numbers, so that it
@@ -43,6 +44,7 @@ func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
 	if k.Text = string(text); len(text) > kafkaConfigsBytesMax {
 		return KafkaConfigs{}, refuse(ErrBadArgument, "a topic's configs have %d bytes as JSON, but at most %d are allowed", len(text), kafkaConfigsBytesMax)
 	}
+	k.Compression = compressionOf(strings.TrimSpace(configs[KeyCompression]))
 	for _, name := range []string{"max.message.bytes", "retention.bytes", "retention.ms"} {
 		value, given := configs[name]
 		if !given {
@@ -87,6 +89,9 @@ func (k KafkaConfigs) check() *Refusal {
 	if k.MaxLengthBytes < 0 || k.BatchBytesMax.Value < 0 {
 		return refuse(ErrBadArgument, "a topic's configs have a negative limit")
 	}
+	if k.Compression != compressionOf(k.Compression) {
+		return refusalOf(CheckCompression(k.Compression))
+	}
 	if k.MaxAge == "" {
 		return nil
 	}
@@ -109,6 +114,9 @@ func (s *Stream) TopicConfigs() map[string]string {
 	}
 	if declared.SegmentBytes.Given {
 		configs["segment.bytes"] = fmt.Sprint(declared.SegmentBytes.Value)
+	}
+	if declared.Compression != "" {
+		configs[KeyCompression] = declared.Compression
 	}
 	return configs
 }

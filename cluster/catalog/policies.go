@@ -48,6 +48,9 @@ type Policy struct {
 	Priority int64  `json:"priority"`
 	// Definition is a JSON object with RabbitMQ's keys.
 	Definition string `json:"definition"`
+	// SetsCompression means that Definition has a KeyCompression which counts, because the policy was set at
+	// Release010 or later. ChangePolicies decides that, whatever its proposer says.
+	SetsCompression bool `json:"sets-compression,omitempty" since:"10"`
 
 	// Compile derives these.
 	matcher    *regexp.Regexp
@@ -58,11 +61,12 @@ type Policy struct {
 	alternate  string // the alternate exchange that it gives to exchanges
 }
 
-// Rule is what one policy says about retention. A zero limit is one that it does not set.
+// Rule is what one policy says about retention and compression. A zero value is one that it does not set.
 type Rule struct {
 	Name           string `json:"policy"`
 	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
 	MaxAge         string `json:"max-age,omitempty"`
+	Compression    string `json:"compression.type,omitempty" since:"10"`
 }
 
 // Same reports whether two policies were written alike.
@@ -175,7 +179,10 @@ func (p *Policy) compileDefinition() *Refusal {
 		return refusalOf(err)
 	}
 	p.preset = presetOf(values)
-	p.rule = Rule{p.Name, limits.MaxLengthBytes.Value, limits.MaxAge}
+	p.rule = Rule{Name: p.Name, MaxLengthBytes: limits.MaxLengthBytes.Value, MaxAge: limits.MaxAge}
+	if !p.Operator {
+		p.rule.Compression = compressionOf(textOf(values[KeyCompression]))
+	}
 	return nil
 }
 
@@ -191,6 +198,7 @@ func (list Policies) compile() (err error) {
 		if list[i], err = p.Compile(); err != nil {
 			return err
 		}
+		list[i].settleCompression(p.SetsCompression)
 	}
 	return nil
 }
@@ -257,7 +265,7 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 	}
 	vhost := *old
 	var r *Refusal
-	vhost.Policies, r = c.in(old.Policies)
+	vhost.Policies, r = c.in(old.Policies, e.Agreed())
 	if r != nil {
 		return singleResult(r)
 	}
@@ -292,7 +300,7 @@ func refuseLoweredLimits(loweredLimits []string) *Refusal {
 }
 
 // in returns the policies after the change.
-func (c *ChangePolicies) in(old Policies) (Policies, *Refusal) {
+func (c *ChangePolicies) in(old Policies, agreed int) (Policies, *Refusal) {
 	list := slices.Clone(old)
 	for _, name := range c.Delete {
 		if list.Find(name) == nil {
@@ -305,6 +313,7 @@ func (c *ChangePolicies) in(old Policies) (Policies, *Refusal) {
 		if err != nil {
 			return nil, refusalOf(err)
 		}
+		compiled.settleCompression(agreed >= Release010)
 		list = append(slices.DeleteFunc(list, func(p *Policy) bool { return p.PolicyName == given.PolicyName }), compiled)
 		if len(list) > PoliciesMax {
 			return nil, refuse(ErrLimit, "a virtual host may have %d policies and operator policies", PoliciesMax)

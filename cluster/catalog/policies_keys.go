@@ -67,12 +67,13 @@ func (p *Policy) values() (values map[string]json.RawMessage) {
 func (p *Policy) useOf(key string, value json.RawMessage) KeyUse {
 	forStreams := key == keyMaxAge || key == keyMaxLengthBytes || !p.Operator && slices.Contains(presetKeys, key)
 	forExchanges := key == KeyAlternate && !p.Operator
+	forKafka := key == KeyCompression && !p.Operator
 	switch {
 	case checkValue(key, value) != nil:
 		return KeyWrong
-	case forStreams && p.passedOver == "", forExchanges && p.ForExchanges():
+	case forStreams && p.passedOver == "", forExchanges && p.ForExchanges(), forKafka && p.Compression() != "":
 		return KeyWorks
-	case forStreams, forExchanges, isQueueKey(key), slices.Contains(idleKeys, key):
+	case forStreams, forExchanges, forKafka && p.passedOver != "", isQueueKey(key), slices.Contains(idleKeys, key):
 		return KeyIdle
 	case p.Operator || !slices.Contains(pluginKeys, key):
 		return KeyWrong
@@ -86,6 +87,9 @@ func (p *Policy) useOf(key string, value json.RawMessage) KeyUse {
 func checkValue(key string, value json.RawMessage) error {
 	if key == KeyAlternate && !strings.HasPrefix(string(value), `"`) {
 		return refuse(ErrBadArgument, "%s is %s, but must be the name of an exchange", key, value)
+	}
+	if key == KeyCompression {
+		return CheckCompression(textOf(value))
 	}
 	_, err := ParseArguments(map[string]string{key: textOf(value)})
 	return err

@@ -157,6 +157,9 @@ func (g *generator) body(s *State) Body {
 func (g *generator) policies(vhost string) Body {
 	p := policy(fmt.Sprint("p", g.IntN(3)), []string{"", "^s1", "[2-6]$"}[g.IntN(3)], g.Int64N(2), fmt.Sprintf(`{"max-age":"%dh"}`, 1+g.IntN(3)))
 	p.Operator = g.IntN(3) == 0
+	if g.n%2 == 0 {
+		p.Definition = `{"compression.type":"producer",` + p.Definition[1:]
+	}
 	if g.IntN(3) == 0 {
 		return &ChangePolicies{VHost: vhost, Delete: []PolicyName{p.PolicyName}, Shorten: g.IntN(2) == 0}
 	}

@@ -63,6 +63,8 @@ func ParseRetention(given map[string]string) (RetentionChange, error) {
 			c.MaxAge = &a.MaxAge
 		case keySegmentBytes, keyInitialClusterSize, keyLeaderLocator, keyFilterBytes, keyInitialOffset:
 			r = refuse(ErrBadArgument, "%s is fixed when a stream is created; only %s and %s can be changed", key, keyMaxLengthBytes, keyMaxAge)
+		case KeyCompression:
+			r = refuse(ErrBadArgument, "%s is not a retention limit; a policy or the topic's Kafka configs change it", key)
 		default:
 			r = refuse(ErrBadArgument, "%q is not a retention limit; the limits are %s and %s", key, keyMaxLengthBytes, keyMaxAge)
 		}
@@ -191,6 +193,7 @@ func (c *SetRetention) apply(e *edit) []Outcome {
 func (s *Stream) Agrees(a Arguments) bool {
 	a.Others = s.Arguments.Others
 	a.Preset = s.Arguments.Preset
+	a.Compression = s.Arguments.Compression
 	if !s.Arguments.InitialOffset.Given { // streams from release 0.2 or from RabbitMQ's files have no record of it
 		a.InitialOffset = Number{}
 	}
@@ -201,6 +204,7 @@ func (s *Stream) Agrees(a Arguments) bool {
 // compare the filter size, which only decides how many chunks a filter lets through needlessly.
 func (s *Stream) Redeclared(a Arguments) Arguments {
 	a.FilterBytes = s.Arguments.FilterBytes
+	a.Compression = s.Arguments.Compression
 	return a
 }
 

@@ -94,10 +94,12 @@ func lowerAge(a, b string) bool {
 	return lower(x, y)
 }
 
-// InForce returns the stream's arguments with its Preset, and with the limits of its Retention.
+// InForce returns the stream's arguments with its Preset, the limits of its Retention, and its Compression.
 func (s *Stream) InForce() Arguments {
 	r := s.Retention()
-	return RetentionChange{MaxLengthBytes: &r.MaxLengthBytes, MaxAge: &r.MaxAge}.In(s.Arguments.filled())
+	a := s.Arguments.filled()
+	a.Compression, _ = s.Compression()
+	return RetentionChange{MaxLengthBytes: &r.MaxLengthBytes, MaxAge: &r.MaxAge}.In(a)
 }
 
 // Sources returns the sources of the limits that are not as declared, by the keys of their arguments.

@@ -1,0 +1,83 @@
+package catalog
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+)
+
+// KeyCompression names the stream argument, the topic config and the policy key that decide whether a stream packs: it
+// then stores each batch of a Kafka producer as it came.
+//
+// Release 0.9 keeps an argument or a policy key of this name without effect, whatever its value. Its programs must go on
+// working, so a wrong value is still kept and not refused, and two declarations agree even if they differ in it. And what
+// was declared before Release010 stays without effect afterwards.
+const KeyCompression = "compression.type"
+
+const uncompressed = "uncompressed"
+
+// compressionTypes are Kafka's. A codec's name acts as producer, because a node never compresses.
+var compressionTypes = []string{"producer", uncompressed, "gzip", "snappy", "lz4", "zstd"}
+
+// CheckCompression returns an ErrBadArgument unless a value of KeyCompression has an effect.
+func CheckCompression(value string) error {
+	if !slices.Contains(compressionTypes, value) {
+		return refuse(ErrBadArgument, "%s is %.100q, but must be one of %s", KeyCompression, value, strings.Join(compressionTypes, ", "))
+	}
+	return nil
+}
+
+// compressionOf returns "" for a value that has no effect.
+func compressionOf(value string) string {
+	if !slices.Contains(compressionTypes, value) {
+		return ""
+	}
+	return value
+}
+
+// Compression returns the stream's compression.type, or "" if nothing gives it one. A policy overrides the stream's own.
+// As with retention, a topic's Kafka configs take the place of the declared argument.
+func (s *Stream) Compression() (string, Source) {
+	switch {
+	case s.Policy.Compression != "":
+		return s.Policy.Compression, Source{Kind: ByPolicy, Policy: s.Policy.Name}
+	case s.Kafka.Text != "":
+		return s.Kafka.Compression, Source{Kind: ByArgument, Kafka: s.Kafka.Compression != s.Arguments.Compression}
+	}
+	return s.Arguments.Compression, Source{Kind: ByArgument}
+}
+
+// PacksBatches reports whether a stream stores the batches of Kafka's producers as they came, and gives them to Kafka's
+// readers in that form. Produce and Fetch call it for each partition, so it neither parses nor allocates.
+func (s *State) PacksBatches(stream *Stream) bool {
+	value, _ := stream.Compression()
+	return s.Agreed() >= Release010 && value != "" && value != uncompressed
+}
+
+// WithIdleCompression returns the arguments as release 0.9 keeps them, with compression.type among those that have no effect.
+func (a Arguments) WithIdleCompression() Arguments {
+	if a.Compression == "" {
+		return a
+	}
+	others := a.OtherValues()
+	if others == nil {
+		others = map[string]json.RawMessage{}
+	}
+	others["x-"+KeyCompression], _ = json.Marshal(a.Compression) // a string always encodes
+	a.Compression = ""
+	if kept, err := a.WithOthers(others); err == nil {
+		return kept
+	}
+	return a
+}
+
+// Compression returns the compression.type that a compiled policy gives to streams, or "".
+func (p *Policy) Compression() string { return p.rule.Compression }
+
+// settleCompression decides whether a compiled policy's compression.type has an effect.
+func (p *Policy) settleCompression(counts bool) {
+	if !counts {
+		p.rule.Compression = ""
+	}
+	p.SetsCompression = p.rule.Compression != ""
+}

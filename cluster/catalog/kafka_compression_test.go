@@ -1,0 +1,159 @@
+package catalog
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// declareCompressed creates a stream as the stream port does. With "", it declares nothing.
+func (w *world) declareCompressed(name, value string) Result {
+	w.t.Helper()
+	given := map[string]string{}
+	if value != "" {
+		given[KeyCompression] = value
+	}
+	a, errParse := ParseArguments(given)
+	a, errOthers := a.WithOthers(a.OthersIn(given))
+	a, errVersion := w.state.Declarable("/", name, a)
+	n := newStream(name, "n1")
+	n.Incarnation += chunk.Incarnation(w.now)
+	n.Arguments = a
+	create := &CreateStreams{Streams: []NewStream{n}}
+	if err := errors.Join(errParse, errOthers, errVersion, w.state.Permits(Command{Body: create})); err != nil {
+		w.t.Fatal(err)
+	}
+	return w.do(create)
+}
+
+func compressionPolicy(value string) Policy {
+	return policy("p", "", 0, fmt.Sprintf(`{"compression.type":%q}`, value))
+}
+
+// wantPacks also asks a node that has begun from a snapshot.
+func (w *world) wantPacks(name string, want bool) {
+	w.t.Helper()
+	restored, err := Restore(w.state.Encode())
+	if err != nil {
+		w.t.Fatal(err)
+	}
+	for _, state := range []*State{w.state, restored} {
+		s, _ := state.Stream("/", name)
+		again := *s
+		state.PoliciesOf("/").Govern(&again)
+		if state.PacksBatches(s) != want || state.PacksBatches(&again) != want {
+			w.t.Errorf("%q packs: %v, and when it is governed again: %v; want %v", name, state.PacksBatches(s), state.PacksBatches(&again), want)
+		}
+	}
+}
+
+func TestPacksBatches_precedence(t *testing.T) {
+	const other = "flush.ms=1"
+	for _, row := range []struct {
+		argument, config, policy string
+		packs                    bool
+		want                     string
+	}{
+		{"", "", "", false, " as declared"},
+		{"producer", "", "", true, "producer as declared"},
+		{"zstd", "", "", true, "zstd as declared"},
+		{"uncompressed", "", "", false, "uncompressed as declared"},
+		{"brotli", "", "", false, " as declared"},
+		{"", "compression.type= lz4 ", "", true, "lz4 by its Kafka configs"},
+		{"", "compression.type=of-a-later-release", "", false, " as declared"},
+		{"producer", "compression.type=uncompressed", "", false, "uncompressed by its Kafka configs"},
+		{"producer", other, "", false, " by its Kafka configs"},
+		{"", other, "producer", true, `producer by policy "p"`},
+		{"producer", "compression.type=gzip", "uncompressed", false, `uncompressed by policy "p"`},
+		{"snappy", "", "brotli", true, "snappy as declared"},
+	} {
+		w := policyWorld(t, Release010)
+		w.declareCompressed("c", row.argument)
+		if row.config != "" {
+			w.ok(&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{{Streams: []chunk.Incarnation{w.get("c").Incarnation}, To: kafkaConfigs(row.config)}}})
+		}
+		if row.policy != "" {
+			w.ok(setPolicies(false, compressionPolicy(row.policy)))
+		}
+		s := w.get("c")
+		if _, from := s.Compression(); s.InForce().Compression+" "+from.String() != row.want {
+			t.Errorf("%+v: it has %q %s", row, s.InForce().Compression, from)
+		}
+		w.wantPacks("c", row.packs)
+		if n := testing.AllocsPerRun(1, func() { w.state.PacksBatches(s) }); n > 0 {
+			t.Errorf("%+v: %v allocations", row, n)
+		}
+	}
+}
+
+func TestPacksBatches_followsThePolicy(t *testing.T) {
+	w := policyWorld(t, Release010)
+	operator := compressionPolicy("producer")
+	operator.Operator = true
+	w.ok(setPolicies(false, operator))
+	w.wantPacks("s", false)
+
+	w.ok(setPolicies(false, compressionPolicy("producer")))
+	if len(w.changes) != 1 {
+		t.Errorf("the nodes learn of %d changes", len(w.changes))
+	}
+	w.wantPacks("s", true)
+	w.stream("later", "n1")
+	w.wantPacks("later", true)
+	w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
+	w.wantPacks("s", false)
+}
+
+func TestPacksBatches_declaredBeforeTheUpgrade(t *testing.T) {
+	w := policyWorld(t, Release09)
+	w.declareCompressed("old", "producer")
+	w.ok(setPolicies(false, compressionPolicy("producer")))
+	// A node of 0.9 stops at a field that it does not know. The texts that it does know have escaped quotes.
+	if snapshot := w.state.Encode(); bytes.Contains(snapshot, []byte(`compression.type"`)) || bytes.Contains(snapshot, []byte(`compression"`)) {
+		t.Errorf("release 0.9 can't read %s", snapshot)
+	}
+	if others := w.get("old").Arguments.Others; others != `{"x-compression.type":"producer"}` {
+		t.Errorf("the arguments without effect are %s", others)
+	}
+	w.ok(&PutNode{ID: "n1", Disk: "d", Version: "0.10.0"})
+	w.ok(&RaiseVersion{To: Release010})
+	w.ok(setPolicies(false, policy("unrelated", "^x$", 0, `{"max-age":"1D"}`)))
+	w.stream("new", "n1")
+	for _, value := range []string{"producer", "", "gzip", "brotli"} {
+		if err := w.declareCompressed("old", value).Err(); !errors.Is(err, ErrStreamExists) {
+			t.Errorf("declared again with %q: %v", value, err)
+		}
+	}
+	w.wantPacks("old", false)
+	w.wantPacks("new", false)
+	if wrong := w.state.PoliciesOf("/").Find(PolicyName{Name: "p"}).Keys(KeyWrong); !slices.Equal(wrong, []string{KeyCompression}) {
+		t.Errorf("the keys without effect are %q", wrong)
+	}
+
+	w.ok(setPolicies(false, compressionPolicy("producer")))
+	w.wantPacks("old", true)
+}
+
+func TestPolicy_checksItsCompression(t *testing.T) {
+	for value, want := range map[string]string{"producer": "<nil>", "uncompressed": "<nil>", "none": "must be one of producer"} {
+		p, err := compressionPolicy(value).Compile()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := fmt.Sprint(p.CheckKeys()); !strings.Contains(got, want) {
+			t.Errorf("%s: %s", value, got)
+		}
+	}
+}
+
+func TestTopicConfigs_haveTheDeclaredCompression(t *testing.T) {
+	s := Stream{Arguments: Arguments{Compression: "producer"}}
+	if got := s.TopicConfigs()[KeyCompression]; got != "producer" {
+		t.Errorf("the first change of another config would turn packing off: %q", got)
+	}
+}
