@@ -133,6 +133,9 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		if err := limits.checkInForce(s.WithKafka(changes[at].To)); err != nil {
 			return nil, err
 		}
+		if err := checkCompressionInForce(view, s, changes[at].To); err != nil {
+			return nil, err
+		}
 	}
 	if !slices.ContainsFunc(changes, func(c catalog.KafkaConfigsChange) bool { return c.From != c.To }) {
 		return nil, nil

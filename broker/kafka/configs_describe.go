@@ -71,6 +71,7 @@ type configState struct {
 	declared catalog.KafkaConfigs
 	// inForce has a value for each of retentionLimits that is not the declared one.
 	inForce      [len(retentionLimits)]string
+	compression  string // set if a policy overrides the declared one
 	segmentBytes int64
 	messageBytes int
 	replicas     int
@@ -84,8 +85,9 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 		declared: first.Kafka, segmentBytes: first.InForce().SegmentSize(), messageBytes: h.client.MessageBytesMax(), replicas: len(first.Voters()),
 	}
 	if first.Kafka.Text == "" {
-		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // three numbers
+		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // four short values
 	}
+	state.compression = overridingCompression(h.client.Directory().View(), first)
 	for i, l := range retentionLimits {
 		if lowest := l.lowest(streams); lowest != l.own(first) {
 			state.inForce[i] = limitText(lowest)
@@ -114,7 +116,7 @@ func (l configLists) of(state configState) []describedConfig {
 // With another source, no tool could remove an overridden config, and it would return when the override ends.
 func (s configState) list() []describedConfig {
 	declared := s.declared.Map()
-	overridden := map[string]string{}
+	overridden := map[string]string{topicconfig.CompressionType: s.compression}
 	for i, l := range retentionLimits {
 		overridden[l.config] = s.inForce[i]
 	}

@@ -15,6 +15,7 @@ import (
 // The configs that are enforced, or whose default depends on the topic.
 const (
 	CleanupPolicy     = "cleanup.policy"
+	CompressionType   = "compression.type"
 	MaxMessageBytes   = "max.message.bytes"
 	MinInSyncReplicas = "min.insync.replicas"
 	RetentionBytes    = "retention.bytes"
@@ -56,7 +57,7 @@ var All = []Config{
 	{CleanupPolicy, List, "delete", onlyDelete},
 	{"compression.gzip.level", Int, "-1", gzipLevel},
 	{"compression.lz4.level", Int, "9", between(1, 17)},
-	{"compression.type", String, "uncompressed", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
+	{CompressionType, String, "uncompressed", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
 	{"compression.zstd.level", Int, "3", between(-131072, 22)},
 	{"delete.retention.ms", Long, "86400000", between(0, never)},
 	alwaysOff("errors.deadletterqueue.group.enable", "Millrace has no share groups"),

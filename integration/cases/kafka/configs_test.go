@@ -206,6 +206,11 @@ func TestConfigs_yieldToAnOperator(t *testing.T) {
 // neither at once nor when the override ends.
 func TestConfigs_thatAreWrittenBackShortenNothing(t *testing.T) {
 	n, c := start(t)
+	limits := func(stream string) string {
+		arguments := describe(t, n, stream).Arguments
+		delete(arguments, "compression.type") // the default is now declared
+		return fmt.Sprint(arguments)
+	}
 	for i, row := range []struct {
 		declared, set, lift string
 		code                int16
@@ -218,13 +223,13 @@ func TestConfigs_thatAreWrittenBackShortenNothing(t *testing.T) {
 	} {
 		topic := fmt.Sprint("t", i)
 		c.create(topic, 2, row.declared)
-		before := fmt.Sprint(describe(t, n, topic+"-0").Arguments, describe(t, n, topic+"-1").Arguments)
+		before := limits(topic+"-0") + limits(topic+"-1")
 		run(t, n, strings.ReplaceAll(row.set, "NAME", topic))
 		shown := strings.Fields(strings.ReplaceAll(c.configs(describeConfigs(topic)), "*", ""))
 		c.want(row.code, alterConfigs(topic, shown...))
 		c.want(row.code, editConfigs(topic, shown...))
 		run(t, n, strings.ReplaceAll(row.lift, "NAME", topic))
-		same(t, "the limits after "+row.set, fmt.Sprint(describe(t, n, topic+"-0").Arguments, describe(t, n, topic+"-1").Arguments), before)
+		same(t, "the limits after "+row.set, limits(topic+"-0")+limits(topic+"-1"), before)
 	}
 
 	// Terraform waits until it reads back what it has declared.

@@ -1,0 +1,35 @@
+package kafka
+
+import (
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/topicconfig"
+)
+
+// A policy may override a topic's compression.type. All values but uncompressed have the same effect, so an override
+// counts here only if it changes whether the partition packs. A tool that declares lz4 under a policy with producer
+// then reads lz4 back, and sees nothing to repair.
+
+// overridingCompression returns the value that a policy puts in the place of a partition's own, or "".
+func overridingCompression(view *catalog.State, s *catalog.Stream) string {
+	if view.PacksBatches(s) == view.PacksBatches(withoutPolicy(s)) {
+		return ""
+	}
+	return s.Policy.Compression
+}
+
+// checkCompressionInForce refuses a new value that a policy would override, because the owner would rely on it.
+// It lets the config be removed or repeated, so that a tool can still change the others.
+func checkCompressionInForce(view *catalog.State, s *catalog.Stream, to catalog.KafkaConfigs) error {
+	own, _ := withoutPolicy(s).Compression()
+	isNew := to.Compression != "" && to.Compression != own
+	inForce := overridingCompression(view, s.WithKafka(to))
+	if !isNew || inForce == "" {
+		return nil
+	}
+	return refuse(policyViolation, "%s=%s would have no effect, because the partition %q has the value %s by policy %q; ask an operator to change that (see millrace policy set)",
+		topicconfig.CompressionType, to.Compression, s.Name, inForce, s.Policy.Name)
+}
+
+func withoutPolicy(s *catalog.Stream) *catalog.Stream {
+	return &catalog.Stream{Arguments: s.Arguments, Kafka: s.Kafka}
+}
