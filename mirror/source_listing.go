@@ -266,7 +266,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 		policies.list = nil
 		o.note = noLimits + policies.unreadable.Error()
 	}
-	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, arguments), Kafka: kafka}.With(set)
+	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, q.AsExported(arguments)), Kafka: kafka}.With(set)
 	policies.list.Govern(&o.Stream)
 	return o
 }

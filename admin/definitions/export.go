@@ -103,10 +103,14 @@ func PermissionOf(p *catalog.Permission) admin.Permission {
 // QueueOf describes a stream. Its arguments stay as they were declared, because tools such as
 // Terraform delete a queue whose arguments have changed, and declare it again.
 func QueueOf(s *catalog.Stream) Queue {
-	return Queue{
+	q := Queue{
 		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
 		Retention: changeValues(s.WithoutKafka().Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), FromKafka: changeValues(s.KafkaLimits()),
 	}
+	if q.Arguments["x-"+catalog.KeyCompression] != nil {
+		q.CompressionCounts = new(s.Arguments.Compression != "")
+	}
+	return q
 }
 
 // changeValues returns those of LimitValues that a change sets.

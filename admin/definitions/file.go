@@ -152,6 +152,9 @@ type Queue struct {
 	KafkaConfigs Values `json:"millrace_kafka_configs,omitzero"`
 	// FromKafka repeats the limits that Retention holds only for the releases that ignore KafkaConfigs.
 	FromKafka Values `json:"millrace_retention_from_kafka,omitempty"`
+	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
+	// has none. Exports since 0.10 have the field for each stream with that argument.
+	CompressionCounts *bool `json:"millrace_compression_counts,omitempty"`
 }
 
 // Settings returns what a stream has besides its declaration: the limits that were set on it, and its Kafka configs.
@@ -167,9 +170,18 @@ func (q *Queue) Settings() (catalog.RetentionChange, catalog.KafkaConfigs, error
 func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments, unused, errArguments := q.Declaration().SplitArguments()
 	arguments, errUnused := arguments.WithOthers(unused)
-	arguments = policies.Preset(q.Name, arguments)
+	arguments = policies.Preset(q.Name, q.AsExported(arguments))
 	changed, kafka, errChanged := q.Settings()
 	return catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka}.With(changed), cmp.Or(errArguments, errUnused, errChanged)
+}
+
+// AsExported gives the entry's arguments the effect that they had in the cluster that exported it. RabbitMQ and release
+// 0.9 write no CompressionCounts, and ignore the argument.
+func (q *Queue) AsExported(a catalog.Arguments) catalog.Arguments {
+	if q.CompressionCounts != nil && *q.CompressionCounts {
+		return a
+	}
+	return a.WithIdleCompression()
 }
 
 // isDurable takes a missing flag for true.

@@ -47,6 +47,9 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 		} else if len(unused) > 0 {
 			e.Reason = fmt.Sprintf("the arguments %q have no effect on a stream", Values(unused).Keys())
 		}
+		if q.CompressionCounts != nil { // otherwise somebody may have written the entry, so the import declares it
+			arguments = q.AsExported(arguments)
+		}
 		if _, exists := p.state.Stream(e.VHost, e.Name); exists {
 			existing = append(existing, plannedStream{e, arguments, changed, kafka})
 		} else {

@@ -148,3 +148,24 @@ func TestShortfalls_kafkaConfigs(t *testing.T) {
 		}
 	}
 }
+
+// An argument that release 0.9 has kept without effect must not gain one in a copy.
+func TestExport_compression(t *testing.T) {
+	const file = `{"queues": [{"name": "s", "type": "stream", "arguments": {"x-compression.type": "producer"}}]}`
+	packs := func(view *catalog.State) bool {
+		s, _ := view.Stream("/", "s")
+		return view.PacksBatches(s)
+	}
+	for release, want := range map[string]bool{"0.9.0": false, "0.10.0": true} {
+		first, _ := plan(t, []byte(file), newCluster(release), asGuest)
+		exported := Export(first.state)
+		copied, _ := plan(t, encode(exported), newCluster("0.10.0"), asGuest)
+		saved, err := exported.Queues[0].Stream(nil)
+		if err != nil || packs(first.state) != want || packs(copied.state) != want || copied.state.PacksBatches(saved) != want {
+			t.Errorf("declared on %s, the stream packs: %v, and its copy: %v (%v)", release, packs(first.state), packs(copied.state), err)
+		}
+		if text := string(encode(Export(copied.state))); text != string(encode(exported)) || !strings.Contains(text, `"x-compression.type":"producer"`) {
+			t.Errorf("declared on %s, the copy is exported as %s", release, text)
+		}
+	}
+}
