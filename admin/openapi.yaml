@@ -2149,6 +2149,7 @@ components:
         definition: {type: object, description: RabbitMQ's keys; the page on policies says which have an effect}
         streams: {type: integer, description: how many it governs}
         passed_over: {type: string, description: why it never applies to a stream}
+        compression_type: {type: string, description: "the compression.type that it gives to streams; absent if it has no such key, or the key has no effect"}
     PolicyRequest:
       type: object
       properties:
@@ -2165,6 +2166,8 @@ components:
       type: object
       properties:
         dry_run: {type: boolean}
+        start_packing: {type: integer, description: "how many streams begin to store Kafka's batches as they came"}
+        stop_packing: {type: integer, description: how many streams cease to}
         streams:
           type: array
           items:
@@ -2189,8 +2192,16 @@ components:
         incarnation: {type: string, description: one life of the name; 16 hex digits}
         created: {type: string, format: date-time}
         creator: {type: string}
-        arguments: {type: object, additionalProperties: {type: string}, description: with the retention that is in force}
+        arguments: {type: object, additionalProperties: {type: string}, description: with the retention and the compression.type that are in force}
         limit_sources: *limitSources
+        packs_batches: {type: boolean, description: "it stores the batches of Kafka's producers as they came"}
+        compression_source:
+          type: object
+          description: where compression.type comes from; absent if it is as declared
+          properties:
+            kind: {type: string, enum: [argument, policy]}
+            policy: {type: string}
+            kafka: {type: boolean, description: "set with the kind argument: the topic's Kafka configs have replaced the declared value"}
         kafka_configs: {type: object, additionalProperties: {type: string}, description: "the configs that its Kafka topic was given, as written; absent if there were none"}
         other_arguments: {type: object, description: the declared arguments that have no effect}
         leader: {type: string}

@@ -70,6 +70,8 @@ type ListedPolicy struct {
 	Policy
 	Streams    int    `json:"streams"`               // that it governs
 	PassedOver string `json:"passed_over,omitempty"` // why it never applies to a stream
+	// Compression is the compression.type that it gives to streams. It is empty if that key has no effect.
+	Compression string `json:"compression_type,omitempty"`
 }
 
 // PolicyRequest sets or deletes a policy. A deletion needs only VHost, Name and Operator.
@@ -84,6 +86,9 @@ type PolicyRequest struct {
 type PolicyEffect struct {
 	DryRun  bool           `json:"dry_run"`
 	Streams []StreamEffect `json:"streams"` // whose limits change, by name
+	// StartPacking and StopPacking count the streams that begin or cease to store Kafka's batches as they came.
+	StartPacking int `json:"start_packing,omitempty"`
+	StopPacking  int `json:"stop_packing,omitempty"`
 }
 
 // StreamEffect is the change of one stream's limits.
@@ -142,7 +147,7 @@ func (*Policies) list(r *Request) (any, error) {
 			governed[catalog.PolicyName{Name: s.OperatorPolicy.Name, Operator: true}]++
 		}
 		for _, p := range v.Policies {
-			list = append(list, ListedPolicy{PolicyOf(v.Name, p), governed[p.PolicyName], p.PassedOver()})
+			list = append(list, ListedPolicy{PolicyOf(v.Name, p), governed[p.PolicyName], p.PassedOver(), p.Compression()})
 		}
 	}
 	return list, nil
@@ -207,6 +212,13 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 		}
 		if effect.Shortened || effect.Before != effect.After {
 			out.Streams = append(out.Streams, effect)
+		}
+		switch packs := view.PacksBatches(c.Stream); {
+		case packs == view.PacksBatches(c.Before):
+		case packs:
+			out.StartPacking++
+		default:
+			out.StopPacking++
 		}
 	}
 	if q.DryRun {

@@ -36,6 +36,10 @@ type Stream struct {
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// KafkaConfigs are those that its topic was given, as they were written. Sources says if a limit overrides one.
 	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
+	// PacksBatches is set if it stores the batches of Kafka's producers as they came. Arguments has the compression.type
+	// that decides this, and CompressionSource its origin, unless it is as declared.
+	PacksBatches      bool           `json:"packs_batches,omitempty"`
+	CompressionSource catalog.Source `json:"compression_source,omitzero"`
 	// OtherArguments were declared, and have no effect.
 	OtherArguments map[string]json.RawMessage `json:"other_arguments,omitempty"`
 	// WantedReplicas is the replication factor. A smaller cluster keeps one on each node.
@@ -153,10 +157,11 @@ func (d Difference) String() string {
 	return fmt.Sprintf("%s is %s, asked for is %s", d.Argument, cmp.Or(d.There, "not set"), cmp.Or(d.Asked, "none"))
 }
 
-// Differences compares a stream's arguments with the requested ones.
+// Differences compares a stream's arguments with the requested ones. Like the catalog, it ignores compression.type.
 func Differences(there, asked map[string]string) (list []Difference) {
 	all := maps.Clone(there)
 	maps.Copy(all, asked)
+	delete(all, catalog.KeyCompression)
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		if there[key] != asked[key] {
 			list = append(list, Difference{key, there[key], asked[key]})
@@ -276,10 +281,13 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
-		KafkaConfigs: stream.Kafka.Map(),
-		Leader:       string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
+		KafkaConfigs: stream.Kafka.Map(), PacksBatches: s.cluster.View().PacksBatches(stream),
+		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
+	}
+	if _, from := stream.Compression(); from.Policy != "" || from.Kafka {
+		out.CompressionSource = from
 	}
 	switch stats, err := s.local.Stats(stream.Incarnation); {
 	case err == nil:

@@ -48,4 +48,5 @@ export async function kafkaConfigs() {
   await open("stream?stream=altered");
   await see(/Age limit\s*30 d.*by its Kafka configs/s);
   await see(/Kafka configs\s*compression\.type\s*lz4\s*retention\.ms\s*2592000000/);
+  await see(/Kafka batches\s*packed\s*by its Kafka configs/);
 }
