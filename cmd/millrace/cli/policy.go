@@ -25,7 +25,7 @@ import (
 const effectRowsMax = 20
 
 func policyCommand(t *terminal.Terminal) *cobra.Command {
-	return command.Group("policy", "set retention for all streams whose names match a pattern",
+	return command.Group("policy", "set retention and compression for all streams whose names match a pattern",
 		command.Examples(
 			"millrace policy set logs '^logs-' --max-age 7d", "for streams that exist and streams to come",
 			"millrace policy set cap '.*' --max-bytes 100GB --operator", "no stream keeps more",
@@ -58,17 +58,23 @@ stream's declared retention. "millrace stream retention --set" overrides a polic
 operator policy caps both.
 
 If a stream gets shorter retention, the command shows what would be deleted, and asks for
-confirmation.`,
+confirmation.
+
+With --compression-type producer, the streams store the batches of Kafka's producers as they
+came. That overrides their own setting. Without --max-age and --max-bytes, an existing policy
+keeps its retention and its priority.`,
 		Example: command.Examples(
 			"millrace policy set logs '^logs-' --max-age 7d --dry-run", "shows what would be deleted",
-			"millrace policy set audit '^logs-audit$' --max-age 1y --priority 10", "an exception"),
+			"millrace policy set audit '^logs-audit$' --max-age 1y --priority 10", "an exception",
+			"millrace policy set logs '^logs-' --compression-type producer", "adds the key to the policy"),
 	}
 	q.addFlags(cmd, t)
 	cmd.Flags().String("max-bytes", "", "retention by size, such as 20GB of messages")
 	cmd.Flags().String("max-age", "", "retention by age, such as 7d, 2w or 12h")
+	compression := cmd.Flags().String("compression-type", "", "producer or uncompressed; default removes the key from the policy")
 	cmd.Flags().Int64Var(&q.request.Priority, "priority", 0, "among matching policies, the highest priority wins")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
-		if q.request.Definition, err = policyDefinition(cmd); err != nil {
+		if q.request.Definition, err = policyDefinition(cmd, *compression); err != nil {
 			return err
 		}
 		q.request.Pattern = &args[1]
@@ -76,49 +82,102 @@ confirmation.`,
 		if err := q.keepOtherKeys(cmd, args[0]); err != nil {
 			return err
 		}
-		return q.change(cmd, args, "set", "set")
+		if err := q.setCompression(*compression, args[0]); err != nil {
+			return err
+		}
+		if err := q.change(cmd, args, "set", "set"); err != nil {
+			return err
+		}
+		return q.checkCompressionCounts(cmd, *compression, args[0])
 	}
 	return cmd
 }
 
-// keepOtherKeys copies into the request those keys of the existing policy that have an effect but no flag. Otherwise
-// changing a limit would remove the policy's alternate exchange, and unroutable messages would be dropped.
-func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
-	var list []admin.Policy
-	if err := q.Call(cmd.Context(), "GET", admin.PoliciesPath, nil, &list); err != nil {
-		return err
-	}
-	for _, old := range list {
-		if old.VHost != q.vhost || old.Name != name || old.Operator != q.request.Operator {
-			continue
+// setCompression applies --compression-type to the request.
+func (q *policyFlags) setCompression(value, name string) error {
+	switch {
+	case value == "":
+	case q.request.Operator:
+		return terminal.Usage("an operator policy only caps retention, so it takes no --compression-type")
+	case value == catalog.Default:
+		if delete(q.request.Definition, catalog.KeyCompression); len(q.request.Definition) == 0 {
+			return terminal.Usage("the policy would have no key").Suggest("millrace policy delete " + command.InVHost(name, q.vhost))
 		}
-		compiled, err := old.Compile()
-		if err != nil {
-			return err
-		}
-		limits := definitions.LimitValues(catalog.Arguments{})
-		for _, key := range compiled.Keys(catalog.KeyWorks) {
-			if _, isLimit := limits[key]; !isLimit {
-				q.request.Definition[key] = old.Definition[key]
-			}
-		}
-		if q.request.Definition[catalog.KeyAlternate] != nil {
-			q.request.ApplyTo = "all"
-		}
-		if old.ApplyTo == "exchanges" {
-			fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get its retention\n", q.request.ApplyTo)
-		}
+	default:
+		q.request.Definition[catalog.KeyCompression], _ = json.Marshal(value) // a string always encodes
+		return command.CheckCompressionFlag(value)
 	}
 	return nil
 }
 
-func policyDefinition(cmd *cobra.Command) (definitions.Values, error) {
+// checkCompressionCounts fails if a cluster that is being upgraded has kept the key without effect.
+func (q *policyFlags) checkCompressionCounts(cmd *cobra.Command, value, name string) error {
+	if value == "" || value == catalog.Default || q.request.DryRun {
+		return nil
+	}
+	policy, err := q.existing(cmd, name)
+	if err != nil || policy == nil || policy.Compression != "" || policy.Definition[catalog.KeyCompression] == nil {
+		return err
+	}
+	return terminal.Fail(terminal.Failed, "the policy's compression.type has no effect, because a node runs a release before 0.10").
+		Suggest("repeat this command after the upgrade")
+}
+
+// existing returns the policy of that name, or nil.
+func (q *policyFlags) existing(cmd *cobra.Command, name string) (*admin.ListedPolicy, error) {
+	var list []*admin.ListedPolicy
+	err := q.Call(cmd.Context(), "GET", admin.PoliciesPath, nil, &list)
+	for _, p := range list {
+		if p.VHost == q.vhost && p.Name == name && p.Operator == q.request.Operator {
+			return p, err
+		}
+	}
+	return nil, err
+}
+
+// keepOtherKeys copies into the request those keys of the existing policy that have an effect but no flag. Otherwise
+// changing a limit would remove the policy's alternate exchange, and unroutable messages would be dropped.
+//
+// A request without limits changes only compression.type, so it keeps the limits and the priority too.
+func (q *policyFlags) keepOtherKeys(cmd *cobra.Command, name string) error {
+	old, err := q.existing(cmd, name)
+	if old == nil || err != nil {
+		return err
+	}
+	compiled, err := old.Compile()
+	if err != nil {
+		return err
+	}
+	setsLimits := len(q.request.Definition) > 0
+	if !setsLimits && !cmd.Flags().Changed("priority") {
+		q.request.Priority = old.Priority
+	}
+	limits := definitions.LimitValues(catalog.Arguments{})
+	for _, key := range compiled.Keys(catalog.KeyWorks) {
+		_, isLimit := limits[key]
+		replaced := isLimit && setsLimits
+		idle := key == catalog.KeyCompression && old.Compression == "" // setting it again would give it an effect
+		if !replaced && !idle {
+			q.request.Definition[key] = old.Definition[key]
+		}
+	}
+	if q.request.Definition[catalog.KeyAlternate] != nil {
+		q.request.ApplyTo = "all"
+	}
+	if old.ApplyTo == "exchanges" {
+		fmt.Fprintf(q.Terminal.Err, "warning: apply-to changes from exchanges to %s, so the streams that match get its retention\n", q.request.ApplyTo)
+	}
+	return nil
+}
+
+// policyDefinition returns the limits that the flags set.
+func policyDefinition(cmd *cobra.Command, compression string) (definitions.Values, error) {
 	given, err := command.ParseRetentionFlags(cmd.Flags())
 	if err != nil {
 		return nil, err
 	}
-	if len(given) == 0 {
-		return nil, terminal.Usage("--max-age or --max-bytes is needed")
+	if len(given) == 0 && compression == "" {
+		return nil, terminal.Usage("--max-age or --max-bytes is needed, or --compression-type")
 	}
 	arguments, err := catalog.ParseArguments(given)
 	if err != nil {
@@ -246,9 +305,21 @@ func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what st
 		if more := len(effect.Streams) - rows; more > 0 {
 			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
 		}
-		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s\n", what, output.Plural(len(effect.Streams), "stream"), cmp.Or(lossText(effect.Streams), "no retention is shortened"))
+		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s%s\n", what, output.Plural(len(effect.Streams), "stream"),
+			cmp.Or(lossText(effect.Streams), "no retention is shortened"), packingText(effect))
 		return err
 	})
+}
+
+// packingText is "" if no stream begins or ceases to pack.
+func packingText(effect *admin.PolicyEffect) (text string) {
+	if effect.StartPacking > 0 {
+		text += "; packing starts for " + output.Plural(effect.StartPacking, "stream")
+	}
+	if effect.StopPacking > 0 {
+		text += "; packing stops for " + output.Plural(effect.StopPacking, "stream")
+	}
+	return text
 }
 
 func policyList(t *terminal.Terminal) *cobra.Command {

@@ -14,6 +14,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/backups"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
@@ -68,6 +69,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		if text := sourcesText(s.Sources); text != "" {
 			terminal.Fprintf(t.Err, "note: it has %s (%s)\n", argumentsText(s.Arguments), text)
 		}
+		noteIdleCompression(t, &s)
 		q.noteHiddenSuper(cmd.Context(), s.Name)
 		return q.done(s, "created %s%s\n", s.Name, command.FewerReplicas(cmd.Flags(), len(s.Replicas)))
 	}
@@ -198,7 +200,7 @@ func describe(w io.Writer, s admin.Stream, wide bool) error {
 Arguments    %s
 %sFigures      unknown: %s
 Replicas     %s   leader %s   epoch %d
-`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaConfigsLine(s.KafkaConfigs), s.Unknown,
+`, s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaLines(&s), s.Unknown,
 			strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch)
 		return err
 	}
@@ -209,12 +211,38 @@ Disk         %s in %s   messages %s   trailers %s   deltas %s   snapshots %s   f
 %s
 Replicas     %s   leader %s   epoch %d   reported by %s
 `,
-		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaConfigsLine(s.KafkaConfigs),
+		s.Name, s.VHost, s.Created.Format("2006-01-02 15:04:05 MST"), by, arguments, kafkaLines(&s),
 		output.Count(s.Messages), output.Count(s.FirstOffset), output.Count(s.NextOffset), gapText(&s.LogStats),
 		output.Size(b.Disk), output.Plural(s.Segments, "segment"), output.Size(b.User), output.Size(b.Trailer), output.Size(b.Delta), output.Size(b.Snapshot), output.Size(b.Filter), output.Size(b.Index),
 		terminal.Paragraph(historyText(s.History)+trackingText(&s, wide)),
 		strings.Join(s.Replicas, " "), leaderWithPin(s.Leader, s.Pinned), s.Epoch, s.StatsOf)
 	return err
+}
+
+// kafkaLines are empty for a stream that has no settings for the Kafka port.
+func kafkaLines(s *admin.Stream) terminal.Paragraph {
+	return kafkaConfigsLine(s.KafkaConfigs) + batchesLine(s)
+}
+
+// batchesLine says whether a stream packs. It is empty if nothing gives the stream a compression.type.
+func batchesLine(s *admin.Stream) terminal.Paragraph {
+	value := s.Arguments[catalog.KeyCompression]
+	if value == "" {
+		return ""
+	}
+	effect := "converted: each record of a Kafka producer is stored as a message"
+	if s.PacksBatches {
+		effect = "packed: the batches of Kafka's producers are stored as they came"
+	}
+	from := cmp.Or(s.CompressionSource, catalog.Source{Kind: catalog.ByArgument})
+	return terminal.Paragraph(terminal.Sprintf("Batches      %s (compression.type %s %s)\n", effect, value, from))
+}
+
+// noteIdleCompression warns if a cluster that is being upgraded has kept --compression-type without effect.
+func noteIdleCompression(t *terminal.Terminal, s *admin.Stream) {
+	if s.OtherArguments["x-"+catalog.KeyCompression] != nil {
+		fmt.Fprintln(t.Err, "warning: --compression-type has no effect, because a node runs a release before 0.10; set it with a policy after the upgrade")
+	}
 }
 
 // kafkaConfigsLine shows the configs that a stream's topic was given. It is empty if there are none.

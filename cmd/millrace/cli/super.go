@@ -97,6 +97,9 @@ func (q *vhostCall) createSuper(cmd *cobra.Command, name string, partitions *par
 	if err := q.Call(cmd.Context(), "POST", superListPath, body, &s); err != nil {
 		return err
 	}
+	if len(s.Partitions) > 0 {
+		noteIdleCompression(q.Terminal, &s.Partitions[0].Stream)
+	}
 	q.noteHiddenSuper(cmd.Context(), s.Name)
 	fewer := ""
 	for _, p := range s.Partitions {

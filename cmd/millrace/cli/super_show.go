@@ -91,7 +91,15 @@ func partitionConfigsLine(partitions []admin.Partition) terminal.Paragraph {
 	if slices.ContainsFunc(partitions, func(p admin.Partition) bool { return !maps.Equal(p.Stream.KafkaConfigs, first) }) {
 		return "Kafka        the partitions' configs differ; describe each one\n"
 	}
-	return kafkaConfigsLine(first)
+	return kafkaConfigsLine(first) + partitionBatchesLine(partitions)
+}
+
+func partitionBatchesLine(partitions []admin.Partition) terminal.Paragraph {
+	first := &partitions[0].Stream
+	if slices.ContainsFunc(partitions, func(p admin.Partition) bool { return p.Stream.PacksBatches != first.PacksBatches }) {
+		return "Batches      only some partitions pack them; describe each one\n"
+	}
+	return batchesLine(first)
 }
 
 func partitionListing(partitions []admin.Partition) *output.Listing {

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
@@ -24,6 +25,7 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 	replicas := flags.Int("replicas", 0, "replication factor; 0 = the cluster's default")
 	filterBytes := flags.Int("filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
 	initialOffset := flags.Uint64("initial-offset", 0, "offset of the first message")
+	compression := flags.String("compression-type", "", "producer stores the batches of Kafka's producers as they came; the default is uncompressed")
 	return func() (arguments map[string]string, err error) {
 		if arguments, err = ParseRetentionFlags(flags); err != nil {
 			return nil, err
@@ -43,8 +45,20 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 		if *initialOffset != 0 {
 			arguments["stream-initial-offset"] = strconv.FormatUint(*initialOffset, 10)
 		}
+		if *compression != "" && err == nil {
+			arguments[catalog.KeyCompression] = *compression
+			err = CheckCompressionFlag(*compression)
+		}
 		return arguments, err
 	}
+}
+
+// CheckCompressionFlag refuses a value of --compression-type that a node would keep without effect.
+func CheckCompressionFlag(value string) error {
+	if catalog.CheckCompression(value) != nil {
+		return terminal.Usage("--compression-type %s is none of Kafka's values", value).Suggest("--compression-type producer", "--compression-type uncompressed")
+	}
+	return nil
 }
 
 // ParseRetentionFlags converts --max-bytes and --max-age to the protocol's arguments.
