@@ -108,7 +108,7 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 // do, because its leader knew that first.
 func (w *writer) raiseFor(h *chunk.Header, payload []byte) error {
 	switch j := w.progress.journal; {
-	case !j.InForce(journal.Format9) && tracking.NeedsFormat9(h, payload):
+	case !j.InForce(journal.Format9) && (h.Has(chunk.FlagPacked) || tracking.NeedsFormat9(h, payload)):
 		return j.Raise(journal.Format9)
 	case h.Extended() && !j.InForce(journal.Format3):
 		return j.Raise(journal.Format3)

@@ -45,20 +45,36 @@ func (c *Content) Start() Offset { return c.BaseOffset - c.Hole }
 // Shared reports whether a sub-batch (messages that a client has packed into one entry)
 // shares the content with other entries.
 func (c *Content) Shared() bool {
-	for entries := c.entries(); c.Entries > 1 && entries.Next(); {
-		if entries.isSubBatch() {
-			return true
-		}
+	if c.Entries < 2 {
+		return false
 	}
-	return false
+	first, ok := c.firstBatch()
+	return ok && !isPacked(first)
 }
 
-// Extended reports whether the content needs version 2 of the chunk format. It does if it follows
-// an offset gap, or if a sub-batch shares the chunk with other entries.
-func (c *Content) Extended() bool { return c.Hole > 0 || c.Shared() }
+// firstBatch returns the first byte of the first sub-batch or packed entry. No chunk has both kinds.
+func (c *Content) firstBatch() (first byte, ok bool) {
+	for entries := c.Walk(); entries.Next(); {
+		if entries.isSubBatch() {
+			return c.Data[entries.start], true
+		}
+	}
+	return 0, false
+}
 
-func (c *Content) entries() Entries {
-	return Entries{data: c.Data, offset: c.BaseOffset, entries: c.Entries, records: c.Records}
+// Extended reports whether the content needs at least version 2 of the chunk format. It does if it
+// follows an offset gap, if a sub-batch shares the chunk with other entries, or if an entry is packed.
+func (c *Content) Extended() bool {
+	if c.Hole > 0 {
+		return true
+	}
+	first, ok := c.firstBatch()
+	return ok && (c.Entries > 1 || isPacked(first))
+}
+
+// Walk starts a walk over the content's entries, which may be packed.
+func (c *Content) Walk() Entries {
+	return Entries{data: c.Data, offset: c.BaseOffset, entries: c.Entries, records: c.Records, mayBePacked: true}
 }
 
 // Check returns nil if a Builder can make a chunk of the content.
@@ -67,10 +83,15 @@ func (c *Content) Check() error {
 	if err := c.CheckFields(); err != nil {
 		return err
 	}
-	entries := c.entries()
+	entries := c.Walk()
+	packed := false
 	for entries.Next() {
+		packed = packed || isPacked(c.Data[entries.start])
 	}
-	return entries.Err()
+	if err := entries.Err(); err != nil || !packed {
+		return err
+	}
+	return c.checkPacked()
 }
 
 // CheckFields is Check for entries that are known to be valid. It does not read Data.

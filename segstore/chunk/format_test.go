@@ -53,7 +53,7 @@ func TestFormat_examples(t *testing.T) {
 func TestFormat_limits(t *testing.T) {
 	page := formatPage(t)
 	for name, value := range map[string]int{
-		"DataLengthTarget": DataLengthTarget, "DataLengthMax": DataLengthMax, "EntriesMax": EntriesMax,
+		"DataLengthTarget": DataLengthTarget, "DataLengthMax": DataLengthMax, "EntriesMax": EntriesMax, "PackedWeightMax": PackedWeightMax,
 		"TrailerLengthMax": TrailerLengthMax, "FilterLengthMin": FilterLengthMin, "FilterLengthMax": FilterLengthMax,
 	} {
 		if !strings.Contains(page, fmt.Sprintf("| `%s` | %d |", name, value)) {
@@ -63,7 +63,7 @@ func TestFormat_limits(t *testing.T) {
 	for name, value := range map[string]Flags{
 		"segment start": FlagSegmentStart, "unit start": FlagUnitStart, "epoch start": FlagEpochStart,
 		"snapshot first": FlagSnapshotFirst, "snapshot last": FlagSnapshotLast, "stripped": FlagStripped,
-		"after hole": FlagAfterHole, "shared": FlagShared,
+		"after hole": FlagAfterHole, "shared": FlagShared, "packed": FlagPacked,
 	} {
 		if !strings.Contains(page, fmt.Sprintf("| %s | 0x%04x |", name, uint16(value))) {
 			t.Errorf("2.1 does not say that %q is %04x", name, uint16(value))

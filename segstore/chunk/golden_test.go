@@ -48,6 +48,7 @@ var goldens = []struct {
 	{"snapshot-first", Header{Type: Snapshot, Flags: FlagSegmentStart | FlagUnitStart | FlagSnapshotFirst, LSN: 48, SyncedLSN: 47, Timestamp: 1700000060000, Epoch: 4, BaseOffset: 1008}},
 	{"snapshot-last", Header{Type: Snapshot, Flags: FlagSnapshotLast, LSN: 49, SyncedLSN: 47, Timestamp: 1700000060000, Epoch: 4, BaseOffset: 1008}},
 	{"hole-shared", Header{Type: User, Flags: FlagAfterHole | FlagShared, LSN: 50, SyncedLSN: 49, Entries: 2, Records: 3, Timestamp: 1700000060005, Epoch: 4, BaseOffset: 1011, Hole: 3}},
+	{"packed", Header{Type: User, Flags: FlagPacked, LSN: 51, SyncedLSN: 50, Entries: 2, Records: 3, Timestamp: 1700000060010, Epoch: 4, BaseOffset: 1014}},
 }
 
 // TestGoldens: each file decodes to its fields, is built from them again byte

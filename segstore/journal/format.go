@@ -37,7 +37,7 @@ var (
 	Format7 = Format{7, [3]uint8{0, 7, 0}}
 	// Format8 may hold metadata that releases 0.7 and 0.8 can't read.
 	Format8 = Format{8, [3]uint8{0, 9, 0}}
-	// Format9 may hold metadata, Kafka producers' batches and the metadata of commits, which release 0.9 can't read.
+	// Format9 may hold metadata, packed entries, Kafka producers' batches and the metadata of commits, which release 0.9 can't read.
 	Format9 = Format{9, [3]uint8{0, 10, 0}}
 
 	// Newest is the last format that this program reads.
