@@ -81,8 +81,8 @@ func judge(dir, path string, test bool) string {
 		switch {
 		case mustBePure && !slices.Contains(pure, ours):
 			return "a pure package imports only pure packages of ours"
-		case below(dir, "internal") && layerOf(ours) != layerOf(dir):
-			return "internal holds only leaf packages, which import no other package of ours"
+		case below(dir, "internal") && layerOf(ours) != layerOf(dir) && !slices.Contains(pure, ours):
+			return "a package in internal imports only pure packages of ours"
 		case testPackage(ours) && (test || testPackage(dir) || below(dir, "integration")):
 			return ""
 		case testPackage(ours):

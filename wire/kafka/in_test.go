@@ -75,8 +75,9 @@ func TestAppendEntries_otherReadersGetTheLastHeaderOfEachName(t *testing.T) {
 }
 
 func TestParseBatch(t *testing.T) {
-	got, err := ParseBatch(seal(head{Offset: 9, Leader: 0, Magic: 2, Attributes: 3, LastDelta: 1, Base: 4, ID: 5, Epoch: 6, Sequence: 7, Count: 2}, []byte("packed")))
-	want := Batch{Compression: chunk.CompressionLZ4, ProducerID: 5, ProducerEpoch: 6, Sequence: 7, Count: 2, Records: []byte("packed"), baseMillis: 4}
+	sent := seal(head{Offset: 9, Leader: 0, Magic: 2, Attributes: 3, LastDelta: 1, Base: 4, ID: 5, Epoch: 6, Sequence: 7, Count: 2}, []byte("packed"))
+	got, err := ParseBatch(sent)
+	want := Batch{Compression: chunk.CompressionLZ4, ProducerID: 5, ProducerEpoch: 6, Sequence: 7, Count: 2, Records: []byte("packed"), baseMillis: 4, sent: sent}
 	if err != nil || !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, %v", got, err)
 	}

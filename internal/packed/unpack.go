@@ -1,4 +1,4 @@
-package kafka
+package packed
 
 import (
 	"bytes"
@@ -20,7 +20,7 @@ import (
 // errUnpackFull is how each codec says that the records exceed cap(dst).
 var errUnpackFull = errors.New("the buffer is full")
 
-// unpack decompresses a batch's records into dst[:0], and never grows it. It returns
+// Unpack decompresses a batch's records into dst[:0], and never grows it. It returns
 // kafka.ErrTooLarge as soon as they exceed cap(dst), and kafka.ErrInvalid for damaged data.
 // Any goroutine may call it.
 //
@@ -28,7 +28,7 @@ var errUnpackFull = errors.New("the buffer is full")
 // gzip takes a pooled decoder of about 50 KiB, and zstd one of less than 1 MiB. But zstd's library
 // may append the block that overflows dst before it notices. A call that fails in this way leaves
 // one copy for the garbage collector, of 1.25 to 2.5 times cap(dst) and a block of 128 KiB.
-func unpack(dst []byte, codec chunk.Compression, data []byte) ([]byte, error) {
+func Unpack(dst []byte, codec chunk.Compression, data []byte) ([]byte, error) {
 	var records []byte
 	var err error
 	switch dst = dst[:0]; codec {

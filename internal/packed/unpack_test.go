@@ -1,4 +1,4 @@
-package kafka
+package packed
 
 import (
 	"bytes"
@@ -84,17 +84,17 @@ func TestUnpack(t *testing.T) {
 		for _, p := range packedForms(plain) {
 			for _, room := range []int{size, size + 1, 3 * size} {
 				dst := make([]byte, 1, room)
-				if got, err := unpack(dst, p.codec, p.data); err != nil || !bytes.Equal(got, plain) || &got[0] != &dst[0] {
+				if got, err := Unpack(dst, p.codec, p.data); err != nil || !bytes.Equal(got, plain) || &got[0] != &dst[0] {
 					t.Errorf("%s, %d bytes into %d: got %d, %v", p.name, size, room, len(got), err)
 				}
 			}
 			for _, room := range []int{0, 1, size / 2, size * 3 / 4, size - 1} {
-				if _, err := unpack(make([]byte, room), p.codec, p.data); !errors.Is(err, kafka.ErrTooLarge) {
+				if _, err := Unpack(make([]byte, room), p.codec, p.data); !errors.Is(err, kafka.ErrTooLarge) {
 					t.Errorf("%s, %d bytes into %d: got %v", p.name, size, room, err)
 				}
 			}
 			for _, damaged := range [][]byte{p.data[:len(p.data)-1], p.data[:len(p.data)/3], slices.Concat(p.data, []byte("and some more"))} {
-				if _, err := unpack(make([]byte, size), p.codec, damaged); !errors.Is(err, kafka.ErrInvalid) {
+				if _, err := Unpack(make([]byte, size), p.codec, damaged); !errors.Is(err, kafka.ErrInvalid) {
 					t.Errorf("%s, %d of %d packed bytes: got %v", p.name, len(damaged), len(p.data), err)
 				}
 			}
@@ -104,7 +104,7 @@ func TestUnpack(t *testing.T) {
 
 func TestUnpack_lz4BlocksMayReferToEarlierOnes(t *testing.T) {
 	const frame = lz4Magic + "\x40\x40\xc0" + "\x04\x00\x00\x80abcd" + "\x09\x00\x00\x00\x04\x04\x00\x50vwxyz" + "\x00\x00\x00\x00"
-	if got, err := unpack(make([]byte, 17), chunk.CompressionLZ4, []byte(frame)); string(got) != "abcdabcdabcdvwxyz" {
+	if got, err := Unpack(make([]byte, 17), chunk.CompressionLZ4, []byte(frame)); string(got) != "abcdabcdabcdvwxyz" {
 		t.Errorf("got %q, %v", got, err)
 	}
 }
@@ -114,7 +114,7 @@ func TestUnpack_takesLittleMemoryForAHighlyCompressedBatch(t *testing.T) {
 	for _, p := range packedForms(make([]byte, 16<<20)) {
 		var before, after runtime.MemStats
 		runtime.ReadMemStats(&before)
-		_, err := unpack(dst, p.codec, p.data)
+		_, err := Unpack(dst, p.codec, p.data)
 		runtime.ReadMemStats(&after)
 		if taken := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, kafka.ErrTooLarge) || taken > 1<<20 {
 			t.Errorf("%s: took %d bytes, and got %v", p.name, taken, err)
@@ -130,7 +130,7 @@ func TestUnpack_decodersOutliveABubble(t *testing.T) {
 	for range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			for _, p := range forms {
-				if _, err := unpack(make([]byte, 100), p.codec, p.data); err != nil {
+				if _, err := Unpack(make([]byte, 100), p.codec, p.data); err != nil {
 					t.Error(p.name, err)
 				}
 			}
@@ -145,11 +145,11 @@ func FuzzUnpack(f *testing.F) {
 	ample := make([]byte, 1<<20)
 	f.Fuzz(func(t *testing.T, codec byte, data []byte, room uint16) {
 		space := make([]byte, int(room)+64)
-		got, err := unpack(space[:0:room], chunk.Compression(codec), data)
+		got, err := Unpack(space[:0:room], chunk.Compression(codec), data)
 		if cap(got) != int(room) || slices.Max(space[room:]) != 0 {
 			t.Fatal("it went beyond dst")
 		}
-		switch want, ampleErr := unpack(ample, chunk.Compression(codec), data); {
+		switch want, ampleErr := Unpack(ample, chunk.Compression(codec), data); {
 		case ampleErr != nil:
 			if err == nil {
 				t.Fatalf("only more room gave %v", ampleErr)

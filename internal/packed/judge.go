@@ -1,0 +1,86 @@
+package packed
+
+import (
+	"bytes"
+	"fmt"
+
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/kafka"
+)
+
+// Outcome says whether a batch is packed, or else why it is converted.
+type Outcome int
+
+const (
+	// Pack means that the batch is stored as it came.
+	Pack Outcome = iota
+	// Small means that its messages may take less space, as those of one short record do.
+	Small
+	// Heavy means that converting it could take too much of a reader's memory, or that a record may be too large.
+	Heavy
+	// Unusual means that it is malformed, or that some client would read it wrongly or not at all.
+	Unusual
+)
+
+// Outcomes counts them.
+const Outcomes = int(Unusual) + 1
+
+func (o Outcome) String() string { return [...]string{"packed", "small", "heavy", "unusual"}[o] }
+
+// plainFactor bounds a packed entry's messages, as a multiple of its weight. Readers reserve memory by it.
+const plainFactor = 2
+
+// Judge checks a batch with its uncompressed records. It never refuses: a batch that may break a limit
+// is converted, so the same batches are refused with and without packing.
+func Judge(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, Outcome) {
+	weight := chunk.PackedWeight(len(records), min(b.Count, len(records)))
+	if weight > chunk.PackedWeightMax {
+		return kafka.Survey{}, Heavy
+	}
+	s, ok := b.Survey(records)
+	switch {
+	case !ok:
+		return s, Unusual
+	case s.EntryBytesMax > plainFactor*weight || s.MessageBytesMax > messageBytesMax:
+		return s, Heavy
+	case b.Size() >= s.EntryBytesMin:
+		return s, Small
+	case !isUsual(b.Compression, b.Records, records):
+		return s, Unusual
+	}
+	return s, Pack
+}
+
+// Check verifies the packed entries of content that Content.Check has accepted. That one reads only
+// their heads, and every reader would stop at an entry whose batch is damaged.
+//
+// Error: chunk.ErrEntries.
+func Check(c *chunk.Content) error {
+	for entries := c.Walk(); entries.Next(); {
+		if e := entries.Entry(); e.Packed {
+			if err := checkEntry(&e); err != nil {
+				return errorAt(&e, err)
+			}
+		}
+	}
+	return nil
+}
+
+func checkEntry(e *chunk.Entry) error {
+	b, err := kafka.ParseBatch(e.Raw) // it ignores the bytes that the entry's head replaces
+	if err != nil {
+		return err
+	}
+	return withRecords(e, func(records []byte) error {
+		// A batch that is merely small or unusual passes, so that a later release may judge those differently.
+		s, ok := b.Survey(records)
+		if !ok || s.EntryBytesMax > plainFactor*e.Weight() || !bytes.Equal(b.AppendPacked(nil, &s), e.Raw) {
+			return fmt.Errorf("%w: its records don't agree with its head", kafka.ErrCorrupt)
+		}
+		return nil
+	})
+}
+
+func errorAt(e *chunk.Entry, cause error) error {
+	return fmt.Errorf("%w: the Kafka batch at offset %d is damaged: %s", chunk.ErrEntries, e.Offset, cause.Error())
+}

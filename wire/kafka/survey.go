@@ -1,0 +1,79 @@
+package kafka
+
+import (
+	"encoding/binary"
+)
+
+// A Survey is what one walk over a batch's records has found. It decides whether the batch is packed.
+type Survey struct {
+	// AppendEntries would append between these two amounts.
+	EntryBytesMin, EntryBytesMax int
+	// MessageBytesMax is at least the size of the largest message.
+	MessageBytesMax int
+	// FilterBytes is how much FilterValues can copy.
+	FilterBytes int
+
+	unpackedBytes int
+	maxMillis     int64
+}
+
+// What a simple entry takes at least beside the record's value, its key and its encoded headers.
+const (
+	valueBytesMin   = entryHeadBytes + timeBytes + len(dataHead) + 2
+	keyBytesMin     = 6 + len(keyName) + 2
+	headersBytesMin = 6
+)
+
+// Survey checks the batch's uncompressed records. ok is false if they are malformed, or if a reader of
+// the batch could see other records than a reader of their messages. The caller then converts the
+// batch, and AppendEntries names the fault if there is one.
+func (b *Batch) Survey(records []byte) (s Survey, ok bool) {
+	// The other attributes change what the times mean, and some clients ignore the deltas behind a negative base.
+	if binary.BigEndian.Uint16(b.sent[attributesAt:])&^compressionBits != 0 || b.baseMillis < 0 {
+		return s, false
+	}
+	all := reader{data: records}
+	var r record
+	for i := range b.Count {
+		if !all.record(&r) || r.offsetDelta != int64(i) {
+			return s, false
+		}
+		millis := b.baseMillis + r.timeDelta
+		if millis < 0 { // Kafka's readers get the time of storing for a record without a time
+			return s, false
+		}
+		s.maxMillis = max(s.maxMillis, millis)
+		size := r.entryBytesMax()
+		s.MessageBytesMax = max(s.MessageBytesMax, size)
+		s.EntryBytesMax += size
+		s.EntryBytesMin += valueBytesMin + len(r.value)
+		if r.key != nil {
+			s.EntryBytesMin += keyBytesMin + len(r.key)
+		}
+		if string(r.headers) != noHeaders && !s.addHeaders(r.headers) {
+			return s, false
+		}
+	}
+	s.unpackedBytes = len(records)
+	return s, len(all.rest()) == 0
+}
+
+// addHeaders accepts what properties.read does.
+func (s *Survey) addHeaders(encoded []byte) bool {
+	r := reader{data: encoded}
+	total := r.number(binary.MaxVarintLen32)
+	for left := total; left > 0; left-- {
+		name := r.bytes()
+		value := r.bytes()
+		if r.failed || name == nil {
+			return false
+		}
+		if string(name) == filterHeader {
+			s.FilterBytes += len(value)
+		}
+	}
+	if total > 0 {
+		s.EntryBytesMin += headersBytesMin + len(encoded)
+	}
+	return !r.failed && total >= 0 && len(r.rest()) == 0
+}
