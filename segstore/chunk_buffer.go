@@ -24,6 +24,7 @@ type Chunk struct {
 	Data   []byte
 
 	refs atomic.Int32
+	pool *sync.Pool // takes the chunk back, if it is not from NewChunk
 	// These locate the chunk on disk, once the log has written it.
 	segment  *segment
 	position int64
@@ -93,6 +94,10 @@ func (c *Chunk) Release() {
 	c.Data = c.Data[:0]
 	if cap(c.Head) > headPooledMax {
 		c.Head = nil
+	}
+	if c.pool != nil {
+		c.pool.Put(c)
+		return
 	}
 	// A buffer that has grown goes to the class it can fully serve; one beyond
 	// the classes is left to the garbage collector.

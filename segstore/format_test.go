@@ -43,6 +43,7 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 func TestFormat_aChunkRaisesIt(t *testing.T) {
 	OnlyComputes(t)
 	chunkRaises(t, journal.Format3, func(f *fixture) { f.shared(10) })
+	chunkRaises(t, journal.Format9, func(f *fixture) { f.packed(chunk.CompressionZstd, 3, 10) })
 	chunkRaises(t, journal.Format9, func(f *fixture) {
 		commit := tracking.Update{Ref: "g", Version: 1000, HasMetadata: true, Metadata: "m"}
 		f.append(f.control(chunk.Delta, 0, tracking.EncodeDelta(nil, []tracking.Update{commit})))

@@ -86,7 +86,8 @@ func (q *Demand) ReadFrom(r *Reader, commit chunk.LSN) (View, bool, error) {
 	r.Wake = q.reader.Wake
 	r.verifyAll = q.reader.verifyAll
 	r.split.wanted = q.reader.split.wanted
-	return r.Next(commit)
+	r.conversion.needs = q.reader.conversion.needs
+	return r.nextStored(commit)
 }
 
 // NewBlock returns a buffer for whole chunks, whose Data has the length n and the capacity BlockBytes(n).
@@ -145,7 +146,7 @@ func (r *Reader) Start(commit chunk.LSN) (chunk.Offset, error) {
 	if r.cursor == nil || r.pending == nil || r.pending.spec.Kind != AtTimestamp {
 		return r.Offset(), nil
 	}
-	v, ok, err := r.Next(commit)
+	v, ok, err := r.nextStored(commit)
 	if !ok {
 		return r.Offset(), err
 	}
@@ -242,7 +243,7 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 		}
 		beforeLog := r.progress != nil && r.detour == nil
 		if r.cursor == nil || beforeLog && r.leaveHistory() {
-			return r.Next(commit)
+			return r.nextStored(commit)
 		}
 		byTime := r.pending != nil && r.pending.spec.Kind == AtTimestamp
 		r.demand = Demand{From: r.offset, Wake: r.Wake, reader: r}

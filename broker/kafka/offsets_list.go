@@ -91,6 +91,7 @@ func (h *handlers) chunkAt(stream *catalog.Stream, offset chunk.Offset) (none ch
 	ctx, cancel := h.client.RequestContext()
 	defer cancel()
 	chunks.Done = ctx.Done()
+	chunks.KeepPacked()
 	view, ok, err := chunks.Next(commit)
 	if !ok {
 		return none, cmp.Or(err, route.ErrUnavailable)

@@ -159,6 +159,7 @@ func newSourceReader(replica Replica, from chunk.Offset) (*sourceReader, error) 
 	if err != nil {
 		return nil, err
 	}
+	reader.KeepPacked() // the other node converts, if its consumer needs that
 	woken := make(chan struct{}, 1)
 	reader.Wake = func() { wait.Signal(woken) }
 	return &sourceReader{reader, woken}, nil
