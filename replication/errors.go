@@ -33,7 +33,7 @@ var (
 	ErrBacklog = errors.New("replication: too many uncommitted bytes")
 	// ErrStarved: no majority of the stream's nodes has disk space for messages.
 	ErrStarved = errors.New("replication: the disks of too many of the stream's nodes are low")
-	// ErrEntry: an entry fits no chunk.
+	// ErrEntry: an entry fits no chunk, or a packed one is malformed.
 	ErrEntry = errors.New("replication: entry is larger than a chunk may be")
 	// ErrOvertaken: a resent offset was refused because a newer one may be stored.
 	ErrOvertaken = errors.New("replication: another node has stored the offset since")
