@@ -45,6 +45,7 @@ func goldenRequests() map[string][]byte {
 		"judged":   appendLateReceipt(nil, tracking.Receipt{Verdict: tracking.Ended, Clock: 27, Overtaken: []int{0, 3}}),
 		"declare":  d.append(nil),
 		"publish":  appendPublish(nil, 10, 1, frame.End()[wire.SizeSize:]),
+		"packed":   appendPublishPacked(10, packedBatch()),
 		"close":    appendU64(nil, 10, 12),
 		"question": q.append(nil),
 		"store":    s.append(s.append(nil)),
@@ -101,6 +102,9 @@ func FuzzRequests(f *testing.F) {
 		same("known", err, appendKnown(nil, value, known))
 		publisher, entries, frame, err := decodePublish(body)
 		same("publish", err, appendPublish(nil, publisher, entries, frame))
+		if publisher, b, err := decodePublishPacked(body); err == nil {
+			same("packed", nil, appendPublishPacked(publisher, b))
+		}
 		closed, err := decodeClosed(body)
 		same("close", err, appendU64(nil, closed...))
 		stream, err := decodeU64(body)
