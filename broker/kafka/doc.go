@@ -14,12 +14,12 @@
 //   - partitions: how a topic grows, and the sizes of its partitions.
 //   - memory: the buffers, and how the parts count against the node's budget.
 //   - leaders: how a request asks the streams' leaders.
-//   - produce, producers, unpack: how records come in.
+//   - produce, producers: how records come in.
 //   - fetch: how they go out.
 //   - offsets: a partition's ends, and a group's stored offsets.
 //   - groups: joins, heartbeats, and what tools see of the members.
 //
-// Not here: the bytes of records (wire/kafka), and anything that must outlive a connection. The catalog
+// Not here: the bytes of records (wire/kafka, internal/packed), and anything that must outlive a connection. The catalog
 // keeps the groups and assigns their partitions, and the metadata's leader keeps their timeouts.
 //
 // Invariants:

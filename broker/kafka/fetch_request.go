@@ -32,6 +32,7 @@ type fetched struct {
 	from     int64
 	bytesMax int
 
+	packs  bool    // its stream has compression.type=producer
 	reader *reader // nil if the partition has failed before it had one
 	pieces []piece // its record batches
 	size   int     // their bytes
