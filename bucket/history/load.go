@@ -219,6 +219,8 @@ func (l *load) add(c *archive.Chunk, space []byte) {
 	} else {
 		meta.Flags = chunk.FlagStripped
 	}
+	// The builder reads the entries to choose the flags, so it must not get them at the place that it overwrites.
+	c.Data = space[head : head+copy(space[head:], c.Data)]
 	var builder chunk.Builder
 	builder.Reset(space[:0:head], space[head:head])
 	builder.AppendContent(&c.Content)
