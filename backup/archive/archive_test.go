@@ -14,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -310,7 +311,7 @@ func TestScan_untilBeforeANewLog(t *testing.T) {
 // FuzzRead reads its input as a file, and as one record with a good checksum. A chunk that
 // passes must not make a leader's Builder panic.
 func FuzzRead(f *testing.F) {
-	for _, c := range sample().Chunks {
+	for _, c := range withPacked().Chunks {
 		f.Add(byte(kindChunk), onlyPayload(&Batch{Chunks: []Chunk{c}}))
 	}
 	f.Add(byte(kindCommit), onlyPayload(&Batch{Offsets: withMetadata().Offsets[:1]}))
@@ -327,6 +328,10 @@ func FuzzRead(f *testing.F) {
 			return
 		}
 		for _, c := range batch.Chunks {
+			if packed.Check(&c.Content) == nil {
+				_, err := packed.Plain(nil, &c.Content)
+				must(t, err)
+			}
 			var builder chunk.Builder
 			builder.AppendContent(&c.Content)
 			builder.Finish(&chunk.Meta{LSN: 1, Epoch: 1, BaseOffset: c.BaseOffset, Timestamp: c.Timestamp, Filter: c.Filter})

@@ -18,6 +18,8 @@ type Extent struct {
 	GapOffsets uint64 `json:"holes,omitempty"`
 	// Shared counts the chunks that hold a sub-batch beside other entries. A restore point leaves it 0.
 	Shared uint64 `json:"shared_chunks,omitempty"`
+	// Packed counts the chunks that hold a packed entry. A restore point leaves it 0.
+	Packed uint64 `json:"packed_chunks,omitempty"`
 }
 
 // Messages returns the number of messages.
@@ -53,6 +55,9 @@ func (d *Digester) Add(c *Chunk) error {
 	d.extent.GapOffsets += uint64(c.Hole)
 	if c.Shared() {
 		d.extent.Shared++
+	}
+	if c.Packed() {
+		d.extent.Packed++
 	}
 	return nil
 }
