@@ -27,6 +27,9 @@ type Stored struct {
 	Halt string `json:"halt,omitempty"`
 	// Damaged is nil while the objects are in order. Use Damage and SetDamage.
 	Damaged *BucketDamage `json:"damage,omitempty" since:"6"`
+	// Packed is set before the first object with a packed entry is uploaded, and stays set. Restore points repeat it,
+	// so that no cluster takes over parts that it can't read.
+	Packed bool `json:"packed,omitempty" since:"10"`
 }
 
 // Totals count messages, and their bytes as max-bytes counts them.
@@ -126,6 +129,7 @@ type StoreStep struct {
 	First   chunk.Offset `json:"first,omitempty"`
 	Dropped Totals       `json:"dropped,omitzero"`
 	Halt    string       `json:"halt,omitempty"`
+	Packed  bool         `json:"packed,omitempty" since:"10"`
 }
 
 // NewParts says that the bucket has every offset from From up to Next.
@@ -179,6 +183,7 @@ func (s *Stored) take(step *StoreStep) {
 		s.Dropped = s.Totals
 	}
 	s.Halt = cmp.Or(s.Halt, step.Halt)
+	s.Packed = s.Packed || step.Packed
 }
 
 // modifySaved is modify for a command of a saved stream's leader.
@@ -214,7 +219,9 @@ func (c *ResumeStream) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrBadArgument, "stream %q needs a new epoch, and offsets in order", s.Name))
 	}
 	s.beginEpoch(c.Stored.Since)
+	packed := s.Stored.Packed // the leader compares only keys, which don't show it
 	s.Stored = c.Stored
+	s.Stored.Packed = packed
 	e.putStream(s)
 	return singleResult(nil)
 }

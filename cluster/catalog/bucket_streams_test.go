@@ -45,3 +45,23 @@ func TestStored(t *testing.T) {
 		t.Error("the catalog still knows the bucket")
 	}
 }
+
+func TestStored_staysPacked(t *testing.T) {
+	w := newWorld(t, "n1")
+	w.ok(&StartBucket{"u", "c"})
+	w.ok(&RecordClaim{BucketRef{"c", 0}, Claim{1, 1}})
+	w.ok(&HoldClaim{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
+	i := w.led("orders", "n1").Incarnation
+	mark := &StoreStreams{[]StoreStep{{Stream: i, Epoch: 1, Packed: true}}}
+	for _, body := range []Body{mark, &CreateStreams{Streams: []NewStream{{Stored: Stored{Packed: true}}}}} {
+		if got := (Command{Body: body}).version(); got != Release010 {
+			t.Errorf("%T needs version %d", body, got)
+		}
+	}
+	for _, body := range []Body{mark, &StoreStreams{[]StoreStep{{Stream: i, Epoch: 1}}}, &ResumeStream{Stream: i, Epoch: 1, Stored: Stored{Since: 2}}} {
+		w.ok(body)
+		if !w.get("orders").Stored.Packed {
+			t.Errorf("after %+v, the stream's parts count as plain", body)
+		}
+	}
+}

@@ -160,7 +160,7 @@ func story() []Body {
 		&RecordClaim{BucketRef{"c1", 0}, Claim{1, 77}},
 		&HoldClaim{BucketRef{"c1", 1}, 5, 1000, "^rest"},
 		&SaveStreams{"c1", []chunk.Incarnation{0xbac}},
-		&StoreStreams{[]StoreStep{{0xbac, 4, NewParts{7, 20, 0xd, Totals{900, 13}}, SavedRestorePoint{4, 1, 5, 21, 20, Totals{60, 1}, 3, 4}, 9, Totals{100, 2}, "why"}}},
+		&StoreStreams{[]StoreStep{{0xbac, 4, NewParts{7, 20, 0xd, Totals{900, 13}}, SavedRestorePoint{4, 1, 5, 21, 20, Totals{60, 1}, 3, 4}, 9, Totals{100, 2}, "why", true}}},
 		&HaltBucket{BucketRef{"c1", 2}, "why", false, 0},
 		&ResumeStream{0xbac, 4, 9, 20, Stored{Since: 5, First: 9, Next: 15, Digest: 0xe, Totals: Totals{500, 8}}},
 		&ResumeBucket{BucketRef{"c1", 3}, "s3://b/q", 4, 8000},
