@@ -225,7 +225,7 @@ func (a *fetchAnswer) result(ctx context.Context, q *FetchRequest, t takenPoint)
 	return result
 }
 
-// chunks returns nothing if they are large, in the bucket or unreadable. The caller then asks for them alone.
+// chunks returns nothing if they are large, in the bucket, unreadable or refused. The caller then asks for them alone.
 func (a *fetchAnswer) chunks(ctx context.Context, q *FetchRequest, t takenPoint) []byte {
 	from := q.From(t.point.Epoch, t.point.First)
 	limit := min(a.chunkBytes, fetchStreamBytes)
@@ -234,7 +234,7 @@ func (a *fetchAnswer) chunks(ctx context.Context, q *FetchRequest, t takenPoint)
 		return nil
 	}
 	commit, _ := t.replica.Committed()
-	batch, err := t.read(ctx, from, t.point.Next, commit, chunkForm{shared: true, batches: a.asked.batches}, limit)
+	batch, err := t.read(ctx, from, t.point.Next, commit, chunkForm{shared: true, extras: a.asked}, limit)
 	if err != nil || len(batch.Chunks) == 0 || batch.Chunks[0].Size() > limit {
 		a.chunkBytes -= limit // bounds the reads in vain
 		return nil

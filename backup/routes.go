@@ -95,6 +95,8 @@ type Catalog struct {
 type Ready struct {
 	// KafkaConfigs is set if the cluster can keep them.
 	KafkaConfigs bool `json:"kafka_configs,omitempty"`
+	// Packed is set if the cluster can keep packed entries.
+	Packed bool `json:"packed,omitempty"`
 }
 
 // Begin asks for a stream to restore into.
@@ -104,6 +106,9 @@ type Begin struct {
 	// Adopt is set in a take-over.
 	Adopt *Adopt `json:"adopt,omitempty"`
 }
+
+// HasPacked reports whether the stream gets packed entries, in its log or in the parts that it adopts.
+func (b *Begin) HasPacked() bool { return b.Packed > 0 || b.Adopt != nil && b.Adopt.Stored.Packed }
 
 // Adopt gives a new stream the history that the cluster's folder has of an incarnation.
 type Adopt struct {
@@ -179,7 +184,8 @@ func gated(next admin.Handler) admin.Handler {
 }
 
 func ready(r *admin.Request) (any, error) {
-	return Ready{KafkaConfigs: r.View.Agreed() >= catalog.Release010}, nil
+	upgraded := r.View.Agreed() >= catalog.Release010
+	return Ready{KafkaConfigs: upgraded, Packed: upgraded}, nil
 }
 
 // refresh brings the request's view up to date. A stale view would leave streams out of a backup.
@@ -279,6 +285,11 @@ func (s *service) begin(r *admin.Request) (any, error) {
 	if body.KafkaConfigs != nil {
 		if err := r.View.Requires(catalog.Release010); err != nil {
 			return nil, fmt.Errorf("%q has Kafka configs: %w", body.Name, err)
+		}
+	}
+	if body.HasPacked() {
+		if err := requirePacked(r.View); err != nil {
+			return nil, err
 		}
 	}
 	if body.Extended() {

@@ -15,10 +15,12 @@ type extras struct {
 	starts   bool // the consumers that begin at offset 0; since release 0.4
 	metadata bool // of Kafka's commits; since release 0.10
 	batches  bool // the last ones of Kafka's producers; since release 0.10
+	packed   bool // chunks with packed entries; since release 0.10. A caller that does not ask is refused at one.
 }
 
 func extrasOf(r *admin.Request) extras {
-	return extras{starts: r.Query("starts") == "true", metadata: r.Query("metadata") == "true", batches: r.Query("batches") == "true"}
+	asks := func(name string) bool { return r.Query(name) == "true" }
+	return extras{starts: asks("starts"), metadata: asks("metadata"), batches: asks("batches"), packed: asks("packed")}
 }
 
 // TrackingOf returns a restore point's stored offsets with their metadata, and its sequences, as a file holds them.

@@ -120,6 +120,11 @@ func (s *session) checkFit(ctx context.Context, jobs []*importJob) error {
 	}
 	requestBytes := 0
 	for _, j := range jobs {
+		if j.begin.HasPacked() && !s.ready.Packed {
+			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep Kafka's batches as they came").
+				Because("unpacked, they would be larger, and a size limit would then delete messages").
+				Suggest("upgrade all nodes to release 0.10, and run the same command again"))
+		}
 		if j.need.hasMetadata && !slices.ContainsFunc(spaces, func(r backup.FreeSpace) bool { return r.Metadata }) {
 			return about(j.vhost, j.name, terminal.Fail(terminal.Failed, "the cluster can't keep the metadata that Kafka's consumers have committed").
 				Because("without it, a consumer may repeat or skip records").

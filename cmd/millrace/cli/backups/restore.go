@@ -380,7 +380,7 @@ var errForeign = errors.New("does not belong to this backup: its checksum differ
 func isDamage(err error) bool {
 	_, malformed := errors.AsType[*archive.FormatError](err)
 	_, inBucket := errors.AsType[*restoring.Damage](err)
-	return malformed || inBucket || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
+	return malformed || inBucket || errors.Is(err, errMalformedBatch) || errors.Is(err, errForeign) || errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.EIO)
 }
 
 // run restores users last. Their applications might otherwise log in and create empty streams

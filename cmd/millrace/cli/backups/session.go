@@ -234,7 +234,7 @@ var errOvertaken = errors.New("retention has deleted messages before they were c
 // and is added to lost, unless that is nil.
 func (s *session) read(ctx context.Context, stream *backup.Stream, from, to chunk.Offset, lost *losses, visit func(*archive.Chunk) error) error {
 	for from < to {
-		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true&lost=show", pathOf("chunks", stream), from, to))
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&shared=true&packed=true&lost=show", pathOf("chunks", stream), from, to))
 		if err != nil {
 			return err
 		}
