@@ -51,6 +51,7 @@ func (l replicaLog) Read(from chunk.Offset) iter.Seq2[*saving.Chunk, error] {
 			return
 		}
 		defer reader.Close()
+		reader.KeepPacked()
 		reader.VerifyAll() // damage that the reader finds starts a repair
 		commit, _ := l.replica.Committed()
 		for yieldNext(reader, commit, yield) {
@@ -139,6 +140,7 @@ func (l replicaLog) count(from chunk.Offset, s *segstore.DetailedSegmentStats) (
 		return t, err
 	}
 	defer reader.Close()
+	reader.KeepPacked() // bytes count as stored
 	for reader.Offset() < s.NextOffset {
 		view, ok, err := reader.Next(s.LastLSN)
 		if !ok {

@@ -54,6 +54,7 @@ func (st *State) Adopt(ctx context.Context, p *Plan) (_ *Adoption, err error) {
 	}
 	a.Damaged = append(a.Damaged, end.damaged...)
 	a.state.Sequences = end.sequences()
+	a.Stored.Packed = a.state.PackedParts || end.packed // parts may be newer than the restore point
 
 	a.LogFirst = a.Stored.Next
 	a.log.pieces = slices.Clone(pieces)

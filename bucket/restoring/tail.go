@@ -25,6 +25,7 @@ type tail struct {
 	raised  map[string]uint64
 	unnamed map[uint32]uint64 // raised sequences by alias
 	damaged []*Damage         // that the listing did not show
+	packed  bool              // a chunk has a packed entry
 }
 
 type markAt struct {
@@ -83,6 +84,7 @@ func (t *tail) follow(c *archive.Chunk) {
 	if t.last == nil {
 		t.last = c
 	}
+	t.packed = t.packed || c.Packed()
 	unsaved := c.BaseOffset >= t.plan.sure
 	for _, m := range slices.Backward(c.Marks) {
 		later, sought := t.unnamed[m.Alias]

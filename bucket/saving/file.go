@@ -22,6 +22,7 @@ type file struct {
 	part   layout.Part
 	oldest chunk.Timestamp
 	data   uint64 // as Progress.Bytes counts
+	packed bool   // a chunk has a packed entry
 }
 
 var errMoved = errors.New("the log has changed while it was read")
@@ -46,6 +47,7 @@ func (f *file) add(c *archive.Chunk) error {
 	f.part.Time = c.Timestamp
 	f.part.Totals = f.part.Totals.Plus(totalsOf(c))
 	f.data += uint64(len(c.Data))
+	f.packed = f.packed || c.Packed()
 	return nil
 }
 

@@ -38,6 +38,7 @@ type round struct {
 	bucket       *catalog.Bucket
 	stream       *catalog.Stream
 	restorePoint *RestorePoint
+	packed       bool // the catalog has Stored.Packed
 	outcome
 }
 
@@ -126,6 +127,7 @@ func (r *round) begin(ctx context.Context) error {
 	r.bucket = view.Bucket()
 	r.stream = stream
 	r.restorePoint = point
+	r.packed = stream.Stored.Packed
 	switch stored := &stream.Stored; {
 	case point.Epoch != r.epoch || stored.Halt != "":
 		return errMoved
@@ -279,6 +281,9 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	if salvages {
 		f, err = r.salvage(ctx, last, err)
 	}
+	if err == nil && f.packed {
+		err = r.recordPacked(ctx)
+	}
 	switch {
 	case err != nil:
 		return u, nil, err
@@ -310,6 +315,17 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	return upload{f.part, f.data, done}, nil, nil
 }
 
+// recordPacked sets Stored.Packed. It comes before the upload, because a later leader may take a part into
+// Stored without reading it.
+func (r *round) recordPacked(ctx context.Context) error {
+	if r.packed {
+		return nil
+	}
+	err := r.record(ctx, catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Packed: true})
+	r.packed = err == nil
+	return err
+}
+
 // evictionWaits reports whether a filling disk or a damaged log needs parts beyond an offset.
 func (r *round) evictionWaits(partsEnd chunk.Offset) bool {
 	return partsEnd < r.log.Progress().Evicting
@@ -337,6 +353,7 @@ func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *cat
 	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
 	end.Description.Gaps = r.restorePoint.Gaps
 	end.Description.Checkpoint = r.restorePoint.Checkpoint
+	end.Description.PackedParts = r.packed
 	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {
 		return err
