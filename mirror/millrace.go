@@ -149,6 +149,9 @@ func (f *fromMillrace) copyChunks(ctx context.Context, from chunk.Offset, fetche
 		final[s.LSN] = append(final[s.LSN], s)
 	}
 	use := func(chunks []archive.Chunk) error {
+		if err := backup.CheckChunks(f.parts.Cluster.View(), chunks); err != nil {
+			return sourceFailed(err)
+		}
 		for i := range chunks {
 			c := &chunks[i]
 			if err := t.begins(c.Start()); err != nil {

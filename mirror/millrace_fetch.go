@@ -231,8 +231,8 @@ func (s *source) restorePointByName(ctx context.Context, name string) (*archive.
 }
 
 // recordsQuery tells the source what all nodes here know: tracking.AtStart, remembered starts, the metadata of Kafka's
-// commits, and the last batches of its producers.
+// commits, the last batches of its producers, and packed entries.
 func (s *source) recordsQuery() string {
 	agreed := s.agreed()
-	return fmt.Sprintf("starts=%t&remembered=%t&metadata=%t&batches=%[3]t", agreed >= catalog.Release04, agreed >= catalog.Release07, agreed >= catalog.Release010)
+	return fmt.Sprintf("starts=%t&remembered=%t&metadata=%t&batches=%[3]t&packed=%[3]t", agreed >= catalog.Release04, agreed >= catalog.Release07, agreed >= catalog.Release010)
 }

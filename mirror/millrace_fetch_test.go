@@ -17,9 +17,9 @@ import (
 
 func TestRecordsQuery_asksOnlyForWhatAllNodesKnow(t *testing.T) {
 	for agreed, want := range map[int]string{
-		catalog.Release03:  "starts=false&remembered=false&metadata=false&batches=false",
-		catalog.Release09:  "starts=true&remembered=true&metadata=false&batches=false",
-		catalog.Release010: "starts=true&remembered=true&metadata=true&batches=true",
+		catalog.Release03:  "starts=false&remembered=false&metadata=false&batches=false&packed=false",
+		catalog.Release09:  "starts=true&remembered=true&metadata=false&batches=false&packed=false",
+		catalog.Release010: "starts=true&remembered=true&metadata=true&batches=true&packed=true",
 	} {
 		s := source{sourceCommon: &sourceCommon{agreed: func() int { return agreed }}}
 		if got := s.recordsQuery(); got != want {

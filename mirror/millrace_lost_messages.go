@@ -43,6 +43,7 @@ func countBefore(ctx context.Context, replica *replication.Replica, end chunk.Of
 		return 0, err
 	}
 	defer reader.Close()
+	reader.KeepPacked() // the headers are enough
 	reader.Done = ctx.Done()
 	commit, _ := replica.Committed()
 	for reader.Offset() < end {
