@@ -88,6 +88,12 @@ var trafficMetrics = []metric[broker.Stats]{
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
+	scalar("kafka_batches_packed_total", "Batches of Kafka's producers that this node has passed on as they came, to streams with compression.type=producer.", func(s *broker.Stats) uint64 { return s.BatchesPacked }),
+	family("kafka_batches_converted_total", "Batches for such streams that this node has converted instead, because they were small, heavy or unusual.", func(s *broker.Stats, add addSeries) {
+		for reason, n := range s.BatchesConverted {
+			add(float64(n), reason)
+		}
+	}, "reason"),
 	scalar("blocked_connections", "Connections under backpressure: the node has stopped reading them because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
 	scalar("refused_connections_total", "Stream, AMQP and Kafka connections that were refused because of a connection limit.", func(s *broker.Stats) uint64 { return s.Refused }),
 	scalar("unopened_connections", "Clients of the stream, AMQP and Kafka ports that are logging in.", func(s *broker.Stats) int { return s.Unopened }),

@@ -25,7 +25,7 @@
 // Invariants:
 //   - Every node serves every call, for every stream.
 //   - Each request checks the user's permissions anew.
-//   - A record batch is checked and converted completely before any of it is passed on.
+//   - A record batch is checked completely, and converted unless it is packed, before any of it is passed on.
 //   - No batch of an idempotent producer is stored before its predecessor.
 //   - A commit is answered only when a majority has synced it or a later one, unless commits are paced.
 //   - A commit for a partition with a group is stored only from the member that holds the partition.
