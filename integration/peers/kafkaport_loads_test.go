@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -15,7 +16,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
+	"github.com/millrace/millrace/wire"
 )
 
 // This file has the loads of kafkaRows. Both brokers get the same code.
@@ -63,6 +66,9 @@ func (r *round) newTopic() string {
 	c := r.kafkaClient()
 	defer c.Close()
 	topic := kmsg.CreateTopicsRequestTopic{Topic: streamNames(1)[0], NumPartitions: 1, ReplicationFactor: int16(r.subject.nodes)}
+	if r.subject.packs {
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "compression.type", Value: new("producer")}}
+	}
 	await(r.t, "a topic", func() error { // Kafka refuses while one of its nodes is starting
 		answer, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(r.ctx, c)
 		if err != nil {
@@ -146,11 +152,16 @@ func (r *round) storedBytes(topic string) (bytes int64) {
 	return bytes
 }
 
+// fill returns a topic of three million small records, or fewer large ones.
+func (k recordKind) fill(r *round) (topic string, stored uint64) {
+	const countMax, bytesMax = 3_000_000, 1_000_000_000
+	topic = r.newTopic()
+	return topic, 1 + r.complete(k.producer(r, topic).send(r.ctx, time.Hour, min(countMax, bytesMax/uint64(k.size)))).Messages
+}
+
 // read fills a topic once. Each round reads it from the page cache, again and again.
 func (k recordKind) read(r *round) (play func()) {
-	const count = 3_000_000
-	topic := r.newTopic()
-	stored := 1 + r.complete(k.producer(r, topic).send(r.ctx, time.Hour, count)).Messages
+	topic, stored := k.fill(r)
 	pass := func(ctx context.Context) (result bench.Result, _ error) {
 		c := r.kafkaClient(kgo.ConsumeTopics(topic))
 		defer c.Close()
@@ -169,6 +180,37 @@ func (k recordKind) read(r *round) (play func()) {
 		}
 		result.Seconds = time.Since(begin).Seconds()
 		return result, nil
+	}
+	return func() { r.measure(func() (bench.Result, error) { return repeat(r.ctx, r.span, k.size, pass) }) }
+}
+
+// readAsStream is read for a consumer on the stream port.
+func (k recordKind) readAsStream(r *round) (play func()) {
+	topic, stored := k.fill(r)
+	conn := r.dial(r.nodes[0].Stream)
+	pass := func(ctx context.Context) (result bench.Result, _ error) {
+		ctx, finish := context.WithCancel(ctx)
+		defer finish()
+		var read atomic.Uint64
+		begin := time.Now()
+		config := client.ConsumerConfig{Stream: topic + "-0", Offset: wire.FromOffset(0), Credit: 10, Ended: func(error) { finish() }}
+		config.Deliver = func(d *client.Delivery) {
+			var count uint64
+			for _, err := range d.Records() {
+				if err == nil {
+					count++
+				}
+			}
+			if read.Add(count) == stored {
+				finish()
+			}
+		}
+		consumer, err := conn.Subscribe(r.ctx, config)
+		if err != nil {
+			return result, err
+		}
+		<-ctx.Done()
+		return bench.Result{Messages: read.Load(), Seconds: time.Since(begin).Seconds()}, consumer.Close(r.ctx)
 	}
 	return func() { r.measure(func() (bench.Result, error) { return repeat(r.ctx, r.span, k.size, pass) }) }
 }

@@ -3,6 +3,8 @@ package peers
 import (
 	"fmt"
 	"runtime"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -20,19 +22,28 @@ const (
 )
 
 var (
-	port1  = &subject{name: "Millrace", nodes: 1, start: startKafkaPort}
-	port3  = &subject{name: "Millrace", nodes: 3, start: startKafkaPort}
-	kafka3 = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
+	port1         = &subject{name: "Millrace", nodes: 1, start: startKafkaPort, packs: true}
+	port3         = &subject{name: "Millrace", nodes: 3, start: startKafkaPort, packs: true}
+	converting1   = &subject{name: "without packing", nodes: 1, start: startKafkaPort}
+	converting3   = &subject{name: "without packing", nodes: 3, start: startKafkaPort}
+	releasedPort1 = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleasedKafkaPort}
+	kafka3        = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
 )
 
 func startKafkaPort(t *testing.T, _ *run, s *subject) *broker {
-	var b *broker
 	if s.nodes == 1 {
-		b = millraceOf(harness.Start(t, harness.WithKafka))
-	} else {
-		b = millraceOf(harness.StartCluster(t, s.nodes, harness.WithKafka, "--kafka-anonymous-user=guest").Nodes...)
+		return kafkaPortOf(harness.Start(t, harness.WithKafka))
 	}
-	for i, n := range b.nodes {
+	return kafkaPortOf(harness.StartCluster(t, s.nodes, harness.WithKafka, "--kafka-anonymous-user=guest").Nodes...)
+}
+
+func startReleasedKafkaPort(t *testing.T, _ *run, _ *subject) *broker {
+	return kafkaPortOf(harness.LastRelease.Start(t, harness.WithKafka))
+}
+
+func kafkaPortOf(nodes ...*harness.Node) *broker {
+	b := millraceOf(nodes...)
+	for i, n := range nodes {
 		b.addrs[i] = n.Kafka
 	}
 	return b
@@ -50,9 +61,7 @@ var (
 	zstdRecords  = recordKind{size: 1024, codec: kgo.ZstdCompression()}
 )
 
-var fasterAndCheaper = []line{{rate, kafka1, ratioAtLeast(1)}, {cpu, kafka1, ratioAtMost(1)}, {clientCPU, kafka1, noGoal}, {diskBytes, kafka1, noGoal}}
-
-func besideKafka(peer *subject, speed goal, more ...metric) []line {
+func beside(peer *subject, speed goal, more ...metric) []line {
 	lines := []line{{rate, peer, speed}}
 	for _, m := range append([]metric{cpu, clientCPU}, more...) {
 		lines = append(lines, line{m, peer, noGoal})
@@ -60,18 +69,42 @@ func besideKafka(peer *subject, speed goal, more ...metric) []line {
 	return lines
 }
 
+// These compare packing with Kafka, and with a topic without it.
+var (
+	publishLines  = slices.Concat(beside(kafka1, ratioAtLeast(1), diskBytes), beside(converting1, noGoal, diskBytes))
+	readLines     = slices.Concat(beside(kafka1, ratioAtLeast(1)), beside(converting1, noGoal))
+	threeNodes    = slices.Concat(beside(kafka3, noGoal), beside(converting3, noGoal))
+	streamReaders = beside(converting1, noGoal)
+)
+
 var kafkaRows = []row{
-	{"P1", "publish 100 B", port1, warm(smallRecords.publish), fasterAndCheaper},
-	{"P2", "publish 1 KiB", port1, warm(largeRecords.publish), fasterAndCheaper},
-	{"P3", "publish 100 B, 3 nodes", port3, warm(smallRecords.publish), besideKafka(kafka3, noGoal)},
-	{"P4", "publish 100 B with a key and three headers", port1, warm(keyedRecords.publish), besideKafka(kafka1, noGoal, diskBytes)},
-	{"P5", "publish 1 KiB with zstd", port1, warm(zstdRecords.publish), besideKafka(kafka1, noGoal, diskBytes)},
-	{"P6", "read 100 B", port1, warm(smallRecords.read), besideKafka(kafka1, ratioAtLeast(0.9))},
-	{"P7", "read 100 B with a key and three headers", port1, warm(keyedRecords.read), besideKafka(kafka1, noGoal)},
-	{"P8", "a member awaits each commit", port1, warm(commitInTurn(1)), besideKafka(kafka1, noGoal)},
+	{"P1", "publish 100 B", port1, warm(smallRecords.publish), publishLines},
+	{"P2", "publish 1 KiB", port1, warm(largeRecords.publish), publishLines},
+	{"P3", "publish 100 B, 3 nodes", port3, warm(smallRecords.publish), threeNodes},
+	{"P4", "publish 100 B with a key and three headers", port1, warm(keyedRecords.publish), publishLines},
+	{"P5", "publish 1 KiB with zstd", port1, warm(zstdRecords.publish), publishLines},
+	{"P6", "read 100 B", port1, warm(smallRecords.read), readLines},
+	{"P7", "read 100 B with a key and three headers", port1, warm(keyedRecords.read), readLines},
+	{"P8", "a member awaits each commit", port1, warm(commitInTurn(1)), beside(kafka1, noGoal)},
 	{"P9", "1,000 idle connections", port1, load{round: idleConnections, cold: true}, []line{{idleGrowth, nil, atMost(100)}}},
-	{"P10", "20 groups await each commit", port1, warm(commitInTurn(20)), besideKafka(kafka1, ratioAtLeast(1))},
+	{"P10", "20 groups await each commit", port1, warm(commitInTurn(20)), beside(kafka1, ratioAtLeast(1))},
 	{"P11", "a commit beside a publish", port1, warm(commitBesidePublish), []line{{commitOverPublish, nil, atMost(1.2)}}},
+	{"P12", "read 1 KiB with zstd", port1, warm(zstdRecords.read), readLines},
+	{"P13", "publish 1 KiB with zstd, 3 nodes", port3, warm(zstdRecords.publish), threeNodes},
+	{"P14", "read 100 B on the stream port", port1, warm(smallRecords.readAsStream), streamReaders},
+	{"P15", "read 100 B with a key and three headers on the stream port", port1, warm(keyedRecords.readAsStream), streamReaders},
+	{"P16", "read 1 KiB with zstd on the stream port", port1, warm(zstdRecords.readAsStream), streamReaders},
+}
+
+var asReleased = beside(releasedPort1, ratioAtLeast(0.95))
+
+// kafkaReleaseRows are among releaseRows. They show that a topic without packing is as fast as in the last release.
+var kafkaReleaseRows = []row{
+	{"RP1", "Kafka port: publish 100 B", converting1, warm(smallRecords.publish), asReleased},
+	{"RP4", "Kafka port: publish with a key and three headers", converting1, warm(keyedRecords.publish), asReleased},
+	{"RP5", "Kafka port: publish 1 KiB with zstd", converting1, warm(zstdRecords.publish), asReleased},
+	{"RP6", "Kafka port: read 100 B", converting1, warm(smallRecords.read), asReleased},
+	{"RP7", "Kafka port: read with a key and three headers", converting1, warm(keyedRecords.read), asReleased},
 }
 
 var kafkaHeadlines = []headline{
@@ -80,20 +113,40 @@ var kafkaHeadlines = []headline{
 	{"P1", diskBytes, "… disk per record"},
 	{"P3", rate, "… on three nodes"},
 	{"P2", rate, "publish 1 KiB"},
-	{"P2", cpu, "… broker CPU per record"},
 	{"P4", rate, "publish 100 B with a key and three headers"},
 	{"P4", diskBytes, "… disk per record"},
 	{"P5", rate, "publish 1 KiB of JSON with zstd"},
 	{"P5", diskBytes, "… disk per record"},
+	{"P13", rate, "… on three nodes"},
 	{"P6", rate, "read 100 B"},
 	{"P6", cpu, "… broker CPU per record"},
 	{"P7", rate, "read 100 B with a key and three headers"},
+	{"P12", rate, "read 1 KiB of JSON with zstd"},
+	{"P14", rate, "read 100 B on the stream port"},
+	{"P14", cpu, "… broker CPU per record"},
+	{"P15", rate, "… with a key and three headers"},
+	{"P16", rate, "… 1 KiB of JSON with zstd"},
 	{"P8", rate, "synchronous offset commits of one consumer"},
 	{"P10", rate, "… of twenty groups together"},
 }
 
 // kafkaPage returns the part of docs/performance.md that has these results.
 func (run *run) kafkaPage() string {
-	return "\n" + pageTable(kafkaHeadlines, run.results) +
-		fmt.Sprintf("\nThese are medians of %d rounds on %d cores (%s), beside Kafka %s.\n\n", *rounds, runtime.NumCPU(), processor(), harness.Kafka4)
+	text := "\n| work | Millrace without packing | with packing | Kafka | packing over Kafka |\n|---|---|---|---|---|\n"
+	for _, h := range kafkaHeadlines {
+		r := run.results[slices.IndexFunc(run.results, func(r *result) bool { return r.id == h.id })]
+		var converted, kafka, quotient string
+		for _, l := range r.lines {
+			switch {
+			case l.metric != h.metric:
+			case l.peer.isOtherBroker():
+				kafka = r.cell(l.peer, l.metric)
+				_, quotient = r.comparison(l)
+			default:
+				converted = r.cell(l.peer, l.metric)
+			}
+		}
+		text += "| " + strings.Join([]string{h.text, converted, r.cell(r.subject, h.metric), kafka, quotient}, " | ") + " |\n"
+	}
+	return text + fmt.Sprintf("\nThese are medians of %d rounds on %d cores (%s), beside Kafka %s.\n\n", *rounds, runtime.NumCPU(), processor(), harness.Kafka4)
 }

@@ -113,11 +113,11 @@ var fullReplay = atLeast(0.8 * diskReadBytes / 1e6)
 
 // releaseRows show that one busy stream is as fast as in the last release.
 // ROWS=release picks them, and a missed goal then fails the run.
-var releaseRows = []row{
+var releaseRows = append([]row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
 	{"R3", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{{rate, released1, ratioAtLeast(0.95)}}},
-}
+}, kafkaReleaseRows...)
 
 // 0.8 is the last release that runs into a disk's cap again and again.
 var (

@@ -27,6 +27,8 @@ type subject struct {
 	oneStream bool
 	// isTailBaseline leaves the seconds with checkpoints out of goalP999.
 	isTailBaseline bool
+	// packs gives its topics compression.type=producer, which is Kafka's default.
+	packs bool
 }
 
 func (s *subject) unavailable() error {
