@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
+	"github.com/millrace/millrace/wire/amqp"
 )
 
 // checker compares what replicas and clients do with the ghosts, which know the truth.
@@ -31,10 +33,26 @@ func (ck *checker) data(v *segstore.View) []byte {
 	return b[chunk.ClientHeaderLength:]
 }
 
+// amqpSection begins a record that was converted from a packed entry. No uid is that high.
+const amqpSection = "\x00\x53"
+
 // entries gives the messages of a chunk.
 func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte)) {
-	it := v.Header.EntriesIn(ck.data(v))
+	content := chunk.ContentOf(&v.Header, v.Head, ck.data(v))
+	if v.Header.Has(chunk.FlagPacked) {
+		var err error
+		if content, err = packed.Plain(nil, &content); err != nil {
+			ck.w.violate("I26", "chunk %v: %v", v.Header.Tail(), err)
+			return
+		}
+	}
+	h := v.Header
+	h.Entries = content.Entries
+	it := h.EntriesIn(content.Data)
 	message := func(body []byte) {
+		if bytes.HasPrefix(body, []byte(amqpSection)) {
+			body, _ = amqp.Body(body)
+		}
 		if len(body) < 8 {
 			ck.w.violate("I11", "chunk %v holds a message of %d bytes", v.Header.Tail(), len(body))
 			return
@@ -458,6 +476,9 @@ func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, 
 	if h.Start() > c.next && log != nil && log.First() < h.Start() && !(c.next == 0 && h.Start() == log.First()) {
 		w.violate("I9", "%s gets offset %d from %s, it is at %d and the stream begins at %d", c, h.BaseOffset, n.id, c.next, log.First())
 		return
+	}
+	if h.Has(chunk.FlagPacked) {
+		w.violate("I9", "%s gets a packed entry from %s", c, n.id)
 	}
 	offset := h.BaseOffset
 	ck.entries(v, func(uid uint64, body []byte) {

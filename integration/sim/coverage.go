@@ -100,6 +100,7 @@ const (
 	markEvened
 	markRecounted
 	markShared
+	markPackedShares
 	markGapRewritten
 	markGapInCompactedRange
 	markGapWithoutManifest
@@ -218,6 +219,7 @@ var markNames = [marks][2]string{
 	markEvened:              {"copies", "the cluster moves a replica to even out the nodes"},
 	markRecounted:           {"copies", "an operator changes the wanted number"},
 	markShared:              {"I11", "a sub-batch shares a committed chunk"},
+	markPackedShares:        {"I11", "a packed entry shares a committed chunk"},
 	markGapRewritten:        {"I19", "a segment with holes is compacted or repaired"},
 	markGapInCompactedRange: {"C5", "a follower gets holes between gaps"},
 	markGapWithoutManifest:  {"I20", "a log with holes loses its MANIFEST"},

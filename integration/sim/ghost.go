@@ -289,6 +289,9 @@ func (ck *checker) committedMessages(s *stream, v *segstore.View) {
 	if h.Has(chunk.FlagShared) {
 		w.reach(markShared)
 	}
+	if h.Has(chunk.FlagPacked) && h.Entries > 1 {
+		w.reach(markPackedShares)
+	}
 	if n := len(g.units); n == 0 || g.units[n-1].bytes >= segstore.SegmentBytesMin {
 		g.units = append(g.units, unit{first: h.Start()})
 	}

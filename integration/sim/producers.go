@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/packed/packedtest"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -191,14 +192,15 @@ func (p *producer) send(sink *batchSink) {
 	sink.stream = p.stream
 	sink.isResent = w.load.uids[sink.batch.uid].committed
 	b := &replication.Batch{Publisher: c.right, Sink: sink, Idempotent: true}
+	var records []packedtest.Record
 	for i := range sink.batch.count {
 		uid := sink.batch.uid + i
 		w.load.uids[uid].sent++
-		w.load.body = w.load.bodyOf(w.load.body[:0], uid)
-		b.Data = chunk.AppendSimple(b.Data, w.load.body)
-		b.Ends = append(b.Ends, uint32(len(b.Data)))
+		records = append(records, packedtest.Record{Value: w.load.bodyOf(nil, uid)})
 		b.IDs = append(b.IDs, w.load.uids[uid].id)
 	}
+	// Each attempt has its own form, as if the stream's setting changed all the time.
+	fill(b, records, (sink.batch.uid+uint64(w.load.uids[sink.batch.uid].sent))%3)
 	c.lastAt = max(w.now+w.between(100, 3*millisecond), c.lastAt+1)
 	w.after(c.lastAt-w.now, func() {
 		if c.node.lives(c.life) {
@@ -206,6 +208,20 @@ func (p *producer) send(sink *batchSink) {
 			c.replica.Publish(b)
 		}
 	})
+}
+
+// fill gives a batch its records as simple entries in form 0, and otherwise as a packed entry.
+func fill(b *replication.Batch, records []packedtest.Record, form uint64) {
+	if form > 0 {
+		b.Packed = true
+		b.Data = packedtest.Entry([]chunk.Compression{chunk.CompressionNone, chunk.CompressionSnappy}[form-1], records...)
+		b.Ends = []uint32{uint32(len(b.Data))}
+		return
+	}
+	for _, r := range records {
+		b.Data = chunk.AppendSimple(b.Data, r.Value)
+		b.Ends = append(b.Ends, uint32(len(b.Data)))
+	}
 }
 
 // batchSink hears what became of one attempt to send a batch.
