@@ -1,0 +1,125 @@
+//go:build cases
+
+package kafka
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"slices"
+	"testing"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/mirror"
+)
+
+// declareForRelease09 names compression.type wherever release 0.9 keeps it without effect. It returns the answer to the create.
+func declareForRelease09(t *testing.T, n *harness.Node, stream string) string {
+	return fmt.Sprint(streamClient(t, n).Create(bounded(t), stream, map[string]string{"compression.type": "producer"}))
+}
+
+func setPolicyForRelease09(t *testing.T, n *harness.Node, pattern string) {
+	policy := map[string]any{"name": "old", "pattern": pattern, "definition": map[string]string{"compression.type": "producer"}}
+	harness.Must(t, n.Call("POST", admin.PoliciesPath+"/set", policy, nil))
+}
+
+// sampleEntries returns the sample's messages as the entries of a chunk, each with its length.
+func sampleEntries(t *testing.T, n *harness.Node, stream string) (entries [][]byte) {
+	for _, r := range readRecords(t, n, client.ConsumerConfig{Stream: stream, Offset: client.First()}, sampleLast) {
+		entries = append(entries, sized(r.Message))
+	}
+	same(t, "V1: the messages of "+stream, len(entries), sampleSize)
+	return entries
+}
+
+// wantOnDisk stops a node, and counts each entry in its files. No reader would do, because it converts packed entries.
+func wantOnDisk(t *testing.T, n *harness.Node, entries [][]byte, times int) {
+	t.Helper()
+	n.Stop()
+	var files []byte
+	for _, path := range n.Segments() {
+		data, err := os.ReadFile(path)
+		harness.Must(t, err)
+		files = append(files, data...)
+	}
+	for i, data := range entries {
+		same(t, fmt.Sprint("copies of entry ", i, " on ", n.Name), bytes.Count(files, data), times)
+	}
+}
+
+func TestOlderRelease_programStoresTheSameEntries(t *testing.T) {
+	t.Parallel()
+	n := harness.Release09.Start(t, harness.WithKafka)
+	c := dial(t, n)
+	c.create("reference", 1)
+	c.storeBatches("reference", sampleBatches(t)...)
+	entries := sampleEntries(t, n, "reference-0")
+	declareForRelease09(t, n, "declared")
+	repeated := declareForRelease09(t, n, "declared")
+	setPolicyForRelease09(t, n, "^governed")
+	standby := emptySite(t)
+	follow(standby, rig.Site{T: t, Node: n})
+	standby.Await("declared", mirror.CaughtUp, 0)
+	wantPacking(t, standby.Node, false, "declared")
+	standby.Kill()
+	wantOnDisk(t, n, entries, 1)
+
+	harness.Must(t, n.TryUpgrade())
+	c = dialOnceOpen(t, n, "reference")
+	c.await(0, createTopic("packed", 1, packing)) // the upgrade has ended
+	same(t, "the answer to a repeated declaration", declareForRelease09(t, n, "declared"), repeated)
+	c.create("governed", 1)
+	c.create("new", 1)
+	run(t, n, "policy set old ^governed --max-age 7d --yes")
+	plain := []string{"declared", "governed", "new"}
+	for _, topic := range plain {
+		c.storeBatches(topic, sampleBatches(t)...)
+		same(t, "the codecs of "+topic, fmt.Sprint(slices.Compact(c.fetchedCodecs(topic, 12))), "[none]")
+	}
+	same(t, "the batches", verdicts(t, n), "packed 0")
+	c.storeBatches("packed", sampleBatches(t)...)
+	same(t, "V1: a stream reader of packed batches gets the entries of 0.9", slices.EqualFunc(sampleEntries(t, n, "packed-0"), entries, bytes.Equal), true)
+	wantOnDisk(t, n, entries, 1+len(plain))
+}
+
+func TestUpgrade_nothingPacksBesideRelease09(t *testing.T) {
+	t.Parallel()
+	cluster := harness.Release09.StartCluster(t, 3, harness.WithKafka, asGuest, "--leaders-balance=off")
+	upgrade := func(n *harness.Node) {
+		n.Stop()
+		harness.Must(t, n.TryUpgrade())
+	}
+	upgraded := cluster.Nodes[0]
+	old := cluster.Nodes[2]
+	upgrade(upgraded)
+	upgrade(cluster.Nodes[1])
+	rig.Retry(t, hangs, func() error {
+		return upgraded.Call("POST", "/api/v1/streams", admin.CreateStream{Name: "governed"}, nil)
+	})
+	same(t, "the declaration", declareForRelease09(t, upgraded, "declared"), "<nil>")
+	upgraded.Run(t, "stream", "create", "flagged", "--compression-type", "producer").Want(0, "has no effect")
+	setPolicy := []string{"policy", "set", "p", "^governed", "--compression-type", "producer"}
+	upgraded.Run(t, setPolicy...).Want(1, "after the upgrade")
+	streams := []string{"declared", "flagged", "governed"}
+	for _, stream := range streams {
+		dialOnceOpen(t, upgraded, stream).storeBatches(stream, sampleBatches(t)...)
+		harness.Must(t, cluster.AwaitLevel(stream))
+		dialOnceOpen(t, old, stream).wantSample(stream, 0)
+	}
+	same(t, "the batches", verdicts(t, upgraded), "packed 0")
+	wantOnDisk(t, old, sampleEntries(t, old, "declared"), len(streams))
+
+	harness.Must(t, old.TryUpgrade())
+	c := dialOnceOpen(t, old, "governed")
+	c.await(0, createTopic("new", 1, packing))
+	wantPacking(t, old, false, streams...)
+	old.Run(t, setPolicy...).Want(0, "packing starts for 1 stream")
+	for _, n := range cluster.Nodes {
+		rig.Eventually(t, n.Name+" knows that the stream packs", func() bool { return describe(t, n, "governed").PacksBatches })
+	}
+	c.await(0, produce("governed", numbered(sampleBatches(t)[0], sampleSize)))
+	same(t, "the codec of the next batch", c.batchesOf(fetch("governed", sampleSize))[0].Attributes, sampleBatches(t)[0].Attributes)
+}
