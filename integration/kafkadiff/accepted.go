@@ -164,7 +164,7 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB, as their producer has compressed them", millrace: "keeps them without a limit, in segments of 500 MB, and reports `compression.type` as `uncompressed`",
+		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB, as their producer has compressed them", millrace: "keeps them without a limit, in segments of 500 MB, and with the `compression.type` `uncompressed`",
 		reason: "All ports share a stream's defaults.",
 		matches: []match{
 			{step: showsConfigs, path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
