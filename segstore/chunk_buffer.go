@@ -24,18 +24,21 @@ type Chunk struct {
 	Data   []byte
 
 	refs atomic.Int32
-	pool *sync.Pool // takes the chunk back, if it is not from NewChunk
 	// These locate the chunk on disk, once the log has written it.
 	segment  *segment
 	position int64
 }
 
 // dataClasses are the capacities of pooled data buffers, in bytes. The cache charges a chunk
-// by capacity, so small chunks need small buffers. The last class is for readers' blocks,
-// which hold a full chunk with its head.
+// by capacity, so small chunks need small buffers. The second line is for readers' blocks, which hold
+// a chunk with its head, up to the largest that a packed entry converts to. Without a class, each
+// reader of such a chunk would allocate megabytes, faster than the garbage collector frees them.
 var dataClasses = [...]int{
-	0, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, chunk.DataLengthTarget, chunk.DataLengthTarget + headPooledMax,
+	0, 1 << 10, 4 << 10, 16 << 10, 64 << 10, 256 << 10, chunk.DataLengthTarget,
+	chunk.DataLengthTarget + headPooledMax, 3<<19 + headPooledMax, 2<<20 + headPooledMax, 3<<20 + headPooledMax, dataPooledMax,
 }
+
+const dataPooledMax = 2*chunk.PackedWeightMax + headPooledMax
 
 // headPooledMax bounds the head buffers that are kept for reuse. Large heads, such as those
 // with a snapshot of all stored offsets, are rare.
@@ -95,14 +98,10 @@ func (c *Chunk) Release() {
 	if cap(c.Head) > headPooledMax {
 		c.Head = nil
 	}
-	if c.pool != nil {
-		c.pool.Put(c)
-		return
-	}
 	// A buffer that has grown goes to the class it can fully serve; one beyond
 	// the classes is left to the garbage collector.
 	for class := len(dataClasses) - 1; class >= 0; class-- {
-		if n := cap(c.Data); n >= dataClasses[class] && n <= 2*chunk.DataLengthTarget {
+		if n := cap(c.Data); n >= dataClasses[class] && n <= dataPooledMax {
 			chunkPools[class].Put(c)
 			return
 		}
