@@ -30,7 +30,7 @@ import (
 // The new configs have texts that a copy through numbers would change.
 var (
 	createdConfigs = []string{"retention.bytes=1000000", "retention.ms=1000"}
-	alteredConfigs = []string{"compression.type=lz4", "min.cleanable.dirty.ratio=0.50", "retention.ms=2591999500"}
+	alteredConfigs = []string{"compression.lz4.level=12", "min.cleanable.dirty.ratio=0.50", "retention.ms=2591999500"}
 )
 
 const (
