@@ -214,11 +214,45 @@ func TestPackedCopy_switchAndFailBackAtTheSizeLimit(t *testing.T) {
 	wantAtLimit(a, later)
 }
 
-// createMixed gives orders a plain batch, packed ones, and then plain ones again.
-func createMixed(s rig.Site) ordersHeld {
+// The upgraded nodes could store the batches, but the last one could not read their logs.
+func TestPackedCopy_waitsForTheLastUpgrade(t *testing.T) {
+	a := startPrimary(t)
+	createPlain(a)
+	standby := harness.Release09.StartCluster(t, 3, harness.WithKafka, asGuest)
+	upgrade := func(n *harness.Node) {
+		n.Stop()
+		harness.Must(t, n.TryUpgrade())
+	}
+	upgrade(standby.Nodes[0])
+	upgrade(standby.Nodes[1])
+	b := rig.Site{T: t, Node: standby.Nodes[0]}
+	follow(b, a)
+	held := addMixed(a)
+	b.Await("orders-0", mirror.Unreachable, copiedBatch)
+	export := filepath.Join(t.TempDir(), "export")
+	a.Run("stream export orders-0", export)
+	b.Expect(1, upgradeNodes, "stream import", export, "copy")
+
+	standby.Nodes[2].Stop()
+	rig.Eventually(t, "an upgraded leader is refused", func() bool {
+		m := b.Await("orders-0", "", 0)
+		return m.Leader != standby.Nodes[2].Name && strings.Contains(m.Reason, upgradeOlder)
+	})
+	harness.Must(t, standby.Nodes[2].TryUpgrade())
+	b.Await("orders-0", mirror.CaughtUp, held.next())
+	rig.SameMessages(t, rig.Messages(t, b.Connect(), "orders-0", 0, held.next()), held)
+}
+
+// createPlain gives orders one plain batch.
+func createPlain(s rig.Site) {
 	s.T.Helper()
 	dial(s.T, s.Node).create("orders", 1, smallUnits)
 	addBatches(s, 1)
+}
+
+// addMixed follows createPlain with packed batches, and then with plain ones again.
+func addMixed(s rig.Site) ordersHeld {
+	s.T.Helper()
 	s.Run("policy set batches ^orders --compression-type producer")
 	addBatches(s, 10)
 	s.Run("policy delete batches")
@@ -228,7 +262,8 @@ func createMixed(s rig.Site) ordersHeld {
 
 func TestPackedCopy_refusesACommandOfRelease09(t *testing.T) {
 	a := startPrimary(t)
-	held := createMixed(a)
+	createPlain(a)
+	held := addMixed(a)
 	a.Run("stream create other")
 	folder := t.TempDir()
 	path := func(name string) string { return filepath.Join(folder, name) }
@@ -254,9 +289,10 @@ func TestPackedCopy_refusesACommandOfRelease09(t *testing.T) {
 
 func TestPackedCopy_refusesAStandbyOfRelease09(t *testing.T) {
 	a := startPrimary(t)
-	held := createMixed(a)
+	createPlain(a)
 	b := rig.Site{T: t, Node: harness.Release09.Start(t, harness.WithKafka)}
 	follow(b, a)
+	held := addMixed(a)
 	rig.Eventually(t, "the standby shows the refusal", func() bool {
 		return strings.Contains(b.Await("orders-0", mirror.Unreachable, copiedBatch).Reason, upgradeOlder)
 	})
@@ -275,7 +311,8 @@ func TestPackedCopy_refusesAStandbyOfRelease09(t *testing.T) {
 // A take-over reads only the newest parts, and those are plain here.
 func TestPackedCopy_takeOverOfOlderPartsNeedsRelease010(t *testing.T) {
 	a, url := startWithBucket(t, tiered)
-	createMixed(a)
+	createPlain(a)
+	addMixed(a)
 	awaitHistory(a, "orders-0", 11*copiedBatch)
 	addBatches(a, 3)
 	held := ordersHeld(rig.Messages(t, a.Connect(), "orders-0", 0, 17*copiedBatch))
@@ -347,6 +384,8 @@ func TestPackedCopy_isReadFromTheBucket(t *testing.T) {
 			t.Errorf("V1: bucket cat %s begins with %.80q", flags, line)
 		}
 	}
+
+	a.Run("bucket verify --read")
 
 	// A backup reads the bucket through the node.
 	export := filepath.Join(t.TempDir(), "export")
