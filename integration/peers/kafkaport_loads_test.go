@@ -47,7 +47,7 @@ func warm(prepare func(*round) (play func())) load {
 			for i := 1; i < compileRounds && s.isOtherBroker(); i++ {
 				measured()
 			}
-			if *profileAll && !s.isOtherBroker() {
+			if *profileAll && s == into.subject {
 				into.profile = r.profiled(play)
 			}
 			plays = append(plays, func() { into.rounds[s] = append(into.rounds[s], measured()) })
