@@ -1,7 +1,8 @@
 // Package kafka turns Kafka's record batches into the AMQP 1.0 that streams hold, and back.
 //
 // ParseBatch and Batch.AppendEntries are the way in, and Builder is the way out. The package knows
-// neither Kafka's requests nor any compression.
+// neither Kafka's requests nor any compression. A batch may also be stored as it came (packed.go and
+// survey.go), and is then converted in the same way when another port reads it.
 //
 //	Kafka        AMQP 1.0
 //	value        one data section; null adds the annotation x-kafka-null
