@@ -2,6 +2,7 @@ package packed
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -68,19 +69,19 @@ func Check(c *chunk.Content) error {
 
 func checkEntry(e *chunk.Entry) error {
 	b, err := kafka.ParseBatch(e.Raw) // it ignores the bytes that the entry's head replaces
-	if err != nil {
-		return err
+	if err != nil {                   // its text advises a producer
+		return errors.New("its head or its checksum is wrong")
 	}
 	return withRecords(e, func(records []byte) error {
 		// A batch that is merely small or unusual passes, so that a later release may judge those differently.
 		s, ok := b.Survey(records)
 		if !ok || s.EntryBytesMax > plainFactor*e.Weight() || !bytes.Equal(b.AppendPacked(nil, &s), e.Raw) {
-			return fmt.Errorf("%w: its records don't agree with its head", kafka.ErrCorrupt)
+			return errors.New("its records don't agree with its head")
 		}
 		return nil
 	})
 }
 
 func errorAt(e *chunk.Entry, cause error) error {
-	return fmt.Errorf("%w: the Kafka batch at offset %d is damaged: %s", chunk.ErrEntries, e.Offset, cause.Error())
+	return fmt.Errorf("%w: the Kafka batch at offset %d is damaged: %w", chunk.ErrEntries, e.Offset, cause)
 }

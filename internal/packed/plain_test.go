@@ -123,3 +123,37 @@ func FuzzPlain(f *testing.F) {
 		}
 	})
 }
+
+func benchmarkShapes(b *testing.B, run func(b *testing.B, records []packedtest.Record)) {
+	const count = 5000
+	keyed := func(r *packedtest.Record) {
+		r.Key = []byte("customer-0001")
+		r.Headers = []kmsg.Header{{Key: "type", Value: []byte("order")}, {Key: "region", Value: []byte("eu")}, {Key: "trace", Value: []byte("0123456789abcdef")}}
+	}
+	for name, records := range map[string][]packedtest.Record{"plain": alike(count, 100), "keyed": alike(count, 100, keyed)} {
+		b.Run(name, func(b *testing.B) {
+			run(b, records)
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*count), "ns/record")
+		})
+	}
+}
+
+func BenchmarkJudge(b *testing.B) {
+	benchmarkShapes(b, func(b *testing.B, records []packedtest.Record) {
+		batch, _ := kafka.ParseBatch(packedtest.Batch(chunk.CompressionNone, records...))
+		for b.Loop() {
+			Judge(&batch, batch.Records, testMessageBytesMax)
+		}
+	})
+}
+
+func BenchmarkPlain(b *testing.B) {
+	benchmarkShapes(b, func(b *testing.B, records []packedtest.Record) {
+		c := packedtest.Content(0, 0, packedtest.Entry(chunk.CompressionNone, records...))
+		most, _ := Memory(&c)
+		space := make([]byte, most)
+		for b.Loop() {
+			_, _ = Plain(space, &c)
+		}
+	})
+}
