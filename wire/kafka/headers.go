@@ -37,7 +37,8 @@ func (p *properties) read(encoded []byte) bool {
 	total := r.number(binary.MaxVarintLen32)
 	p.count = 0
 	for left := total; left > 0; left-- {
-		h := header{name: r.bytes(), value: r.bytes()}
+		var h header
+		h.name, h.value = r.header()
 		if r.failed || h.name == nil {
 			return false
 		}

@@ -35,6 +35,14 @@ func (r *reader) rest() []byte { return r.data[r.at:] }
 
 // record reads the next record, and reports whether it is well-formed up to its headers.
 func (r *reader) record(into *record) bool {
+	if size := into.readUsual(r.rest()); size > 0 && !r.failed {
+		r.at += size
+		return true
+	}
+	return r.anyRecord(into)
+}
+
+func (r *reader) anyRecord(into *record) bool {
 	encoded := r.bytes()
 	if r.failed || len(encoded) == 0 {
 		return false
@@ -46,6 +54,47 @@ func (r *reader) record(into *record) bool {
 	into.value = fields.bytes()
 	into.headers = fields.rest()
 	return !fields.failed
+}
+
+// readUsual is anyRecord for a record that has a value, and whose numbers take at most two bytes. It returns the
+// record's size, or 0 for any other. It is faster because it keeps its place in a register, and calls nothing.
+func (r *record) readUsual(data []byte) (size int) {
+	length, at := shortNumber(data, 0)
+	if size = at + length; at < 0 || length < 0 || size > len(data) {
+		return 0
+	}
+	data = data[:size]
+	timeDelta, at := shortNumber(data, at+1)
+	offsetDelta, at := shortNumber(data, at)
+	keyLength, keyAt := shortNumber(data, at)
+	valueLength, valueAt := shortNumber(data, keyAt+max(keyLength, 0))
+	if keyAt < 0 || keyLength < nullLength || valueAt < 0 || valueLength < 0 || valueAt+valueLength > size {
+		return 0
+	}
+	r.timeDelta = int64(timeDelta)
+	r.offsetDelta = int64(offsetDelta)
+	r.key = nil
+	if keyLength >= 0 {
+		r.key = data[keyAt : keyAt+keyLength]
+	}
+	r.value = data[valueAt : valueAt+valueLength]
+	r.headers = data[valueAt+valueLength:]
+	return size
+}
+
+// shortNumber reads a number of one or two bytes, and returns the index behind it. That is negative if it
+// fails, or if at was. It also fails at the last byte of data.
+func shortNumber(data []byte, at int) (n, next int) {
+	if at < 0 || at+1 >= len(data) {
+		return 0, -1
+	}
+	if n = int(data[at]); n >= 0x80 {
+		at++
+		if n += int(data[at])<<7 - 0x80; n >= 1<<14 {
+			at = -2
+		}
+	}
+	return n>>1 ^ -(n & 1), at + 1
 }
 
 // number fails beyond bytesMax, as Java's reader does. Headers can reach it as they were written.
@@ -67,6 +116,20 @@ func (r *reader) number(bytesMax int) int64 {
 		r.at += size
 	}
 	return int64(n>>1) ^ -int64(n&1)
+}
+
+// header is bytes twice. It is faster if both are below 64 bytes, whose lengths take one byte.
+func (r *reader) header() (name, value []byte) {
+	const longOrNull = 0x81
+	if b := r.rest(); len(b) > 0 && b[0]&longOrNull == 0 {
+		if at := 1 + int(b[0]>>1); at < len(b) && b[at]&longOrNull == 0 {
+			if end := at + 1 + int(b[at]>>1); end <= len(b) {
+				r.at += end
+				return b[1:at], b[at+1 : end]
+			}
+		}
+	}
+	return r.bytes(), r.bytes()
 }
 
 // bytes returns nil for null.

@@ -63,8 +63,7 @@ func (s *Survey) addHeaders(encoded []byte) bool {
 	r := reader{data: encoded}
 	total := r.number(binary.MaxVarintLen32)
 	for left := total; left > 0; left-- {
-		name := r.bytes()
-		value := r.bytes()
+		name, value := r.header()
 		if r.failed || name == nil {
 			return false
 		}
