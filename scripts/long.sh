@@ -74,6 +74,11 @@ million_commits() {
   integration overtake '^TestOvertake_millionCommits$' && integration cases/kafka '^TestOffsets_commitsGrowNoBackupAndNoBucket$'
 }
 
+heaviest_batches() {
+  CASES=all go -C integration/goclient test -run '^TestHeaviestBatches$' -count 1 -v &&
+    integration clients '^TestHeaviestBatches$' CASES=all CLIENTS="${CLIENTS:-all}"
+}
+
 debian_mirrors() {
   scripts/rabbitmq-debian.sh "$PWD/build/rabbitmq-debian" && mirrors "$PWD/build/rabbitmq-debian" '^TestMirror_'
 }
@@ -131,6 +136,7 @@ step kafka-older-copies integration cases/kafka '^TestOlderRelease_' CASES=all
 step kafka-upgrade-commits integration clients '^TestKafkaCommits_upgrade$' CASES=all CLIENTS=kafka-applications
 step kafka-frozen integration clients '^TestKafkaFrozenNode_' CASES=all CLIENTS=kafka-applications
 step kafka-offsets integration clients '^TestKafkaOffsets_' CASES=all CLIENTS=kafka-applications
+step kafka-heaviest heaviest_batches
 step kafka-libraries with_nodejs '^TestKafkaLibraries$' # needs micromamba
 step kafka-libraries-control with_nodejs '^TestKafkaLibraries_onKafka$' # needs micromamba
 step newest-modules scripts/newest-modules.sh

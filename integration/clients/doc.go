@@ -44,7 +44,7 @@
 //
 // A consumer prints "message STREAM OFFSET BODY" for each message.
 //
-//	consume               starts at the first message
+//	consume               starts at the first message, or at OFFSET if that is set
 //	consume-filtered      asks for the filter value FILTER, and does no filtering of its own
 //	consume-group         joins the group "reader" on a super stream, and reads each
 //	                      partition that it is given from the first message

@@ -55,7 +55,7 @@ public class Program {
         broker.streamCreator().name(STREAM).superStream().partitions(3).creator().create();
         publish(producer.superStream(STREAM).routing(Program::body).producerBuilder(), false);
       }
-      case "consume" -> consumer.stream(STREAM).build();
+      case "consume" -> consumer.stream(STREAM).offset(start()).build();
       case "consume-failing" -> consumer.stream(STREAM).messageHandler(guarded(Program::printOrFail)).build();
       case "consume-unguarded" -> consumer.stream(STREAM).messageHandler(Program::printOrFail).build();
       case "consume-reconnecting" -> consumer.stream(STREAM).messageHandler(withoutRepeats(guarded(Program::print))).build();
@@ -67,6 +67,11 @@ public class Program {
           .messageHandler(guarded(Program::printAndStore)).build();
       default -> throw new IllegalArgumentException("unknown role " + role);
     }
+  }
+
+  static OffsetSpecification start() {
+    String offset = System.getenv("OFFSET");
+    return offset == null ? OffsetSpecification.first() : OffsetSpecification.offset(Long.parseLong(offset));
   }
 
   static void publish(ProducerBuilder builder, boolean withIds) throws InterruptedException {

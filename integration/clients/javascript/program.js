@@ -5,7 +5,7 @@ import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
 import rabbit from "rabbitmq-stream-js-client"
 
-const { ROLE, BROKER_HOST = "localhost", PORT, CA_FILE, FILTER, STREAM: stream } = process.env
+const { ROLE, BROKER_HOST = "localhost", PORT, CA_FILE, FILTER, OFFSET, STREAM: stream } = process.env
 const { Offset } = rabbit
 const GZIP = 1
 const NO_OFFSET = "code 19"
@@ -122,7 +122,8 @@ const roles = {
 
   async consume(filter, handler = printMessage) {
     const client = await connect()
-    await client.declareConsumer({ stream, offset: Offset.first(), consumerTag: "program", filter }, guarded(handler))
+    const offset = OFFSET ? Offset.offset(BigInt(OFFSET)) : Offset.first()
+    await client.declareConsumer({ stream, offset, consumerTag: "program", filter }, guarded(handler))
   },
 
   async "consume-failing"() {

@@ -13,6 +13,9 @@ STREAM = os.environ["STREAM"]
 BROKER = dict(host=os.environ.get("BROKER_HOST", "localhost"), port=int(os.environ["PORT"]), username="guest", password="guest")
 if "CA_FILE" in os.environ:
     BROKER["ssl_context"] = ssl.create_default_context(cafile=os.environ["CA_FILE"])
+START = None  # the first message
+if "OFFSET" in os.environ:
+    START = rstream.ConsumerOffsetSpecification(rstream.OffsetType.OFFSET, int(os.environ["OFFSET"]))
 
 
 async def rounds(with_ids=False):
@@ -114,7 +117,7 @@ async def publish_reconnecting():
 
 async def consume(filter_input=None, handler=guarded(print_message), **options):
     async with rstream.Consumer(**BROKER, **options) as consumer:
-        await consumer.subscribe(STREAM, handler, filter_input=filter_input)
+        await consumer.subscribe(STREAM, handler, filter_input=filter_input, offset_specification=START)
         await consumer.run()
 
 

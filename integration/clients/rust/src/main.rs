@@ -34,7 +34,10 @@ async fn main() -> Result {
         "publish-filtered" => publish(broker.producer().filter_value_extractor(colour).build(stream).await?).await,
         "publish-partitioned" => publish_partitioned(broker, stream).await,
         "publish-reconnecting" => publish_reconnecting(broker, stream).await,
-        "consume" => print_all(broker.consumer().offset(First).build(stream).await?).await,
+        "consume" => {
+            let start = env::var("OFFSET").map_or(Ok(First), |offset| offset.parse().map(Offset))?;
+            print_all(broker.consumer().offset(start).build(stream).await?).await
+        }
         "consume-filtered" => {
             let filter = FilterConfiguration::new(vec![env::var("FILTER")?], false);
             print_all(broker.consumer().offset(First).filter_input(Some(filter)).build(stream).await?).await
