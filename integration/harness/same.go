@@ -4,12 +4,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"os"
 	"path/filepath"
 	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/offline"
@@ -136,6 +138,8 @@ type Disk struct {
 	Publishers map[string]tracking.Sequence
 	// Registration is the replica's metadata registration, as recorded in the journal.
 	Registration uint64
+	// PackedChunks counts the chunks with a packed entry. Their lines have the checksum that a reader gets.
+	PackedChunks int
 }
 
 // ReadDisk reads the replicas in a copy of a stopped node's data directory, by
@@ -223,6 +227,9 @@ func readLog(log *segstore.Log, where string) *Disk {
 		}
 		if h := v.Header; h.Type == chunk.User {
 			d.add(&h)
+			if h.Has(chunk.FlagPacked) {
+				d.convertLast(chunk.ContentOf(&h, v.Head, v.Data))
+			}
 			if h.DigestBefore != digest {
 				d.fail("V20: chunk %d continues digest %v, and %v is before it", h.LSN, h.DigestBefore, digest)
 			}
@@ -234,6 +241,16 @@ func readLog(log *segstore.Log, where string) *Disk {
 		d.fail("V10: the chunks end at offset %d with digest %v, and the log at %d with %v", d.Next, digest, log.Next(), d.Digest)
 	}
 	return d
+}
+
+// convertLast gives the last line the checksum of its plain messages. The digest still covers the stored bytes.
+func (d *Disk) convertLast(stored chunk.Content) {
+	plain, err := packed.Plain(nil, &stored)
+	if err != nil {
+		d.fail("V20: %w", err)
+	}
+	d.Chunks[len(d.Chunks)-1].CRC = crc32.ChecksumIEEE(plain.Data)
+	d.PackedChunks++
 }
 
 // Same compares two replicas; log starts may differ.
