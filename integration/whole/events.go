@@ -37,11 +37,13 @@ type replicaCounter struct {
 }
 
 // countStorage adds what the running replicas have done since the last call. Each replica compacts by itself.
+// It also checks how they have stored Kafka's records.
 func (w *world) countStorage() {
 	for _, m := range w.where(func(m *machine) bool { return m.node() != nil }) {
 		parts := m.node().AdminParts()
 		for stream := range parts.Cluster.View().Streams() {
 			if replica, runs := parts.Replicas.Running.Replica(stream.Incarnation); runs {
+				w.scanForms(m, stream, replica)
 				for event, count := range storageEvents(replica.Stats()) {
 					counter := replicaCounter{process: m.process, stream: stream.Incarnation, event: event}
 					w.events.add(event, max(int(count)-w.counted[counter], 0))

@@ -15,11 +15,13 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/millrace/millrace/node/config"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K16:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K17:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
+//	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
 //	produce CODEC…                  starts an idempotent producer for each codec, one that is not idempotent, two that give
 //	                                batches up, the rovers, two readers, a topic whose records expire, and the tools of K16
 //	burst PACE [STEP PARTITION]     lets each producer send batches at about that distance, and returns in the middle;
@@ -52,15 +54,18 @@ const (
 // kafkaApp is those clients. Only the operator's goroutine uses its lists.
 type kafkaApp struct {
 	*platform
-	oneAddress bool
-	topics     []*flow // the first one is kafkaTopic
-	ledger     kafkaLedger
-	bursts     []chan time.Duration // one for each lasting producer
-	readers    []*kafkaReader
-	rovers     []*roving
-	tools      []*adminTool
-	impatient  []int // the ledger's ids of those producers
-	probed     []int // machines
+	oneAddress    bool
+	packs         bool // the topics may have packed entries
+	forms         storedForms
+	policyChanges int
+	topics        []*flow // the first one is kafkaTopic
+	ledger        kafkaLedger
+	bursts        []chan time.Duration // one for each lasting producer
+	readers       []*kafkaReader
+	rovers        []*roving
+	tools         []*adminTool
+	impatient     []int // the ledger's ids of those producers
+	probed        []int // machines
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
 	mixed, static, absent *kafkaGroup
 
@@ -73,6 +78,8 @@ type kafkaApp struct {
 
 func newKafkaApp(p *platform) *kafkaApp {
 	k := &kafkaApp{platform: p}
+	k.forms.scanned = map[replicaCounter]chunk.Offset{}
+	k.forms.forms = map[partitionOffset]storedForm{}
 	k.partitions.Store(firstPartitions)
 	return k
 }
@@ -84,6 +91,8 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.kafka = newKafkaApp(w.workload.platform)
 		w.kafka.oneAddress = s.words[0] == "one-address"
 		w.events.add("kafka "+s.words[0], 1)
+	case s.verb == "pack":
+		w.kafka.packs = true
 	case s.verb == "produce":
 		w.startKafkaClients(s.words)
 	case s.verb == "burst":
@@ -128,7 +137,7 @@ func (w *world) addTopic(name string, partitions int) *flow {
 	if at := slices.IndexFunc(k.topics, func(f *flow) bool { return f.name == name }); at >= 0 {
 		return k.topics[at]
 	}
-	f := &flow{name: name, super: partitions > 0, declared: make(chan struct{})}
+	f := &flow{name: name, super: partitions > 0, packs: k.packs && name != narrowTopic, declared: make(chan struct{})}
 	w.pass(func() { k.declare(f, partitions, false) })
 	k.topics = append(k.topics, f)
 	return f
@@ -153,6 +162,9 @@ func (w *world) startKafkaClients(codecs []string) {
 	k.startCommitters()
 	w.startExpiringTopic()
 	w.startAdminTools()
+	if k.packs {
+		go k.switchPacking()
+	}
 	k.startReader("steady", time.Hour)
 	k.startReader("restless", 4*time.Second)
 }
@@ -163,6 +175,9 @@ func (w *world) burst(pace time.Duration) {
 		case bursts <- pace:
 		default: // the producer has yet to begin the last one
 		}
+	}
+	if w.kafka.packs && w.route == nil {
+		w.switchPackingPolicy()
 	}
 	w.sleep(pace*kafkaBurstRounds/8 + rand.N(pace*kafkaBurstRounds/4))
 }
@@ -204,6 +219,7 @@ func (k *kafkaApp) open(options ...kgo.Opt) *kgo.Client {
 	defaults := []kgo.Opt{
 		kgo.SeedBrokers(address(balancerMachine, kafkaPort)), k.dialer(context.Background(), kafkaMachine), kgo.MetadataMinAge(250 * time.Millisecond),
 		kgo.AlwaysRetryEOF(), // otherwise it takes a kill just after a connect for a missing login
+		kgo.WithDecompressor(decompressor),
 	}
 	if k.vhost != "/" {
 		defaults = append(defaults, kgo.SASL(plain.Auth{User: k.vhost + ":guest", Pass: "guest"}.AsMechanism()))
@@ -308,6 +324,7 @@ func (w *world) catchUpKafka() kafkaLogs {
 	if len(k.impatient) > 0 {
 		w.sleep(promptly) // a batch that was given up may still be on its way
 	}
+	w.countStorage()
 	logs := w.readTopics()
 	k.report(cmp.Or(k.ledger.compare(logs), k.ledger.untold()))
 	for _, g := range k.runningGroups() {

@@ -46,9 +46,10 @@ type managedCounts struct{ asked, granted atomic.Int32 }
 
 func (w *world) startAdminTools() {
 	k := w.kafka
+	const topics = "^(" + managedTopic + "|" + kafkaTopic + ")"
 	for _, command := range []catalog.Body{
 		&catalog.PutUser{Name: toolUser, Hash: cheapHash(toolUser), Tags: []string{catalog.KafkaAlterTag}},
-		&catalog.SetPermission{VHost: k.vhost, User: toolUser, Configure: "^" + managedTopic, Write: "^" + managedTopic, Read: "^" + managedTopic},
+		&catalog.SetPermission{VHost: k.vhost, User: toolUser, Configure: topics, Write: topics, Read: topics},
 		&catalog.ChangeUser{Name: "guest", Tags: &[]string{catalog.AdministratorTag}}, // a development node has granted the tag
 	} {
 		w.pass(func() {
@@ -57,7 +58,7 @@ func (w *world) startAdminTools() {
 		})
 	}
 	configs := []string{"retention.ms", "retention.bytes"}
-	topic := topicToCreate(managedTopic, len(configs), fmt.Sprint("segment.bytes=", segmentBytes))
+	topic := topicToCreate(managedTopic, len(configs), k.topicConfigs(fmt.Sprint("segment.bytes=", segmentBytes))...)
 	c := k.open()
 	defer c.Close()
 	w.demand("K5", func() string {
@@ -82,19 +83,19 @@ func (t *adminTool) run() {
 		c := t.app.dialAnyNode()
 		if rand.IntN(5) == 0 {
 			t.visitWithoutTag(c)
-		} else if t.logIn(c) {
+		} else if t.app.logInAsTool(c) {
 			t.visit(c)
 		}
 		_ = c.Close() // a request that is in flight counts as unanswered
 	}
 }
 
-func (t *adminTool) logIn(c *kafkaConn) bool {
-	_, answered := t.app.try(c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
+func (k *kafkaApp) logInAsTool(c *kafkaConn) bool {
+	_, answered := k.try(c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})
 	if !answered {
 		return false
 	}
-	a, answered := t.app.try(c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + toolUser + "\x00" + toolUser)})
+	a, answered := k.try(c, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: []byte("\x00" + toolUser + "\x00" + toolUser)})
 	return answered && a.(*kmsg.SASLAuthenticateResponse).ErrorCode == 0
 }
 

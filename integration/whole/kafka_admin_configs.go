@@ -27,9 +27,13 @@ func newManagedConfig(k *kafkaApp, name string) *managedConfig {
 	return &managedConfig{app: k, name: name, granted: noLimit, unanswered: map[string]bool{}}
 }
 
-// send takes edits as name=value. A bare name is deleted.
 func (m *managedConfig) send(c *kafkaConn, validateOnly bool, edits ...string) (outcome error, answered bool) {
-	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: managedTopic}
+	return m.app.editConfigs(c, managedTopic, validateOnly, edits...)
+}
+
+// editConfigs takes edits as name=value. A bare name is deleted.
+func (k *kafkaApp) editConfigs(c *kafkaConn, topic string, validateOnly bool, edits ...string) (outcome error, answered bool) {
+	r := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}
 	for _, edit := range edits {
 		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: edit, Op: kmsg.IncrementalAlterConfigOpDelete}
 		if name, value, sets := strings.Cut(edit, "="); sets {
@@ -37,7 +41,7 @@ func (m *managedConfig) send(c *kafkaConn, validateOnly bool, edits ...string) (
 		}
 		r.Configs = append(r.Configs, config)
 	}
-	a, answered := m.app.try(c, &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}})
+	a, answered := k.try(c, &kmsg.IncrementalAlterConfigsRequest{ValidateOnly: validateOnly, Resources: []kmsg.IncrementalAlterConfigsRequestResource{r}})
 	if !answered {
 		return nil, false
 	}

@@ -8,6 +8,7 @@ import (
 	"hash/crc32"
 	"slices"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -96,29 +97,49 @@ type fetchedRecord struct {
 	offset int64
 }
 
+// fetchedBatch is a batch of an answer.
+type fetchedBatch struct {
+	records []fetchedRecord
+	codec   int16
+}
+
 // readBatches fails unless each batch is exactly what its records encode to. That covers each field of its head.
-func readBatches(data []byte) (records []fetchedRecord, _ error) {
+// Only a packed batch may be compressed, or have a producer id.
+func readBatches(data []byte, mayBePacked bool) (batches []fetchedBatch, _ error) {
 	for len(data) > 0 {
 		var b kmsg.RecordBatch
 		if err := b.ReadFrom(data); err != nil {
 			return nil, fmt.Errorf("a batch is truncated: %w", err)
 		}
-		samples, err := readSamples(&b)
+		plain := b
+		codec := b.Attributes & codecBits
+		var err error
+		if plain.Records, err = decompressor.Decompress(b.Records, kgo.CompressionCodecType(codec)); err != nil {
+			return nil, fmt.Errorf("the batch at offset %d can't be decompressed: %w", b.FirstOffset, err)
+		}
+		samples, err := readSamples(&plain)
 		if err != nil {
 			return nil, err
 		}
 		want := newBatch(samples)
+		if mayBePacked && bytes.Equal(want.Records, plain.Records) {
+			want = sequence{producer: b.ProducerID, epoch: b.ProducerEpoch, number: b.FirstSequence}.batch(samples)
+			want.Attributes = codec
+			want.Records = b.Records
+		}
 		want.FirstOffset = b.FirstOffset
 		var found bool
 		if data, found = bytes.CutPrefix(data, seal(want)); !found {
 			b.Records = nil
 			return nil, fmt.Errorf("this head does not fit its %d records, or their deltas are wrong: %+v", len(samples), b)
 		}
+		got := fetchedBatch{codec: codec}
 		for i, s := range samples {
-			records = append(records, fetchedRecord{sample: s, offset: b.FirstOffset + int64(i)})
+			got.records = append(got.records, fetchedRecord{sample: s, offset: b.FirstOffset + int64(i)})
 		}
+		batches = append(batches, got)
 	}
-	return records, nil
+	return batches, nil
 }
 
 func readSamples(b *kmsg.RecordBatch) (samples []sample, _ error) {

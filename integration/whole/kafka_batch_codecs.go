@@ -5,11 +5,13 @@ import (
 	"encoding/binary"
 	"io"
 	"slices"
+	"sync"
 
 	"github.com/klauspost/compress/gzip"
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 	"github.com/pierrec/lz4/v4"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -25,7 +27,28 @@ const (
 	snappyCodec
 	lz4Codec
 	zstdCodec
+
+	codecBits = 7 // of a batch's attributes
 )
+
+// decompressor serves all clients. franz-go's own would close its zstd decoders in finalizers, which run in real time
+// and so must not touch a channel of the virtual one.
+var decompressor = lastingDecompressor{others: kgo.DefaultDecompressor(), zstd: sync.OnceValue(func() *zstd.Decoder {
+	d, _ := zstd.NewReader(nil, zstd.WithDecoderConcurrency(1)) // the option is valid
+	return d
+})}
+
+type lastingDecompressor struct {
+	others kgo.Decompressor
+	zstd   func() *zstd.Decoder
+}
+
+func (d lastingDecompressor) Decompress(data []byte, codec kgo.CompressionCodecType) ([]byte, error) {
+	if codec == kgo.CodecZstd {
+		return d.zstd().DecodeAll(data, nil)
+	}
+	return d.others.Decompress(data, codec)
+}
 
 var framings = []framing{
 	{"none", 0, slices.Clone[[]byte]},

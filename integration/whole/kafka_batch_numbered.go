@@ -1,6 +1,14 @@
 package whole
 
-import "github.com/twmb/franz-go/pkg/kmsg"
+import (
+	"math/rand/v2"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// cheapFramings need no encoder, which would cost more than the rest of a request.
+var cheapFramings = slices.DeleteFunc(slices.Clone(framings), func(f framing) bool { return f.codec > 0 && f.codec != snappyCodec })
 
 // numberedBatch is a batch of a scripted idempotent producer, whose records the ledger knows.
 type numberedBatch struct {
@@ -29,11 +37,12 @@ func (l *kafkaLedger) giveUpBatch(b *numberedBatch, fate recordFate) {
 	}
 }
 
+// request draws the framing anew, so a stream may pack one attempt and convert another.
 func (b *numberedBatch) request(to topicPartition) *kmsg.ProduceRequest {
 	var samples []sample
 	for _, number := range b.numbers {
 		value := numberedValue(number)
 		samples = append(samples, sample{key: value[:numberBytes], value: value, millis: 1})
 	}
-	return produceRequest(acksAll, to.gets(b.at.batch(samples)))
+	return produceRequest(acksAll, to.gets(cheapFramings[rand.IntN(len(cheapFramings))].apply(b.at.batch(samples))))
 }

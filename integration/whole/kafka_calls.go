@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"time"
 
@@ -24,6 +25,7 @@ import (
 type callTrial struct {
 	*trial
 	vhost   string
+	packs   bool // its topics do
 	began   time.Time
 	command func(line string) outcome
 	conns   []*trialConn
@@ -103,6 +105,7 @@ func (w *world) newCallTrial(rule, name string) *callTrial {
 	}}
 	t.rule = rule
 	t.vhost = t.group
+	t.packs = w.kafka.packs && slices.Contains(packingTrials, name)
 	w.events.add("trials of calls", 1)
 	return t
 }
@@ -113,6 +116,9 @@ func (t *callTrial) runAlone(run func(*callTrial)) {
 	t.addVHost(t.vhost)
 	t.addUser(t.vhost)
 	t.operate("permission set %s %[1]s --configure .* --write .* --read .*", t.vhost)
+	if t.packs {
+		t.operate("policy set --yes packing .* --vhost %s --compression-type producer", t.vhost)
+	}
 	run(t)
 	t.operate("vhost delete %s --now --yes", t.vhost)
 }

@@ -120,7 +120,7 @@ func (t *trial) expectStored(what string, got produced, log *expectedLog, sample
 
 func (c *trialConn) nextFetched() map[topicPartition]fetchedPartition {
 	q := c.pending[0].Request.(*kmsg.FetchRequest)
-	all, err := readFetched(q, nextAnswer[*kmsg.FetchResponse](c))
+	all, err := readFetched(q, nextAnswer[*kmsg.FetchResponse](c), c.packs)
 	c.expect(fmt.Sprint("version ", q.Version, " of Fetch"), err, nil)
 	return all
 }

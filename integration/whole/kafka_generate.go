@@ -16,6 +16,9 @@ func GenerateKafka(seed uint64) Script {
 	g.say("latency %d", seed)
 	g.say("traffic 1 2s seed=%d", seed)
 	g.say("kafka %s", []string{"direct", "one-address"}[seed%2])
+	if seed%4 != 1 {
+		g.say("pack")
+	}
 	g.grow(3)
 	g.say("settle")
 	if seed%3 == 0 { // each partition then has a node without a replica

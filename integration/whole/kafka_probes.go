@@ -28,6 +28,9 @@ func (k *kafkaApp) startProbes(machine int) {
 	go k.repeat(machine, "ListOffsets", probeEvery, k.probeEnd)
 	go k.repeat(machine, "Fetch", probeEvery, k.probeFetch)
 	go k.replay(machine)
+	if k.packs {
+		go k.replayStreams(machine)
+	}
 	go k.repeat(machine, "OffsetFetch", probeEvery, k.probeCommit)
 	go k.repeat(machine, "OffsetCommit", 4*probeEvery, k.commitNewGroup)
 	for number := range int32(firstPartitions) {

@@ -92,7 +92,8 @@ func (w *world) recoverTopic() {
 func (w *world) beginRecovery() *recovery {
 	r := &recovery{callTrial: w.newCallTrial("K13", "recovery"), app: newKafkaApp(w.kafka.platform), partition: topicPartition{topic: recoveredTopic}}
 	r.vhost = "/"
-	topic := &flow{name: recoveredTopic, declared: make(chan struct{})}
+	r.packs = w.kafka.packs
+	topic := &flow{name: recoveredTopic, packs: r.packs, declared: make(chan struct{})}
 	w.pass(func() { r.app.declare(topic, 0, false) })
 	r.members = w.newKafkaGroup(r.app, "recovered", 2, 0, topic)
 	r.members.setKinds(memberKind{assignor: rangeAssignor}, memberKind{assignor: cooperativeAssignor})

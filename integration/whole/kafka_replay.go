@@ -77,9 +77,13 @@ func (k *kafkaApp) tryFetch(c *kafkaConn, limits fetchLimits, from ...partitionO
 	if !answered {
 		return nil, false
 	}
-	all, err := readFetched(q, a.(*kmsg.FetchResponse))
+	all, err := readFetched(q, a.(*kmsg.FetchResponse), k.packs)
 	if err != nil {
 		k.fail("K2: %v", err)
+	}
+	for _, got := range all {
+		k.events.add("fetches inside a batch", min(got.skipped, 1))
+		k.events.add("fetches of compressed batches", min(got.compressed, 1))
 	}
 	return all, err == nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -18,6 +19,9 @@ const (
 	acksNone   = 0
 	acksLeader = 1
 )
+
+// zstdFetchMin is the first version of Fetch whose clients know zstd.
+const zstdFetchMin = 10
 
 // anyTags now and then returns a field of a later release, which the port must skip.
 func anyTags() (tags kmsg.Tags) {
@@ -117,9 +121,13 @@ func (l fetchLimits) request(from ...partitionOffset) *kmsg.FetchRequest {
 
 // fetchedPartition is the answer for one partition.
 type fetchedPartition struct {
-	err        error
-	records    []fetchedRecord
-	bytes      int
+	err     error
+	records []fetchedRecord
+	bytes   int
+	// units counts what a limit can't split. That is a record, unless the partition may have packed batches.
+	units      int
+	skipped    int   // the records of the first batch that precede the request's offset; records lacks them
+	compressed int   // batches
 	first, end int64 // the log start offset, which is -1 in version 4, and the high watermark
 }
 
@@ -132,14 +140,14 @@ func (p fetchedPartition) String() string {
 }
 
 // readFetched checks what holds for every answer, even during a fault.
-func readFetched(q *kmsg.FetchRequest, a *kmsg.FetchResponse) (map[topicPartition]fetchedPartition, error) {
+func readFetched(q *kmsg.FetchRequest, a *kmsg.FetchResponse, mayBePacked bool) (map[topicPartition]fetchedPartition, error) {
 	if a.ErrorCode != 0 || a.SessionID != 0 || a.ThrottleMillis != 0 {
 		return nil, fmt.Errorf("a Fetch gets the code %d, the session %d and a throttle of %d ms", a.ErrorCode, a.SessionID, a.ThrottleMillis)
 	}
 	all := map[topicPartition]fetchedPartition{}
 	for _, t := range a.Topics {
 		for _, p := range t.Partitions {
-			records, err := readBatches(p.RecordBatches)
+			batches, err := readBatches(p.RecordBatches, mayBePacked)
 			if err != nil {
 				return nil, err
 			}
@@ -147,17 +155,50 @@ func readFetched(q *kmsg.FetchRequest, a *kmsg.FetchResponse) (map[topicPartitio
 				return nil, fmt.Errorf("a Fetch with the high watermark %d has the last stable offset %d, the preferred replica %d and %d aborted transactions",
 					p.HighWatermark, p.LastStableOffset, p.PreferredReadReplica, len(p.AbortedTransactions))
 			}
-			all[topicPartition{topic: t.Topic, number: p.Partition}] = fetchedPartition{
-				err: kerr.ErrorForCode(p.ErrorCode), records: records, bytes: len(p.RecordBatches), first: p.LogStartOffset, end: p.HighWatermark,
+			if q.Version < zstdFetchMin && slices.ContainsFunc(batches, func(b fetchedBatch) bool { return b.codec == zstdCodec }) {
+				return nil, fmt.Errorf("version %d of Fetch gets a batch in zstd", q.Version)
 			}
+			partition := topicPartition{topic: t.Topic, number: p.Partition}
+			got := fetchedPartition{err: kerr.ErrorForCode(p.ErrorCode), bytes: len(p.RecordBatches), first: p.LogStartOffset, end: p.HighWatermark}
+			got.add(batches)
+			if mayBePacked && len(batches) > 0 {
+				got.units = len(batches)
+				got.skipTo(offsetAsked(q, partition), batches[0])
+			}
+			all[partition] = got
 		}
 	}
 	return all, checkFetched(q, all)
 }
 
-// checkFetched allows only an answer's first record to exceed a limit.
+func (p *fetchedPartition) add(batches []fetchedBatch) {
+	for _, b := range batches {
+		p.records = append(p.records, b.records...)
+		p.compressed += int(min(b.codec, 1))
+	}
+	p.units = len(p.records)
+}
+
+// skipTo keeps the first batch's last record. So checkOffsets fails if that batch has nothing for the reader.
+func (p *fetchedPartition) skipTo(offset int64, first fetchedBatch) {
+	p.skipped = int(min(max(offset-first.records[0].offset, 0), int64(len(first.records)-1)))
+	p.records = p.records[p.skipped:]
+}
+
+func offsetAsked(q *kmsg.FetchRequest, of topicPartition) int64 {
+	for _, t := range q.Topics {
+		for _, p := range t.Partitions {
+			if t.Topic == of.topic && p.Partition == of.number {
+				return p.FetchOffset
+			}
+		}
+	}
+	return 0
+}
+
+// checkFetched allows only an answer's first record or packed batch to exceed a limit.
 func checkFetched(q *kmsg.FetchRequest, all map[topicPartition]fetchedPartition) error {
-	var bytes, records, oversized int
+	var bytes, units, oversized int
 	for _, t := range q.Topics {
 		for _, p := range t.Partitions {
 			at := topicPartition{topic: t.Topic, number: p.Partition}.at(p.FetchOffset)
@@ -169,14 +210,14 @@ func checkFetched(q *kmsg.FetchRequest, all map[topicPartition]fetchedPartition)
 				return fmt.Errorf("a Fetch at %v %w", at, err)
 			}
 			bytes += got.bytes
-			records += len(got.records)
+			units += got.units
 			if got.bytes > int(p.PartitionMaxBytes) {
-				oversized += len(got.records)
+				oversized += got.units
 			}
 		}
 	}
-	if exceeds := bytes > int(q.MaxBytes) && records > 1; exceeds || oversized > 1 {
-		return fmt.Errorf("a Fetch for %d bytes gets %d in %d records, and %d of those are beyond their partitions' limits", q.MaxBytes, bytes, records, oversized)
+	if exceeds := bytes > int(q.MaxBytes) && units > 1; exceeds || oversized > 1 {
+		return fmt.Errorf("a Fetch for %d bytes gets %d in %d records or batches, and %d of those are beyond their partitions' limits", q.MaxBytes, bytes, units, oversized)
 	}
 	return nil
 }

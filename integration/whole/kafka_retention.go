@@ -36,8 +36,8 @@ type expiringApp struct {
 func (w *world) startExpiringTopic() {
 	k := w.kafka
 	e := &expiringApp{app: k, partition: topicPartition{topic: expiringTopic}}
-	c := k.open(kgo.ProducerLinger(0))
-	topic := topicToCreate(expiringTopic, 1, fmt.Sprint("retention.bytes=", expiringLimit), fmt.Sprint("segment.bytes=", segmentBytes))
+	c := k.open(kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())) // or a packed log would not reach its limit
+	topic := topicToCreate(expiringTopic, 1, k.topicConfigs(fmt.Sprint("retention.bytes=", expiringLimit), fmt.Sprint("segment.bytes=", segmentBytes))...)
 	w.demand("K5", func() string {
 		a, err := (&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: 5000}).RequestWith(context.Background(), c)
 		return unless(err == nil && a.Topics[0].ErrorCode == 0, fmt.Sprint("CreateTopics gives ", a, err))
@@ -87,7 +87,7 @@ func (e *expiringApp) judge(got fetchedPartition, next int64) int64 {
 		k.events.add("resets after retention", 1)
 		return max(min(next+expiringBatch*(1+rand.Int64N(8)), e.stored.Load()), next)
 	}
-	for _, r := range got.records {
+	for _, r := range got.records[:min(len(got.records), 1)] { // with whole batches, it would keep up
 		if r.offset != next || int64(numberIn(r.value)) != next {
 			k.fail("K12: a Fetch at %v gets record %d at offset %d, and no error", e.partition.at(next), numberIn(r.value), r.offset)
 		}

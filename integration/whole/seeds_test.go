@@ -33,7 +33,7 @@ var (
 	siteEvents    = []string{
 		"lost messages", "lossless recoveries", "messages during a switch", "backlogs during a switch", "relay advice", "named losses",
 		"kafka switches", "kafka calls at a former primary", "kafka recoveries", "lost kafka records", "added kafka partitions",
-		"resent batches", "commits of only metadata",
+		"resent batches", "commits of only metadata", "packed chunks in mirrors", "plain chunks after packed ones",
 	}
 )
 

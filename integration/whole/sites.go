@@ -2,13 +2,14 @@ package whole
 
 import (
 	"net"
+	"slices"
 	"strings"
 	"time"
 )
 
 // A script for two sites has these steps. SITE is primary or standby, and a STREAM is written VHOST:NAME.
 //
-//	sites NODES [bucket] [kafka]   starts two clusters of so many nodes; see setUp for what they hold
+//	sites NODES [PART…]            starts two clusters of so many nodes; the parts are bucket, kafka and pack
 //	follow [FLAG…]                 creates the feed on the standby
 //	change SITE COMMAND…           runs a command that changes definitions, and may fail
 //	run SITE CODE COMMAND… ["TEXT"] runs a command, and checks its exit code and output; FROM names the other site
@@ -30,6 +31,7 @@ import (
 //	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
 // The steps of workload.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
+// With pack too, that topic packs their batches.
 // Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
 // sites is the state of such a run.
@@ -37,6 +39,7 @@ type sites struct {
 	*world
 	primary, standby *site
 	following        bool
+	packs            bool
 	password         string // of the feed's user
 	sent             int    // messages of the step publish
 	distance         time.Duration
@@ -124,6 +127,7 @@ func (p *sites) site(role string) *site {
 
 // setUp gives both sites the administrators guest and ops. The primary also gets the feed's user and three streams.
 func (p *sites) setUp(nodes int, parts []string) {
+	p.packs = slices.Contains(parts, "pack")
 	p.primary = p.newSite(1, nodes, parts)
 	p.standby = p.newSite(1+nodes, nodes, parts)
 	p.putAdministrator(p.primary, "mover", p.password)

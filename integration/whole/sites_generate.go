@@ -13,6 +13,9 @@ const siteMoves = 5
 func GenerateSites(seed uint64) Script {
 	g := &sitesGenerator{Rand: rand.New(rand.NewPCG(seed, 2)), kafka: seed%2 == 1, growth: int(seed / 2 % 4)}
 	parts := unless(!g.kafka, " kafka")
+	if g.kafka && seed%3 != 0 {
+		parts += " pack"
+	}
 	procedures := "switch switch switch failover failover drill detach rotate part rebuild"
 	limit := "limit=140000"
 	distance := g.pick("0s 0s 100ms")

@@ -17,8 +17,9 @@ import (
 
 func (p *sites) startKafka() {
 	p.kafka = newKafkaApp(p.workload.platform)
+	p.kafka.packs = p.packs
 	p.startMixedGroup(2)
-	p.kafka.startProducer(kgo.NoCompression())
+	p.kafka.startProducer(kgo.SnappyCompression())
 	p.kafka.startResendingProducers()
 	p.kafka.startCommitters()
 	go p.kafka.tail()

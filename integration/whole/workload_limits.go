@@ -36,6 +36,9 @@ func (f *flow) arguments() map[string]string {
 	if f.limit > 0 {
 		arguments["max-length-bytes"] = fmt.Sprint(f.limit)
 	}
+	if f.packs {
+		arguments[catalog.KeyCompression] = "producer"
+	}
 	return arguments
 }
 

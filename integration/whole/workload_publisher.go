@@ -27,6 +27,7 @@ type flow struct {
 	name     string
 	period   time.Duration // the mean time between two bursts
 	super    bool
+	packs    bool          // compression.type is producer
 	limit    int           // max-length-bytes, or 0
 	declared chan struct{} // closed once the streams exist
 	refused  atomic.Bool   // a switch may make the streams read-only
