@@ -169,7 +169,7 @@ step torture-long make torture SEED=13 TIME=40m
 for run in {1..6}; do # three nodes and five take turns
   step "operator-$run" make torture SEED=$((20 + run)) TIME=5m OPERATOR=1
 done
-step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1
+step torture-bucket make torture SEED=31 TIME=5m OPERATOR=1 BUCKET=1 KAFKA=1
 step torture-bucket-5 make torture SEED=32 TIME=5m OPERATOR=1 BUCKET=1 # five nodes
 step torture-kafka make torture SEED=33 TIME=4m KAFKA=1 FAULTS=power-loss-all,kill-leader,cut-leader,transfer,power-loss,pause-leader,kill-all,mute-leader
 step torture-kafka-random make torture SEED=34 TIME=4m KAFKA=1 # five nodes

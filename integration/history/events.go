@@ -170,18 +170,21 @@ type Stream struct {
 	Operated bool `json:"operated,omitempty"`
 	// Kafka means that its producers are idempotent ones on the Kafka port, and that each batch fits a chunk.
 	Kafka bool `json:"kafka,omitempty"`
+	// Packs means that it has compression.type=producer.
+	Packs bool `json:"packs,omitempty"`
 }
 
 // Replica is the content of a replica's files after the run.
 type Replica struct {
-	Stream    string            `json:"stream"`
-	Node      string            `json:"node"`
-	First     uint64            `json:"first"`
-	Next      uint64            `json:"next"`
-	Tail      string            `json:"tail"` // the last epoch and LSN, and the running digest
-	Chunks    []Chunk           `json:"chunks"`
-	Offsets   map[string]uint64 `json:"offsets"`
-	Sequences map[string]uint64 `json:"sequences"`
+	Stream       string            `json:"stream"`
+	Node         string            `json:"node"`
+	First        uint64            `json:"first"`
+	Next         uint64            `json:"next"`
+	Tail         string            `json:"tail"` // the last epoch and LSN, and the running digest
+	Chunks       []Chunk           `json:"chunks"`
+	PackedChunks int               `json:"packed_chunks,omitempty"`
+	Offsets      map[string]uint64 `json:"offsets"`
+	Sequences    map[string]uint64 `json:"sequences"`
 	// Kafka has each group's metadata and each producer's last batches, by name.
 	Kafka   map[string]string `json:"kafka,omitempty"`
 	Problem string            `json:"problem,omitempty"` // from the verification of the files
@@ -231,7 +234,8 @@ type CheckResult struct {
 
 // Part is an object that was seen in the bucket. Retention deletes all of its messages at once.
 type Part struct {
-	Stream string `json:"stream"`
-	First  uint64 `json:"first"`
-	Next   uint64 `json:"next"`
+	Stream       string `json:"stream"`
+	First        uint64 `json:"first"`
+	Next         uint64 `json:"next"`
+	PackedChunks int    `json:"packed_chunks,omitempty"`
 }

@@ -134,8 +134,8 @@ func runInside(t *testing.T, spec string) {
 		listeners = append(listeners, o.SetNodes)
 	}
 	everywhere, all := workload.Streams()
-	if j.Kafka {
-		everywhere = []string{workload.KafkaStream} // the faults aim at these
+	if j.Kafka && !j.Bucket {
+		everywhere = []string{workload.KafkaStream, workload.PackedStream} // the faults aim at these
 	}
 	if j.Pipeline {
 		listeners = append(listeners, func(members []*harness.Node) { front.Route(members...) })

@@ -29,9 +29,13 @@ func judge(dir string) (passed string, violated []string, err error) {
 		finding := history.Finding{Checker: "run", Text: "the run ended early; see " + filepath.Join(dir, outputFile)}
 		verdicts = append(verdicts, history.CheckResult{Checker: "run", Claim: "the run reaches its end", Unit: "runs", Found: 1, Findings: []history.Finding{finding}})
 	}
-	if h.Run.Bucket && historyMessages(h) == 0 {
+	if h.Run.Bucket && historyMessages(h, anyOp) == 0 {
 		finding := history.Finding{Checker: "bucket", Text: "no consumer got a message that had left the disks"}
 		verdicts = append(verdicts, history.CheckResult{Checker: "bucket", Claim: "the run reads from the bucket", Unit: "runs", Findings: []history.Finding{finding}})
+	}
+	packed := countPacked(h)
+	if packed != nil {
+		verdicts = append(verdicts, packed.verdict(h))
 	}
 	var failed, causes []string
 	for _, v := range verdicts {
@@ -59,11 +63,14 @@ func judge(dir string) (passed string, violated []string, err error) {
 		fmt.Printf("FIGURE relay: seed %d, nodes without a replica delivered %d messages over the stream protocol and %d over AMQP\n", h.Run.Seed, stream, amqp)
 	}
 	if h.Run.Bucket {
-		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h))
+		fmt.Printf("FIGURE bucket: seed %d, consumers got %d messages that had left the disks\n", h.Run.Seed, historyMessages(h, anyOp))
 	}
 	if records, withOffset := kafkaRecords(h); records > 0 {
 		fmt.Printf("FIGURE Kafka: seed %d, %d records were acknowledged, %d of them without an offset, and %d commits\n",
 			h.Run.Seed, records, records-withOffset, kafkaCommits(h))
+	}
+	if packed != nil && h.Run.Defect == "" {
+		fmt.Printf("FIGURE packing: seed %d, %s\n", h.Run.Seed, packed.describe(h))
 	}
 	if h.Run.Pipeline {
 		fmt.Printf("FIGURE pipeline: seed %d, %s\n", h.Run.Seed, check.Pipeline(h.Steps))
@@ -93,8 +100,10 @@ func describe(h *history.History, f history.Finding) string {
 	return text
 }
 
+func anyOp(*history.Op) bool { return true }
+
 // historyMessages counts the delivered messages that the stream's leader had dropped from its disk before.
-func historyMessages(h *history.History) (count uint64) {
+func historyMessages(h *history.History, counts func(*history.Op) bool) (count uint64) {
 	samples := map[string][]*history.Leader{}
 	for _, l := range h.Leaders {
 		samples[l.Stream] = append(samples[l.Stream], l)
@@ -102,7 +111,7 @@ func historyMessages(h *history.History) (count uint64) {
 	for _, op := range h.Ops {
 		list := samples[op.Stream]
 		later, _ := slices.BinarySearchFunc(list, op.Start, func(l *history.Leader, at time.Duration) int { return cmp.Compare(l.At, at) })
-		if op.Kind == history.Deliver && later > 0 && op.Offset >= list[later-1].First && op.Offset < list[later-1].First+list[later-1].InBucket {
+		if op.Kind == history.Deliver && counts(op) && later > 0 && op.Offset >= list[later-1].First && op.Offset < list[later-1].First+list[later-1].InBucket {
 			count += op.Count()
 		}
 	}
@@ -112,7 +121,8 @@ func historyMessages(h *history.History) (count uint64) {
 // kafkaRecords counts the acknowledged records of Kafka's producers.
 func kafkaRecords(h *history.History) (all, withOffset uint64) {
 	for _, op := range h.Ops {
-		if op.Stream == workload.KafkaStream && op.Kind == history.Publish && op.Result == history.OK {
+		isKafka := op.Stream == workload.KafkaStream || op.Stream == workload.PackedStream
+		if isKafka && op.Kind == history.Publish && op.Result == history.OK {
 			all++
 			withOffset += min(op.Value, 1)
 		}

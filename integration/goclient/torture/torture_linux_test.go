@@ -34,7 +34,7 @@ var (
 	operate = flag.Bool("OPERATOR", false, "let a random operator run commands during the faults")
 	saved   = flag.Bool("BUCKET", false, "save all streams to a folder, and keep only their newest messages on the disks")
 	piped   = flag.Bool("PIPELINE", false, "run an application behind one address, with a delay on every link")
-	kafka   = flag.Bool("KAFKA", false, "add Kafka's idempotent producers and commits, and aim the faults at their stream")
+	kafka   = flag.Bool("KAFKA", false, "add Kafka's idempotent producers and commits; without BUCKET, aim the faults at their streams")
 	binary  = flag.String("BINARY", "", "test this binary, not a build of the source")
 	old     = flag.String("OLD", "", "start with this release, commit or binary, and upgrade under load")
 	broken  = flag.String("BROKEN", "", "test the deliberate defects whose names match; 1 means all")

@@ -114,7 +114,7 @@ func (s *session) delivered(d *client.Delivery, coalesced bool) uint64 {
 			op.Offset = uint64(record.Offset)
 		}
 		body := record.Message
-		if s.stream == official || s.stream == overAMQP || s.stream == overKafka {
+		if s.stream == official || s.stream == overAMQP || s.stream.Kafka {
 			body, _ = client.UnwrapData(body)
 		}
 		op.Messages = appendMessage(op.Messages, body)

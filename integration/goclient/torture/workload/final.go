@@ -158,7 +158,7 @@ func (w *Workload) readDisk(n *harness.Node, settled []admin.Stream) {
 
 func replicaOf(d *harness.Disk) *history.Replica {
 	r := &history.Replica{
-		First: uint64(d.First), Next: uint64(d.Next), Tail: fmt.Sprint(d.Tail, d.Digest),
+		First: uint64(d.First), Next: uint64(d.Next), Tail: fmt.Sprint(d.Tail, d.Digest), PackedChunks: d.PackedChunks,
 		Offsets: map[string]uint64{}, Sequences: map[string]uint64{}, Kafka: map[string]string{},
 	}
 	for _, line := range d.Chunks {

@@ -34,13 +34,13 @@ var overKafka = &history.Stream{Name: KafkaStream, MessageBytes: 100, SegmentByt
 var kafkaLogin = kgo.SASL(plain.Auth{User: "guest", Pass: "guest"}.AsMechanism())
 
 // AddKafka is for nodes with the Kafka port. Call it before Start.
-func AddKafka() { streams = append(streams, overKafka) }
+func AddKafka() { streams = append(streams, overKafka, packing) }
 
 // kafkaProducer is franz-go's idempotent producer. One session lasts for the whole run, because the library
 // reconnects and resends by itself, and that is what must neither lose, double nor reorder a record.
-func kafkaProducer(to target) behaviour {
+func kafkaProducer(to target, options ...kgo.Opt) behaviour {
 	return func(s *session) error {
-		c, err := s.openKafka(to)
+		c, err := s.openKafka(to, options...)
 		if err != nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func kafkaProducer(to target) behaviour {
 }
 
 // openKafka returns a client that goes where the metadata says, or else to any node, as through a balancer.
-func (s *session) openKafka(to target) (*kgo.Client, error) {
+func (s *session) openKafka(to target, options ...kgo.Opt) (*kgo.Client, error) {
 	const bootstrap = "bootstrap.invalid:9092" // stands for the present members
 	var dials atomic.Uint32
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -75,12 +75,12 @@ func (s *session) openKafka(to target) (*kgo.Client, error) {
 		}
 		return c, err
 	}
-	return kgo.NewClient(
+	return kgo.NewClient(append([]kgo.Opt{
 		kgo.SeedBrokers(bootstrap), kgo.Dialer(dial), kafkaLogin,
 		kgo.DefaultProduceTopic(s.stream.Name), kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(kafkaBatchBytes),
 		kgo.ProduceRequestTimeout(timeout), kgo.RequestTimeoutOverhead(timeout), kgo.MetadataMinAge(s.pace), kgo.AlwaysRetryEOF(),
 		kgo.RetryBackoffFn(func(int) time.Duration { return s.pace }), // the default is longer than the time between two faults
-	)
+	}, options...)...)
 }
 
 // lossyConn now and then breaks when an answer has arrived, so that the producer resends stored batches through

@@ -1,9 +1,12 @@
 package workload
 
 import (
+	"bytes"
+	"os"
 	"path/filepath"
 	"time"
 
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/integration/history"
 )
@@ -31,7 +34,23 @@ func (w *Workload) recordParts() {
 		stream, known := w.names.Load(incarnation)
 		if p, ok := layout.ParsePart(layout.PartsPrefix + incarnation + "/" + filepath.Base(file)); ok && known && !w.seenParts[file] {
 			w.seenParts[file] = true
-			w.recorder.Record(history.Event{Part: &history.Part{Stream: stream.(string), First: uint64(p.First), Next: uint64(p.Next)}})
+			part := &history.Part{Stream: stream.(string), First: uint64(p.First), Next: uint64(p.Next)}
+			if part.Stream == PackedStream {
+				part.PackedChunks = packedChunksIn(file)
+			}
+			w.recorder.Record(history.Event{Part: part})
 		}
 	}
+}
+
+// packedChunksIn ignores errors, because a merge may have deleted the part. The run fails if it counts none at all.
+func packedChunksIn(file string) (count int) {
+	content, _ := os.ReadFile(file)
+	_, _ = archive.Scan(bytes.NewReader(content), archive.Forever, func(c *archive.Chunk) error {
+		if c.Packed() {
+			count++
+		}
+		return nil
+	})
+	return count
 }

@@ -15,6 +15,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/history"
@@ -190,6 +192,13 @@ func (w *Workload) startClients(pace time.Duration) {
 			w.start(overKafka, fmt.Sprint("Kafka committer ", i), 3*pace, kafkaCommitter("joint", withMetadata(offsets)))
 		}
 	}
+	if slices.Contains(streams, packing) {
+		options := []kgo.Opt{kgo.WithCompressor(newAnyCodec()), kgo.ProducerBatchMaxBytes(packedBatchBytes)}
+		w.start(packing, "Kafka producer", pace, kafkaProducer(theLeader, options...))
+		w.start(packing, "forwarded Kafka producer", pace, kafkaProducer(anyNode, options...))
+		w.start(packing, KafkaReplayer, 10*pace, kafkaReplayer())
+		w.start(packing, "replaying consumer", 10*pace, streamReplayer())
+	}
 	for _, s := range quiet {
 		w.start(s, "named publisher", 10*pace, namedPublisher(w.ids.Add(1), declareAt(anyNode)))
 	}
@@ -234,6 +243,9 @@ func (w *Workload) createStreams() error {
 		}
 		if s.AgeMax > 0 {
 			arguments["max-age"] = fmt.Sprintf("%.0fs", s.AgeMax.Seconds())
+		}
+		if s.Packs {
+			arguments["compression.type"] = "producer"
 		}
 		if err := conn.Create(w.ctx, s.Name, arguments); err != nil {
 			return fmt.Errorf("create stream %s: %w", s.Name, err)
