@@ -42,7 +42,7 @@ func Judge(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, O
 	switch {
 	case !ok:
 		return s, Unusual
-	case s.EntryBytesMax > plainFactor*weight || s.MessageBytesMax > messageBytesMax:
+	case outgrows(b, &s, records) || s.MessageBytesMax > messageBytesMax:
 		return s, Heavy
 	case b.Size() >= s.EntryBytesMin:
 		return s, Small
@@ -50,6 +50,12 @@ func Judge(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, O
 		return s, Unusual
 	}
 	return s, Pack
+}
+
+// outgrows reports whether a batch's messages may exceed their bound. The survey settles that for most batches.
+func outgrows(b *kafka.Batch, s *kafka.Survey, records []byte) bool {
+	bytesMax := plainFactor * chunk.PackedWeight(len(records), b.Count)
+	return s.EntryBytesMax > bytesMax && b.EntryBytes(records) > bytesMax
 }
 
 // Check verifies the packed entries of content that Content.Check has accepted. That one reads only
@@ -75,7 +81,7 @@ func checkEntry(e *chunk.Entry) error {
 	return withRecords(e, func(records []byte) error {
 		// A batch that is merely small or unusual passes, so that a later release may judge those differently.
 		s, ok := b.Survey(records)
-		if !ok || s.EntryBytesMax > plainFactor*e.Weight() || !bytes.Equal(b.AppendPacked(nil, &s), e.Raw) {
+		if !ok || outgrows(&b, &s, records) || !bytes.Equal(b.AppendPacked(nil, &s), e.Raw) {
 			return errors.New("its records don't agree with its head")
 		}
 		return nil

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
@@ -59,7 +60,17 @@ func TestJudge(t *testing.T) {
 	timeless[5].Millis = -1
 	negativeBase := alike(10, 100)
 	negativeBase[0].Millis = -5
-	manyHeaders := func(r *packedtest.Record) { r.Headers = slices.Repeat([]kmsg.Header{{Key: "h"}}, 100) }
+	manyHeaders := func(r *packedtest.Record) { // one is repeated, so a message has them twice
+		for i := range 100 {
+			r.Headers = append(r.Headers, kmsg.Header{Key: fmt.Sprint(i % 99), Value: []byte("v")})
+		}
+	}
+	tombstone := func(r *packedtest.Record) {
+		r.Value = nil
+		for i := range 16 {
+			r.Headers = append(r.Headers, kmsg.Header{Key: fmt.Sprint("ce_", i), Value: []byte("short")})
+		}
+	}
 	for name, row := range map[string]struct {
 		batch []byte
 		want  Outcome
@@ -71,7 +82,8 @@ func TestJudge(t *testing.T) {
 		"a megabyte of 100 B":      {packedtest.Batch(zstd, alike(10_000, 100)...), Pack},
 		"three megabytes":          {packedtest.Batch(zstd, alike(300, 10_000)...), Heavy},
 		"heavy by its records":     {packedtest.Batch(zstd, alike(40_000, 1)...), Heavy},
-		"messages thrice as large": {packedtest.Batch(zstd, alike(10, 1, manyHeaders)...), Heavy},
+		"messages over twice that": {packedtest.Batch(zstd, alike(10, 1, manyHeaders)...), Heavy},
+		"mostly headers":           {packedtest.Batch(zstd, alike(10, 0, tombstone)...), Pack},
 		"a record near the limit":  {packedtest.Batch(zstd, alike(1, testMessageBytesMax-10)...), Heavy},
 		"a record without a time":  {packedtest.Batch(zstd, timeless...), Unusual},
 		"a negative base time":     {packedtest.Batch(zstd, negativeBase...), Unusual},

@@ -83,7 +83,7 @@ func FuzzJudge(f *testing.F) {
 			return
 		}
 		want, _, err := b.AppendEntries(nil, nil, records, messageBytesMax)
-		if err != nil || len(want) < s.EntryBytesMin || len(want) > s.EntryBytesMax {
+		if err != nil || len(want) < s.EntryBytesMin || len(want) > min(s.EntryBytesMax, b.EntryBytes(records)) {
 			t.Fatalf("converted, it has %d bytes (%v), and the survey is %+v", len(want), err, s)
 		}
 		if values, _ := b.FilterValues(records); len(bytes.Join(values, nil)) > s.FilterBytes {

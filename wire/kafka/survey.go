@@ -2,6 +2,9 @@ package kafka
 
 import (
 	"encoding/binary"
+	"math"
+
+	"github.com/millrace/millrace/wire/internal/amqp10"
 )
 
 // A Survey is what one walk over a batch's records has found. It decides whether the batch is packed.
@@ -75,4 +78,32 @@ func (s *Survey) addHeaders(encoded []byte) bool {
 		s.EntryBytesMin += headersBytesMin + len(encoded)
 	}
 	return !r.failed && total >= 0 && len(r.rest()) == 0
+}
+
+// EntryBytes is a closer bound than Survey.EntryBytesMax, which assumes that all headers are stored twice.
+// It takes three times as long, because it looks for repeated names. Survey must have accepted the records.
+func (b *Batch) EntryBytes(records []byte) (size int) {
+	all := reader{data: records}
+	var r record
+	var p properties
+	for i := 0; i < b.Count && all.record(&r) && p.read(r.headers); i++ {
+		encoded := r.headers
+		r.headers = []byte(noHeaders)
+		size += r.entryBytesMax() + amqp10.MapHeadBytes
+		for _, h := range p.headers[:p.count] {
+			size += textBytes(h.name) + textBytes(h.value)
+		}
+		if p.partial {
+			size += textHeadBytes + len(headersAnnotation) + textBytes(encoded)
+		}
+	}
+	return size
+}
+
+// textBytes is the size of a string or a binary in AMQP 1.0.
+func textBytes(text []byte) int {
+	if len(text) <= math.MaxUint8 {
+		return 2 + len(text)
+	}
+	return textHeadBytes + len(text)
 }
