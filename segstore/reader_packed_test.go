@@ -201,3 +201,12 @@ func TestPacked_survivesStripping(t *testing.T) {
 		t.Errorf("flags %x, %v", h.Flags, err)
 	}
 }
+
+// Consumers count the messages' length against the node's memory, as for a cached chunk.
+func TestPacked_keepsNoLargerBufferThanItNeeds(t *testing.T) {
+	f := memFixture(t)
+	f.packed(chunk.CompressionZstd, 1000, 100)
+	if v := f.next(f.attachFirst()); cap(v.Data) != BlockBytes(len(v.Data)) {
+		t.Errorf("%d bytes are in a buffer of %d", len(v.Data), cap(v.Data))
+	}
+}
