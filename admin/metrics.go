@@ -89,7 +89,7 @@ var trafficMetrics = []metric[broker.Stats]{
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
 	scalar("kafka_batches_packed_total", "Batches of Kafka's producers that this node has passed on as they came, to streams with compression.type=producer.", func(s *broker.Stats) uint64 { return s.BatchesPacked }),
-	family("kafka_batches_converted_total", "Batches for such streams that this node has converted instead, because they were small, heavy or unusual.", func(s *broker.Stats, add addSeries) {
+	family("kafka_batches_converted_total", "Batches of Kafka's producers that this node has converted although their stream has compression.type=producer, because they were small, heavy or unusual.", func(s *broker.Stats, add addSeries) {
 		for reason, n := range s.BatchesConverted {
 			add(float64(n), reason)
 		}

@@ -69,7 +69,8 @@ func (c *Content) Extended() bool {
 		return true
 	}
 	first, ok := c.firstBatch()
-	return ok && (c.Entries > 1 || isPacked(first))
+	shared := ok && c.Entries > 1
+	return shared || isPacked(first)
 }
 
 // Walk starts a walk over the content's entries, which may be packed.
