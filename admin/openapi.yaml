@@ -2199,7 +2199,7 @@ components:
           type: object
           description: where compression.type comes from; absent if it is as declared
           properties:
-            kind: {type: string, enum: [argument, policy]}
+            kind: {type: string, enum: [argument, policy, copy], description: "copy: a mirror or a restored stream has it from its original"}
             policy: {type: string}
             kafka: {type: boolean, description: "set with the kind argument: the topic's Kafka configs have replaced the declared value"}
         kafka_configs: {type: object, additionalProperties: {type: string}, description: "the configs that its Kafka topic was given, as written; absent if there were none"}

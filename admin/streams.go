@@ -286,7 +286,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
 	}
-	if _, from := stream.Compression(); from.Policy != "" || from.Kafka {
+	if _, from := stream.Compression(); from != (catalog.Source{Kind: catalog.ByArgument}) {
 		out.CompressionSource = from
 	}
 	switch stats, err := s.local.Stats(stream.Incarnation); {

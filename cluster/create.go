@@ -42,6 +42,8 @@ type CreateStream struct {
 	Replaces catalog.Replacement `json:",omitzero"`
 	// Kafka, if set, holds the configs of the stream's topic. It needs catalog.Release010.
 	Kafka catalog.KafkaConfigs `json:",omitzero"`
+	// OriginalCompression is set for a copy; see catalog.NewStream. It needs catalog.Release010.
+	OriginalCompression string `json:",omitempty"`
 }
 
 func (r CreateStream) replaces() bool { return r.Replaces.Stream != 0 }

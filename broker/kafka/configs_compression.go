@@ -9,12 +9,13 @@ import (
 // counts here only if it changes whether the partition packs. A tool that declares lz4 under a policy with producer
 // then reads lz4 back, and sees nothing to repair.
 
-// overridingCompression returns the value that a policy puts in the place of a partition's own, or "".
+// overridingCompression returns the value that takes the place of a partition's own, or "". It is a policy's, or a copied one.
 func overridingCompression(view *catalog.State, s *catalog.Stream) string {
 	if view.PacksBatches(s) == view.PacksBatches(withoutPolicy(s)) {
 		return ""
 	}
-	return s.Policy.Compression
+	inForce, _ := s.Compression()
+	return inForce
 }
 
 // checkCompressionInForce refuses a new value that a policy would override, because the owner would rely on it.

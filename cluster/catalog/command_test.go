@@ -187,8 +187,11 @@ func story() []Body {
 		}}},
 		&FollowSource{Stream: 0xc09, Kafka: &KafkaConfigs{Text: "{}"}},
 		&DeleteKafkaRecords{"/", []KafkaDeletion{{"full", []KafkaStartMove{{full.Incarnation, Trim{2500, 1_600_000_000_002}, Trim{2000, 1_600_000_000_001}}}}}},
-		&CreateStreams{Streams: []NewStream{{VHost: "/", Name: "packed", Arguments: Arguments{Compression: "producer"}, Incarnation: 0xc10, Replicas: []protocol.NodeID{"n1"}}}},
+		&CreateStreams{Streams: []NewStream{{
+			VHost: "/", Name: "packed", Arguments: Arguments{Compression: "producer"}, Incarnation: 0xc10, Replicas: []protocol.NodeID{"n1"}, OriginalCompression: "uncompressed",
+		}}},
 		&ChangePolicies{VHost: "/", Set: []Policy{policy("plain", "^packed$", 0, `{"compression.type":"uncompressed"}`)}},
+		&FollowSource{Stream: 0xc09, Compression: new("producer")},
 	}
 }
 

@@ -27,6 +27,14 @@ func CheckCompression(value string) error {
 	return nil
 }
 
+// checkDerivedCompression checks a value that a proposer has got from compressionOf.
+func checkDerivedCompression(value string) *Refusal {
+	if value != compressionOf(value) {
+		return refusalOf(CheckCompression(value))
+	}
+	return nil
+}
+
 // compressionOf returns "" for a value that has no effect.
 func compressionOf(value string) string {
 	if !slices.Contains(compressionTypes, value) {
@@ -35,23 +43,50 @@ func compressionOf(value string) string {
 	return value
 }
 
-// Compression returns the stream's compression.type, or "" if nothing gives it one. A policy overrides the stream's own.
-// As with retention, a topic's Kafka configs take the place of the declared argument.
+// Compression returns the stream's compression.type, or "" if nothing gives it one. A policy overrides the copied
+// value, and that overrides the stream's own.
 func (s *Stream) Compression() (string, Source) {
 	switch {
 	case s.Policy.Compression != "":
 		return s.Policy.Compression, Source{Kind: ByPolicy, Policy: s.Policy.Name}
-	case s.Kafka.Text != "":
-		return s.Kafka.Compression, Source{Kind: ByArgument, Kafka: s.Kafka.Compression != s.Arguments.Compression}
+	case s.CopiedCompression != "":
+		return s.CopiedCompression, Source{Kind: ByCopy}
 	}
-	return s.Arguments.Compression, Source{Kind: ByArgument}
+	own := s.ownCompression()
+	return own, Source{Kind: ByArgument, Kafka: own != s.Arguments.Compression}
+}
+
+// ownCompression is the declared argument. As with retention, a topic's Kafka configs take its place.
+func (s *Stream) ownCompression() string {
+	if s.Kafka.Text != "" {
+		return s.Kafka.Compression
+	}
+	return s.Arguments.Compression
+}
+
+func packsWith(value string) bool { return value != "" && value != uncompressed }
+
+// SetToPack reports whether the stream's Compression asks for packing. For a stream of this cluster, use PacksBatches.
+func (s *Stream) SetToPack() bool {
+	value, _ := s.Compression()
+	return packsWith(value)
+}
+
+// PackingLike returns the stream as a copy of one whose Compression is original. A copy has its original's size limit,
+// which would hold a fraction of the messages without packing. The value is recorded only if it makes a difference, so
+// that a copy with its original's policy or configs depends on those alone.
+func (s Stream) PackingLike(original string) *Stream {
+	s.CopiedCompression = ""
+	if s.SetToPack() != packsWith(original) {
+		s.CopiedCompression = original
+	}
+	return &s
 }
 
 // PacksBatches reports whether a stream stores the batches of Kafka's producers as they came, and gives them to Kafka's
 // readers in that form. Produce and Fetch call it for each partition, so it neither parses nor allocates.
 func (s *State) PacksBatches(stream *Stream) bool {
-	value, _ := stream.Compression()
-	return s.Agreed() >= Release010 && value != "" && value != uncompressed
+	return s.Agreed() >= Release010 && stream.SetToPack()
 }
 
 // WithIdleCompression returns the arguments as release 0.9 keeps them, with compression.type among those that have no effect.

@@ -157,3 +157,48 @@ func TestTopicConfigs_haveTheDeclaredCompression(t *testing.T) {
 		t.Errorf("the first change of another config would turn packing off: %q", got)
 	}
 }
+
+func TestPacksBatches_likeTheOriginal(t *testing.T) {
+	w, _ := kafkaTopicWorld(t, KafkaConfigs{})
+	n := newStream("copy", "n1")
+	n.Kafka = kafkaConfigs("retention.bytes=1000")
+	n.OriginalCompression = "brotli"
+	w.refused(&CreateStreams{[]NewStream{n}}, ErrBadArgument)
+	n.OriginalCompression = "producer"
+	w.ok(&CreateStreams{[]NewStream{n}})
+	w.wantPacks("copy", true)
+
+	w.ok(setPolicies(false, compressionPolicy("uncompressed")))
+	w.wantPacks("copy", false)
+	w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
+	w.stream("later", "n1")
+	w.ok(&BindPartitions{VHost: "/", Name: "t", Partitions: []Partition{{Stream: "copy", Key: "c"}}})
+	w.ok(&BindPartitions{VHost: "/", Name: "t", Partitions: []Partition{{Stream: "later", Key: "l"}}, Grows: true})
+	w.wantPacks("later", true)
+
+	configure := func(configs ...string) {
+		change := KafkaConfigsChange{[]chunk.Incarnation{n.Incarnation}, w.get("copy").Kafka, kafkaConfigs(configs...)}
+		w.ok(&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{change}})
+	}
+	configure("retention.bytes=2000")
+	w.wantPacks("copy", true)
+	configure("compression.type=uncompressed")
+	w.wantPacks("copy", false)
+}
+
+func TestFollowSource_compression(t *testing.T) {
+	w, promotions := wholeWorld(t)
+	follow := func(value string) *FollowSource {
+		return &FollowSource{Stream: promotions[0].Stream, Compression: &value}
+	}
+	w.refused(follow("brotli"), ErrBadArgument)
+	w.ok(follow("zstd"))
+	w.ok(&FollowSource{Stream: promotions[0].Stream, Home: new("a@1")})
+	w.wantPacks("a", true)
+	w.ok(follow(""))
+	w.wantPacks("a", false)
+	w.ok(follow("producer"))
+	w.ok(promotions[0])
+	w.refused(follow(""), ErrNoMirror)
+	w.wantPacks("a", true)
+}

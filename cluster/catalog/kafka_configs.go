@@ -89,8 +89,8 @@ func (k KafkaConfigs) check() *Refusal {
 	if k.MaxLengthBytes < 0 || k.BatchBytesMax.Value < 0 {
 		return refuse(ErrBadArgument, "a topic's configs have a negative limit")
 	}
-	if k.Compression != compressionOf(k.Compression) {
-		return refusalOf(CheckCompression(k.Compression))
+	if r := checkDerivedCompression(k.Compression); r != nil {
+		return r
 	}
 	if k.MaxAge == "" {
 		return nil
@@ -169,8 +169,7 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 			case s.Kafka != change.From:
 				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
 			default:
-				s.Kafka = change.To
-				e.putStream(s)
+				e.putStream(s.WithKafka(change.To))
 			}
 			named[s.Name] = true
 		}
@@ -189,9 +188,10 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 // the new one was created.
 func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
 	from, exists := e.Stream(vhost, model)
-	if s, _ := e.Stream(vhost, name); exists && s.Kafka != from.Kafka {
+	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.CopiedCompression != from.CopiedCompression) {
 		changed, _ := e.modify(s.Incarnation)
 		changed.Kafka = from.Kafka
+		changed.CopiedCompression = from.CopiedCompression
 		e.putStream(changed)
 	}
 }

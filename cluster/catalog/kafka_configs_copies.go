@@ -20,9 +20,14 @@ func (s *Stream) KafkaLimits() (c RetentionChange) {
 	return c
 }
 
-// WithKafka returns a copy of the stream with other Kafka configs.
+// WithKafka returns a copy of the stream with other Kafka configs. If they change its compression.type, the new value
+// replaces the CopiedCompression too.
 func (s Stream) WithKafka(k KafkaConfigs) *Stream {
+	before := s.ownCompression()
 	s.Kafka = k
+	if s.ownCompression() != before {
+		s.CopiedCompression = ""
+	}
 	return &s
 }
 

@@ -110,6 +110,8 @@ type FollowSource struct {
 	ConsumerDigests *string           `json:"references,omitempty"`
 	Timeline        *Timeline         `json:"timeline,omitempty" since:"6"`
 	Kafka           *KafkaConfigs     `json:"kafka,omitempty" since:"10"`
+	// Compression is the source's compression.type in force, or "" if it has none.
+	Compression *string `json:"compression.type,omitempty" since:"10"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -133,6 +135,12 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 			return singleResult(r)
 		}
 		s.Kafka = *c.Kafka
+	}
+	if c.Compression != nil {
+		if r := checkDerivedCompression(*c.Compression); r != nil {
+			return singleResult(r)
+		}
+		s = s.PackingLike(*c.Compression)
 	}
 	if c.Limits != nil {
 		set := SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Change: *c.Limits}

@@ -33,6 +33,9 @@ const (
 	ByOperatorPolicy SourceKind = "operator policy"
 )
 
+// ByCopy is the source of a Stream.CopiedCompression, and never that of a limit.
+const ByCopy SourceKind = "copy"
+
 func (s Source) String() string {
 	switch {
 	case s.Kafka:
@@ -41,6 +44,8 @@ func (s Source) String() string {
 		return "as declared"
 	case s.Kind == BySetting:
 		return "set on the stream"
+	case s.Kind == ByCopy:
+		return "as on the stream that it was copied from"
 	}
 	return fmt.Sprintf("by %s %q", s.Kind, s.Policy)
 }

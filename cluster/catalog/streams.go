@@ -38,6 +38,8 @@ type NewStream struct {
 	Replaces Replacement `json:"replaces,omitzero" since:"8"`
 	// Kafka, if set, holds the configs of the stream's topic.
 	Kafka KafkaConfigs `json:"kafka,omitzero" since:"10"`
+	// OriginalCompression, if set, is the compression.type in force for the stream of which this one is a copy.
+	OriginalCompression string `json:"original-compression,omitempty" since:"10"`
 }
 
 // Origin says where a stream begins, and from which backup it is restored.
@@ -162,7 +164,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {
 		return nil, r
 	}
-	if r := n.Kafka.check(); r != nil {
+	if r := cmp.Or(n.Kafka.check(), checkDerivedCompression(n.OriginalCompression)); r != nil {
 		return nil, r
 	}
 	replicas, r := e.voters(n.Replicas)
@@ -185,7 +187,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		stream.beginSaving()
 	}
 	vhost.Policies.Govern(stream)
-	return stream, nil
+	return stream.PackingLike(n.OriginalCompression), nil
 }
 
 // voters makes the first replicas of a stream.
