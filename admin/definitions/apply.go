@@ -90,7 +90,9 @@ func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
 	switch command := s.command.(type) {
 	case *catalog.CreateStreams:
 		n := &command.Streams[0]
-		return c.CreateStream(ctx, cluster.CreateStream{VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Kafka: n.Kafka, Creator: n.Creator, Local: NoNode})
+		return c.CreateStream(ctx, cluster.CreateStream{
+			VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Kafka: n.Kafka, OriginalCompression: n.OriginalCompression, Creator: n.Creator, Local: NoNode,
+		})
 	case *catalog.SetRetention:
 		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {
 			command.Incarnation = stream.Incarnation // the plan used a placeholder for a new stream

@@ -72,6 +72,9 @@ func (f *File) addContents(view *catalog.State, v *catalog.VHost) {
 	}
 	for _, policy := range v.Policies {
 		f.AddPolicy(admin.PolicyOf(v.Name, policy))
+		if policy.SetsCompression { // so it is no operator policy
+			f.Policies[len(f.Policies)-1].CompressionCounts = true
+		}
 	}
 	for x := range view.ExchangesOf(v.Name) {
 		if !x.BuiltIn() {
@@ -106,6 +109,7 @@ func QueueOf(s *catalog.Stream) Queue {
 	q := Queue{
 		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
 		Retention: changeValues(s.WithoutKafka().Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), FromKafka: changeValues(s.KafkaLimits()),
+		CopiedCompression: s.CopiedCompression,
 	}
 	if q.Arguments["x-"+catalog.KeyCompression] != nil {
 		q.CompressionCounts = new(s.Arguments.Compression != "")

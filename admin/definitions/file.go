@@ -155,6 +155,8 @@ type Queue struct {
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
 	// has none. Exports since 0.10 have the field for each stream with that argument.
 	CompressionCounts *bool `json:"millrace_compression_counts,omitempty"`
+	// CopiedCompression is the compression.type that a mirror or a restored stream has got from its original.
+	CopiedCompression string `json:"millrace_copied_compression,omitempty"`
 }
 
 // Settings returns what a stream has besides its declaration: the limits that were set on it, and its Kafka configs.
@@ -162,6 +164,11 @@ func (q *Queue) Settings() (catalog.RetentionChange, catalog.KafkaConfigs, error
 	if others := slices.DeleteFunc(q.Retention.Keys(), isRetention); len(others) > 0 {
 		err := fmt.Errorf("millrace_retention holds %q, but the retention settings are max-age and max-length-bytes", others)
 		return catalog.RetentionChange{}, catalog.KafkaConfigs{}, err
+	}
+	if q.CopiedCompression != "" {
+		if err := catalog.CheckCompression(q.CopiedCompression); err != nil {
+			return catalog.RetentionChange{}, catalog.KafkaConfigs{}, fmt.Errorf("millrace_copied_compression: %w", err)
+		}
 	}
 	return catalog.ParseExported(q.Retention.texts(), q.FromKafka.texts(), q.KafkaConfigs.texts())
 }
@@ -172,7 +179,8 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments, errUnused := arguments.WithOthers(unused)
 	arguments = policies.Preset(q.Name, q.AsExported(arguments))
 	changed, kafka, errChanged := q.Settings()
-	return catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka}.With(changed), cmp.Or(errArguments, errUnused, errChanged)
+	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, CopiedCompression: q.CopiedCompression}
+	return stream.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }
 
 // AsExported gives the entry's arguments the effect that they had in the cluster that exported it. RabbitMQ and release

@@ -28,6 +28,8 @@ type Policy struct {
 	ApplyTo    string  `json:"apply-to"`
 	Priority   int64   `json:"priority"`
 	Definition Values  `json:"definition"`
+	// CompressionCounts is set in an export if the key compression.type has an effect. One that was set on release 0.9 has none.
+	CompressionCounts bool `json:"millrace_compression_counts,omitempty"`
 }
 
 // Native converts the policy to the form of Millrace's own API.
@@ -77,8 +79,15 @@ func (p *Plan) policies(f *File) {
 		vhost := p.entry("", policy.VHost, "").VHost
 		byVHost[vhost] = append(byVHost[vhost], policy)
 	}
+	counts := map[Entry]bool{}
+	for _, policy := range f.Policies {
+		counts[p.entry("", policy.VHost, policy.Name)] = policy.CompressionCounts && p.state.Agreed() >= catalog.Release010
+	}
 	for _, vhost := range slices.Sorted(maps.Keys(byVHost)) {
 		list := p.usable(vhost, byVHost[vhost])
+		for _, policy := range list {
+			policy.SetsCompression = policy.Compression() != "" && counts[Entry{VHost: vhost, Name: policy.Name}]
+		}
 		if p.options.AtStart {
 			p.changePolicies(vhost, p.withoutShortening(vhost, list))
 		} else {
@@ -160,7 +169,9 @@ func (p *Plan) changePolicies(vhost string, list []*catalog.Policy) {
 	var entries []Entry
 	for _, policy := range list {
 		old := existing.Find(policy.PolicyName)
-		e := Entry{Kind: policy.Kind(), VHost: vhost, Name: policy.Name, Outcome: outcomeOf(old != nil, old != nil && old.Same(policy))}
+		// A compression.type that was imported before the upgrade has no effect until the policy is set again.
+		same := old != nil && old.Same(policy) && (old.SetsCompression || !policy.SetsCompression)
+		e := Entry{Kind: policy.Kind(), VHost: vhost, Name: policy.Name, Outcome: outcomeOf(old != nil, same)}
 		if e.Outcome == Unchanged {
 			p.note(e, Unchanged, "")
 			continue

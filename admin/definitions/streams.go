@@ -18,6 +18,7 @@ type plannedStream struct {
 	arguments catalog.Arguments
 	changed   catalog.RetentionChange
 	kafka     catalog.KafkaConfigs
+	copied    string // see Queue.CopiedCompression
 }
 
 // queues returns the stream queues that can be read, and skips the other queues.
@@ -51,9 +52,9 @@ func (p *Plan) queues(f *File) (existing, missing []plannedStream) {
 			arguments = q.AsExported(arguments)
 		}
 		if _, exists := p.state.Stream(e.VHost, e.Name); exists {
-			existing = append(existing, plannedStream{e, arguments, changed, kafka})
+			existing = append(existing, plannedStream{e, arguments, changed, kafka, q.CopiedCompression})
 		} else {
-			missing = append(missing, plannedStream{e, arguments, changed, kafka})
+			missing = append(missing, plannedStream{e, arguments, changed, kafka, q.CopiedCompression})
 		}
 	}
 	return existing, missing
@@ -75,6 +76,7 @@ func (p *Plan) streams(list []plannedStream) []plannedStream {
 		old, exists := p.state.Stream(stream.VHost, stream.Name)
 		if p.state.Agreed() >= catalog.Release010 {
 			stream.Kafka = s.kafka
+			stream.OriginalCompression = s.copied
 		}
 		return !p.change(s.entry, outcomeOf(exists, exists && old.Agrees(s.arguments)), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}})
 	})

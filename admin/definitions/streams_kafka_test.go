@@ -169,3 +169,36 @@ func TestExport_compression(t *testing.T) {
 		}
 	}
 }
+
+func TestImport_copiedCompression(t *testing.T) {
+	for value, want := range map[string]bool{"producer": true, "brotli": false} {
+		file := `{"queues": [{"name": "s", "type": "stream", "millrace_copied_compression": "` + value + `"}]}`
+		first, _ := plan(t, []byte(file), newCluster("0.10.0"), asGuest)
+		copied, _ := plan(t, encode(Export(first.state)), newCluster("0.10.0"), asGuest)
+		if s, exists := copied.state.Stream("/", "s"); exists != want || exists && !copied.state.PacksBatches(s) {
+			t.Errorf("%s: the stream is %+v", value, s)
+		}
+	}
+}
+
+// An import sets an equal policy again only if its key has an effect in the file and none here.
+func TestImport_policyFromBeforeTheUpgrade(t *testing.T) {
+	const file = `{"policies": [{"name": "p", "pattern": "", "apply-to": "queues", "definition": {"compression.type": "producer"}}]}`
+	for release, want := range map[string]string{"0.9.0": "", "0.10.0": "producer"} {
+		source, _ := plan(t, []byte(file), newCluster(release), asGuest)
+		exported := encode(Export(source.state))
+		first, _ := plan(t, exported, newCluster("0.9.0"), asGuest)
+		view := first.state
+		for n := range first.state.Nodes() {
+			view, _, _ = view.Do(catalog.Command{Body: &catalog.PutNode{ID: n.ID, Disk: n.Disk, Version: "0.10.0"}})
+		}
+		view, _, _ = view.Do(catalog.Command{Body: &catalog.RaiseVersion{To: catalog.Release010}})
+		second, _ := plan(t, exported, view, asGuest)
+		if got := second.state.PoliciesOf("/")[0].Compression(); got != want {
+			t.Errorf("exported by %s, the policy gives %q", release, got)
+		}
+		if third, _ := plan(t, exported, second.state, asGuest); third.state.Version() != second.state.Version() {
+			t.Errorf("exported by %s, the policy is set at each import", release)
+		}
+	}
+}
