@@ -254,7 +254,7 @@ func (a adoption) current() (*catalog.Stream, error) {
 	return nil, fmt.Errorf("%w: it has changed meanwhile", catalog.ErrNoMirror)
 }
 
-// follow gives the mirror its source's limits and Kafka configs, and attaches it to the feed. An existing mirror may
+// follow gives the mirror its source's settings, and attaches it to the feed. An existing mirror may
 // hold the only copy of a stream that the source has replaced. So it gets shorter limits only
 // after it has caught up with that source.
 func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bool) (*catalog.Stream, error) {
@@ -263,7 +263,7 @@ func (a adoption) follow(ctx context.Context, mirror *catalog.Stream, created bo
 	}
 	command, after := settingsFor(a.parts.Cluster.View(), mirror, &a.stream.Stream)
 	limit := func(ctx context.Context, _ *catalog.Stream) error {
-		if after.Arguments == mirror.Arguments && after.Set == mirror.Set && after.Kafka == mirror.Kafka {
+		if after.Arguments == mirror.Arguments && after.Set == mirror.Set && after.Kafka == mirror.Kafka && after.CopiedCompression == mirror.CopiedCompression {
 			return nil
 		}
 		if a.parts.Cluster.View().Agreed() < catalog.Release04 {

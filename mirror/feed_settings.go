@@ -6,8 +6,8 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// settingsFor returns the command that gives a mirror its source's Kafka configs and retention, and the mirror after it.
-// One command changes both, because the mirror could have shorter limits between two.
+// settingsFor returns the command that gives a mirror its source's Kafka configs, retention and compression.type, and
+// the mirror after it. One command changes all, because the mirror could have shorter limits between two.
 //
 // A source without configs leaves those of the mirror, because it may be a standby of release 0.9 that was promoted.
 func settingsFor(view *catalog.State, mirror, source *catalog.Stream) (_ *catalog.FollowSource, after *catalog.Stream) {
@@ -19,6 +19,11 @@ func settingsFor(view *catalog.State, mirror, source *catalog.Stream) (_ *catalo
 	command := &catalog.FollowSource{Stream: mirror.Incarnation, Limits: &change}
 	if after.Kafka != mirror.Kafka {
 		command.Kafka = &source.Kafka
+	}
+	if view.Agreed() >= catalog.Release010 {
+		compression, _ := source.Compression()
+		command.Compression = &compression
+		after = after.PackingLike(compression)
 	}
 	return command, after.With(change)
 }

@@ -63,7 +63,7 @@ func TestStreamOf_kafkaConfigsOfAnotherRelease(t *testing.T) {
 }
 
 func TestAudit_namesKafkaConfigsThatAMirrorLacks(t *testing.T) {
-	configs, _ := catalog.NewKafkaConfigs(map[string]string{"compression.type": "lz4"})
+	configs, _ := catalog.NewKafkaConfigs(map[string]string{"flush.ms": "1"})
 	source := &listedStream{Stream: catalog.Stream{Kafka: configs}}
 	for release, want := range map[string]string{"0.9.0": "note left-out: need version 0.10.0", "0.10.0": "note left-out: configs differ"} {
 		a := &audit{here: clusterOfRelease(release)}
@@ -80,4 +80,50 @@ func clusterOfRelease(release string) *catalog.State {
 		view, _, _ = view.Do(catalog.Command{Body: body})
 	}
 	return view
+}
+
+func TestSettingsFor_compression(t *testing.T) {
+	const (
+		key      = `"policies": [{"name": "p", "pattern": "", "apply-to": "queues", "definition": {"max-length-bytes": 9, "compression.type": %q}%s}], `
+		counts   = `, "millrace_compression_counts": true`
+		declared = `, "arguments": {"x-compression.type": "producer"}` + counts
+	)
+	plain := &catalog.Stream{}
+	own := &catalog.Stream{Arguments: catalog.Arguments{Compression: "producer"}}
+	governed := func(value string) *catalog.Stream {
+		return &catalog.Stream{Policy: catalog.Rule{Name: "local", Compression: value}}
+	}
+	packing := fmt.Sprintf(key, "producer", counts)
+	for name, row := range map[string]struct {
+		release, policies, queue string
+		mirror                   *catalog.Stream
+		copied                   string
+		packs                    bool
+		findings                 []string
+	}{
+		"a policy of the source":     {"0.10.0", packing, "", plain, "producer", true, nil},
+		"the same policy here":       {"0.10.0", packing, "", governed("producer"), "", true, nil},
+		"a policy without effect":    {"0.10.0", fmt.Sprintf(key, "producer", ""), "", plain, "", false, nil},
+		"a policy that stops it":     {"0.10.0", fmt.Sprintf(key, "uncompressed", counts), declared, own, "uncompressed", false, nil},
+		"a policy that is gone":      {"0.10.0", "", "", plain.PackingLike("producer"), "", false, nil},
+		"an argument that was idle":  {"0.10.0", "", declared, plain, "producer", true, nil},
+		"a source that is a copy":    {"0.10.0", "", `, "millrace_copied_compression": "lz4"`, plain, "lz4", true, nil},
+		"a fail-back from 0.9":       {"0.10.0", "", "", own, "", true, nil},
+		"a local policy":             {"0.10.0", packing, "", governed("uncompressed"), "producer", false, []string{`refuses retention: policy "local"`}},
+		"one without the size limit": {"0.10.0", "", declared, governed("uncompressed"), "producer", false, []string{"note retention: more space"}},
+		"an old node":                {"0.9.0", packing, "", plain, "", false, []string{"refuses retention: needs version 0.10.0"}},
+	} {
+		o, err := choose(catalogOf(t, row.policies+`"queues": [{"name": "s", "type": "stream"`+row.queue+`}]`), &catalog.Feed{}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		view := clusterOfRelease(row.release)
+		command, after := settingsFor(view, row.mirror, &o.streams[0].Stream)
+		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.CopiedCompression != row.copied || view.PacksBatches(after) != row.packs {
+			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.CopiedCompression, view.PacksBatches(after), err)
+		}
+		a := &audit{here: view}
+		a.limits(after, &o.streams[0])
+		wantFindings(t, name, a.findingList, row.findings...)
+	}
 }

@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -214,6 +215,26 @@ func (a *audit) limits(s *catalog.Stream, source *listedStream) {
 	default:
 		a.add(Noted, KindLeftOut, qualifiedNameOf(s), "its Kafka configs differ from its source's")
 	}
+	a.packing(s, source)
+}
+
+// packing refuses a mirror in which new batches would be larger than on the source, and push older messages out.
+func (a *audit) packing(s *catalog.Stream, source *listedStream) {
+	if !source.SetToPack() || a.here.PacksBatches(s) {
+		return
+	}
+	why := "the feed has not copied that yet"
+	if a.here.Agreed() < catalog.Release010 {
+		why = "that needs version 0.10.0 on all nodes"
+	} else if s.Policy.Compression != "" {
+		why = fmt.Sprintf("policy %q sets compression.type=%s", s.Policy.Name, s.Policy.Compression)
+	}
+	limited := s.Retention().MaxLengthBytes > 0
+	effect := "new batches take more space"
+	if limited {
+		effect = "its size limit keeps fewer messages"
+	}
+	a.add(refusesIf(limited), KindRetention, qualifiedNameOf(s), "its source packs Kafka's batches and it does not, so %s; %s", effect, why)
 }
 
 func (a *audit) replicas(s *catalog.Stream, source *listedStream) {

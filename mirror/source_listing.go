@@ -235,6 +235,8 @@ type sourcePolicies struct {
 	list catalog.Policies
 	// unreadable is the error of a policy that might govern any stream.
 	unreadable error
+	// compressionCounts names the policies whose compression.type has an effect on the source.
+	compressionCounts []string
 }
 
 // policiesOf groups the policies by virtual host. Those that name none belong to home.
@@ -253,6 +255,12 @@ func policiesOf(file *definitions.File, home string) map[string]sourcePolicies {
 		}
 		byVHost[cmp.Or(p.VHost, home)] = policies
 	}
+	for _, p := range file.Policies {
+		if policies := byVHost[cmp.Or(p.VHost, home)]; p.CompressionCounts {
+			policies.compressionCounts = append(policies.compressionCounts, p.Name)
+			byVHost[cmp.Or(p.VHost, home)] = policies
+		}
+	}
 	return byVHost
 }
 
@@ -267,7 +275,11 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 		o.note = noLimits + policies.unreadable.Error()
 	}
 	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, q.AsExported(arguments)), Kafka: kafka}.With(set)
+	o.CopiedCompression = q.CopiedCompression
 	policies.list.Govern(&o.Stream)
+	if !slices.Contains(policies.compressionCounts, o.Policy.Name) {
+		o.Policy.Compression = ""
+	}
 	return o
 }
 
