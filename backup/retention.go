@@ -17,6 +17,10 @@ func DescriptionOf(stream *catalog.Stream) *archive.Description {
 		VHost: s.VHost, Name: s.Name, Arguments: s.InForce().Map(), Declared: s.AsDeclared().Map(), OtherArguments: s.Arguments.OtherValues(),
 		KafkaConfigs: stream.Kafka.Map(), FromKafka: stream.KafkaLimits().Map(),
 	}
+	delete(d.Arguments, catalog.KeyCompression) // s lacks the value of the configs
+	if compression, _ := stream.Compression(); compression != "" {
+		d.Arguments[catalog.KeyCompression] = compression
+	}
 	// d.Set lists the limits that were set on the stream after its creation. It needs version 2 of the file format,
 	// which older releases can't read, so it is omitted if the arguments imply the same limits.
 	implied := catalog.Stream{Arguments: s.InForce(), Declared: new(s.AsDeclared())}
@@ -30,8 +34,8 @@ func DescriptionOf(stream *catalog.Stream) *archive.Description {
 	return d
 }
 
-// Stream returns the stream as a restore creates it, before policies govern it. It also returns
-// the limits that were in force when it was saved.
+// Stream returns the stream as a restore creates it, before policies govern it, and with the compression.type that
+// was in force when it was saved. It also returns the limits that were in force then.
 func (b *Begin) Stream() (_ *catalog.Stream, had catalog.Retention, _ error) {
 	declared, errDeclared := catalog.ParseArguments(b.Declared)
 	inForce, errInForce := catalog.ParseArguments(b.Arguments)
@@ -43,7 +47,7 @@ func (b *Begin) Stream() (_ *catalog.Stream, had catalog.Retention, _ error) {
 		set = saved.Setting().Map()
 	}
 	setting, kafka, errSet := catalog.ParseExported(set, b.FromKafka, b.KafkaConfigs)
-	stream := catalog.Stream{VHost: b.VHost, Name: b.Name, Arguments: declared, Kafka: kafka}.With(setting)
+	stream := catalog.Stream{VHost: b.VHost, Name: b.Name, Arguments: declared, Kafka: kafka, CopiedCompression: inForce.Compression}.With(setting)
 	return stream, saved.Retention(), cmp.Or(errDeclared, errInForce, errOthers, errSet)
 }
 

@@ -67,3 +67,22 @@ func TestBegin_refusesBadKafkaConfigs(t *testing.T) {
 		}
 	}
 }
+
+func TestDescriptionOf_compressionInForce(t *testing.T) {
+	declared := catalog.Stream{Arguments: catalog.Arguments{Compression: "producer"}}
+	lacking, _ := catalog.NewKafkaConfigs(map[string]string{})
+	lz4, _ := catalog.NewKafkaConfigs(map[string]string{"compression.type": "lz4"})
+	for want, stream := range map[string]*catalog.Stream{
+		"producer": &declared,
+		"":         declared.WithKafka(lacking),
+		"lz4":      declared.WithKafka(lz4),
+		"zstd":     {Policy: catalog.Rule{Name: "p", Compression: "zstd"}},
+		"gzip":     {CopiedCompression: "gzip"},
+	} {
+		b := Begin{Description: *DescriptionOf(stream)}
+		restored, _, err := b.Stream()
+		if got, _ := restored.Compression(); err != nil || got != want || restored.AsDeclared() != stream.AsDeclared() {
+			t.Errorf("%q is restored as %q, and declared with %+v: %v", want, got, restored.AsDeclared(), err)
+		}
+	}
+}

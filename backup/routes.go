@@ -306,6 +306,9 @@ func (s *service) begin(r *admin.Request) (any, error) {
 		VHost: body.VHost, Name: body.Name, Arguments: saved.AsDeclared(), Creator: r.User, Local: definitions.NoNode,
 		Origin: catalog.Origin{ID: body.Origin, FirstOffset: body.First}, Copies: body.Replicas, Kafka: saved.Kafka,
 	}
+	if r.View.Agreed() >= catalog.Release010 {
+		create.OriginalCompression = saved.CopiedCompression
+	}
 	if a := body.Adopt; a != nil {
 		if r.View.Agreed() < catalog.Release05 || a.Stored.Since == 0 || a.LogFirst > chunk.CopiedOffsetMax {
 			return nil, fmt.Errorf("%w: an adoption needs a take-over, an epoch and an offset in range", catalog.ErrBadArgument)

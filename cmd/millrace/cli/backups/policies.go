@@ -146,7 +146,11 @@ func (g *retentionGuard) check(s *session, jobs ...*importJob) error {
 		if err != nil {
 			return about(job.vhost, job.name, err)
 		}
+		packed := stream.SetToPack()
 		g.policies[job.vhost].Govern(stream)
+		if packed && !stream.SetToPack() {
+			s.note("%q in %q would no longer pack Kafka's batches, by policy %q, so a size limit keeps fewer new messages", job.name, job.vhost, stream.Policy.Name)
+		}
 		if lowered := stream.Retention().LoweredLimits(had); lowered != "" {
 			loweredLimits = append(loweredLimits, fmt.Sprintf("%q in %q would get %s", job.name, job.vhost, lowered))
 			s.note("%s", loweredLimits[len(loweredLimits)-1])
