@@ -420,3 +420,44 @@ func TestPackedCopy_ofTheLastReplica(t *testing.T) {
 	wantCopied(b, "orders-0", held)
 	same(t, "the copy's bytes", ordersBytes(t, b.Node), stored)
 }
+
+// The metadata of five nodes keeps its quorum when the stream loses two replicas. Their replacements copy the survivor.
+func TestPackedCopy_afterARecovery(t *testing.T) {
+	t.Parallel()
+	cluster := harness.StartCluster(t, 5, harness.WithKafka, asGuest)
+	a := rig.Site{T: t, Node: cluster.Nodes[0]}
+	q := createTopic("orders", 1, asTheyCame)
+	q.Topics[0].ReplicationFactor = 3
+	dial(t, a.Node).want(0, q)
+	harness.Must(t, cluster.AwaitFollowed("orders-0"))
+	a.Node = cluster.Leader("orders-0")
+	addBatches(a, 5)
+	harness.Must(t, cluster.AwaitLevel("orders-0"))
+	held := rig.Messages(t, a.Connect(), "orders-0", 0, 5*copiedBatch)
+	stored := ordersBytes(t, a.Node)
+	followers := slices.DeleteFunc(describe(t, a.Node, "orders-0").Replicas, func(name string) bool { return name == a.Name })
+	a.Kill()
+	cluster.Named(followers[0]).Kill()
+
+	a.Node = cluster.Named(followers[1])
+	rig.Retry(t, hangs, func() error {
+		if plan := a.Node.Run(t, "stream", "recover", "orders", "--dry-run"); !strings.Contains(plan.Text(), "would continue") {
+			return fmt.Errorf("no plan: %v", plan)
+		}
+		return nil
+	})
+	a.Run("stream recover orders --yes")
+	wantCopied(a, "orders", held)
+	same(t, "the recovered bytes", ordersBytes(t, a.Node), stored)
+	wantPacking(t, a.Node, true, "orders-0")
+
+	var successor string
+	rig.Eventually(t, "another node has a copy", func() bool {
+		replicas := describe(t, a.Node, "orders-0").Replicas
+		successor = replicas[(slices.Index(replicas, a.Name)+1)%len(replicas)]
+		return successor != a.Name && a.Node.Run(t, "replica", "transfer", "orders-0", successor).Code == 0
+	})
+	a.Node = cluster.Named(successor)
+	wantCopied(a, "orders", held)
+	same(t, "the new replica's bytes", ordersBytes(t, a.Node), stored)
+}
