@@ -2168,6 +2168,7 @@ components:
         dry_run: {type: boolean}
         start_packing: {type: integer, description: "how many streams begin to store Kafka's batches as they came"}
         stop_packing: {type: integer, description: how many streams cease to}
+        stop_packing_with_size_limit: {type: integer, description: "how many of those have a size limit, which then holds fewer messages"}
         streams:
           type: array
           items:

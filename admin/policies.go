@@ -89,6 +89,8 @@ type PolicyEffect struct {
 	// StartPacking and StopPacking count the streams that begin or cease to store Kafka's batches as they came.
 	StartPacking int `json:"start_packing,omitempty"`
 	StopPacking  int `json:"stop_packing,omitempty"`
+	// StopPackingLimited counts those of StopPacking that have a size limit, which then holds fewer messages.
+	StopPackingLimited int `json:"stop_packing_with_size_limit,omitempty"`
 }
 
 // StreamEffect is the change of one stream's limits.
@@ -219,6 +221,9 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 			out.StartPacking++
 		default:
 			out.StopPacking++
+			if effect.After.MaxBytes > 0 {
+				out.StopPackingLimited++
+			}
 		}
 	}
 	if q.DryRun {

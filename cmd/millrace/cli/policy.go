@@ -319,6 +319,9 @@ func packingText(effect *admin.PolicyEffect) (text string) {
 	if effect.StopPacking > 0 {
 		text += "; packing stops for " + output.Plural(effect.StopPacking, "stream")
 	}
+	if effect.StopPackingLimited > 0 {
+		text += ", so new batches are larger, and the size limit of " + output.Plural(effect.StopPackingLimited, "stream") + " keeps fewer messages"
+	}
 	return text
 }
 
