@@ -202,3 +202,10 @@ func TestFollowSource_compression(t *testing.T) {
 	w.refused(follow(""), ErrNoMirror)
 	w.wantPacks("a", true)
 }
+
+func TestPacksBatches_underANewName(t *testing.T) {
+	w := policyWorld(t, Release010)
+	w.ok(setPolicies(false, policy("p", "^s$", 0, `{"compression.type":"producer"}`)))
+	w.ok(&UndeleteStreams{Streams: w.deleteKeeping(w.get("s")), As: "old"})
+	w.wantPacks("old", true)
+}
