@@ -5,8 +5,9 @@ import (
 	"math/bits"
 )
 
-// isUsualLZ4 wants one frame of independent blocks, which is all that Java reads. It also wants the
-// right checksums, which Unpack skips and clients check. unpack_lz4.go shows the frame.
+// isUsualLZ4 wants one frame of independent blocks, which is all that Java reads. It wants the right
+// checksums of the head and the content, which Unpack skips and clients check. And it wants none for each
+// block, although aiokafka writes those, because kafka-go fails at them. unpack_lz4.go shows the frame.
 func isUsualLZ4(data, records []byte) bool {
 	const blockSizeReserved, blockSizeMin = 0x8f, 0x40
 	le := binary.LittleEndian

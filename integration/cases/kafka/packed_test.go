@@ -292,6 +292,7 @@ func TestPacked_convertsOrRefusesTheOtherBatches(t *testing.T) {
 		}
 		same(t, "packed batches after "+row.name, metric(t, n, "kafka_batches_packed_total"), counts["packed"])
 	}
+	same(t, "the log's lines, one for each cause", strings.Count(n.Log(), "compressed batch is stored uncompressed"), 2)
 	twins{t, n}.compare("the records", 5*len(usual)+1+21+38_000, func(stream string) (records []string) {
 		c.each(stream, 0, func(r *kgo.Record) { records = append(records, fmt.Sprint(r.Offset, portrait(r))) })
 		return records
