@@ -130,6 +130,9 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			changes = append(changes, catalog.KafkaConfigsChange{From: s.Kafka, To: to})
 		}
 		changes[at].Streams = append(changes[at].Streams, s.Incarnation)
+		if s.CopiedCompression != "" && edits.setsCompression() {
+			changes[at].EndsCopiedCompression = true
+		}
 		if err := limits.checkInForce(s.WithKafka(changes[at].To)); err != nil {
 			return nil, err
 		}
@@ -137,7 +140,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			return nil, err
 		}
 	}
-	if !slices.ContainsFunc(changes, func(c catalog.KafkaConfigsChange) bool { return c.From != c.To }) {
+	if !slices.ContainsFunc(changes, func(c catalog.KafkaConfigsChange) bool { return c.From != c.To || c.EndsCopiedCompression }) {
 		return nil, nil
 	}
 	return changes, nil

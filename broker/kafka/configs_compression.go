@@ -1,6 +1,10 @@
 package kafka
 
 import (
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/topicconfig"
 )
@@ -29,6 +33,14 @@ func checkCompressionInForce(view *catalog.State, s *catalog.Stream, to catalog.
 	}
 	return refuse(policyViolation, "%s=%s would have no effect, because the partition %q has the value %s by policy %q; ask an operator to change that (see millrace policy set)",
 		topicconfig.CompressionType, to.Compression, s.Name, inForce, s.Policy.Name)
+}
+
+// setsCompression reports whether the edits ask for a compression.type, which then replaces a copied one. A deletion
+// does not count, because MirrorMaker deletes each default of its source.
+func (e configEdits) setsCompression() bool {
+	return slices.ContainsFunc(e.edits, func(edit configEdit) bool {
+		return edit.name == topicconfig.CompressionType && edit.op == kmsg.IncrementalAlterConfigOpSet
+	})
 }
 
 func withoutPolicy(s *catalog.Stream) *catalog.Stream {

@@ -177,7 +177,7 @@ func TestPacksBatches_likeTheOriginal(t *testing.T) {
 	w.wantPacks("later", true)
 
 	configure := func(configs ...string) {
-		change := KafkaConfigsChange{[]chunk.Incarnation{n.Incarnation}, w.get("copy").Kafka, kafkaConfigs(configs...)}
+		change := KafkaConfigsChange{Streams: []chunk.Incarnation{n.Incarnation}, From: w.get("copy").Kafka, To: kafkaConfigs(configs...)}
 		w.ok(&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{change}})
 	}
 	configure("retention.bytes=2000")
@@ -208,4 +208,33 @@ func TestPacksBatches_underANewName(t *testing.T) {
 	w.ok(setPolicies(false, policy("p", "^s$", 0, `{"compression.type":"producer"}`)))
 	w.ok(&UndeleteStreams{Streams: w.deleteKeeping(w.get("s")), As: "old"})
 	w.wantPacks("old", true)
+}
+
+// copyWorld has the stream "copy", whose copied value overrides its argument.
+func copyWorld(t *testing.T, own, copied string) *world {
+	w := policyWorld(t, Release010)
+	n := newStream("copy", "n1")
+	n.Arguments.Compression = own
+	n.OriginalCompression = copied
+	w.ok(&CreateStreams{[]NewStream{n}})
+	w.wantPacks("copy", packsWith(copied))
+	return w
+}
+
+func TestSetKafkaConfigs_endsTheCopiedCompression(t *testing.T) {
+	for _, row := range [][2]string{{"producer", "uncompressed"}, {"uncompressed", "producer"}} {
+		own, copied := row[0], row[1]
+		w := copyWorld(t, own, copied)
+		repeat := func(ends bool) *SetKafkaConfigs {
+			change := KafkaConfigsChange{Streams: []chunk.Incarnation{w.get("copy").Incarnation}, EndsCopiedCompression: ends}
+			return &SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{change}}
+		}
+		w.ok(repeat(false))
+		w.wantPacks("copy", packsWith(copied))
+		want := fmt.Sprintf("compression.type %s (was %s)", own, copied)
+		if events := w.as("ada", repeat(true)); len(events) != 1 || events[0].Details != want {
+			t.Errorf("the audit log lacks %q: %+v", want, events)
+		}
+		w.wantPacks("copy", packsWith(own))
+	}
 }

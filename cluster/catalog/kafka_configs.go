@@ -137,6 +137,9 @@ type KafkaConfigsChange struct {
 	Streams []chunk.Incarnation `json:"streams"`
 	From    KafkaConfigs        `json:"from,omitzero"`
 	To      KafkaConfigs        `json:"to,omitzero"`
+	// EndsCopiedCompression means that the request has set compression.type. That ends the streams' CopiedCompression
+	// even if they have had the same value as their own, because the request would otherwise succeed without effect.
+	EndsCopiedCompression bool `json:"ends-copied-compression,omitempty"`
 }
 
 func (*SetKafkaConfigs) kind() string { return "kafka.configs" }
@@ -165,9 +168,12 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 				return refuse(ErrStreamMissing, "incarnation %s", incarnation)
 			case c.Topic != "" && s.Mirrored():
 				return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
-			case s.Kafka == change.To: // a repetition
-			case s.Kafka != change.From:
+			case s.Kafka != change.From && s.Kafka != change.To:
 				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
+			case change.EndsCopiedCompression && s.CopiedCompression != "":
+				s.CopiedCompression = ""
+				e.putStream(s.WithKafka(change.To))
+			case s.Kafka == change.To: // a repetition
 			default:
 				e.putStream(s.WithKafka(change.To))
 			}
@@ -202,10 +208,18 @@ func (a *auditor) kafkaConfigs(c *SetKafkaConfigs) {
 		for _, incarnation := range change.Streams {
 			old, was := a.before.Incarnation(incarnation)
 			now, is := a.after.Incarnation(incarnation)
-			if !was || !is || old.Kafka == now.Kafka {
+			if !was || !is {
 				continue
 			}
-			details := configsChangeText(old.TopicConfigs(), now.TopicConfigs())
+			endsCopied := old.CopiedCompression != now.CopiedCompression
+			if old.Kafka == now.Kafka && !endsCopied {
+				continue
+			}
+			before := old.TopicConfigs()
+			if endsCopied {
+				before[KeyCompression] = old.CopiedCompression
+			}
+			details := configsChangeText(before, now.TopicConfigs())
 			if c.Topic != "" {
 				a.add(true, AuditEntry{SettingEvent, "changed the configs of topic", c.VHost, c.Topic, details})
 				return
