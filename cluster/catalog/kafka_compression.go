@@ -83,6 +83,14 @@ func (s Stream) PackingLike(original string) *Stream {
 	return &s
 }
 
+// dropRedundantCompression ends the copied value once the stream's policy has the same effect. It would otherwise stay
+// hidden, and return when the policy is deleted. A feed does not bring it back, because PackingLike records none then.
+func (s *Stream) dropRedundantCompression() {
+	if s.Policy.Compression != "" && packsWith(s.Policy.Compression) == packsWith(s.CopiedCompression) {
+		s.CopiedCompression = ""
+	}
+}
+
 // PacksBatches reports whether a stream stores the batches of Kafka's producers as they came, and gives them to Kafka's
 // readers in that form. Produce and Fetch call it for each partition, so it neither parses nor allocates.
 func (s *State) PacksBatches(stream *Stream) bool {

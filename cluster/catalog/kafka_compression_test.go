@@ -238,3 +238,23 @@ func TestSetKafkaConfigs_endsTheCopiedCompression(t *testing.T) {
 		w.wantPacks("copy", packsWith(own))
 	}
 }
+
+func TestChangePolicies_replacesACopiedCompressionThatAgrees(t *testing.T) {
+	for _, row := range []struct {
+		own, copied, policy string
+		packsAfterwards     bool
+	}{
+		{"", "producer", "lz4", false},
+		{"producer", "uncompressed", "uncompressed", true},
+		{"", "producer", "uncompressed", true},
+		{"producer", "uncompressed", "brotli", false},
+	} {
+		w := copyWorld(t, row.own, row.copied)
+		w.ok(setPolicies(false, compressionPolicy(row.policy)))
+		if s := w.get("copy"); !s.PackingLike(row.copied).equal(s) {
+			t.Errorf("%+v: a feed would change the copied value %q again", row, s.CopiedCompression)
+		}
+		w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
+		w.wantPacks("copy", row.packsAfterwards)
+	}
+}

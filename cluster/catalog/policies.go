@@ -277,6 +277,7 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 		if after.Policy == before.Policy && after.OperatorPolicy == before.OperatorPolicy {
 			continue
 		}
+		after.dropRedundantCompression()
 		changed = append(changed, &after)
 		if lowered := after.Retention().LoweredLimits(before.Retention()); lowered != "" && !c.Shorten {
 			loweredLimits = append(loweredLimits, fmt.Sprintf("%q would get %s", after.Name, lowered))
