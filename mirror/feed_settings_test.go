@@ -109,9 +109,9 @@ func TestSettingsFor_compression(t *testing.T) {
 		"an argument that was idle":  {"0.10.0", "", declared, plain, "producer", true, nil},
 		"a source that is a copy":    {"0.10.0", "", `, "millrace_copied_compression": "lz4"`, plain, "lz4", true, nil},
 		"a fail-back from 0.9":       {"0.10.0", "", "", own, "", true, nil},
-		"a local policy":             {"0.10.0", packing, "", governed("uncompressed"), "producer", false, []string{`refuses retention: policy "local"`}},
-		"one without the size limit": {"0.10.0", "", declared, governed("uncompressed"), "producer", false, []string{"note retention: more space"}},
-		"an old node":                {"0.9.0", packing, "", plain, "", false, []string{"refuses retention: needs version 0.10.0"}},
+		"a local policy":             {"0.10.0", packing, "", governed("uncompressed"), "producer", false, []string{`refuses left-out: policy "local"`}},
+		"one without the size limit": {"0.10.0", "", declared, governed("uncompressed"), "producer", false, []string{"note left-out: more space"}},
+		"an old node":                {"0.9.0", packing, "", plain, "", false, []string{"refuses left-out: needs version 0.10.0"}},
 	} {
 		o, err := choose(catalogOf(t, row.policies+`"queues": [{"name": "s", "type": "stream"`+row.queue+`}]`), &catalog.Feed{}, nil)
 		if err != nil {

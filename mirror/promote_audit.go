@@ -219,6 +219,7 @@ func (a *audit) limits(s *catalog.Stream, source *listedStream) {
 }
 
 // packing refuses a mirror in which new batches would be larger than on the source, and push older messages out.
+// Its kind is not KindRetention, because accepting that also allows the promotion to delete messages.
 func (a *audit) packing(s *catalog.Stream, source *listedStream) {
 	if !source.SetToPack() || a.here.PacksBatches(s) {
 		return
@@ -234,7 +235,7 @@ func (a *audit) packing(s *catalog.Stream, source *listedStream) {
 	if limited {
 		effect = "its size limit keeps fewer messages"
 	}
-	a.add(refusesIf(limited), KindRetention, qualifiedNameOf(s), "its source packs Kafka's batches and it does not, so %s; %s", effect, why)
+	a.add(refusesIf(limited), KindLeftOut, qualifiedNameOf(s), "its source packs Kafka's batches and it does not, so %s; %s", effect, why)
 }
 
 func (a *audit) replicas(s *catalog.Stream, source *listedStream) {
