@@ -39,6 +39,8 @@ type policyFlags struct {
 	vhostCall
 	request admin.PolicyRequest
 	yes     bool
+	// aboutPacking makes the result mention packing even if it changes for no stream.
+	aboutPacking bool
 }
 
 func (q *policyFlags) addFlags(cmd *cobra.Command, t *terminal.Terminal) {
@@ -79,6 +81,7 @@ keeps its retention and its priority.`,
 		}
 		q.request.Pattern = &args[1]
 		q.request.ApplyTo = "streams"
+		q.aboutPacking = *compression != ""
 		if err := q.keepOtherKeys(cmd, args[0]); err != nil {
 			return err
 		}
@@ -220,7 +223,7 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 		return err
 	}
 	if q.request.DryRun {
-		return printEffect(t.Out, q.format, &effect, "would "+verb+" "+what)
+		return q.printEffect(t.Out, &effect, "would "+verb+" "+what)
 	}
 	loss := lossText(effect.Streams)
 	request.ShortenRetention = loss != ""
@@ -237,7 +240,7 @@ func (q *policyFlags) change(cmd *cobra.Command, args []string, verb, done strin
 		return err
 	}
 	effect.DryRun = false
-	return printEffect(t.Out, q.format, &effect, done+" "+what)
+	return q.printEffect(t.Out, &effect, done+" "+what)
 }
 
 // lossText says what lower limits delete. It is "" if no stream gets one.
@@ -288,7 +291,8 @@ func effectListing(streams []admin.StreamEffect, rowsMax int) *output.Listing {
 	return list
 }
 
-func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what string) error {
+func (q *policyFlags) printEffect(w io.Writer, effect *admin.PolicyEffect, what string) error {
+	format := q.format
 	rows := len(effect.Streams)
 	if format == "csv" || format == "name" {
 		return effectListing(effect.Streams, rows).Print(w, format)
@@ -306,13 +310,16 @@ func printEffect(w io.Writer, format string, effect *admin.PolicyEffect, what st
 			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
 		}
 		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s%s\n", what, output.Plural(len(effect.Streams), "stream"),
-			cmp.Or(lossText(effect.Streams), "no retention is shortened"), packingText(effect))
+			cmp.Or(lossText(effect.Streams), "no retention is shortened"), q.packingText(effect))
 		return err
 	})
 }
 
-// packingText is "" if no stream begins or ceases to pack.
-func packingText(effect *admin.PolicyEffect) (text string) {
+// packingText says how many streams begin or cease to pack.
+func (q *policyFlags) packingText(effect *admin.PolicyEffect) (text string) {
+	if q.aboutPacking && effect.StartPacking+effect.StopPacking == 0 {
+		return "; packing changes for 0 streams"
+	}
 	if effect.StartPacking > 0 {
 		text += "; packing starts for " + output.Plural(effect.StartPacking, "stream")
 	}
