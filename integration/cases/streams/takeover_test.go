@@ -234,6 +234,14 @@ func TestTakeOver_seeded(t *testing.T) {
 			stop = s.start(way.addr)
 		}
 	}
+	// The rounds wait only for publishers, and may all be over before a consumer has stored an offset.
+	conn := rig.Dial(t, r.Node)
+	for _, partition := range partitions {
+		rig.Eventually(t, "a position in "+partition, func() bool {
+			next, _, _ := conn.QueryPosition(t.Context(), "service", partition)
+			return next > 0
+		})
+	}
 	stop()
 
 	stored := map[string]bool{}
