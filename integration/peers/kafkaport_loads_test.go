@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"math/rand/v2"
+	"os"
 	"path/filepath"
 	"slices"
 	"sync/atomic"
@@ -48,9 +49,13 @@ func warm(prepare func(*round) (play func())) load {
 				measured()
 			}
 			if *profileAll && s == into.subject {
+				r.counts = true
 				into.profile = r.profiled(play)
 			}
-			plays = append(plays, func() { into.rounds[s] = append(into.rounds[s], measured()) })
+			plays = append(plays, func() {
+				r.counts = true
+				into.rounds[s] = append(into.rounds[s], measured())
+			})
 		}
 		for range *rounds {
 			for _, play := range plays {
@@ -124,6 +129,9 @@ func (k recordKind) publish(r *round) (play func()) {
 	p := k.producer(r, topic)
 	return func() {
 		before := r.storedBytes(topic)
+		if r.counts {
+			touchMemory(r.t, roundBytesMax)
+		}
 		var result bench.Result
 		r.measure(func() (_ bench.Result, err error) {
 			result, err = p.send(r.ctx, r.span, roundBytesMax/uint64(k.size))
@@ -132,6 +140,17 @@ func (k recordKind) publish(r *round) (play func()) {
 		flushDisk(r.t)
 		r.measurements[diskBytes] = float64(r.storedBytes(topic)-before) / float64(result.Messages)
 	}
+}
+
+// touchMemory uses free memory once, and frees it again. A virtual machine may have returned its free pages to
+// the host. A broker that gets those for its page cache then takes twice the CPU time, and others don't.
+func touchMemory(t *testing.T, bytes int) {
+	pages, err := syscall.Mmap(-1, 0, bytes, syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+	check(t, err)
+	for at := 0; at < bytes; at += os.Getpagesize() {
+		pages[at] = 1
+	}
+	check(t, syscall.Munmap(pages))
 }
 
 // storedBytes returns the disk space of the first node's only topic. It counts blocks, because Kafka's indexes are sparse.

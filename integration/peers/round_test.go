@@ -32,6 +32,7 @@ type round struct {
 
 	measurements measurements
 	stalledShare float64 // of the measured time
+	counts       bool    // it is no warm-up; only warm sets this
 }
 
 func (run *run) newRound(t *testing.T, s *subject) *round {
