@@ -151,3 +151,13 @@ func (r *reservedPort) Close() error {
 	r.fd = -1
 	return unix.Close(fd)
 }
+
+// allowFullSegments is for ports whose clients need no limit on a TCP segment. On loopback, that limit
+// makes four times as many.
+func allowFullSegments(ports []ReservedPort) {
+	for _, p := range ports {
+		if system, ok := p.(*reservedPort); ok {
+			unlimitSegments(system.fd)
+		}
+	}
+}

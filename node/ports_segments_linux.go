@@ -21,3 +21,8 @@ func limitSegments(_, _ string, c syscall.RawConn) error {
 	})
 	return errors.Join(err, set)
 }
+
+// unlimitSegments undoes limitSegments on a socket that is not listening yet.
+func unlimitSegments(fd int) {
+	_ = unix.SetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_MAXSEG, 0) // a failure only costs speed
+}
