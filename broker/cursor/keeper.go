@@ -130,6 +130,24 @@ func (k *Keeper) pause(c *Cursor, t *Turn) {
 	k.kept[c] = keptState{bytes: size, used: true}
 }
 
+// Preload lets a Cursor that is kept read so many bytes for its next turn now. It uses only half of the
+// memory for kept Cursors, so that it makes none drop a chunk.
+func (k *Keeper) Preload(c *Cursor, bytes int) {
+	// The Cursor's present chunk may keep the last buffer, beside the new one of about twice the bytes.
+	const buffers, bufferFactor = 2, 2
+	held, isKept := k.kept[c]
+	most := max(int64(buffers*bufferFactor*bytes)-c.preloaded, 0)
+	if !isKept || k.Memory.kept.Load()+most > k.Budget.Max()/keptPart/2 {
+		return
+	}
+	if more := int64(buffers*c.reader.Preload(bytes)) - c.preloaded; more > 0 {
+		c.preloaded += more
+		held.bytes += more
+		k.kept[c] = held
+		k.count(more)
+	}
+}
+
 func (k *Keeper) count(bytes int64) {
 	if bytes != 0 {
 		k.Memory.kept.Add(bytes)

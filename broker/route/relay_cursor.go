@@ -87,6 +87,14 @@ func (c *cursor) Rest() {
 	}
 }
 
+// Preload serves segstore.Reader.Preload. Chunks from other nodes are fetched ahead anyway.
+func (c *cursor) Preload(bytes int) (held int) {
+	if c.reader == nil {
+		return 0
+	}
+	return c.reader.Preload(bytes)
+}
+
 // CaughtUp implements segstore.Cursor.
 func (c *cursor) CaughtUp() bool {
 	if c.reader != nil && c.source == c.relay.source.Load() {
