@@ -2,6 +2,10 @@ package segstore
 
 import "github.com/millrace/millrace/segstore/chunk"
 
+// PreloadBytesMax is the most that Reader.Preload holds. It has room for a full chunk, or for the rest of the
+// smaller one in which DataLengthTarget ends.
+const PreloadBytesMax = 3<<19 + headPooledMax
+
 // A preloader is a Cursor that can pass Reader.Preload on.
 type preloader interface{ Preload(bytes int) (held int) }
 
@@ -22,13 +26,12 @@ func (r *Reader) Preload(bytes int) (held int) {
 	if s == nil || s.gone.Load() || s.damage.Load() != nil || r.truncations != r.segments.truncations.Load() {
 		return 0
 	}
+	bytes = min(bytes, chunk.DataLengthTarget)
 	if r.block != nil && r.preloadedTo-r.position >= int64(bytes/2) {
 		return cap(r.block.Data)
 	}
-	// The last chunk is completed if it fits. At the log's end, the cache has the chunks.
-	bytes = min(bytes, chunk.DataLengthTarget)
-	room := bytes + bytes/2
-	if s.end.Load()-r.position < int64(room) || r.isCached() || r.mayRead(room) != nil {
+	room := int(min(s.end.Load()-r.position, PreloadBytesMax))
+	if room < bytes || r.isCached() || r.mayRead(room) != nil {
 		return 0
 	}
 	r.Rest()

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/compress"
 )
@@ -130,13 +131,12 @@ func (k *Keeper) pause(c *Cursor, t *Turn) {
 	k.kept[c] = keptState{bytes: size, used: true}
 }
 
-// Preload lets a Cursor that is kept read so many bytes for its next turn now. It uses only half of the
-// memory for kept Cursors, so that it makes none drop a chunk.
+// Preload lets a Cursor that is kept read so many bytes for its next turn now. It leaves half of the
+// memory for kept Cursors to those that keep a chunk.
 func (k *Keeper) Preload(c *Cursor, bytes int) {
-	// The Cursor's present chunk may keep the last buffer, beside the new one of about twice the bytes.
-	const buffers, bufferFactor = 2, 2
+	const buffers = 2 // the Cursor's present chunk may keep the last one
 	held, isKept := k.kept[c]
-	most := max(int64(buffers*bufferFactor*bytes)-c.preloaded, 0)
+	most := buffers*segstore.PreloadBytesMax - c.preloaded
 	if !isKept || k.Memory.kept.Load()+most > k.Budget.Max()/keptPart/2 {
 		return
 	}
