@@ -20,7 +20,7 @@ type Survey struct {
 	maxMillis     int64
 }
 
-// What a simple entry takes at least beside the record's value, its key and its encoded headers.
+// A simple entry adds at least these bytes to a record's value, its key and its encoded headers.
 const (
 	valueBytesMin   = entryHeadBytes + timeBytes + len(dataHead) + 2
 	keyBytesMin     = 6 + len(keyName) + 2
