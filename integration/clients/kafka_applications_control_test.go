@@ -74,8 +74,13 @@ func (n *controlNode) end(signal syscall.Signal) (exitCode int) {
 }
 
 func countOnKafka(t *testing.T, partitions int32, topics ...string) countingCluster {
+	return startControl(t, controlSettings, partitions, topics...)
+}
+
+// startControl starts three nodes of Kafka. It needs a topic to tell whether they are healthy.
+func startControl(t *testing.T, settings string, partitions int32, topics ...string) countingCluster {
 	var cluster countingCluster
-	for id, node := range harness.PrepareKafka(t, harness.Kafka4, 3, controlSettings) {
+	for id, node := range harness.PrepareKafka(t, harness.Kafka4, 3, settings) {
 		n := &controlNode{KafkaNode: node, t: t, log: createCountingLog(t, fmt.Sprint("kafka-", id))}
 		cluster.addrs = append(cluster.addrs, n.Addr)
 		n.Restart()
