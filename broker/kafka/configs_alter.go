@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -92,6 +93,9 @@ func (h *handlers) alterTopic(call kmsg.Key, x alteration, validateOnly bool, ca
 			return err
 		}
 		changes, err := planConfigs(h.client.Directory().View(), t.streams, x.configEdits)
+		for _, c := range changes {
+			err = cmp.Or(err, h.checkBecomesCompact(c.From, c.To))
+		}
 		if err != nil || validateOnly || changes == nil {
 			return err
 		}
@@ -133,7 +137,8 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		if s.CopiedCompression != "" && edits.setsCompression() {
 			changes[at].EndsCopiedCompression = true
 		}
-		if err := limits.checkInForce(s.WithKafka(changes[at].To)); err != nil {
+		after := s.WithKafka(changes[at].To)
+		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkInForce(after)); err != nil {
 			return nil, err
 		}
 		if err := checkCompressionInForce(view, s, changes[at].To); err != nil {

@@ -59,6 +59,16 @@ func (l retentionLimit) own(s *catalog.Stream) int64 {
 	return l.inForce(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka})
 }
 
+// written is the partition's own limit, even if that is only remembered.
+func (l retentionLimit) written(s *catalog.Stream) int64 {
+	value, declared := s.TopicConfigs()[l.config]
+	if !declared || !l.isRemembered(s) {
+		return l.own(s)
+	}
+	alone, _ := catalog.NewKafkaConfigs(map[string]string{l.config: value}) // it has passed with the others
+	return l.own(&catalog.Stream{Kafka: alone})
+}
+
 func (l retentionLimit) lowest(streams []*catalog.Stream) int64 {
 	lowest := int64(noLimit)
 	for _, s := range streams {
@@ -101,7 +111,7 @@ func limitsNamedBy(e configEdits, streams []*catalog.Stream) (list namedLimits, 
 func (list namedLimits) spare(s *catalog.Stream, e configEdits) configEdits {
 	e.edits = slices.Clone(e.edits)
 	for _, l := range list {
-		if !l.isShown || l.value >= l.own(s) {
+		if !l.isShown || l.value >= l.written(s) {
 			continue
 		}
 		// The config must count as declared even without a limit, because Terraform waits until it reads its value back.
@@ -115,7 +125,7 @@ func (list namedLimits) checkInForce(s *catalog.Stream) error {
 	for _, l := range list {
 		has := l.inForce(s)
 		switch _, by := l.in(s.Retention()); {
-		case has == l.value:
+		case has == l.value, l.isRemembered(s):
 		case by.Kind == catalog.ByArgument:
 			return refuse(policyViolation, "only some partitions have the %s %s that DescribeConfigs shows, and it would shorten %q from %s; "+
 				"give all partitions one limit first (an operator sees them with millrace stream retention)", l.config, limitText(l.value), s.Name, limitText(has))

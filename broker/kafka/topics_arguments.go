@@ -66,7 +66,7 @@ func declare(view *catalog.State, vhost string, x *catalog.SuperStream, t *kmsg.
 	}
 	upgrading := view.Requires(catalog.Release010)
 	if upgrading != nil {
-		if err := checkNeedNoField(configs, upgrading); err != nil {
+		if err := checkNeedNoField(d.configs, upgrading); err != nil {
 			return d, err
 		}
 	}
@@ -104,7 +104,11 @@ func checkConfigs(configs map[string]string, replicas int) error {
 }
 
 // checkNeedNoField takes the configs that release 0.9 takes. Its nodes can't keep catalog.KafkaConfigs.
-func checkNeedNoField(configs map[string]string, upgrading error) error {
+func checkNeedNoField(k catalog.KafkaConfigs, upgrading error) error {
+	configs := k.Map()
+	if k.Cleanup != "" {
+		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, configs[topicconfig.CleanupPolicy], upgrading))
+	}
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		switch name {
 		case topicconfig.CleanupPolicy, topicconfig.MinInSyncReplicas, topicconfig.RetentionBytes, topicconfig.RetentionMillis, topicconfig.SegmentBytes:

@@ -78,6 +78,10 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 	if err != nil {
 		return nil, err
 	}
+	if err := h.checkBecomesCompact(catalog.KafkaConfigs{}, d.configs); err != nil {
+		c.Warn(err, "vhost", c.VHost(), "topic", x.Name)
+		return nil, err
+	}
 	if err := checkQuotas(view, c.VHost(), x, c.Config().Streams); err != nil {
 		c.Warn(err)
 		return nil, err

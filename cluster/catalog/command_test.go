@@ -183,11 +183,11 @@ func story() []Body {
 		&LeaveKafkaGroup{VHost: "/", Group: "app", Members: []KafkaGeneration{{"other", 2}}},
 		&SetKafkaConfigs{VHost: "/", Topic: "full", Changes: []KafkaConfigsChange{{
 			Streams: []chunk.Incarnation{full.Incarnation},
-			To:      KafkaConfigs{`{"compression.type":"producer","max.message.bytes":"9","retention.bytes":"5","retention.ms":"1000"}`, 5, "1s", Given(9), "producer"},
+			To:      KafkaConfigs{`{"compression.type":"producer","max.message.bytes":"9","retention.bytes":"5","retention.ms":"1000"}`, 5, "1s", Given(9), "producer", ""},
 
 			EndsCopiedCompression: true,
 		}}},
-		&FollowSource{Stream: 0xc09, Kafka: &KafkaConfigs{Text: "{}"}},
+		&FollowSource{Stream: 0xc09, Kafka: &KafkaConfigs{Text: `{"cleanup.policy":"compact"}`, Cleanup: CleanupCompact}},
 		&DeleteKafkaRecords{"/", []KafkaDeletion{{"full", []KafkaStartMove{{full.Incarnation, Trim{2500, 1_600_000_000_002}, Trim{2000, 1_600_000_000_001}}}}}},
 		&CreateStreams{Streams: []NewStream{{
 			VHost: "/", Name: "packed", Arguments: Arguments{Compression: "producer"}, Incarnation: 0xc10, Replicas: []protocol.NodeID{"n1"}, OriginalCompression: "uncompressed",

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -28,10 +29,11 @@ type KafkaConfigs struct {
 	Text string `json:"text"` // a JSON object with sorted keys
 
 	// The proposer derives these from Text, so a later release may read Text differently. Zero is no limit.
-	MaxLengthBytes int64  `json:"max-length-bytes,omitempty"`
-	MaxAge         string `json:"max-age,omitempty"`
-	BatchBytesMax  Number `json:"max-batch-bytes,omitzero"`
-	Compression    string `json:"compression.type,omitempty"`
+	MaxLengthBytes int64   `json:"max-length-bytes,omitempty"`
+	MaxAge         string  `json:"max-age,omitempty"`
+	BatchBytesMax  Number  `json:"max-batch-bytes,omitzero"`
+	Compression    string  `json:"compression.type,omitempty"`
+	Cleanup        Cleanup `json:"cleanup.policy,omitempty"`
 }
 
 // NewKafkaConfigs returns the zero value for a nil map. It checks only the size and the enforced numbers, so that it
@@ -63,7 +65,7 @@ func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
 			k.MaxAge = fmt.Sprint(max((n+999)/1000, 1), "s")
 		}
 	}
-	return k, nil
+	return k.withCleanup(configs["cleanup.policy"]), nil
 }
 
 // foreverMillis, 292 years, is more than a node's nanoseconds can hold. Applications write the highest number for "no limit".
@@ -89,7 +91,7 @@ func (k KafkaConfigs) check() *Refusal {
 	if k.MaxLengthBytes < 0 || k.BatchBytesMax.Value < 0 {
 		return refuse(ErrBadArgument, "a topic's configs have a negative limit")
 	}
-	if r := checkDerivedCompression(k.Compression); r != nil {
+	if r := cmp.Or(checkDerivedCompression(k.Compression), k.checkCleanup()); r != nil {
 		return r
 	}
 	if k.MaxAge == "" {

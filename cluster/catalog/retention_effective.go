@@ -53,8 +53,11 @@ func (s Source) String() string {
 // Retention decides the stream's limits, each by itself. A policy replaces the declared argument,
 // and a limit that was set on the stream replaces both. An operator policy caps a policy and a
 // set limit. As in RabbitMQ, it replaces the declared argument even if that is lower.
-// A topic's Kafka configs take the place of the declared arguments.
+// A topic's Kafka configs take the place of the declared arguments. No policy limits a compact topic.
 func (s *Stream) Retention() (r Retention) {
+	if s.IsCompact() {
+		return s.compactRetention()
+	}
 	set := s.setLimits()
 	length := s.Arguments.MaxLengthBytes.Value
 	if s.Kafka.Text != "" && !set.MaxLengthBytes {

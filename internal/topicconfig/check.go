@@ -105,9 +105,10 @@ func throttledReplicas(value string) error {
 	return nil
 }
 
-func onlyDelete(value string) error {
-	if policies := slices.Compact(Items(value)); !slices.Equal(policies, []string{"delete"}) {
-		return errors.New("topics are never compacted, so only delete is possible")
+func cleanupPolicies(value string) error {
+	policies := Items(value)
+	if len(policies) == 0 || slices.ContainsFunc(policies, func(p string) bool { return p != "compact" && p != "delete" }) {
+		return errors.New("use delete, compact, or both")
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ const (
 
 // All has the configs of Kafka 4, and those that only Kafka 3 has, in the order of their names.
 var All = []Config{
-	{CleanupPolicy, List, "delete", onlyDelete},
+	{CleanupPolicy, List, "delete", cleanupPolicies},
 	{"compression.gzip.level", Int, "-1", gzipLevel},
 	{"compression.lz4.level", Int, "9", between(1, 17)},
 	{CompressionType, String, "uncompressed", oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer")},
@@ -69,7 +69,7 @@ var All = []Config{
 	{"leader.replication.throttled.replicas", List, "", throttledReplicas},
 	{"local.retention.bytes", Long, "-2", between(-2, never)},
 	{"local.retention.ms", Long, "-2", between(-2, never)},
-	unlimited("max.compaction.lag.ms", Long, never, "Millrace promises no time by which it compacts"),
+	unlimited("max.compaction.lag.ms", Long, never, "Millrace never erases a key's older records"),
 	unlimited("max.decompressed.message.bytes", Int, decompressedBytesMax, "only the node limits the size of a decompressed record"),
 	{MaxMessageBytes, Int, "", between(0, math.MaxInt32)},
 	{"message.downconversion.enable", Boolean, "true", boolean},

@@ -31,6 +31,8 @@ func (c *Config) settings() []setting {
 			"host:port that Kafka clients over TLS are told to connect to").ifEmpty("kafka.tls.addr, with advertised.tls_host or advertised.host if one is set, and the host's name for all interfaces"),
 		row("kafka.auto_create", &c.KafkaAutoCreate, "off", oneOf(synonyms{"true": "on", "false": "off"}, "on", "off"),
 			"on or off: create a topic with one partition when a Kafka client asks for an unknown one; dev turns it on"),
+		row("kafka.compact_topics", &c.KafkaCompactTopics, "refuse", oneOf(nil, "refuse", "keep"),
+			"refuse or keep: keep accepts topics with cleanup.policy=compact and keeps every record, so no space is reclaimed and a tombstone erases nothing; dev takes keep"),
 		row("kafka.commits", &c.KafkaCommits, "synced", oneOf(nil, "synced", "paced"),
 			"synced: answer a Kafka client's commit once a majority has synced it; paced: answer at once and drop its metadata, so a crash can lose the last commits"),
 		row("kafka.anonymous_user", &c.KafkaAnonymousUser, "", spelled(synonyms{"none": ""}),

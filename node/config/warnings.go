@@ -32,6 +32,7 @@ var kafkaPortsOf = map[string][]string{
 	"kafka.advertised":     {"kafka.addr"},
 	"kafka.tls.advertised": {"kafka.tls.addr"},
 	"kafka.auto_create":    {"kafka.addr", "kafka.tls.addr"},
+	"kafka.compact_topics": {"kafka.addr", "kafka.tls.addr"},
 	"kafka.commits":        {"kafka.addr", "kafka.tls.addr"},
 	"kafka.anonymous_user": {"kafka.addr", "kafka.tls.addr"},
 }
@@ -50,7 +51,7 @@ func (l layers) withoutPort(c *Config) (warnings []string) {
 	for _, s := range c.settings() {
 		ports := kafkaPortsOf[s.key]
 		g, given := l.of(s)
-		inUse := given && s.shown() != "" && s.shown() != "off"
+		inUse := given && !slices.Contains([]any{"", "off", "refuse"}, s.shown())
 		if ports != nil && inUse && !slices.ContainsFunc(ports, decided) {
 			warnings = append(warnings, fmt.Sprintf("%s has no effect, because the port is off: set %s (%s)", s.key, strings.Join(ports, " or "), g.place))
 		}

@@ -19,7 +19,7 @@ import (
 // kafkaConfigs has each topic config of Kafka 4.4 and 3.9, with a value that Kafka takes and that is not our default, where
 // there is one. The values after it are refused: Kafka refuses them too, or they promise what Millrace does not do.
 var kafkaConfigs = []string{
-	"cleanup.policy=delete compact compact,delete purge",
+	"cleanup.policy=delete compact,purge purge",
 	"compression.gzip.level=6 0 10",
 	"compression.lz4.level=17 18",
 	"compression.type=zstd ZSTD none",
@@ -139,7 +139,7 @@ func TestConfigs_areReplacedOrEdited(t *testing.T) {
 	broker.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
 	for q, code := range map[kmsg.Request]int16{
 		validated: 0, alterConfigs("orders", "retention.bytes=7000000"): 0, editConfigs("orders", "retention.ms"): 0,
-		editConfigs("orders", "cleanup.policy+=compact"): 40, editConfigs("orders", "cleanup.policy-=delete"): 40, editConfigs("orders", "flush.ms+=1"): 40,
+		editConfigs("orders", "cleanup.policy+=purge"): 40, editConfigs("orders", "cleanup.policy-=delete"): 40, editConfigs("orders", "flush.ms+=1"): 40,
 		editConfigs("orders", throttled+"="+strings.Repeat("0:1,", 1024)): 40,
 		editConfigs("orders", "flush.ms=1", "flush.ms"):                   42, twice: 42, null: 42, broker: 44, editConfigs("orders-1", "flush.ms=1"): 17,
 	} {

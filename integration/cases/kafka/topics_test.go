@@ -91,7 +91,7 @@ func TestTopics_refusedCreationsLeaveNothing(t *testing.T) {
 	refused(37, "partitions", createTopic("new", 0))
 	refused(37, "partitions", createTopic("new", math.MaxInt32))
 	refused(44, "6", createTopic("new", 4))
-	for _, config := range []string{"cleanup.policy=compact", "min.insync.replicas=2", "retention.ms=soon", "retention.ms=-2", "segment.bytes=x", "compression.type=brotli"} {
+	for _, config := range []string{"cleanup.policy=purge", "min.insync.replicas=2", "retention.ms=soon", "retention.ms=-2", "segment.bytes=x", "compression.type=brotli"} {
 		refused(40, config, createTopic("new", 1, config))
 	}
 	q := createTopic("new", 1)

@@ -1,0 +1,71 @@
+package catalog
+
+import "strings"
+
+// A compact topic holds a table, of which Kafka keeps the last record of each key. Millrace does not compact by key, so
+// any record may be a key's only one, and the topic keeps them all:
+//
+//	                            compact      compact,delete
+//	retention.ms                remembered   applied
+//	retention.bytes             remembered   remembered, because old values would push a quiet key's only one out
+//	policies, operator policies ignored      ignored, because their patterns are meant for streams of events
+//	a limit set on the stream   applied      applied
+//
+// The mark is a part of KafkaConfigs, and no argument. So no client of another port can give it to a stream or take it away,
+// and every copy that has the configs has the mark.
+
+// Cleanup is the meaning of a topic's cleanup.policy. The zero value is delete.
+type Cleanup string
+
+// The values of cleanup.policy that make a topic compact.
+const (
+	CleanupCompact       Cleanup = "compact"
+	CleanupCompactDelete Cleanup = "compact,delete"
+)
+
+// IsCompact reports whether the stream is a partition of a topic whose cleanup.policy includes compact.
+func (s *Stream) IsCompact() bool { return s.Kafka.Cleanup != "" }
+
+// withCleanup reads a cleanup.policy, and drops the limits that are only remembered under it.
+func (k KafkaConfigs) withCleanup(policy string) KafkaConfigs {
+	named := map[string]bool{}
+	for item := range strings.SplitSeq(policy, ",") {
+		named[strings.TrimSpace(item)] = true
+	}
+	if !named["compact"] {
+		return k
+	}
+	k.MaxLengthBytes = 0
+	k.Cleanup = CleanupCompactDelete
+	if !named["delete"] {
+		k.MaxAge = ""
+		k.Cleanup = CleanupCompact
+	}
+	return k
+}
+
+func (k KafkaConfigs) checkCleanup() *Refusal {
+	derived := k
+	derived.Cleanup = ""
+	if derived.withCleanup(string(k.Cleanup)) != k {
+		return refuse(ErrBadArgument, "a topic's cleanup.policy of %.100q is unknown, or does not fit its limits", k.Cleanup)
+	}
+	return nil
+}
+
+// compactRetention is the Retention of a compact stream. A limit that is not set counts as altered by the Kafka configs
+// even if it is the declared one. So exports have it as a set limit, which shields it from the policies of release 0.9.
+func (s *Stream) compactRetention() Retention {
+	own := Source{Kind: ByArgument, Kafka: true}
+	r := Retention{MaxAge: s.Kafka.MaxAge, BytesFrom: own, AgeFrom: own}
+	set := s.setLimits()
+	if set.MaxLengthBytes {
+		r.MaxLengthBytes = s.Arguments.MaxLengthBytes.Value
+		r.BytesFrom = Source{Kind: BySetting}
+	}
+	if set.MaxAge {
+		r.MaxAge = s.Arguments.MaxAge
+		r.AgeFrom = Source{Kind: BySetting}
+	}
+	return r
+}

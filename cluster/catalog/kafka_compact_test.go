@@ -1,0 +1,50 @@
+package catalog
+
+import "testing"
+
+func TestCompact_retention(t *testing.T) {
+	hour := Rule{Name: "p", MaxLengthBytes: 1, MaxAge: "1h"}
+	for policy, want := range map[string]struct {
+		cleanup Cleanup
+		age     string
+	}{
+		"compact":           {CleanupCompact, ""},
+		" compact, compact": {CleanupCompact, ""},
+		"compact,delete":    {CleanupCompactDelete, "86400s"},
+		"delete , compact":  {CleanupCompactDelete, "86400s"},
+	} {
+		s := &Stream{
+			Arguments: Arguments{MaxLengthBytes: Given(7), MaxAge: "7s"}, Policy: hour, OperatorPolicy: hour,
+			Kafka: kafkaConfigs("cleanup.policy="+policy, "retention.bytes=5", "retention.ms=86400000"),
+		}
+		if r := s.Retention(); !s.IsCompact() || s.Kafka.Cleanup != want.cleanup || r.MaxLengthBytes != 0 || r.MaxAge != want.age {
+			t.Errorf("%q is read as %q, with the limits %+v", policy, s.Kafka.Cleanup, r)
+		}
+		older := s.WithoutKafka()
+		older.OperatorPolicy = Rule{}
+		if r := older.Retention(); older.IsCompact() || r.MaxLengthBytes != 0 || r.MaxAge != want.age {
+			t.Errorf("%q has the limits %+v under a policy of release 0.9", policy, r)
+		}
+		if r := s.With(RetentionChange{MaxAge: new("2D")}).Retention(); r.MaxLengthBytes != 0 || r.MaxAge != "2D" || r.AgeFrom.Kind != BySetting {
+			t.Errorf("%q has the limits %+v after an operator has set one", policy, r)
+		}
+	}
+	for _, policy := range []string{"delete", "compacted", "COMPACT", ""} {
+		if k := kafkaConfigs("cleanup.policy="+policy, "retention.bytes=5"); k.Cleanup != "" || k.MaxLengthBytes != 5 {
+			t.Errorf("%q is read as %+v", policy, k)
+		}
+	}
+}
+
+func TestCompact_refusesABadMark(t *testing.T) {
+	w, streams := kafkaTopicWorld(t, KafkaConfigs{})
+	for _, k := range []KafkaConfigs{
+		{Cleanup: CleanupCompact},
+		{Text: "{}", Cleanup: "delete"},
+		{Text: "{}", Cleanup: "delete,compact"},
+		{Text: "{}", Cleanup: CleanupCompact, MaxAge: "1s"},
+		{Text: "{}", Cleanup: CleanupCompactDelete, MaxLengthBytes: 1},
+	} {
+		w.refused(&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{{Streams: streams, To: k}}}, ErrBadArgument)
+	}
+}
