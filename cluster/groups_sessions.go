@@ -20,6 +20,14 @@ const (
 type sessionTimers struct {
 	now     time.Duration
 	members map[catalog.KafkaMemberRef]*sessionTimer
+	phases  map[ledPhase]time.Duration // when each began
+}
+
+// ledPhase is a phase of one rebalance of a led group.
+type ledPhase struct {
+	vhost, group string
+	generation   int32
+	phase        catalog.LedPhase
 }
 
 // sessionTimer has one member's times, as readings of sessionTimers.now.
@@ -54,8 +62,11 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 	}
 	before := s.members
 	s.members = make(map[catalog.KafkaMemberRef]*sessionTimer, len(before))
+	phasesBefore := s.phases
+	s.phases = map[ledPhase]time.Duration{}
 	for g := range view.KafkaGroups() {
 		expired := expiredMembers{group: g}
+		isOverdue := s.timePhase(g, phasesBefore)
 		for i := range g.Members {
 			m := &g.Members[i]
 			ref := catalog.KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: m.ID}
@@ -68,7 +79,11 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 				t.heard = s.now
 			}
 			s.members[ref] = t
-			if timeout := t.expired(m, s.now); timeout != "" {
+			timeout := t.expired(g, m, s.now)
+			if timeout == "" && isOverdue && isAwaited(g, m) {
+				timeout = "rebalance"
+			}
+			if timeout != "" {
 				expired.members = append(expired.members, expiredMember{KafkaMember: m, timeout: timeout})
 			}
 		}
@@ -77,6 +92,34 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 		}
 	}
 	return all
+}
+
+// timePhase reports whether a led group has waited for its joins, or for its assignment, beyond its members' longest
+// rebalance timeout. That runs whether or not they have heard of the rebalance. Otherwise a static member that is away
+// would stall all others for its session timeout, which may be half an hour.
+func (s *sessionTimers) timePhase(g *catalog.KafkaGroup, before map[ledPhase]time.Duration) (isOverdue bool) {
+	if !g.IsLed() || g.Led.Phase == catalog.LedStable {
+		return false
+	}
+	phase := ledPhase{vhost: g.VHost, group: g.Name, generation: g.Led.Generation, phase: g.Led.Phase}
+	began, known := before[phase]
+	if !known {
+		began = s.now
+	}
+	s.phases[phase] = began
+	var longest int32
+	for i := range g.Members {
+		longest = max(longest, g.Members[i].RebalanceMS)
+	}
+	return (s.now - began).Milliseconds() > int64(longest)
+}
+
+// isAwaited reports whether a led group's rebalance waits for a member.
+func isAwaited(g *catalog.KafkaGroup, m *catalog.KafkaMember) bool {
+	if g.Led.Phase == catalog.LedSyncing {
+		return m.ID == g.Led.Leader
+	}
+	return !m.Joining
 }
 
 func (t *sessionTimer) hear(beat heartbeat, now time.Duration) {
@@ -89,11 +132,11 @@ func (t *sessionTimer) hear(beat heartbeat, now time.Duration) {
 }
 
 // expired names the timeout that is over, or returns "".
-func (t *sessionTimer) expired(m *catalog.KafkaMember, now time.Duration) string {
+func (t *sessionTimer) expired(g *catalog.KafkaGroup, m *catalog.KafkaMember, now time.Duration) string {
 	switch {
 	case (now - t.heard).Milliseconds() > int64(m.SessionMS):
 		return "session"
-	case t.rebalancing && (now-t.told).Milliseconds() > int64(m.RebalanceMS):
+	case t.rebalancing && !g.IsLed() && (now-t.told).Milliseconds() > int64(m.RebalanceMS):
 		return "rebalance"
 	}
 	return ""

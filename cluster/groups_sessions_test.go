@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -63,5 +65,54 @@ func TestSessionTimers(t *testing.T) {
 				t.Errorf("the timeout %q is over after %d s, want %q after %d s", timeout, second, row.timeout, row.second)
 			}
 		})
+	}
+}
+
+// The leader a has a rebalance timeout of 10 s, and the newcomer b one of 20 s. Their sessions last 30 minutes.
+func TestSessionTimers_ledGroup(t *testing.T) {
+	for name, row := range map[string]struct {
+		joinsAt, assignsAt int // the leader's seconds, or 0 for never
+		want               string
+	}{
+		"the leader is away":         {want: "a at 21"},
+		"the leader does not assign": {joinsAt: 15, want: "a at 36"},
+		"both come late":             {joinsAt: 20, assignsAt: 40, want: ""},
+	} {
+		view := catalog.New()
+		do := func(body catalog.Body) {
+			var result catalog.Result
+			if view, result, _ = view.Do(catalog.Command{Body: body}); result.Err() != nil {
+				t.Fatal(result.Err())
+			}
+		}
+		join := func(id string, rebalanceMS int32) {
+			consumer := catalog.KafkaConsumer{ID: id, SessionMS: 1_800_000, RebalanceMS: rebalanceMS}
+			do(&catalog.JoinLedGroup{
+				Join: catalog.JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true}, Type: "sr", Protocols: []catalog.LedProtocol{{Name: "v0"}},
+			})
+		}
+		leader := catalog.KafkaMemberRef{VHost: "/", Group: "app", ID: "a"}
+		do(&catalog.CreateVHost{Name: "/"})
+		join("a", 10_000)
+		join("b", 20_000)
+		var timers sessionTimers
+		var removed []string
+		for s := 0; s < 100 && removed == nil; s++ {
+			if s > 0 && s == row.joinsAt {
+				join("a", 10_000)
+			}
+			if g, _ := view.KafkaGroup("/", "app"); s > 0 && s == row.assignsAt {
+				do(&catalog.AssignLedGroup{Leader: leader, Generation: g.Led.Generation})
+			}
+			beats := []heartbeat{{Member: leader, Rebalancing: true}}
+			for _, expired := range timers.tick(view, time.Second, beats, func(protocol.NodeID) bool { return true }) {
+				for _, m := range expired.members {
+					removed = append(removed, fmt.Sprint(m.ID, " at ", s))
+				}
+			}
+		}
+		if got := strings.Join(removed, ", "); got != row.want {
+			t.Errorf("%s: it removes %q, want %q", name, got, row.want)
+		}
 	}
 }

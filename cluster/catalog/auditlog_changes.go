@@ -30,7 +30,8 @@ func (a *auditor) audit(body Body) bool {
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *RecordBaselines, *FollowSource, *RenameStream,
 		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
-		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep, *JoinKafkaGroup, *AssignKafkaMember, *LeaveKafkaGroup:
+		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep, *JoinKafkaGroup, *AssignKafkaMember, *LeaveKafkaGroup,
+		*JoinLedGroup, *AssignLedGroup:
 		// These commands are the cluster's own, even if a user's request leads to one.
 	default:
 		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body)

@@ -199,6 +199,8 @@ func init() { // the registration table
 	enterSince[JoinKafkaGroup](Release09)
 	enterSince[AssignKafkaMember](Release09)
 	enterSince[LeaveKafkaGroup](Release09)
+	enterSince[JoinLedGroup](Release010)
+	enterSince[AssignLedGroup](Release010)
 	enterSince[SetKafkaConfigs](Release010)
 	enterSince[DeleteKafkaRecords](Release010)
 }

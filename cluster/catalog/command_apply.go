@@ -25,6 +25,8 @@ const (
 	GroupChanged
 	// KeepingEnded: the deleted stream Before is no longer kept for an undelete.
 	KeepingEnded
+	// LedGroupChanged: a led group of Kafka's clients may be new, gone or in another phase, or have other members.
+	LedGroupChanged
 )
 
 // Change is one difference between two states.

@@ -194,6 +194,11 @@ func story() []Body {
 		}}},
 		&ChangePolicies{VHost: "/", Set: []Policy{policy("plain", "^packed$", 0, `{"compression.type":"uncompressed"}`)}},
 		&FollowSource{Stream: 0xc09, Compression: new("producer")},
+		&JoinLedGroup{
+			Join: JoinKafkaGroup{VHost: "/", Group: "led", New: true, Consumer: KafkaConsumer{ID: "a", Topics: []string{"full"}, CustomAssignors: []string{"mine"}, PreferredCustom: 1}},
+			Type: ConsumerType, Protocols: []LedProtocol{{"mine", []byte("metadata")}},
+		},
+		&AssignLedGroup{KafkaMemberRef{"/", "led", "a"}, 2, []LedAssignment{{"a", []byte("assignment")}}},
 	}
 }
 

@@ -139,9 +139,10 @@ func (g *Group) evaluate() {
 }
 
 // stopUnheld stops the Kafka members that are not reading, and so need not be asked. It reports whether there was one.
+// A led group is not asked either, because it will be elected again.
 func (g *Group) stopUnheld() (stopped bool) {
 	for i := range g.Members {
-		if m := &g.Members[i]; m.Role == Stopping && m.Kafka && !m.Held {
+		if m := &g.Members[i]; m.Role == Stopping && m.Kafka && (!m.Held || m.IsLedGroup()) {
 			m.Role = Waiting
 			stopped = true
 		}
@@ -179,8 +180,12 @@ func (g *Group) step() {
 }
 
 // elect returns the index of the member that should be active, or −1. A plain group keeps
-// its active member. The partitions of a super stream are spread over the members.
+// its active member. The partitions of a super stream are spread over the members. A led group
+// always wins, because its leader gives the partition to one of its own members.
 func (g *Group) elect(active int) int {
+	if led := g.ledEntry(); led >= 0 {
+		return led
+	}
 	var fit []int
 	for i, m := range g.Members {
 		if m.Reach == Connected {

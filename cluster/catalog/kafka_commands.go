@@ -49,16 +49,9 @@ type JoinKafkaGroup struct {
 
 func (*JoinKafkaGroup) kind() string { return "kafka.join" }
 
-// apply tells the processes that have had one ID apart by their nonces:
+// apply refuses with ErrStaleVersion if the group is led, so that the caller proposes JoinLedGroup instead.
 //
-//	the group has the ID         New                              not New
-//	not at all                   a new member                     missing: it was removed
-//	for another user             missing                          missing
-//	with the same nonce          it joins again                   it joins again
-//	with another nonce           a static member has restarted    ErrMemberReplaced
-//
-// A removed member is not simply added again, because its client must learn that it has lost its
-// partitions. A restarted one keeps the roles of the earlier process, so nothing moves. But it holds
+// A static member that has restarted keeps the roles of the earlier process, so nothing moves. But it holds
 // nothing until AssignKafkaMember, because the new process has not read anything yet.
 //
 // The limits apply only to a join that adds subscriptions, so that lowering a limit stops no member
@@ -68,29 +61,27 @@ func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
 		return singleResult(r)
 	}
 	g := e.modifyKafkaGroup(c.VHost, c.Group)
+	if g.IsLed() {
+		return singleResult(refuse(ErrStaleVersion, "a client leads group %q", g.Name))
+	}
+	at, r := c.place(g)
+	if r != nil {
+		return singleResult(r)
+	}
 	g.Generation = g.Generation%math.MaxInt32 + 1 // it never gets negative; clients take -1 for "none"
 	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: g.Generation, Joining: true}
 	topics := newKafkaTopics(&e.State)
 	joined.Subscriptions = topics.subscriptions(c.VHost, joined.Topics)
 
 	var earlier KafkaMember
-	at := g.member(joined.ID)
-	if at >= 0 {
-		earlier = g.Members[at]
-	}
-	sameUser := earlier.User == joined.User && earlier.ByToken == joined.ByToken
-	switch {
-	case at < 0 && c.New:
+	if at < 0 {
 		g.Members = append(g.Members, joined)
-	case at < 0, !sameUser:
-		return singleResult(missingKafkaMember(c.Group))
-	case earlier.Nonce == joined.Nonce:
-		joined.Held = c.kept(earlier.Held, topics)
+	} else {
+		earlier = g.Members[at]
+		if earlier.Nonce == joined.Nonce {
+			joined.Held = c.kept(earlier.Held, topics)
+		}
 		g.Members[at] = joined
-	case c.New: // a static member has restarted, and takes over its roles
-		g.Members[at] = joined
-	default:
-		return singleResult(refuse(ErrMemberReplaced, "%q in group %q", joined.InstanceID, c.Group))
 	}
 	if more := joined.Subscriptions - earlier.Subscriptions; more > 0 {
 		if r := c.checkLimits(&e.State, g, more, at < 0); r != nil {
@@ -99,6 +90,28 @@ func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
 	}
 	e.putKafkaGroup(g, topics, topics)
 	return singleResult(nil)
+}
+
+// place returns the index of the member that a join updates, or −1 for a new one. It tells the processes that have had
+// one ID apart by their nonces:
+//
+//	the group has the ID         New                              not New
+//	not at all                   a new member                     missing: it was removed
+//	for another user             missing                          missing
+//	with the same nonce          it joins again                   it joins again
+//	with another nonce           a static member has restarted    ErrMemberReplaced
+//
+// A removed member is not simply added again, because its client must learn that it has lost its partitions.
+func (c *JoinKafkaGroup) place(g *KafkaGroup) (at int, _ *Refusal) {
+	at = g.member(c.Consumer.ID)
+	switch {
+	case at < 0 && c.New:
+	case at < 0, g.Members[at].User != c.Consumer.User, g.Members[at].ByToken != c.Consumer.ByToken:
+		return at, missingKafkaMember(c.Group)
+	case g.Members[at].Nonce != c.Consumer.Nonce && !c.New:
+		return at, refuse(ErrMemberReplaced, "%q in group %q", c.Consumer.InstanceID, c.Group)
+	}
+	return at, nil
 }
 
 func (c *JoinKafkaGroup) check(s *State) *Refusal {
@@ -187,7 +200,7 @@ func (c *AssignKafkaMember) apply(e *edit) []Outcome {
 		return singleResult(missingKafkaMember(g.Name))
 	}
 	m := &g.Members[at]
-	if !m.Joining || m.Generation != c.Generation {
+	if !m.Joining || m.Generation != c.Generation || g.IsLed() {
 		return singleResult(refuse(ErrStaleVersion, "the member has joined again"))
 	}
 	held := KafkaPartitions{}

@@ -15,6 +15,18 @@ import (
 // rangeAssignor is the one that promises co-partitioning: the same partition of all topics goes to one member.
 const rangeAssignor = "range"
 
+// ledEntryID is the ID of a led group's only entry in a partition, which is always held. The catalog does not know
+// which member reads there. No member's ID has a space.
+const ledEntryID = "client-led group"
+
+// IsLedGroup reports whether the entry stands for a whole led group.
+func (m *Member) IsLedGroup() bool { return m.Kafka && m.Instance.ID == ledEntryID }
+
+// ledEntry returns the index of such an entry, or −1.
+func (g *Group) ledEntry() int {
+	return slices.IndexFunc(g.Members, func(m Member) bool { return m.IsLedGroup() })
+}
+
 func kafkaEntryID(member string) MemberID { return MemberID{Connection: member} }
 
 // kafkaTopics finds topics in one state, each only once.
@@ -78,6 +90,9 @@ type kafkaEntries struct {
 // is also a topic of its own. Such a stream gets the subscribers of both, and its slot from the
 // topic whose name sorts first.
 func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
+	if g.IsLed() {
+		return g.ledEntries(topics)
+	}
 	subscribers := g.subscribersByTopic()
 	hasOneTopic := len(subscribers) == 1
 	copartitioned := slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return m.Assignor == rangeAssignor })
@@ -105,6 +120,21 @@ func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
 		}
 	}
 	g.markHolders(all, topics)
+	return all
+}
+
+func (g *KafkaGroup) ledEntries(topics *kafkaTopics) map[string]*kafkaEntries {
+	members := map[string]bool{ledEntryID: true}
+	all := map[string]*kafkaEntries{}
+	for _, name := range slices.Backward(g.Topics()) {
+		topic := topics.find(g.VHost, name)
+		for i, stream := range topic.Streams {
+			all[stream] = &kafkaEntries{partition: Plain, members: members, holder: ledEntryID}
+			if topic.Super {
+				all[stream].partition = i
+			}
+		}
+	}
 	return all
 }
 
@@ -142,6 +172,11 @@ func (g *KafkaGroup) markHolders(all map[string]*kafkaEntries, topics *kafkaTopi
 // topic means, so it finds those with before, the topics with which the present entries were made.
 // A command that changes no topic passes the same value twice.
 func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
+	if g.IsLed() {
+		e.advance(g)
+		g.countSubscriptions(now)
+		e.changes = append(e.changes, Change{Kind: LedGroupChanged})
+	}
 	wanted := g.entries(now)
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {
 		for stream := range old.entries(before) { // order-free: it fills a map
@@ -182,10 +217,14 @@ func (e *edit) putKafkaEntries(of *KafkaGroup, stream string, wanted *kafkaEntri
 			m.Held = m.Instance.ID == wanted.holder
 		}
 	}
-	for i := range of.Members {
-		if id := of.Members[i].ID; wanted.members[id] && !present[id] {
-			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true})
+	add := func(id string) {
+		if wanted.members[id] && !present[id] {
+			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true, Held: id == ledEntryID})
 		}
+	}
+	add(ledEntryID)
+	for i := range of.Members {
+		add(of.Members[i].ID)
 	}
 	g.sortMembers()
 	e.putGroup(g)

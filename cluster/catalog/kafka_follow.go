@@ -22,7 +22,11 @@ func (e *edit) followKafkaTopics(before *State) {
 			continue
 		}
 		g := e.modifyKafkaGroup(was.VHost, was.Name)
-		g.Members = slices.DeleteFunc(g.Members, func(m KafkaMember) bool { return changed.displace(g.VHost, &m) })
+		if !g.IsLed() {
+			g.Members = slices.DeleteFunc(g.Members, func(m KafkaMember) bool { return changed.displace(g.VHost, &m) })
+		} else if changed.displaceAll(g) {
+			g.Members = nil
+		}
 		total -= was.subscriptions()
 		g.trimToLimit(now, min(kafkaGroupSubscriptionsMax, kafkaSubscriptionsMax-total))
 		total += g.subscriptions()
@@ -48,10 +52,9 @@ func keepsPositions(x, y *Stream) bool {
 
 // trimToLimit counts the members' subscriptions anew, and removes the newest members beyond a limit. Their next join is refused.
 func (g *KafkaGroup) trimToLimit(topics *kafkaTopics, subscriptionsMax int) {
+	g.countSubscriptions(topics)
 	for i := range g.Members {
-		m := &g.Members[i]
-		m.Subscriptions = topics.subscriptions(g.VHost, m.Topics)
-		subscriptionsMax -= m.Subscriptions
+		subscriptionsMax -= g.Members[i].Subscriptions
 		if subscriptionsMax < 0 {
 			g.Members = g.Members[:i]
 			return
@@ -65,13 +68,17 @@ type topicChanges struct {
 	known       map[[2]string]bool // the results of differs
 }
 
+// partitions counts those that a topic had or has.
+func (c topicChanges) partitions(vhost, topic string) int {
+	return max(len(c.before.find(vhost, topic).Streams), len(c.now.find(vhost, topic).Streams))
+}
+
 func (c topicChanges) differs(vhost, topic string) bool {
 	differs, known := c.known[[2]string{vhost, topic}]
 	if known {
 		return differs
 	}
-	count := max(len(c.before.find(vhost, topic).Streams), len(c.now.find(vhost, topic).Streams))
-	for i := range int32(count) {
+	for i := range int32(c.partitions(vhost, topic)) {
 		differs = differs || !keepsPositions(c.before.stream(vhost, topic, i), c.now.stream(vhost, topic, i))
 	}
 	c.known[[2]string{vhost, topic}] = differs
@@ -98,6 +105,21 @@ func (c topicChanges) displace(vhost string, m *KafkaMember) bool {
 			}
 			void := m.Held.Has(topic, i) && !keepsPositions(c.before.stream(vhost, topic, i), stream)
 			if void || stream.Mirror.Switched {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// displaceAll is displace for a led group, of which any member may hold any partition. A deleted partition counts too,
+// because nothing tells when its member has given it up, and the number may return for another stream.
+func (c topicChanges) displaceAll(g *KafkaGroup) bool {
+	for _, topic := range g.Topics() {
+		for i := range int32(c.partitions(g.VHost, topic)) {
+			before := c.before.stream(g.VHost, topic, i)
+			now := c.now.stream(g.VHost, topic, i)
+			if before != nil && !keepsPositions(before, now) || now != nil && now.Mirror.Switched {
 				return true
 			}
 		}

@@ -22,6 +22,8 @@ import (
 //
 // A member belongs to no node or connection. Any node can answer its requests from the catalog, and a node's restart
 // causes no rebalance. Only the timeouts need a clock, so the metadata's leader keeps those.
+//
+// Connect, Kafka Streams and custom assignors need a client to assign after all; see kafka_led.go.
 
 // KafkaGroup is the Kafka consumers of one virtual host that share a group id.
 type KafkaGroup struct {
@@ -31,6 +33,8 @@ type KafkaGroup struct {
 	Generation int32 `json:"generation"`
 	// Members are in the order of their first joins. The list is never empty.
 	Members []KafkaMember `json:"members"`
+	// Led is zero while the catalog assigns the partitions.
+	Led Led `json:"led,omitzero" since:"10"`
 }
 
 // KafkaConsumer is what a member has said in its last join.
@@ -47,6 +51,11 @@ type KafkaConsumer struct {
 	SessionMS   int32    `json:"session_ms"`
 	RebalanceMS int32    `json:"rebalance_ms"`
 
+	// CustomAssignors are those that it offers and only a client can run, each once. It prefers the first
+	// PreferredCustom of them to Assignor.
+	CustomAssignors []string `json:"custom_assignors,omitempty" since:"10"`
+	PreferredCustom int      `json:"preferred_custom,omitempty" since:"10"`
+
 	// These are for operators.
 	InstanceID string `json:"instance_id,omitempty"` // of a static member
 	ClientID   string `json:"client_id,omitempty"`
@@ -62,8 +71,14 @@ type KafkaMember struct {
 	Joining bool `json:"joining,omitempty"`
 	// Held are the partitions that the client may be reading. Some may have been deleted since.
 	Held KafkaPartitions `json:"held,omitempty"`
-	// Subscriptions counts the partitions of its topics towards the limits. A missing topic counts as one.
+	// Subscriptions counts the partitions of its topics towards the limits; see countSubscriptions.
 	Subscriptions int `json:"subscriptions"`
+
+	// These belong to a led group. LedGeneration is the last one that the member was part of, and is 0 before its
+	// first. Only until then may it have Held partitions.
+	LedGeneration int32         `json:"led_generation,omitempty" since:"10"`
+	Protocols     []LedProtocol `json:"protocols,omitempty" since:"10"`
+	Assignment    []byte        `json:"assignment,omitempty" since:"10"`
 }
 
 // KafkaPartitions lists partitions by topic, in ascending order.
@@ -73,6 +88,17 @@ type KafkaPartitions map[string][]int32
 func (p KafkaPartitions) Has(topic string, partition int32) bool {
 	_, found := slices.BinarySearch(p[topic], partition)
 	return found
+}
+
+// within returns the partitions of some topics.
+func (p KafkaPartitions) within(topics []string) KafkaPartitions {
+	some := KafkaPartitions{}
+	for _, topic := range topics {
+		if partitions, listed := p[topic]; listed {
+			some[topic] = partitions
+		}
+	}
+	return some
 }
 
 func (p KafkaPartitions) count() (n int) {
@@ -136,7 +162,24 @@ func (g *KafkaGroup) isWellFormed() bool {
 			}
 		}
 	}
-	return len(g.Members) > 0
+	return len(g.Members) > 0 && g.isWellLed()
+}
+
+// countSubscriptions counts a missing topic as one, and each member at least as one. A led group has only one entry in a
+// partition, so there a topic counts only for its oldest subscriber.
+func (g *KafkaGroup) countSubscriptions(topics *kafkaTopics) {
+	counted := map[string]bool{}
+	for i := range g.Members {
+		m := &g.Members[i]
+		own := m.Topics
+		if g.IsLed() {
+			own = slices.DeleteFunc(slices.Clone(own), func(topic string) bool { return counted[topic] })
+			for _, topic := range own {
+				counted[topic] = true
+			}
+		}
+		m.Subscriptions = topics.subscriptions(g.VHost, own)
+	}
 }
 
 func (g *KafkaGroup) subscriptions() (n int) {

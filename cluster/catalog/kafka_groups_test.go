@@ -283,11 +283,17 @@ func checkKafkaGroups(t *testing.T, s *State) {
 	}
 	want := map[entry]bool{} // whether it is held
 	for g := range s.KafkaGroups() {
+		if !g.isWellFormed() {
+			t.Fatalf("a snapshot could not hold %+v", g)
+		}
 		for _, m := range g.Members {
 			for _, topic := range m.Topics {
 				for i, stream := range s.KafkaTopic(g.VHost, topic).Streams {
 					e := entry{GroupRef{g.VHost, stream, g.Name}, m.ID}
-					want[e] = want[e] || slices.Contains(m.Held[topic], int32(i))
+					if g.IsLed() {
+						e.id = ledEntryID
+					}
+					want[e] = want[e] || g.IsLed() || slices.Contains(m.Held[topic], int32(i))
 				}
 			}
 		}
@@ -299,7 +305,7 @@ func checkKafkaGroups(t *testing.T, s *State) {
 				continue
 			}
 			got[entry{GroupRef{g.VHost, g.Stream, g.Name}, m.Instance.ID}] = m.Held
-			if m.Held && m.Role == Waiting || !m.Held && m.Role == Stopping {
+			if m.Held && m.Role == Waiting && !(m.IsLedGroup() && g.awaitsMember()) || !m.Held && m.Role == Stopping {
 				t.Fatalf("the role of %+v in %+v", m, g)
 			}
 		}

@@ -13,20 +13,21 @@ const (
 // Call it before proposing the join. It is no part of apply, because nodes of two releases must decide a command
 // alike. So joins at the same moment can exceed the share a little.
 func (c *JoinKafkaGroup) CheckShare(s *State) *Refusal {
-	if s.VHostCount() == 1 {
-		return nil
-	}
 	more := newKafkaTopics(s).subscriptions(c.VHost, c.Consumer.Topics)
 	earlier, known := s.KafkaMember(KafkaMemberRef{VHost: c.VHost, Group: c.Group, ID: c.Consumer.ID})
 	if known {
 		more -= earlier.Subscriptions
 	}
-	if more <= 0 {
+	return s.checkKafkaShare(c.VHost, more, !known)
+}
+
+func (s *State) checkKafkaShare(vhost string, more int, isNew bool) *Refusal {
+	if more <= 0 || s.VHostCount() == 1 {
 		return nil
 	}
 	var members, subscriptions int
 	for g := range s.KafkaGroups() {
-		if g.VHost == c.VHost {
+		if g.VHost == vhost {
 			members += len(g.Members)
 			subscriptions += g.subscriptions()
 		}
@@ -34,7 +35,7 @@ func (c *JoinKafkaGroup) CheckShare(s *State) *Refusal {
 	switch {
 	case subscriptions+more > kafkaVHostSubscriptionsMax:
 		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may subscribe to %d partitions together", kafkaVHostSubscriptionsMax)
-	case !known && members >= kafkaVHostMembersMax:
+	case isNew && members >= kafkaVHostMembersMax:
 		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may have %d members together", kafkaVHostMembersMax)
 	}
 	return nil

@@ -40,7 +40,8 @@ type snapshot struct {
 	Founded   int             `json:"founded,omitempty" since:"6"`
 	IDSalt    chunk.Timestamp `json:"id-salt,omitempty" since:"9"`
 
-	KafkaGroups []*KafkaGroup `json:"kafka-groups,omitempty" since:"9"`
+	KafkaGroups   []*KafkaGroup `json:"kafka-groups,omitempty" since:"9"`
+	LedGeneration int32         `json:"led-generation,omitempty" since:"10"`
 
 	Events      []*Event                           `json:"events,omitempty" since:"5"`
 	EventsSince [len(EventClasses)]chunk.Timestamp `json:"events-since,omitzero" since:"5"`
@@ -87,6 +88,8 @@ func (s *State) snapshot() *snapshot {
 		Bucket:      s.bucket,
 		Events:      slices.Collect(s.Events()),
 		EventsSince: s.record.since,
+
+		LedGeneration: s.ledGeneration,
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -197,9 +200,10 @@ func (shot *snapshot) state() (*State, error) {
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
 	}
+	e.ledGeneration = shot.LedGeneration
 	for _, g := range shot.KafkaGroups {
 		if g == nil || !g.isWellFormed() {
-			return nil, fmt.Errorf("%w: snapshot: a Kafka group is empty, or a member holds a partition outside its topics", ErrMalformed)
+			return nil, fmt.Errorf("%w: snapshot: a Kafka group is empty or in no valid phase, or a member holds a partition outside its topics", ErrMalformed)
 		}
 		e.kafkaGroups = e.kafkaGroups.put(key(g.VHost, g.Name), g)
 	}

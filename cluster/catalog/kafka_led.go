@@ -1,0 +1,148 @@
+package catalog
+
+import (
+	"math"
+	"slices"
+)
+
+// A led group is a KafkaGroup in which one client, the leader, computes the assignment, as in Kafka's classic protocol.
+// The catalog carries the members' bytes without reading them, and takes the group through its rebalances:
+//
+//	         a join or a removal            all have joined            the leader's assignment
+//	Stable ─────────────────────► Joining ─────────────────► Syncing ─────────────────────────► Stable
+//	                                 ▲                          │
+//	                                 └──────────────────────────┘
+//	                                     a join or a removal
+//
+// So any node can answer any member, and a rebalance outlasts the loss of a node. A group stays led until it is empty.
+
+// LedPhase is how far a led group's rebalance has come.
+type LedPhase string
+
+// The phases of a rebalance.
+const (
+	LedJoining LedPhase = "joining" // it waits for the members' joins
+	LedSyncing LedPhase = "syncing" // it waits for the leader's assignment
+	LedStable  LedPhase = "stable"
+)
+
+// Led is what the members of a led group share. The fields after Phase describe the last generation whose joins have
+// ended, also while the next one's are collected.
+type Led struct {
+	Type  string   `json:"type"` // the protocol type, such as "connect"
+	Phase LedPhase `json:"phase"`
+
+	Generation int32  `json:"generation,omitempty"`
+	Protocol   string `json:"protocol,omitempty"`
+	Leader     string `json:"leader,omitempty"`   // a member's ID, unless it has left since
+	Assigned   bool   `json:"assigned,omitempty"` // the members have their Assignment
+}
+
+// ConsumerType is the protocol type of consumers, and of every group that is not led.
+const ConsumerType = "consumer"
+
+// LedProtocol is a protocol that a member offers. For a consumer, it is an assignor with the subscription.
+type LedProtocol struct {
+	Name     string `json:"name"`
+	Metadata []byte `json:"metadata"`
+}
+
+// IsLed reports whether a client assigns the group's partitions or tasks.
+func (g *KafkaGroup) IsLed() bool { return g.Led.Type != "" }
+
+// Offer returns the member's metadata for a protocol.
+func (m *KafkaMember) Offer(protocol string) (metadata []byte, offered bool) {
+	for _, p := range m.Protocols {
+		if p.Name == protocol {
+			return p.Metadata, true
+		}
+	}
+	return nil, false
+}
+
+// vote returns the protocol that most members prefer among those that all offer, or "" if there is none. The oldest
+// member's order decides a tie. No member offers a protocol twice.
+//
+// Members from before a handover have no vote until they join. They offer the assignor that caused the handover.
+func (g *KafkaGroup) vote() (chosen string) {
+	offers := map[string]int{}
+	var voters []*KafkaMember
+	for i := range g.Members {
+		if m := &g.Members[i]; len(m.Protocols) > 0 {
+			voters = append(voters, m)
+			for _, p := range m.Protocols {
+				offers[p.Name]++
+			}
+		}
+	}
+	votes := map[string]int{}
+	for _, m := range voters {
+		at := slices.IndexFunc(m.Protocols, func(p LedProtocol) bool { return offers[p.Name] == len(voters) })
+		if at < 0 {
+			return ""
+		}
+		votes[m.Protocols[at].Name]++
+	}
+	for _, p := range voters[0].Protocols {
+		if votes[p.Name] > votes[chosen] {
+			chosen = p.Name
+		}
+	}
+	return chosen
+}
+
+// advance begins a rebalance if a member has gone, and ends the joins once every member has joined.
+func (e *edit) advance(g *KafkaGroup) {
+	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok && len(g.Members) < len(old.Members) {
+		g.Led.Phase = LedJoining
+	}
+	if g.Led.Phase != LedJoining || len(g.Members) == 0 || slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return !m.Joining }) {
+		return
+	}
+	leader := g.Led.Leader
+	if g.member(leader) < 0 {
+		leader = g.Members[0].ID
+	}
+	g.Led = Led{Type: g.Led.Type, Phase: LedSyncing, Generation: e.nextGeneration(g), Protocol: g.vote(), Leader: leader}
+	for i := range g.Members {
+		m := &g.Members[i]
+		m.Joining = false
+		m.LedGeneration = g.Led.Generation
+		m.Held = nil
+		m.Assignment = nil
+	}
+}
+
+// generationEpoch is the start of 2026, in seconds since 1970.
+const generationEpoch = 1_767_225_600
+
+// nextGeneration counts a group's rebalances.
+//
+// An empty group is forgotten, but its clients' records are not: Connect does not record a task's failure over a status
+// of a higher generation. So a group's first generation exceeds every earlier one of this cluster. It is also at least
+// the seconds since generationEpoch, which puts it above those of the cluster that a backup or a mirror came from.
+func (e *edit) nextGeneration(g *KafkaGroup) int32 {
+	last := g.Led.Generation
+	if last == 0 {
+		seconds := min(max(int64(e.at)/1000-generationEpoch, 0), math.MaxInt32/2)
+		last = max(e.ledGeneration, g.Generation, int32(seconds))
+	}
+	next := last%math.MaxInt32 + 1
+	e.ledGeneration = max(e.ledGeneration, next)
+	return next
+}
+
+// isWellLed checks what the commands rely on.
+func (g *KafkaGroup) isWellLed() bool {
+	if !g.IsLed() {
+		return g.Led == Led{}
+	}
+	if g.Led.Phase == LedJoining {
+		return !slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return m.Joining && len(m.Protocols) == 0 })
+	}
+	isOutside := func(m KafkaMember) bool {
+		_, offered := m.Offer(g.Led.Protocol)
+		return m.Joining || !offered
+	}
+	return (g.Led.Phase == LedSyncing || g.Led.Phase == LedStable) && g.member(g.Led.Leader) >= 0 && !slices.ContainsFunc(g.Members, isOutside)
+}
