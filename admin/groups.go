@@ -107,7 +107,7 @@ func groupOf(view *catalog.State, g *catalog.Group, visible connectionSet) Group
 	why := reasons(g, visible)
 	for i := range g.Members {
 		m := &g.Members[i]
-		if !visible.has(m) {
+		if !visible.has(g, m) {
 			continue
 		}
 		reach := string(m.Reach)
@@ -134,18 +134,23 @@ type connectionSet map[connectionAt]bool
 
 type connectionAt struct{ node, name string }
 
-func (visible connectionSet) has(m *catalog.Member) bool {
+func (visible connectionSet) has(g *catalog.Group, m *catalog.Member) bool {
+	if m.IsLedGroup() {
+		return visible == nil || visible[ledGroupAt(g.VHost, g.Name)]
+	}
 	return visible == nil || visible[connectionAt{string(m.Node), m.Connection}]
 }
 
 // name says which member it is, as far as the user may see that.
-func (visible connectionSet) name(m *catalog.Member) string {
+func (visible connectionSet) name(g *catalog.Group, m *catalog.Member) string {
 	switch {
-	case m.Kafka && visible.has(m):
+	case m.IsLedGroup():
+		return "a Kafka group with a custom assignor"
+	case m.Kafka && visible.has(g, m):
 		return "the Kafka consumer " + m.Instance.ID
 	case m.Kafka:
 		return "another user's Kafka consumer"
-	case visible.has(m):
+	case visible.has(g, m):
 		return fmt.Sprintf("%s on node %s", m.Connection, m.Node)
 	}
 	return fmt.Sprintf("another user's connection on node %s", m.Node)
@@ -210,6 +215,8 @@ func reason(g *catalog.Group, m *catalog.Member, contact int) string {
 		return fmt.Sprintf("node %s is out of contact", m.Node)
 	case m.Role == catalog.Stopping:
 		return "was told to stop and has not answered; the next one waits for that"
+	case m.Role == catalog.Active && m.IsLedGroup():
+		return "the group's leader assigns this partition; kafka-consumer-groups shows to which member"
 	case m.Role == catalog.Active && g.Slot > 0:
 		return fmt.Sprintf("among the group's topics, this partition is assigned to reachable member %d, counted from 0", (g.Slot-1)%contact)
 	case m.Role == catalog.Active && g.Partition != catalog.Plain:
@@ -228,9 +235,9 @@ func waitsFor(g *catalog.Group, visible connectionSet) string {
 		case m.Role != catalog.Waiting && m.Reach == catalog.Disconnected:
 			return fmt.Sprintf("waits for node %s, which is out of contact and may still be reading", m.Node)
 		case m.Role == catalog.Stopping:
-			return fmt.Sprintf("waits for %s to answer that it has stopped", visible.name(m))
+			return fmt.Sprintf("waits for %s to answer that it has stopped", visible.name(g, m))
 		case m.Role == catalog.Active && m.Reach == catalog.Connected:
-			return visible.name(m) + " is active"
+			return visible.name(g, m) + " is active"
 		}
 	}
 	return "nobody is active"

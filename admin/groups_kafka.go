@@ -9,10 +9,15 @@ import (
 
 // The members of Kafka's groups outlive their connections, so the lists of clients take them from the catalog.
 
-// kafkaMemberOf returns the member behind an entry of a partition's group, unless that is a stream consumer.
+// kafkaMemberOf returns the member behind an entry of a partition's group, unless that is a stream consumer. The
+// entry of a led group gets the user and the node of its oldest member, and no client, because any member may be reading.
 func kafkaMemberOf(view *catalog.State, g *catalog.Group, entry *catalog.Member) (*catalog.KafkaMember, bool) {
 	if !entry.Kafka {
 		return nil, false
+	}
+	if led, exists := view.KafkaGroup(g.VHost, g.Name); exists && entry.IsLedGroup() {
+		oldest := &led.Members[0]
+		return &catalog.KafkaMember{KafkaConsumer: catalog.KafkaConsumer{User: oldest.User, Node: oldest.Node}}, true
 	}
 	return view.KafkaMember(catalog.KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: entry.Instance.ID})
 }
@@ -91,7 +96,13 @@ func (visible connectionSet) addKafkaMembers(r *Request) {
 		for i := range g.Members {
 			if m := &g.Members[i]; m.User == r.User {
 				visible[connectionAt{name: m.ID}] = true
+				visible[ledGroupAt(g.VHost, g.Name)] = true
 			}
 		}
 	}
+}
+
+// ledGroupAt stands for the entries of a led group, which have the same name in all groups. No node's name has a space.
+func ledGroupAt(vhost, group string) connectionAt {
+	return connectionAt{node: " " + vhost, name: group}
 }

@@ -25,6 +25,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.Produce:          {oldest: 0, newest: 9}, // see produceVersionMin
 	kmsg.Fetch:            {oldest: 4, newest: 12},
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
+	kmsg.SyncGroup:        {oldest: 0, newest: 5},
 	kmsg.OffsetCommit:     {oldest: 1, newest: 8},
 
 	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
@@ -35,7 +36,6 @@ var calls = map[kmsg.Key]call{
 	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
 	kmsg.OffsetDelete:     handled(0, 0, (*handlers).offsetDelete),
 	kmsg.DeleteGroups:     handled(0, 2, (*handlers).deleteGroups),
-	kmsg.SyncGroup:        handled(0, 5, (*handlers).syncGroup),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),
 	kmsg.LeaveGroup:       handled(0, 4, (*handlers).leaveGroup),
 	kmsg.ListGroups:       handled(0, 4, (*handlers).listGroups),

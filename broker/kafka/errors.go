@@ -100,6 +100,7 @@ var codes = []struct {
 	{catalog.ErrStreamDiffers, invalidTopic},
 	{catalog.ErrExchangeDiffers, invalidTopic},
 	{catalog.ErrGroupMissing, unknownMemberID},
+	{catalog.ErrGroupDiffers, inconsistentGroupProtocol},
 	{catalog.ErrMemberReplaced, fencedInstanceID},
 	{catalog.ErrBadArgument, invalidConfig},
 	{catalog.ErrLimit, policyViolation},

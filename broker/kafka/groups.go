@@ -1,8 +1,10 @@
 package kafka
 
 import (
+	"cmp"
 	"crypto/rand"
 	"crypto/sha256"
+	"errors"
 	"fmt"
 	"strings"
 	"sync"
@@ -26,6 +28,7 @@ var (
 //
 //	id ":" nonce             from the answer to a join
 //	id ":" nonce ":new"      for a first join; see newMemberID
+//	name "-@" id ":" nonce   in a led group; see ledMemberID
 type memberID struct {
 	id, nonce string // see catalog.KafkaConsumer
 	isNew     bool
@@ -36,6 +39,7 @@ const (
 	staticPrefix = "static-" // likewise
 	newSuffix    = "new"
 	nonceLength  = 8
+	nameEnd      = "@" // no id has it
 )
 
 // newMemberID returns the id for a first join. The catalog deals out the partitions in the order of these ids.
@@ -65,8 +69,14 @@ func staticID(user, instanceID string) string {
 	return fmt.Sprintf("%s%.12x", staticPrefix, sha256.Sum256([]byte(user+"\x00"+instanceID)))
 }
 
+// ledMemberID begins with the instance id or the client id, as on Kafka, because a custom assignor may read that.
+func ledMemberID(m *catalog.KafkaMember) string {
+	return cmp.Or(m.InstanceID, m.ClientID) + "-" + nameEnd + memberID{id: m.ID, nonce: m.Nonce}.String()
+}
+
 // parseMemberID returns the zero value, which names no member, for a text that this port has not made.
 func parseMemberID(text string) memberID {
+	text = text[strings.LastIndex(text, nameEnd)+1:]
 	id, rest, _ := strings.Cut(text, ":")
 	nonce, suffix, _ := strings.Cut(rest, ":")
 	m := memberID{id: id, nonce: nonce, isNew: suffix == newSuffix}
@@ -114,10 +124,17 @@ func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
 // another node, so this one catches up unless it shows the end of that join.
 func (c *caller) findAfterJoin(generation int32) (*catalog.State, *catalog.KafkaMember, error) {
 	view := c.client.Directory().View()
-	if m, err := c.findIn(view); err == nil && m.Generation == generation && !m.Joining {
+	if m, err := c.findIn(view); err == nil && hasAnswered(m, generation) {
 		return view, m, nil
 	}
 	return c.findNow()
+}
+
+func hasAnswered(m *catalog.KafkaMember, generation int32) bool {
+	if m.LedGeneration != 0 {
+		return m.LedGeneration == generation
+	}
+	return m.Generation == generation && !m.Joining
 }
 
 // findNow finds the member as it is now.
@@ -144,4 +161,18 @@ func (c *caller) propose(command catalog.Body) error {
 func (c *caller) leave(m *catalog.KafkaMember) error {
 	members := []catalog.KafkaGeneration{{ID: m.ID, Generation: m.Generation}}
 	return c.propose(&catalog.LeaveKafkaGroup{VHost: c.ref.VHost, Group: c.ref.Group, Members: members})
+}
+
+// leaveNow removes the member as this node sees it. If that fails, the session timeout does it.
+func (c *caller) leaveNow() {
+	if m, err := c.findIn(c.client.Directory().View()); err == nil {
+		_ = c.leave(m)
+	}
+}
+
+// leaveIfRefused removes the member unless its client, or this port, will repeat the request that has failed.
+func (c *caller) leaveIfRefused(err error) {
+	if groupCodeOf(err) != notCoordinator && !errors.Is(err, catalog.ErrStaleVersion) {
+		c.leaveNow()
+	}
 }

@@ -23,8 +23,9 @@ import (
 const (
 	stateStable      = "Stable"
 	stateRebalancing = "PreparingRebalance"
-	stateEmpty       = "Empty" // it has only stored offsets
-	stateDead        = "Dead"  // it does not exist
+	stateSyncing     = "CompletingRebalance" // only a led group
+	stateEmpty       = "Empty"               // it has only stored offsets
+	stateDead        = "Dead"                // it does not exist
 )
 
 // streamAssignor is shown for a group that has only stream consumers.
@@ -34,6 +35,7 @@ const streamAssignor = "millrace"
 type runningGroup struct {
 	partitions []*catalog.Group
 	kafka      []catalog.KafkaMember
+	led        *catalog.Led // or nil
 }
 
 // runningGroups returns those that the user may see, by name. A member without any partition shows only to its own user.
@@ -53,19 +55,36 @@ func (h *handlers) runningGroups(view *catalog.State) map[string]runningGroup {
 		}
 	}
 	user := h.client.Login().Identity().Name
+	readable := h.readableTopics(view)
 	for g := range view.KafkaGroups() {
-		for _, m := range g.Members {
-			if visible := seen[[2]string{g.Name, m.ID}] || m.User == user; visible && g.VHost == vhost {
-				running := all[g.Name]
-				running.kafka = append(running.kafka, m)
-				all[g.Name] = running
-			}
+		if g.VHost != vhost {
+			continue
+		}
+		running := all[g.Name]
+		if g.IsLed() {
+			running.led = &g.Led
+			running.kafka = h.visibleLedMembers(g, readable.hasAny)
+		} else {
+			running.kafka = slices.DeleteFunc(slices.Clone(g.Members), func(m catalog.KafkaMember) bool { return m.User != user && !seen[[2]string{g.Name, m.ID}] })
+		}
+		if len(running.kafka) > 0 {
+			all[g.Name] = running
 		}
 	}
 	return all
 }
 
+func (g runningGroup) protocolType() string {
+	if g.led != nil {
+		return g.led.Type
+	}
+	return catalog.ConsumerType
+}
+
 func (g runningGroup) state() string {
+	if g.led != nil {
+		return ledStates[g.led.Phase]
+	}
 	moves := func(p *catalog.Group) bool {
 		return slices.ContainsFunc(p.Members, func(m catalog.Member) bool {
 			unclaimed := m.Kafka && m.Role == catalog.Active && !m.Held
@@ -144,13 +163,14 @@ func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsRespo
 	for name := range stored {
 		states[name] = stateEmpty
 	}
-	for name, g := range h.runningGroups(view) {
+	running := h.runningGroups(view)
+	for name, g := range running {
 		states[name] = g.state()
 	}
 	brokers := h.brokers()
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		if wanted(states[name]) && brokers.listsGroup(name) {
-			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: consumerProtocol, GroupState: states[name]})
+			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: running[name].protocolType(), GroupState: states[name]})
 		}
 	}
 }
@@ -161,6 +181,7 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 	running := h.runningGroups(view)
 	stored := sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })
 	numbers := sync.OnceValue(func() map[string]topicPartition { return h.partitionNumbers(view) })
+	readable := h.readableTopics(view)
 	named := map[string]bool{}
 	for _, name := range q.Groups {
 		if named[name] { // a small request must not get a huge answer
@@ -170,7 +191,9 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
-		if g, runs := running[name]; runs && err == nil {
+		if g, runs := running[name]; g.led != nil && err == nil {
+			g.describeLed(readable, &answer)
+		} else if runs && err == nil {
 			g.describe(view, h.client.VHost(), numbers, &answer)
 		} else if err == nil {
 			var names map[string]bool
@@ -178,7 +201,7 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 			answer.State = stateDead
 			if names[name] {
 				answer.State = stateEmpty
-				answer.ProtocolType = consumerProtocol
+				answer.ProtocolType = catalog.ConsumerType
 			}
 		}
 		answer.ErrorCode = codeOf(err, coordinatorLoadInProgress)
@@ -213,7 +236,7 @@ type describedMember struct {
 // describe leaves the nonce out of each member's id, so that it can't be used for a commit.
 func (g runningGroup) describe(view *catalog.State, vhost string, listed func() map[string]topicPartition, a *kmsg.DescribeGroupsResponseGroup) {
 	a.State = g.state()
-	a.ProtocolType = consumerProtocol
+	a.ProtocolType = catalog.ConsumerType
 	a.Protocol = streamAssignor
 	members := map[string]*describedMember{}
 	add := func(id, clientID, host string, numbers map[string]topicPartition) *describedMember {

@@ -10,7 +10,16 @@ import (
 )
 
 func (h *handlers) heartbeat(q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse) {
-	a.ErrorCode = codeOf(h.checkHeartbeat(q), coordinatorNotAvailable)
+	err := h.checkHeartbeat(q)
+	if a.ErrorCode = codeOf(err, coordinatorNotAvailable); a.ErrorCode == groupAuthorizationFailed {
+		h.client.Warn(err, "group", shorten(q.Group)) // the answer has only a code
+	}
+}
+
+// isOutOfContact reports whether this node can neither pass a heartbeat on nor hear of a rebalance. It stops delivering
+// to stream consumers after the same time.
+func (h *handlers) isOutOfContact() bool {
+	return h.client.Directory().Contact() > h.client.Config().GroupPatience/2
 }
 
 // checkHeartbeat answers from this node's view of the catalog, which keeps the groups.
@@ -25,9 +34,7 @@ func (h *handlers) heartbeat(q *kmsg.HeartbeatRequest, a *kmsg.HeartbeatResponse
 // renews the session and gets errRebalancing, whereas errGeneration would tell the client that it
 // has lost its partitions.
 func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
-	// Without contact, this node can neither pass the heartbeat on nor hear of a rebalance. It stops delivering to
-	// stream consumers after the same time.
-	if h.client.Directory().Contact() > h.client.Config().GroupPatience/2 {
+	if h.isOutOfContact() {
 		return errOutOfContact
 	}
 	c := h.caller(q.Group, parseMemberID(q.MemberID))
@@ -35,6 +42,8 @@ func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 	switch {
 	case err != nil:
 		return err
+	case ledGroup(view, c.ref) != nil:
+		return h.checkLedHeartbeat(c, view, m, q.Generation)
 	case m.Generation != q.Generation && !m.Joining:
 		return errGeneration
 	case !h.keepAlive(view, c.ref, m):
@@ -47,19 +56,24 @@ func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 //
 // The metadata's leader keeps two timers for a member, and NoteHeartbeat feeds both. The session
 // timeout runs from the last heartbeat. The rebalance timeout, which is often minutes, runs from
-// the first heartbeat that was told to join.
+// the first heartbeat that was told to join. In a led group it runs from the rebalance's start.
 //
 // A member that has lost a read permission gets no records from a partition that it still holds. If
 // another member could read that partition, this one must go. So it is told to join, and that join
 // is refused and removes it. Its session is not renewed either, so that a client which does not
 // join is removed at the session timeout already.
 func (h *handlers) keepAlive(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) (settled bool) {
-	if name := h.firstUnreadable(view, m.Topics); name != "" && mayBlockOthers(view, ref, m, name) {
+	if h.blocksOthers(view, ref, m) {
 		return false
 	}
 	settled = h.isSettled(view, ref, m)
 	h.config.NoteHeartbeat(ref, !settled)
 	return settled
+}
+
+func (h *handlers) blocksOthers(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) bool {
+	name := h.firstUnreadable(view, m.Topics)
+	return name != "" && mayBlockOthers(view, ref, m, name)
 }
 
 // mayBlockOthers reports whether a member that may not read a stream shares its group with one that perhaps may.

@@ -26,6 +26,8 @@ import (
 //
 // The wait only saves time. If it ends too early, the join succeeds without that partition, and a
 // heartbeat asks b for another join once the partition is free.
+//
+// A group that needs a client's own assignor works as on Kafka instead; see groups_led.go.
 
 const (
 	// These are Kafka's defaults for group.min.session.timeout.ms and group.max.session.timeout.ms.
@@ -49,17 +51,34 @@ type joining struct {
 	clientID        string
 
 	sessionMS, rebalanceMS int32
-	subscription           subscription
-	invalid                error
+	ledRebalanceMS         int32 // as the client has sent it, because it gives its own join up soon after that
+
+	offer        offer
+	subscription subscription // if the catalog assigns
+	unassignable error        // why the catalog can't
+	invalid      error
 }
 
-func newJoining(q *kmsg.JoinGroupRequest, clientID string) *joining {
+// newJoining refuses what needs a leader unless mayLead is set.
+func newJoining(q *kmsg.JoinGroupRequest, clientID string, mayLead bool) *joining {
 	j := &joining{
 		group: q.Group, memberID: q.MemberID, instanceID: q.InstanceID, asksForID: q.Version >= 4, clientID: clientID,
 		sessionMS:   q.SessionTimeoutMillis,
 		rebalanceMS: max(q.RebalanceTimeoutMillis, q.SessionTimeoutMillis), // a member hears of a rebalance only in a heartbeat
 	}
-	j.subscription, j.invalid = readSubscription(q.ProtocolType, q.Protocols)
+	if j.ledRebalanceMS = q.RebalanceTimeoutMillis; j.ledRebalanceMS <= 0 { // version 0 has none
+		j.ledRebalanceMS = q.SessionTimeoutMillis
+	}
+	switch j.offer, j.invalid = readOffer(q.ProtocolType, q.Protocols); {
+	case j.invalid != nil:
+	case !mayLead && j.offer.needsRelease010():
+		j.invalid = refuse(inconsistentGroupProtocol, "the protocol %.40q of type %.40q needs release 0.10 on all nodes", q.Protocols[0].Name, q.ProtocolType)
+	default:
+		j.subscription, j.unassignable = j.offer.firstKnown()
+	}
+	if !mayLead {
+		j.offer.custom = nil // nodes of release 0.9 can't keep them
+	}
 	if session := j.session(); session < sessionTimeoutMin || session > sessionTimeoutMax {
 		j.invalid = errSessionTimeout
 	}
@@ -68,6 +87,18 @@ func newJoining(q *kmsg.JoinGroupRequest, clientID string) *joining {
 }
 
 func (j *joining) session() time.Duration { return time.Duration(j.sessionMS) * time.Millisecond }
+
+func (j *joining) instance() string { return *cmp.Or(j.instanceID, new("")) }
+
+// memory is what the request holds while it waits, which in a led group may be minutes.
+func (j *joining) memory() int {
+	const copies = 8 // a consumer's topics and partitions are decoded from the bytes
+	bytes := len(j.group) + len(j.memberID) + len(j.instance()) + len(j.clientID)
+	for _, p := range j.offer.protocols {
+		bytes += len(p.Name) + copies*len(p.Metadata)
+	}
+	return bytes
+}
 
 // isAnonymous reports whether the request has neither a member id nor a static member's instance
 // id. If its client tried again, nothing would tie the two requests to one member.
@@ -82,24 +113,24 @@ func (h *handlers) joinGroup(j *joining, a *kmsg.JoinGroupResponse) (afterwards 
 	if j.memberID == "" {
 		id = newMemberID(h.client.Login().Identity().Name, j)
 	}
-	if j.invalid == nil && j.isAnonymous() && j.asksForID {
-		// A client that abandons a join repeats it with this id, so it leaves no member behind that holds partitions.
-		a.ErrorCode = memberIDRequired
-		a.MemberID = id.String()
-		return nil
-	}
-	m, err := h.join(j, id)
+	err := j.invalid
 	switch {
-	case err == nil:
-		a.Generation = m.Generation
-		a.ProtocolType = new(consumerProtocol)
-		a.Protocol = new(m.Assignor)
-		a.LeaderID = groupLeader
-		a.MemberID = memberID{id: m.ID, nonce: m.Nonce}.String()
-	case errors.Is(err, catalog.ErrUnsafe): // the topic has moved to another site, which takes a new connection
-		afterwards = errSendAway
+	case err != nil:
+	case !j.isAnonymous() || !j.asksForID:
+		err = h.join(j, id, a)
+	default:
+		if err = h.checkNewcomer(j, id); err == nil {
+			// A client that abandons a join repeats it with this id, so it leaves no member behind that holds partitions.
+			a.ErrorCode = memberIDRequired
+			a.MemberID = id.String()
+			return nil
+		}
 	}
 	a.ErrorCode = groupCodeOf(err)
+	if errors.Is(err, catalog.ErrUnsafe) || errors.Is(err, errOtherSite) { // the other site takes a new connection
+		a.ErrorCode = notCoordinator
+		afterwards = errSendAway
+	}
 	if afterwards != nil || isWorthLogging(a.ErrorCode) {
 		h.client.Warn(err, "group", shorten(j.group), "client", shorten(j.clientID)) // the answer has only a code
 	}
@@ -114,7 +145,29 @@ func isWorthLogging(code int16) bool {
 	return true
 }
 
-// join takes three steps. The member gives up partitions, waits a moment for others to do so, and gets its own.
+// join chooses who assigns. The catalog refuses the wrong choice, as when another member's join has just handed the
+// group over. The member then joins in the other way, without its client's noticing.
+func (h *handlers) join(j *joining, id memberID, a *kmsg.JoinGroupResponse) error {
+	c := h.caller(j.group, id)
+	if id == (memberID{}) {
+		return errUnknownMember
+	}
+	if err := c.catchUp(); err != nil { // for a topic or a permission that was just made
+		return err
+	}
+	needsLeader := func() bool { return h.needsLeader(h.client.Directory().View(), j, id) }
+	for isLed := needsLeader(); ; isLed = !isLed {
+		way := h.joinAlone
+		if isLed {
+			way = h.joinLed
+		}
+		if err := way(c, j, id, a); !errors.Is(err, catalog.ErrStaleVersion) || needsLeader() == isLed {
+			return err
+		}
+	}
+}
+
+// joinAlone takes three steps. The member gives up partitions, waits a moment for others to do so, and gets its own.
 //
 // The wait takes at most half of the session timeout, because the join does not renew the session
 // while it waits.
@@ -128,63 +181,75 @@ func isWorthLogging(code int16) bool {
 //	the connection ends during the wait             it stays, unless the request is anonymous
 //
 // If a removal fails, or the client does not come back, the session timeout removes the member.
-func (h *handlers) join(j *joining, id memberID) (*catalog.KafkaMember, error) {
-	c := h.caller(j.group, id)
-	switch {
-	case j.invalid != nil:
-		return nil, j.invalid
-	case id == memberID{}:
-		return nil, errUnknownMember
-	}
-	if err := c.catchUp(); err != nil { // for a topic or a permission that was just made
-		return nil, err
-	}
+func (h *handlers) joinAlone(c *caller, j *joining, id memberID, a *kmsg.JoinGroupResponse) error {
 	atJoin := h.client.Directory().View() // withheld compares the topics with this view
 	if err := h.enter(c, j, id); err != nil {
-		isFinal := groupCodeOf(err) != notCoordinator
-		if m, missing := c.findIn(h.client.Directory().View()); missing == nil && isFinal {
-			_ = c.leave(m)
-		}
-		return nil, err
+		c.leaveIfRefused(err)
+		return err
 	}
 	m, err := c.findIn(h.client.Directory().View())
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if err := h.awaitOthers(c.ref, min(joinWaitMax, j.session()/2)); err != nil {
 		if j.isAnonymous() {
 			_ = c.leave(m)
 		}
-		return nil, err
+		return err
 	}
-	return m, c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Withheld: h.withheld(j.subscription, atJoin)})
+	if err := c.propose(&catalog.AssignKafkaMember{Member: c.ref, Generation: m.Generation, Withheld: h.withheld(j.subscription, atJoin)}); err != nil {
+		return err
+	}
+	a.Generation = m.Generation
+	a.ProtocolType = new(catalog.ConsumerType)
+	a.Protocol = new(m.Assignor)
+	a.LeaderID = groupLeader
+	a.MemberID = memberID{id: m.ID, nonce: m.Nonce}.String()
+	return nil
 }
 
 // enter checks the member's permissions, and proposes the first half of the join.
-//
-// It proposes nothing once the connection is ending. The client may have joined through another
-// connection by then, and this older request would take the partitions of that join away again.
 func (h *handlers) enter(c *caller, j *joining, id memberID) error {
+	if err := h.checkBeforeHandover(j); err != nil {
+		return err
+	}
 	view := h.client.Directory().View()
-	if name := h.firstUnreadable(view, j.subscription.topics); name != "" {
-		return refuse(groupAuthorizationFailed, "the user lacks the read permission for %q, to which the consumer subscribes", name)
+	command, err := h.joinCommand(view, j, id, j.subscription.topics)
+	if err != nil {
+		return err
+	}
+	command.Owned = j.subscription.owned
+	if refused := command.CheckShare(view); refused != nil {
+		return refused
+	}
+	return h.proposeJoin(c, command)
+}
+
+// joinCommand returns what both kinds of joins have in common, unless the user may not read the topics.
+func (h *handlers) joinCommand(view *catalog.State, j *joining, id memberID, topics []string) (*catalog.JoinKafkaGroup, error) {
+	if name := h.firstUnreadable(view, topics); name != "" {
+		return nil, refuse(groupAuthorizationFailed, "the user lacks the read permission for %q, to which the consumer subscribes", name)
 	}
 	user := h.client.Login().Identity()
 	command := &catalog.JoinKafkaGroup{
-		VHost: c.ref.VHost, Group: j.group, New: id.isNew, Owned: j.subscription.owned,
+		VHost: h.client.VHost(), Group: j.group, New: id.isNew,
 		Consumer: catalog.KafkaConsumer{
 			ID: id.id, Nonce: id.nonce, User: user.Name, ByToken: user.ByToken(),
-			Topics: j.subscription.topics, Assignor: j.subscription.assignor, SessionMS: j.sessionMS, RebalanceMS: j.rebalanceMS,
-			InstanceID: memberText(*cmp.Or(j.instanceID, new(""))), ClientID: memberText(j.clientID),
+			Topics: topics, Assignor: j.subscription.assignor, SessionMS: j.sessionMS, RebalanceMS: j.rebalanceMS,
+			CustomAssignors: j.offer.custom, PreferredCustom: j.offer.preferredCustom,
+			InstanceID: cutText(j.instance(), memberTextBytesMax), ClientID: cutText(j.clientID, memberTextBytesMax),
 			Host: h.client.Conn().Peer.Addr().String(), Node: h.client.Config().NodeName,
 		},
 	}
 	if left, limited := h.client.Quota().ChannelsLeft(view); limited {
 		command.UserMax = new(int(left))
 	}
-	if refused := command.CheckShare(view); refused != nil {
-		return refused
-	}
+	return command, nil
+}
+
+// proposeJoin proposes nothing once the connection is ending. The client may have joined through another connection by
+// then, and this older request would undo that join.
+func (h *handlers) proposeJoin(c *caller, command catalog.Body) error {
 	select {
 	case <-h.client.Waiter().Stopping:
 		return wait.ErrClosed
@@ -193,8 +258,8 @@ func (h *handlers) enter(c *caller, j *joining, id memberID) error {
 	}
 }
 
-func memberText(text string) string {
-	return strings.ToValidUTF8(text[:min(len(text), memberTextBytesMax)], "")
+func cutText(text string, bytesMax int) string {
+	return strings.ToValidUTF8(text[:min(len(text), bytesMax)], "")
 }
 
 // firstUnreadable returns a partition of the topics that the user may not read, or "". A missing topic counts if the
@@ -232,22 +297,4 @@ func (h *handlers) awaitOthers(member catalog.KafkaMemberRef, limit time.Duratio
 		}
 	}
 	return nil
-}
-
-// syncGroup returns the catalog's assignment.
-func (h *handlers) syncGroup(q *kmsg.SyncGroupRequest, a *kmsg.SyncGroupResponse) {
-	a.MemberAssignment = []byte{}
-	c := h.caller(q.Group, parseMemberID(q.MemberID))
-	view, m, err := c.findAfterJoin(q.Generation)
-	if err == nil && (m.Joining || m.Generation != q.Generation) {
-		err = errRebalancing
-	}
-	if a.ErrorCode = groupCodeOf(err); err != nil {
-		return
-	}
-	assigned, _ := view.KafkaAssignment(c.ref, nil)
-	a.ProtocolType = new(consumerProtocol)
-	a.Protocol = new(m.Assignor)
-	a.MemberAssignment = encodeAssignment(assigned)
-	h.config.NoteHeartbeat(c.ref, false)
 }

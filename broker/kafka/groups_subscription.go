@@ -11,13 +11,10 @@ import (
 
 // This file has the consumer protocol: the bytes that clients exchange inside the calls for groups.
 
-const (
-	consumerProtocol    = "consumer"
-	cooperativeAssignor = "cooperative-sticky"
-)
+const cooperativeAssignor = "cooperative-sticky"
 
 // assignors are those whose promises the catalog's assignment keeps, apart from stickiness and racks. The last three
-// are KafkaJS's, kafka-go's and brod's. Any other may be the application's own, and must not be ignored in silence.
+// are KafkaJS's, kafka-go's and brod's. Any other is a custom assignor, which only a client can run.
 var assignors = []string{"range", "roundrobin", "sticky", cooperativeAssignor, "RoundRobinAssigner", "rack-affinity", "roundrobin_v2"}
 
 // subscription is what a member asks for.
@@ -31,21 +28,12 @@ func (s subscription) isSticky() bool {
 	return s.assignor == "sticky" || s.assignor == cooperativeAssignor
 }
 
-// readSubscription reads the protocol that the client prefers.
-func readSubscription(protocolType string, protocols []kmsg.JoinGroupRequestProtocol) (subscription, error) {
-	switch {
-	case protocolType != consumerProtocol:
-		return subscription{}, refuse(inconsistentGroupProtocol, "Millrace has groups only for consumers, and not for the protocol type %.40q", protocolType)
-	case len(protocols) == 0:
-		return subscription{}, refuse(inconsistentGroupProtocol, "the consumer names no assignor")
-	case protocols[0].Name == "stream":
-		return subscription{}, refuse(inconsistentGroupProtocol, "Millrace does not support Kafka Streams, which needs its own assignor, compaction and transactions")
-	case !slices.Contains(assignors, protocols[0].Name):
-		return subscription{}, refuse(inconsistentGroupProtocol, "Millrace assigns partitions itself, and can't run the assignor %.40q: use range, roundrobin, sticky or %s",
-			protocols[0].Name, cooperativeAssignor)
-	}
-	s := subscription{assignor: protocols[0].Name, owned: catalog.KafkaPartitions{}}
-	data := protocols[0].Metadata
+func isKnownAssignor(name string) bool { return slices.Contains(assignors, name) }
+
+// readSubscription reads a consumer's metadata, which begins with its topics whatever the assignor is.
+func readSubscription(protocol kmsg.JoinGroupRequestProtocol) (subscription, error) {
+	s := subscription{assignor: protocol.Name, owned: catalog.KafkaPartitions{}}
+	data := protocol.Metadata
 	if s.assignor != cooperativeAssignor && len(data) >= 2 {
 		// Later versions only append fields. kafka-go says 1 but sends 0, and eager clients list partitions that they have given up.
 		data = append([]byte{0, 0}, data[2:]...)
@@ -78,4 +66,27 @@ func encodeAssignment(partitions catalog.KafkaPartitions) []byte {
 		assignment.Topics = append(assignment.Topics, kmsg.ConsumerMemberAssignmentTopic{Topic: topic, Partitions: partitions[topic]})
 	}
 	return assignment.AppendTo(nil)
+}
+
+// readAssignment returns the wanted partitions, which are sorted, in a leader's bytes for one consumer. The leader may
+// have written anything, so it ends at the first fault.
+//
+//	version i16 │ topics, each with its partitions │ what later versions and the assignor add
+func readAssignment(data []byte, wanted func(topic string) []int32) catalog.KafkaPartitions {
+	in := input{body: data, left: len(data)}
+	in.int16()
+	assigned := catalog.KafkaPartitions{}
+	for topics := in.length(); topics > 0 && in.err == nil; topics-- {
+		topic := in.text()
+		for count := in.length(); count > 0 && in.err == nil; count-- {
+			partition := in.int32()
+			if _, isWanted := slices.BinarySearch(wanted(topic), partition); !isWanted || in.err != nil {
+				continue
+			}
+			if at, repeated := slices.BinarySearch(assigned[topic], partition); !repeated {
+				assigned[topic] = slices.Insert(assigned[topic], at, partition)
+			}
+		}
+	}
+	return assigned
 }

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // followSwitch returns errSendAway if the connection must end after an answer, because its member may belong to
@@ -23,6 +25,29 @@ func (h *handlers) followSwitch(a kmsg.Response) error {
 		}
 	}
 	return nil
+}
+
+// errOtherSite makes a member join anew. followSwitch ends its connection.
+var errOtherSite = refuse(unknownMemberID, "a switch has moved all compact topics that the user may write to another site, and the group goes with them")
+
+// checkSite keeps the workers of Connect and the instances of a schema registry from staying with a former primary.
+//
+// Their producers follow a switch, but their group names no topic, so the catalog can't tell that it has moved. Each site
+// would then have a leader. They keep their state in compact topics, so the group belongs where those can be written.
+func (h *handlers) checkSite(view *catalog.State, protocolType string) (err error) {
+	if protocolType == catalog.ConsumerType {
+		return nil
+	}
+	for stream := range view.StreamsOf(h.client.VHost()) {
+		if !stream.IsCompact() || !h.client.May(catalog.Write, stream.Name) {
+			continue
+		}
+		if !stream.Mirror.Switched {
+			return nil
+		}
+		err = errOtherSite
+	}
+	return err
 }
 
 // switchedReadTime is how long one connection may fetch from a former primary.
@@ -50,6 +75,8 @@ func (h *fetchHandler) readsSwitched(f *fetch) bool {
 func refusesMember(a kmsg.Response) bool {
 	switch a := a.(type) {
 	case *kmsg.HeartbeatResponse:
+		return a.ErrorCode == unknownMemberID
+	case *kmsg.SyncGroupResponse:
 		return a.ErrorCode == unknownMemberID
 	case *kmsg.OffsetCommitResponse:
 		return slices.ContainsFunc(a.Topics, func(t kmsg.OffsetCommitResponseTopic) bool {

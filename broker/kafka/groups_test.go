@@ -3,10 +3,13 @@ package kafka
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"unicode/utf8"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 func subscriptionOf(version int16) []byte {
@@ -26,10 +29,9 @@ func TestSubscription(t *testing.T) {
 		"kafka-go's wrong version":   {"range", append([]byte{0, 1}, subscriptionOf(0)[2:]...), "[a b] map[] 0"},
 		"owned partitions are cut":   {cooperativeAssignor, subscriptionOf(1)[:len(subscriptionOf(1))-1], "[] map[] 23"},
 		"empty":                      {"range", nil, "[] map[] 23"},
-		"the application's assignor": {"mine", subscriptionOf(0), "[] map[] 23"},
-		"the one of Kafka Streams":   {"stream", subscriptionOf(0), "[] map[] 23"},
+		"the application's assignor": {"mine", subscriptionOf(3), "[a b] map[] 0"},
 	} {
-		s, err := readSubscription(consumerProtocol, []kmsg.JoinGroupRequestProtocol{{Name: row.assignor, Metadata: row.data}, {Name: "range", Metadata: subscriptionOf(0)}})
+		s, err := readSubscription(kmsg.JoinGroupRequestProtocol{Name: row.assignor, Metadata: row.data})
 		if got := fmt.Sprint(s.topics, s.owned, groupCodeOf(err)); got != row.want {
 			t.Errorf("%s: %s (%v), want %s", name, got, err, row.want)
 		}
@@ -42,7 +44,7 @@ func FuzzSubscription(f *testing.F) {
 		f.Add(subscriptionOf(version))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		s, _ := readSubscription(consumerProtocol, []kmsg.JoinGroupRequestProtocol{{Name: cooperativeAssignor, Metadata: data}})
+		s, _ := readSubscription(kmsg.JoinGroupRequestProtocol{Name: cooperativeAssignor, Metadata: data})
 		for i, topic := range s.topics {
 			if !utf8.ValidString(topic) || i > 0 && topic <= s.topics[i-1] {
 				t.Fatalf("the topics are %q", s.topics)
@@ -66,8 +68,9 @@ func FuzzMemberID(f *testing.F) {
 		}
 		f.Add(id.String())
 	}
+	f.Add(ledMemberID(&catalog.KafkaMember{KafkaConsumer: catalog.KafkaConsumer{ID: "a", Nonce: "AAAAAAAA", ClientID: "é: @"}}))
 	f.Fuzz(func(t *testing.T, text string) {
-		if id := parseMemberID(text); id != (memberID{}) && (id.String() != text || id.id == "" || !utf8.ValidString(text)) {
+		if id := parseMemberID(text); id != (memberID{}) && (!strings.HasSuffix(text, id.String()) || id.id == "" || !utf8.ValidString(id.String())) {
 			t.Fatalf("%q is read as %+v", text, id)
 		}
 	})

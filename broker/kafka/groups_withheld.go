@@ -15,7 +15,7 @@ import (
 //   - Java retries its commit before a join until the rebalance timeout, and an eager member reads nothing meanwhile. So
 //     that commit fails with errRebalancing, after which Java goes on.
 //
-// An election is too short for either, and requests wait for it.
+// An election is too short for either, and requests wait for it. A client that leads a group withholds nothing.
 
 // withoutQuorum returns the partitions of some topics for which askLeader would return errNoQuorum.
 func (h *handlers) withoutQuorum(view *catalog.State, topics []string) catalog.KafkaPartitions {
@@ -64,6 +64,12 @@ func (h *handlers) withheld(s subscription, atJoin *catalog.State) catalog.Kafka
 
 // isSettled reports whether a join would change nothing for a member.
 func (h *handlers) isSettled(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) bool {
+	if g := ledGroup(view, ref); g != nil {
+		return g.Led.Phase != catalog.LedJoining
+	}
+	if view.KafkaNeedsLeader(ref.VHost, ref.Group, &m.KafkaConsumer) { // the last obstacle to a handover has left
+		return false
+	}
 	_, settled := view.KafkaAssignment(ref, nil)
 	if !settled { // which is rare, so most heartbeats are spared the second walk
 		_, settled = view.KafkaAssignment(ref, h.withoutQuorum(view, m.Topics))

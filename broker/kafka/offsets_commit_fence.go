@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"cmp"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,6 +11,7 @@ import (
 )
 
 // renewEvery bounds how often a connection's commits count as a heartbeat, which costs a walk of the member's partitions.
+// A request that waits for a led group counts as often.
 const renewEvery = time.Second
 
 // committer decides which offsets of a commit are stored:
@@ -37,24 +40,53 @@ const renewEvery = time.Second
 //
 // So a can commit its last work, and b can't overwrite it with a position from an earlier time
 // when it had the partition.
+//
+// In a led group, only the leader knows who holds a partition, and Kafka's rule applies; see checkLedCommit.
 type committer struct {
 	*caller
-	isMember bool  // the request has a member id or a generation
-	err      error // refuses the whole request
+	isMember   bool // the request has a member id or a generation
+	generation int32
+	err        error // refuses the whole request
 }
 
 func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
-	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "" || q.Generation > 0, err: checkGroupID(q.Group)}
+	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "" || q.Generation > 0, generation: q.Generation, err: checkGroupID(q.Group)}
 	if c.err != nil || !c.isMember {
 		return c
 	}
 	view, m, err := c.findAfterJoin(q.Generation)
+	if err == nil && m.LedGeneration != 0 {
+		if ledGroup(view, c.ref).Led.Phase == catalog.LedSyncing { // the member may have its assignment from another node
+			view, m, err = c.findNow()
+		}
+		err = cmp.Or(err, h.checkMayLead(q.Group))
+	}
+	if err == nil {
+		err = c.checkLedCommit(view, m)
+	}
 	c.err = err
 	if err == nil && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
 		h.renewed = time.Now()
 		h.keepAlive(view, c.ref, m)
 	}
 	return c
+}
+
+// checkLedCommit takes a member's commits from its assignment until the end of the next rebalance's joins. So it can
+// commit its last work when it hears of that rebalance, and a member that has missed one can't overwrite its successor's.
+//
+// A fence by partitions would be wrong here, because a cooperative member commits a partition after the assignment that
+// has taken it away. A member from before a handover keeps the catalog's rule until its first generation.
+func (c committer) checkLedCommit(view *catalog.State, m *catalog.KafkaMember) error {
+	switch {
+	case m.LedGeneration == 0:
+		return nil
+	case m.LedGeneration != c.generation:
+		return errGeneration
+	case ledGroup(view, c.ref).Led.Phase == catalog.LedSyncing:
+		return errRebalancing
+	}
+	return nil
 }
 
 // mayStore applies the first table to one partition. False without an error means "dropped".
@@ -71,11 +103,16 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		return exists
 	}
 	if c.isMember {
-		m, err := c.findIn(c.client.Directory().View())
+		view := c.client.Directory().View()
+		m, err := c.findIn(view)
+		if err == nil {
+			err = c.checkLedCommit(view, m)
+		}
 		if err != nil {
 			return false, err
 		}
-		return m.Held.Has(at.topic, at.partition) || !hasMembers(), nil
+		holds := m.Held.Has(at.topic, at.partition) || m.LedGeneration != 0 && isReadByLedGroup(view, stream, c.ref.Group)
+		return holds || !hasMembers(), nil
 	}
 	if !hasMembers() {
 		return true, nil
@@ -87,4 +124,9 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		return false, errUnknownMember
 	}
 	return true, nil
+}
+
+func isReadByLedGroup(view *catalog.State, stream *catalog.Stream, group string) bool {
+	g, exists := view.Group(stream.VHost, stream.Name, group)
+	return exists && slices.ContainsFunc(g.Members, func(m catalog.Member) bool { return m.IsLedGroup() })
 }

@@ -82,6 +82,7 @@ func (in *input) header(bytesMax int) (h header) {
 	h.key = kmsg.Key(in.int16())
 	switch h.key {
 	case kmsg.Produce:
+	case kmsg.SyncGroup: // readSync skips a large one, so that it gets an answer
 	case kmsg.Fetch:
 		in.limit(fetchRequestBytesMax)
 	case kmsg.Metadata:

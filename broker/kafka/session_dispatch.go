@@ -7,6 +7,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // serve reads requests until the connection ends, and returns the reason.
@@ -80,6 +81,8 @@ func (s *session) accept(h header) (job, error) {
 		return job{bytes: p.bytes, run: func() error { return p.answer(s.out, h.correlation, s.resends) }}, nil
 	case h.key == kmsg.Fetch:
 		return s.acceptFetch(h)
+	case h.key == kmsg.SyncGroup:
+		return s.acceptSync(h)
 	}
 	weight := decodedWeight * s.in.left
 	q, err := s.decode(h)
@@ -100,9 +103,9 @@ func (s *session) accept(h header) (job, error) {
 	case *kmsg.OffsetCommitRequest:
 		return s.acceptCommit(h, q, weight), nil
 	case *kmsg.JoinGroupRequest:
-		j := newJoining(q, h.clientID)
+		j := newJoining(q, h.clientID, s.client.Directory().View().Agreed() >= catalog.Release010)
 		a := q.ResponseKind().(*kmsg.JoinGroupResponse)
-		return job{bytes: weight, run: func() error {
+		return job{bytes: j.memory(), run: func() error {
 			afterwards := s.handlers.joinGroup(j, a)
 			return cmp.Or(s.out.answer(h.correlation, a), afterwards)
 		}}, nil
@@ -122,6 +125,18 @@ func (s *session) acceptCommit(h header, q *kmsg.OffsetCommitRequest, weight int
 		a := commits.answer(&s.handlers, q)
 		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
 	}}
+}
+
+func (s *session) acceptSync(h header) (job, error) {
+	q := readSync(&s.in, h.version)
+	if s.in.err != nil {
+		return job{}, s.in.err
+	}
+	a := h.request().ResponseKind().(*kmsg.SyncGroupResponse)
+	return job{bytes: q.memory(), run: func() error {
+		s.handlers.syncGroup(q, a)
+		return cmp.Or(s.out.answer(h.correlation, a), s.handlers.followSwitch(a))
+	}}, nil
 }
 
 func (s *session) acceptFetch(h header) (job, error) {

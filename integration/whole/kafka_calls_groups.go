@@ -136,9 +136,9 @@ func (t *callTrial) groupsInEachVersion() {
 	})
 	c = t.connect()
 	q := joinRequest(t.group, rangeAssignor, "ant")
-	q.ProtocolType = "connect"
+	q.ProtocolType = ""
 	_, err := c.join(q)
-	t.expect("a join that is no consumer's", err, kerr.InconsistentGroupProtocol)
+	t.expect("a join without a protocol type", err, kerr.InconsistentGroupProtocol)
 	q = joinRequest(t.group, rangeAssignor, "ant")
 	q.SessionTimeoutMillis = int32((31 * time.Minute).Milliseconds())
 	_, err = c.join(q)

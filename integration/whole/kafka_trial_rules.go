@@ -266,7 +266,7 @@ func (t *trial) storeAtLeader(name string, offset chunk.Offset) {
 }
 
 func (t *trial) refusedJoins() {
-	t.expect("a join with an unknown assignor", t.newMember("custom", kafkaTopic).join(), kerr.InconsistentGroupProtocol)
+	t.expect("a join with a nameless assignor", t.newMember("", kafkaTopic).join(), kerr.InconsistentGroupProtocol)
 	hasty := t.newMember(rangeAssignor, kafkaTopic)
 	hasty.session = shortSession - time.Second
 	t.expect("a join with too short a session", hasty.join(), kerr.InvalidSessionTimeout)

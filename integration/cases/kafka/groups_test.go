@@ -159,13 +159,11 @@ func TestGroups_followTheirTopics(t *testing.T) {
 }
 
 func TestGroups_refusals(t *testing.T) {
-	n, c := start(t)
+	_, c := start(t)
 	c.create("orders", 2)
-	c.want(23, joinGroup("app", "", "mine", "orders"))
-	awaitLog(t, n, `assignor \"mine\"`)
 	for want, change := range map[int16][]func(q *kmsg.JoinGroupRequest){
 		23: {
-			func(q *kmsg.JoinGroupRequest) { q.ProtocolType = "connect" },
+			func(q *kmsg.JoinGroupRequest) { q.ProtocolType = "" },
 			func(q *kmsg.JoinGroupRequest) { q.Protocols = nil },
 			func(q *kmsg.JoinGroupRequest) { q.Protocols[0].Metadata = q.Protocols[0].Metadata[:7] },
 		},
