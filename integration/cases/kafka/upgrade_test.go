@@ -39,6 +39,15 @@ func TestUpgrade_besideALeaderOfRelease09(t *testing.T) {
 	}
 	same(t, "the configs", early.declared("new"), "retention.ms=60000")
 
+	// Nor can they keep a group that a client leads, or a member's custom assignors.
+	for _, m := range []*ledMember{early.worker(), early.custom("mine range")} {
+		m.want(23, m.joinRequest())
+	}
+	awaitLog(t, upgraded, "needs release 0.10 on all nodes")
+	ready := early.custom("range mine")
+	ready.join()
+	ready.leave()
+
 	// The client's node judges the batches, whichever release leads.
 	var end int64
 	var c *conn
