@@ -137,7 +137,7 @@ func (p *platform) restore(folder string) {
 // switchOver lets the standby follow the primary, makes a planned switch, and moves the address.
 // The former primary keeps running as p.sites.standby, and the balancer closes no connection to it.
 func (p *platform) switchOver(feed string) {
-	p.sites.follow(feed)
+	p.sites.createFeed(feed).Run("mirror status --wait", feed)
 	p.sites.swap(feed)
 	p.use(p.sites.primary)
 }

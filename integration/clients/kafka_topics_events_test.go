@@ -264,11 +264,17 @@ func (s *switchedSites) switchOver(feed string) {
 
 // follow returns once the standby has caught up with the primary.
 func (s *switchedSites) follow(feed string) {
-	operator := rig.Site{T: s.run.t, Node: s.standby.Nodes[0]}
-	operator.Run("mirror create "+feed+" --all --replace --from-http", strings.Replace(s.primary.Nodes[0].HTTP, "//", "//mover@", 1))
+	operator := s.createFeed(feed)
 	for _, stream := range topicStreams() {
 		operator.Await(stream, mirror.CaughtUp, 1)
 	}
+}
+
+// createFeed returns the standby's operator.
+func (s *switchedSites) createFeed(feed string) rig.Site {
+	operator := rig.Site{T: s.run.t, Node: s.standby.Nodes[0]}
+	operator.Run("mirror create "+feed+" --all --replace --from-http", strings.Replace(s.primary.Nodes[0].HTTP, "//", "//mover@", 1))
+	return operator
 }
 
 // swap makes a planned switch. Moving the address closes no connection.
