@@ -12,6 +12,8 @@ import (
 var errCompactRefused = errors.New("topics are never compacted by key; with the setting kafka.compact_topics=keep, " +
 	"Millrace accepts such a topic and keeps every record, so no space is reclaimed and a tombstone erases nothing")
 
+var errNeverDeletes = refuse(policyViolation, "the topic's cleanup.policy does not include delete")
+
 // checkBecomesCompact applies kafka.compact_topics. A topic that is compact already stays usable whatever the setting is,
 // because a restore or a feed may have brought it.
 func (h *handlers) checkBecomesCompact(from, to catalog.KafkaConfigs) error {
@@ -21,9 +23,10 @@ func (h *handlers) checkBecomesCompact(from, to catalog.KafkaConfigs) error {
 	return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, to.Map()[topicconfig.CleanupPolicy], errCompactRefused))
 }
 
-// checkKeepsRecords refuses to make a partition compact while a limit that an operator has set would delete its records.
+// checkKeepsRecords refuses a new cleanup.policy that promises to keep more, while a limit that an operator has set would delete its records.
 func checkKeepsRecords(before, after *catalog.Stream) error {
-	if before.IsCompact() || !after.IsCompact() {
+	keepsMore := after.IsCompact() && after.Kafka.Cleanup != before.Kafka.Cleanup && before.Kafka.Cleanup != catalog.CleanupCompact
+	if !keepsMore {
 		return nil
 	}
 	unset := after.With(catalog.RetentionChange{Unset: catalog.LimitSet{MaxLengthBytes: true, MaxAge: true}})

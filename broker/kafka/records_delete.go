@@ -78,6 +78,8 @@ func (h *handlers) deleteRecords(q *kmsg.DeleteRecordsRequest, a *kmsg.DeleteRec
 				d.err = refused
 			case partition < 0 || int(partition) >= len(t.streams):
 				d.err = errUnknownTopic
+			case t.streams[partition].Kafka.Cleanup == catalog.CleanupCompact:
+				d.err = errNeverDeletes
 			default:
 				tasks = append(tasks, func() {
 					d.err = leaders.ask(t.streams[partition], func(leader *route.Target) error { return h.planDeletion(leader, d) })
@@ -134,7 +136,7 @@ func (h *handlers) recordDeletion(command *catalog.DeleteKafkaRecords) error {
 	switch _, refused := errors.AsType[*catalog.Refusal](err); {
 	case err == nil:
 		return nil
-	case refused: // one of the topics has just been deleted or demoted
+	case refused: // one of the topics has just been deleted, demoted or made compact
 		return route.ErrUnavailable
 	}
 	return refuse(requestTimedOut, "the records may or may not be deleted: %v", err)

@@ -21,9 +21,8 @@ func TestCompact_retention(t *testing.T) {
 			t.Errorf("%q is read as %q, with the limits %+v", policy, s.Kafka.Cleanup, r)
 		}
 		older := s.WithoutKafka()
-		older.OperatorPolicy = Rule{}
 		if r := older.Retention(); older.IsCompact() || r.MaxLengthBytes != 0 || r.MaxAge != want.age {
-			t.Errorf("%q has the limits %+v under a policy of release 0.9", policy, r)
+			t.Errorf("%q has the limits %+v in an export for release 0.9", policy, r)
 		}
 		if r := s.With(RetentionChange{MaxAge: new("2D")}).Retention(); r.MaxLengthBytes != 0 || r.MaxAge != "2D" || r.AgeFrom.Kind != BySetting {
 			t.Errorf("%q has the limits %+v after an operator has set one", policy, r)
@@ -46,5 +45,19 @@ func TestCompact_refusesABadMark(t *testing.T) {
 		{Text: "{}", Cleanup: CleanupCompactDelete, MaxLengthBytes: 1},
 	} {
 		w.refused(&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{{Streams: streams, To: k}}}, ErrBadArgument)
+	}
+}
+
+// The node that proposes a deletion may not know yet that the topic has changed.
+func TestCompact_refusesALateDeletion(t *testing.T) {
+	for policy, refused := range map[string]bool{"compact": true, "compact,delete": false} {
+		w, streams := kafkaTopicWorld(t, kafkaConfigs("cleanup.policy="+policy))
+		move := KafkaStartMove{Stream: streams[0], Start: Trim{Before: 1, Newest: 1}}
+		deletion := &DeleteKafkaRecords{VHost: "/", Topics: []KafkaDeletion{{Partitions: []KafkaStartMove{move}}}}
+		if refused {
+			w.refused(deletion, ErrStaleVersion)
+		} else {
+			w.ok(deletion)
+		}
 	}
 }

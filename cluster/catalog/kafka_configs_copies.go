@@ -32,7 +32,13 @@ func (s Stream) WithKafka(k KafkaConfigs) *Stream {
 }
 
 // WithoutKafka returns a copy of the stream that has the same retention, and no Kafka configs.
-func (s *Stream) WithoutKafka() *Stream { return s.With(s.KafkaLimits()).WithKafka(KafkaConfigs{}) }
+func (s *Stream) WithoutKafka() *Stream {
+	plain := s.With(s.KafkaLimits()).WithKafka(KafkaConfigs{})
+	if s.IsCompact() {
+		plain.OperatorPolicy = Rule{} // it would cap the set limits
+	}
+	return plain
+}
 
 // ParseExported reads the set limits and the Kafka configs of an export. marked are the stream's KafkaLimits.
 // A set limit counts if it differs from its mark, or if the configs are gone, because somebody has edited the export.

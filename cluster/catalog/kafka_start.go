@@ -65,6 +65,8 @@ func (p KafkaStartMove) apply(e *edit, vhost string) *Refusal {
 		return refuse(ErrStreamMissing, "incarnation %s", p.Stream)
 	case s.Mirrored():
 		return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
+	case s.Kafka.Cleanup == CleanupCompact:
+		return refuse(ErrStaleVersion, "%q has become compact", s.Name)
 	case p.Start.Before == 0:
 		return refuse(ErrBadArgument, "no message lies before offset 0")
 	case p.Trim.Before > p.Start.Before:

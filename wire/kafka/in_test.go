@@ -141,7 +141,11 @@ func FuzzAppendEntries(f *testing.F) {
 	f.Fuzz(func(t *testing.T, records []byte, count int32, millis int64) {
 		_, _ = produce(t, records, math.MaxInt) // as a whole batch, it must not panic
 		batch := seal(head{Magic: 2, Count: count, LastDelta: count - 1, Base: millis}, records)
+		keys := (&Batch{Count: int(count)}).CheckKeys(records)
 		if _, err := produce(t, batch, math.MaxInt); !errors.Is(err, ErrInvalid) {
+			if keyless := slices.ContainsFunc(decode(batch), func(s sample) bool { return s.key == nil }); keyless != (keys != nil) {
+				t.Errorf("a record lacks its key: %t, but the check says %v", keyless, keys)
+			}
 			checkRoundTrip(t, batch)
 			_, _ = filterValues(t, batch)
 		}
