@@ -65,7 +65,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Gaps = s.Gaps
 			if s.Saved() {
 				settings.Floor = new(s.Stored.First)
-				boundLocally(&settings, &c.Bucket)
+				boundLocally(&settings, &c.Bucket, s.IsCompact())
 			}
 			settings.BytesCap = s.Capped().MaxLengthBytes
 			settings.AgeCap = s.Capped().MaxAge

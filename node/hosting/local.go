@@ -195,9 +195,13 @@ func Settings(a catalog.Arguments, t *config.Tracking) replication.Settings {
 
 // boundLocally adds the local limits of a stream in tiered storage. Retention deletes only whole
 // units from the disk, so boundLocally also lowers the size and age at which a new unit begins.
-func boundLocally(s *replication.Settings, b *config.Bucket) {
+//
+// A compact topic has no local age, because its readers need even its oldest records to start, and the bucket may be down.
+func boundLocally(s *replication.Settings, b *config.Bucket, compact bool) {
 	s.LocalBytes = b.LocalMaxBytes
-	s.LocalAge = b.LocalMaxAge
+	if !compact {
+		s.LocalAge = b.LocalMaxAge
+	}
 	if s.LocalAge > 0 {
 		s.Log.MaxAge = min(cmp.Or(s.Log.MaxAge, s.LocalAge), s.LocalAge)
 	}

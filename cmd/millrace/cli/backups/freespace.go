@@ -44,6 +44,7 @@ type streamNeeds struct {
 	// These tell what stays on disk if the cluster moves old messages to its bucket.
 	steps        steps
 	segmentBytes uint64
+	compact      bool // bucket.local_max_age does not apply
 }
 
 func (n *streamNeeds) add(c *archive.Chunk) {
@@ -54,6 +55,8 @@ func (n *streamNeeds) add(c *archive.Chunk) {
 
 func (n *streamNeeds) complete(c *archive.Contents) {
 	inForce, _ := catalog.ParseArguments(c.Arguments) // the node refuses bad ones
+	kafka, _ := catalog.NewKafkaConfigs(c.KafkaConfigs)
+	n.compact = kafka.Cleanup != ""
 	n.bytes += streamOverheadBytes
 	n.segmentBytes = uint64(inForce.SegmentSize())
 	n.hasStarts = slices.ContainsFunc(c.Offsets, archive.Offset.AtStart)

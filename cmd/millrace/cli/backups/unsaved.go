@@ -67,7 +67,7 @@ func (n *streamNeeds) onDisk(name string, spaces []backup.FreeSpace, now time.Ti
 		if r.Local.MaxBytes > 0 {
 			own = min(own, uint64(r.Local.MaxBytes))
 		}
-		if r.Local.MaxAgeMillis > 0 {
+		if r.Local.MaxAgeMillis > 0 && !n.compact {
 			oldest := chunk.Timestamp(now.UnixMilli() - r.Local.MaxAgeMillis)
 			own = min(own, slices.DeleteFunc(slices.Clone(n.steps), func(s step) bool { return s.newest < oldest }).bytes())
 		}
