@@ -77,6 +77,9 @@ func (p *Plan) streams(list []plannedStream) []plannedStream {
 		if p.state.Agreed() >= catalog.Release010 {
 			stream.Kafka = s.kafka
 			stream.OriginalCompression = s.copied
+			if !exists && s.kafka.Cleanup != "" {
+				s.entry.Reason = strings.TrimPrefix(s.entry.Reason+"; "+becomesCompact, "; ")
+			}
 		}
 		return !p.change(s.entry, outcomeOf(exists, exists && old.Agrees(s.arguments)), &catalog.CreateStreams{Streams: []catalog.NewStream{stream}})
 	})

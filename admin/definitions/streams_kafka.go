@@ -1,6 +1,8 @@
 package definitions
 
 import (
+	"cmp"
+	"fmt"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -25,13 +27,15 @@ func (p *Plan) checkKafka(e Entry, configs catalog.KafkaConfigs) error {
 //
 // The first kind must come before the file's policies. One of those may let a stream go, which would then get the
 // limits of its old configs. The second kind must come after them, because one may override its shorter limits.
+// Those of a compact topic are always of the first kind, because they shield it from the policies.
 func (p *Plan) hiddenKafkaConfigs(existing []plannedStream) (others []plannedStream) {
 	for _, s := range existing {
 		stream, _ := p.state.Stream(s.entry.VHost, s.entry.Name)
 		before := stream.Retention()
 		after := stream.WithKafka(s.kafka).Retention()
 		changesLimits := after.LoweredLimits(before) != "" || before.LoweredLimits(after) != ""
-		if changesLimits || p.state.Agreed() < catalog.Release010 {
+		waits := changesLimits && s.kafka.Cleanup == ""
+		if waits || p.state.Agreed() < catalog.Release010 {
 			others = append(others, s)
 		} else {
 			p.kafkaConfigs(s)
@@ -61,9 +65,31 @@ func (p *Plan) kafkaConfigs(s plannedStream) {
 	}
 	change := catalog.KafkaConfigsChange{Streams: []chunk.Incarnation{stream.Incarnation}, From: stream.Kafka, To: s.kafka}
 	command := &catalog.SetKafkaConfigs{VHost: e.VHost, Changes: []catalog.KafkaConfigsChange{change}}
+	if !p.mayChangeCleanup(&e, stream.Kafka.Cleanup, s.kafka.Cleanup) {
+		return
+	}
 	if p.mayChangeLimits(&e, stream, stream.WithKafka(s.kafka)) && p.change(e, outcomeOf(true, stream.Kafka == s.kafka), command) {
 		p.retention(e, catalog.RetentionChange{Unset: s.changed.Unset})
 	}
+}
+
+const becomesCompact = "it becomes a compact topic's partition: no space is reclaimed, and no policy limits it"
+
+// mayChangeCleanup skips an entry that exposes a compact stream to deletions, unless the importer has allowed that.
+// It does so even if no limit is lowered yet, because a later policy or DeleteRecords would then delete records.
+func (p *Plan) mayChangeCleanup(e *Entry, from, to catalog.Cleanup) bool {
+	exposed := fmt.Sprintf("its cleanup.policy changes from %s to %s", from, cmp.Or(to, "delete"))
+	switch {
+	case from == "" && to != "":
+		e.Reason = becomesCompact
+	case from == to, to == catalog.CleanupCompact:
+	case p.options.ShortenRetention:
+		e.Reason = "the stream exists, and " + exposed
+	default:
+		p.note(*e, Skipped, "the stream exists, and could lose its messages if "+exposed+allowShortening)
+		return false
+	}
+	return true
 }
 
 // overriddenKafkaConfigs names a stream that keeps less than its configs in the file say, because of a limit that is

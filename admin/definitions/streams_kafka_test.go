@@ -61,6 +61,10 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 	const byConfigs, set, byPolicy = " by its Kafka configs", " set on the stream", ` by policy "p"`
 	month := topicFile(configsOfDays(30), "")
 	setTo := func(age string) string { return fmt.Sprintf(`, "millrace_retention": {"max-age": %q}`, age) }
+	cleanup := func(policy, policyAge string) []byte {
+		return topicFile(fmt.Sprintf(`, "millrace_kafka_configs": {"cleanup.policy": %q}`, policy), policyAge)
+	}
+	table := cleanup("compact", "")
 	for name, row := range map[string]struct {
 		release      string
 		before, file []byte
@@ -77,6 +81,16 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 		"a policy lets go":        {"0.10.0", topicFile("", "s=30D"), topicFile(configsOfDays(30), "other=30D"), true, "30D" + byConfigs, "updated policy"},
 		"a limit is taken back":   {"0.10.0", topicFile(setTo("30D"), ""), topicFile(configsOfDays(30)+setTo("default"), ""), true, "30D" + byConfigs, "updated retention setting"},
 		"a set limit stays":       {"0.10.0", topicFile(setTo("7D"), ""), month, false, "7D" + set, "the file asks for 2592000s"},
+
+		"a new compact stream":       {"0.10.0", nil, cleanup("compact", "s=7D"), false, "0D" + byConfigs, "no space is reclaimed"},
+		"it becomes compact":         {"0.10.0", month, cleanup("compact", "s=7D"), true, "0D" + byConfigs, "no space is reclaimed"},
+		"compact before a policy":    {"0.10.0", topicFile(configsOfDays(30), "s=30D"), cleanup("compact", "s=7D"), true, "0D" + byConfigs, "updated policy"},
+		"compact, without configs":   {"0.10.0", table, topicFile("", "s=7D"), true, "0D" + byConfigs, "unchanged stream"},
+		"it would end being compact": {"0.10.0", table, cleanup("delete", "s=7D"), false, "0D" + byConfigs, "changes from compact to delete"},
+		"it would allow deletions":   {"0.10.0", table, cleanup("compact,delete", ""), false, "0D" + byConfigs, "skipped Kafka setting"},
+		"it ends being compact":      {"0.10.0", table, cleanup("delete", "s=7D"), true, "7D" + byPolicy, "changes from compact to delete"},
+		"compact with a set limit":   {"0.10.0", table, topicFile(setTo("7D"), ""), false, "0D" + byConfigs, "skipped retention setting"},
+		"compact with an old node":   {"0.9.0", nil, cleanup("compact", "s=7D"), false, "0D" + set, "only their retention is imported"},
 
 		"an old node":            {"0.9.0", nil, month, false, "30D" + set, "only their retention is imported"},
 		"an old node, again":     {"0.9.0", month, topicFile(configsOfDays(60), ""), false, "60D" + set, "updated retention setting"},
