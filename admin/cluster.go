@@ -52,6 +52,7 @@ type Cluster struct {
 	needsRebalance                           bool        // the replicas stay unbalanced unless an operator rebalances them
 	guestPassword                            bool        // guest has its default password
 	sharedOffsets, mixedFilters, sharedNames []Subject   // see the functions of these names
+	largeCompact                             []TopicSize // the compact topics above compactBytesMax
 	hidden                                   streamTally // super streams with a stream of the same name
 	behind                                   []string    // the nodes that are up, and have a voter that is behind
 	leaderless                               []string    // the first namedMax streams without a leader

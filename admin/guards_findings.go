@@ -65,6 +65,9 @@ const (
 	FindingRights    FindingKind = "rights"    // a user's permissions would not suffice
 )
 
+// FindingCompact always blocks a change after which a compact topic's readers may miss a key's last value.
+const FindingCompact FindingKind = "compact"
+
 // The kinds of notes.
 const (
 	FindingBeyondEnd FindingKind = "beyond-end"       // a consumer will skip new messages

@@ -176,7 +176,7 @@ func trimRemedy(stream *catalog.Stream, d hosting.Damage) string {
 		return "trim the stream once a newer unit of retention has begun"
 	}
 	return fmt.Sprintf("let consumers read what they can, and then run millrace stream trim %s --before %d, which deletes the offsets %d to %d, the intact ones too%s",
-		argumentsOf(stream), d.Resume, d.First, d.Resume-1, when(stream.Saved(), ", also from the bucket"))
+		argumentsOf(stream)+when(stream.IsCompact(), " --accept compact"), d.Resume, d.First, d.Resume-1, when(stream.Saved(), ", also from the bucket"))
 }
 
 // downRemedy returns "" if all nodes that are down could be removed.

@@ -73,6 +73,8 @@ type Health struct {
 	InvalidTopics []string `json:"invalid_topics,omitempty"`
 	// RefusedAlters has recent calls of Kafka clients whose users lack the tag kafka-alter.
 	RefusedAlters []string `json:"refused_alters,omitempty"`
+	// CompactTopics has the largest compact topics, each with the size of the partitions that the node leads.
+	CompactTopics []TopicSize `json:"compact_topics,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
 	CrowdedStreams int      `json:"crowded_streams,omitempty"`
 	Crowded        []string `json:"crowded,omitempty"`
@@ -600,6 +602,10 @@ var clusterConditions = []condition[Cluster]{{
 		return about("consumers outside a group share a name, so the slower one skips messages when it restarts", c.sharedNames)
 	},
 	remedy: "give each consumer its own name, or let them form a group; if they store no offsets here, add ^NAME$ to stream.untracked_consumers",
+}, {
+	kind: "compact_topic_large", level: LevelAdvice, // nobody can clear it
+	text:   func(c *Cluster) string { return largeCompactText(c.largeCompact) },
+	remedy: "plan disk space for their growth, and time for the programs that read them whole at each start; a table that changes often needs a broker that compacts by key",
 }, {
 	kind: "few_replicas", level: LevelAdvice,
 	text:   func(c *Cluster) string { return c.census.inheritedText() },

@@ -89,6 +89,8 @@ func refusalOf(kind FindingKind) growthRefusal {
 	switch kind {
 	case FindingPublisher:
 		return "a stream client has published under a publisher name, and new partitions would break its deduplication"
+	case FindingCompact:
+		return "the topic is compact, and keys would move to other partitions, so a reader of the whole topic may get a key's older value last"
 	case FindingRights:
 		return "a user's permissions cover the present partitions but not all new ones, so its clients would fail"
 	}

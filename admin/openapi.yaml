@@ -1846,6 +1846,16 @@ components:
         stalled_in_gap: {type: array, items: {type: string}, description: Kafka clients that have recently fetched at rising offsets inside an offset gap}
         invalid_topics: {type: array, items: {type: string}, description: "Kafka groups and clients that use a name which is not a valid topic, with the reason"}
         refused_alters: {type: array, items: {type: string}, description: "recent calls of Kafka clients whose users lack the tag kafka-alter"}
+        compact_topics:
+          type: array
+          description: the largest compact topics, each with the bytes of the partitions that the node leads
+          items:
+            type: object
+            required: [vhost, topic, bytes]
+            properties:
+              vhost: {type: string}
+              topic: {type: string}
+              bytes: {type: integer}
         missing_permissions: {type: integer, description: permissions on streams that paused Java clients wait for}
         paused: {type: array, items: {type: string}, description: some of them}
         crowded_streams: {type: integer, description: 'streams that the node leads, with more consumer names in use than tracking.stored_offsets'}
@@ -2167,6 +2177,7 @@ components:
       properties:
         dry_run: {type: boolean}
         start_packing: {type: integer, description: "how many streams begin to store Kafka's batches as they came"}
+        exempt: {type: array, items: {type: string}, description: "the partitions of compact topics that the policy governs; its limits don't apply to them"}
         stop_packing: {type: integer, description: how many streams cease to}
         stop_packing_with_size_limit: {type: integer, description: "how many of those have a size limit, which then holds fewer messages"}
         streams:
@@ -2195,6 +2206,7 @@ components:
         creator: {type: string}
         arguments: {type: object, additionalProperties: {type: string}, description: with the retention and the compression.type that are in force}
         limit_sources: *limitSources
+        compact: {type: boolean, description: "its topic's cleanup.policy includes compact: no space is reclaimed by key, and no policy limits it"}
         packs_batches: {type: boolean, description: "it stores the batches of Kafka's producers as they came"}
         compression_source:
           type: object

@@ -91,6 +91,8 @@ type PolicyEffect struct {
 	StopPacking  int `json:"stop_packing,omitempty"`
 	// StopPackingLimited counts those of StopPacking that have a size limit, which then holds fewer messages.
 	StopPackingLimited int `json:"stop_packing_with_size_limit,omitempty"`
+	// Exempt names the partitions of compact topics that the policy governs. Its limits don't apply to them.
+	Exempt []string `json:"exempt,omitempty"`
 }
 
 // StreamEffect is the change of one stream's limits.
@@ -197,14 +199,14 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 	command.VHost = q.VHost
 	command.Shorten = q.ShortenRetention || r.Accepts(FindingRetention) || q.DryRun
 	view := a.cluster.View()
-	_, trial, changes := view.Do(catalog.Command{Body: command})
+	after, trial, changes := view.Do(catalog.Command{Body: command})
 	if err := cmp.Or(view.Permits(catalog.Command{Body: command}), trial.Err()); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil { // every node would take as long, and hold up all other commands
 		return nil, fmt.Errorf("%w: the patterns could not be matched against the streams within %v; simplify them", catalog.ErrLimit, changeTimeout)
 	}
-	out := PolicyEffect{DryRun: q.DryRun, Streams: []StreamEffect{}}
+	out := PolicyEffect{DryRun: q.DryRun, Streams: []StreamEffect{}, Exempt: exemptFrom(after, q)}
 	shortened := map[int]*catalog.Stream{}
 	for _, c := range changes {
 		effect := StreamEffect{Name: c.Stream.Name, Before: limitsInForce(c.Before), After: limitsInForce(c.Stream)}
@@ -232,6 +234,21 @@ func (a *Policies) change(r *Request, q *PolicyRequest, command *catalog.ChangeP
 	}
 	result, err := a.cluster.Propose(ctx, command)
 	return out, cmp.Or(err, result.Err())
+}
+
+// exemptFrom lists the compact streams to which the request's policy would otherwise give a limit.
+func exemptFrom(view *catalog.State, q *PolicyRequest) (names []string) {
+	for s := range view.StreamsOf(q.VHost) {
+		rule := s.Policy
+		if q.Operator {
+			rule = s.OperatorPolicy
+		}
+		limits := rule.MaxAge != "" || rule.MaxLengthBytes > 0
+		if s.IsCompact() && rule.Name == q.Name && limits {
+			names = append(names, s.Name)
+		}
+	}
+	return names
 }
 
 // A previewQuery asks a leader what other limits would delete.

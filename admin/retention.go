@@ -127,6 +127,12 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 	if len(limits) == 0 {
 		return nil, fmt.Errorf("%w: name a retention setting, such as max-length-bytes or max-age", catalog.ErrBadArgument)
 	}
+	limited := stream.With(catalog.RetentionChange{MaxLengthBytes: change.MaxLengthBytes, MaxAge: change.MaxAge})
+	if limited.Retention().LoweredLimits(stream.Retention()) != "" {
+		if err := r.guardCompact(stream, "a new limit"); err != nil {
+			return nil, err
+		}
+	}
 	// Ask before the change, because the deleted units are gone right after it.
 	values := url.Values{}
 	for key, value := range limits {
@@ -257,9 +263,12 @@ const trimTimeout = 3 * time.Second
 
 // trimAtLeader checks the nodes' versions before it forwards the request. A leader of an
 // older release would only answer that it does not know the call.
-func (a retentionAPI) trimAtLeader(r *Request, _ *catalog.Stream) (any, error) {
+func (a retentionAPI) trimAtLeader(r *Request, stream *catalog.Stream) (any, error) {
 	leader, err := a.peers.responsible(atLeader, r)
 	if err := cmp.Or(r.View.Permits(catalog.Command{Body: &catalog.TrimStream{}}), err); err != nil {
+		return nil, err
+	}
+	if err := r.guardCompact(stream, "a trim"); err != nil {
 		return nil, err
 	}
 	if leader != a.peers.self {

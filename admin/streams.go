@@ -36,6 +36,8 @@ type Stream struct {
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// KafkaConfigs are those that its topic was given, as they were written. Sources says if a limit overrides one.
 	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
+	// Compact is set if its topic's cleanup.policy includes compact. No space is reclaimed by key, and no policy limits it.
+	Compact bool `json:"compact,omitempty"`
 	// PacksBatches is set if it stores the batches of Kafka's producers as they came. Arguments has the compression.type
 	// that decides this, and CompressionSource its origin, unless it is as declared.
 	PacksBatches      bool           `json:"packs_batches,omitempty"`
@@ -281,7 +283,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
-		KafkaConfigs: stream.Kafka.Map(), PacksBatches: s.cluster.View().PacksBatches(stream),
+		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), PacksBatches: s.cluster.View().PacksBatches(stream),
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),

@@ -131,6 +131,10 @@ func (g *growth) findings(view *catalog.State, publishers []string) (list []Find
 		list = append(list, blocking(FindingRights, "widen the patterns with millrace permission set",
 			"the permissions of %s cover the present partitions but not all new ones, so their clients would fail", firstNames(users)))
 	}
+	if slices.ContainsFunc(g.old, (*catalog.Stream).IsCompact) {
+		list = append(list, blocking(FindingCompact, "copy the records into a new topic that has more partitions",
+			"the topic is compact, and keys move to other partitions, so a reader of the whole topic may get a key's older value last"))
+	}
 	list = append(list, note(FindingPartition, "hashed keys move to other partitions, so a key's new messages may be read before its old ones; "+
 		"restart the consumers that neither use Millrace's Go client nor are members of a Kafka group, because they read new partitions only then"))
 	list = append(list, note(FindingPartition, "those consumers must fall back to first where they find no offset; they skip messages with last or a time, "+

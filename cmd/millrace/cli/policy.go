@@ -309,10 +309,23 @@ func (q *policyFlags) printEffect(w io.Writer, effect *admin.PolicyEffect, what 
 		if more := len(effect.Streams) - rows; more > 0 {
 			fmt.Fprintf(w, "and %s more; -o wide lists all\n", output.Count(uint64(more)))
 		}
+		printExempt(w, effect.Exempt, format == "wide")
 		_, err := fmt.Fprintf(w, "%s: new retention for %s; %s%s\n", what, output.Plural(len(effect.Streams), "stream"),
 			cmp.Or(lossText(effect.Streams), "no retention is shortened"), q.packingText(effect))
 		return err
 	})
+}
+
+// printExempt names the streams that keep their messages although the policy matches them.
+func printExempt(w io.Writer, names []string, all bool) {
+	if len(names) == 0 {
+		return
+	}
+	text := strings.Join(names, ", ")
+	if more := len(names) - effectRowsMax; more > 0 && !all {
+		text = fmt.Sprintf("%s and %s more; -o wide lists all", strings.Join(names[:effectRowsMax], ", "), output.Count(uint64(more)))
+	}
+	terminal.Fprintf(w, "exempt, because no policy limits a compact topic: %s\n", text)
 }
 
 // packingText says how many streams begin or cease to pack.

@@ -221,7 +221,14 @@ Replicas     %s   leader %s   epoch %d   reported by %s
 
 // kafkaLines are empty for a stream that has no settings for the Kafka port.
 func kafkaLines(s *admin.Stream) terminal.Paragraph {
-	return kafkaConfigsLine(s.KafkaConfigs) + batchesLine(s)
+	return kafkaConfigsLine(s.KafkaConfigs) + compactLine(s) + batchesLine(s)
+}
+
+func compactLine(s *admin.Stream) terminal.Paragraph {
+	if !s.Compact {
+		return ""
+	}
+	return "Compact      a key's older records stay, so no space is reclaimed; no policy limits it\n"
 }
 
 // batchesLine says whether a stream packs. It is empty if nothing gives the stream a compression.type.

@@ -40,6 +40,7 @@ whole unit is too old.
 
 Retention that you set here overrides a policy, and an operator policy caps it. The value
 "default" reverts to the policy, or else to the topic's Kafka configs or the declared argument.
+No policy limits a compact topic, and a limit that you set there needs --accept compact.
 
 If the new retention deletes messages, the command asks first on a terminal. Without a
 terminal it proceeds, and prints what is deleted.
@@ -64,6 +65,7 @@ If just two nodes run then and their clocks disagree, nothing is deleted by age.
 	cmd.Flags().BoolVar(&run, "run", false, "apply retention now")
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would be deleted; with --set, under the new retention")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
+	q.addAccept(cmd, admin.FindingCompact, "", "a new limit delete records of a compact topic")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		limits, err := parseLimits(set)
 		switch {

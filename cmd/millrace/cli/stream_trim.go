@@ -37,6 +37,7 @@ after tracking.grace. A replica that is down follows when it returns.`,
 	q.addFlags(cmd, t)
 	cmd.Flags().StringVar(&before, "before", "", "the first offset to keep, or a past @TIME in RFC 3339 or milliseconds since 1970")
 	cmd.Flags().BoolVar(&all, "all", false, "delete every message")
+	q.addAccept(cmd, admin.FindingCompact, "", "it delete records of a compact topic")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		body, err := parseBefore(before, all)
 		if err != nil {

@@ -91,7 +91,7 @@ func partitionConfigsLine(partitions []admin.Partition) terminal.Paragraph {
 	if slices.ContainsFunc(partitions, func(p admin.Partition) bool { return !maps.Equal(p.Stream.KafkaConfigs, first) }) {
 		return "Kafka        the partitions' configs differ; describe each one\n"
 	}
-	return kafkaConfigsLine(first) + partitionBatchesLine(partitions)
+	return kafkaConfigsLine(first) + compactLine(&partitions[0].Stream) + partitionBatchesLine(partitions)
 }
 
 func partitionBatchesLine(partitions []admin.Partition) terminal.Paragraph {

@@ -1,6 +1,6 @@
 // Actions on policies and operator policies.
 import { call } from "../lib/api.js";
-import { bytes, command, counted, parseAge, parseSize, sum } from "../lib/format.js";
+import { bytes, command, counted, parseAge, parseSize, some, sum } from "../lib/format.js";
 
 /**
  * @typedef {object} Policy An entry of /api/v1/policies.
@@ -31,16 +31,17 @@ function change(verb, requestOf) {
     async preview(v) {
       const request = requestOf(v);
       if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
-      const { streams } = await send({ ...request, dry_run: true });
+      const { streams, exempt = [] } = await send({ ...request, dry_run: true });
+      const spared = exempt.length > 0 ? ` No policy limits a compact topic, so it spares ${some(exempt)}.` : "";
       const lowered = streams.filter((s) => s.shortened).sort((a, b) => b.goes.messages - a.goes.messages);
-      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. No retention is shortened.` };
+      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. No retention is shortened.${spared}` };
       shortens.add(v);
       const names = lowered.slice(0, namesMax).map((s) => s.name).join(", ") + (lowered.length > namesMax ? ", …" : "");
       const lost = `${counted(sum(lowered, (s) => s.goes.messages), "message")} (${bytes(sum(lowered, (s) => s.goes.user_bytes))})`;
       const later = sum(lowered, (s) => s.goes_later?.messages ?? 0);
       const more = later > 0 ? ` It deletes ${counted(later, "more message")} later.` : "";
       const unknown = lowered.some((s) => s.unknown) ? " Some leaders can't tell, so it may be more." : "";
-      return { text: `Shorter retention for ${counted(lowered.length, "stream")} (${names}) deletes ${lost} now.${more}${unknown}`, confirm: request.name };
+      return { text: `Shorter retention for ${counted(lowered.length, "stream")} (${names}) deletes ${lost} now.${more}${unknown}${spared}`, confirm: request.name };
     },
     async run(v, guard) {
       const request = requestOf(v);

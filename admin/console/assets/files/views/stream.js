@@ -101,6 +101,7 @@ function Summary({ stream }) {
       ["Size", html`${bytes(known(stream.bytes.user + (stream.history?.user_bytes ?? 0)))}${stream.history && html`<small>${bytes(stream.history.user_bytes)} of it only in the bucket</small>`}`],
       ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
+      stream.compact && ["Compact topic", html`keeps older values<small>No space is reclaimed, and no policy limits it.</small>`],
       (stream.packs_batches || stream.compression_source) && ["Kafka batches", withSource(stream.packs_batches ? "packed" : "converted", stream.compression_source)],
     ]} />`;
 }
