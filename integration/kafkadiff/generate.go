@@ -99,6 +99,7 @@ func Generate(seed uint64) Program {
 		g.produceOldFormats()
 	}
 	g.readEverything()
+	g.useCompactTopic()
 	return g.program
 }
 
