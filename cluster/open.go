@@ -240,7 +240,7 @@ func (c *Cluster) start(ctx context.Context, config Config) error {
 	c.tasks.Go(func() { c.raft.WhileLeading(leaderTasks...) })
 	for _, task := range []func(context.Context){
 		c.creator.run, c.proposer.run, c.surveyor.run, c.resignations.Run, c.groups.run, c.heartbeats.forward,
-		c.raft.WatchSnapshots, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement, c.local.WatchSplit,
+		c.raft.WatchSnapshots, c.raft.ShortenLog, c.local.WatchPeers, c.local.WatchNewcomers, c.local.WatchFiles, c.local.WatchReplacement, c.local.WatchSplit,
 		c.local.WatchGenerations,
 	} {
 		c.tasks.Go(func() { task(c.life) })

@@ -14,6 +14,7 @@ import (
 // machine is raft's state machine. Raft calls it from one goroutine at a time.
 type machine struct {
 	view    *view
+	marks   *logMarks // nil if nothing shortens the log
 	failed  func(error)
 	state   *catalog.State
 	applied uint64 // index of the last entry in state
@@ -43,6 +44,9 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 		if m.broken != nil {
 			answers[i] = m.broken
 			continue
+		}
+		if m.marks != nil && log.Index > m.published {
+			m.marks.add(log.Index, len(log.Data))
 		}
 		next, result, changed, err := m.state.Apply(log.Data)
 		if err != nil {

@@ -67,6 +67,7 @@ type Raft struct {
 	fail    context.CancelCauseFunc
 	view    *view
 	store   *raftstore.Store
+	marks   logMarks
 
 	current atomic.Pointer[instance] // nil before Open; replaced by Reopen
 	// inUse is held for reading during calls on the instance, and for writing to stop it.
@@ -96,6 +97,7 @@ type instance struct {
 // New makes a Raft that is not open yet. Its calls return ErrStopped once life has ended.
 func New(life context.Context, config Config) *Raft {
 	r := &Raft{config: config, life: life, view: newView(), leadership: make(chan bool, 16), handlers: map[uint16]handler{}, reports: map[uint16]func() (uint16, []byte){}}
+	r.marks.heavy = NewSignal()
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
 	r.propagate = RegisterAction(r, MethodPropagate, r.propagateHere)
@@ -154,7 +156,7 @@ func (r *Raft) start(alone, bootstrap bool, published uint64) error {
 	if err != nil {
 		return fmt.Errorf("look into raft store: %w", err)
 	}
-	m := &machine{view: r.view, failed: r.Fail, state: catalog.New(), published: published, logEvent: r.config.LogEvent, logged: cmp.Or(published, stored)}
+	m := &machine{view: r.view, marks: &r.marks, failed: r.Fail, state: catalog.New(), published: published, logEvent: r.config.LogEvent, logged: cmp.Or(published, stored)}
 	started, err := raft.NewRaft(config, m, r.store.Logs, r.store.FailStop, r.store.Snapshots, transport)
 	if err != nil {
 		return cmp.Or(m.broken, fmt.Errorf("start raft: %w", err))

@@ -52,11 +52,7 @@ func (r *Raft) finalSnapshot() {
 	if err := r.verifySnapshot(); err != nil {
 		r.config.Log.Error("a snapshot of the metadata is lost, and the next start will need it", "error", err)
 	}
-	entries := r.Instance().AppliedIndex()
-	if list, err := r.store.Snapshots.List(); err == nil && len(list) > 0 {
-		entries -= list[0].Index
-	}
-	if entries <= closeThreshold {
+	if r.Instance().AppliedIndex()-r.newestSnapshot().Index <= closeThreshold {
 		return
 	}
 	if err := r.Instance().Snapshot().Error(); err != nil && !errors.Is(err, raft.ErrNothingNewToSnapshot) {

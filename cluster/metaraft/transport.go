@@ -28,6 +28,8 @@ const (
 	appendsInFlight = 1
 	// rpcTimeout bounds one call of raft to another node.
 	rpcTimeout = 3 * time.Second
+	// appendBytesMax takes a third of that time at 8 Mbit/s.
+	appendBytesMax = 1 << 20
 	// linkTimeout bounds one wait for a link. The calls of a deposed leader linger that long.
 	linkTimeout = time.Minute
 )
@@ -60,7 +62,35 @@ func (t waitingTransport) AppendEntries(
 	id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse,
 ) error {
 	t.presence.AwaitLink(protocol.NodeID(id), linkTimeout, t.quit)
-	return t.NetworkTransport.AppendEntries(id, target, args, resp)
+	return appendInParts(args, resp, func(part *raft.AppendEntriesRequest) error {
+		return t.NetworkTransport.AppendEntries(id, target, part, resp)
+	})
+}
+
+// appendInParts sends entries in requests of at most appendBytesMax, or of one entry. Raft bounds a request only by the
+// count of its entries, and a returning follower on a slow link would never get a large one within rpcTimeout.
+// resp is the answer to the last part that was sent.
+func appendInParts(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, send func(*raft.AppendEntriesRequest) error) error {
+	part := *args
+	for rest := args.Entries; ; {
+		count, bytes := 0, 0
+		for count < len(rest) && (count == 0 || bytes+len(rest[count].Data) <= appendBytesMax) {
+			bytes += len(rest[count].Data)
+			count++
+		}
+		part.Entries = rest[:count]
+		part.LeaderCommitIndex = args.LeaderCommitIndex
+		if rest = rest[count:]; len(rest) > 0 { // the follower must not commit its own entries beyond this part
+			part.LeaderCommitIndex = min(args.LeaderCommitIndex, rest[0].Index-1)
+		}
+		if err := send(&part); err != nil || !resp.Success || len(rest) == 0 {
+			return err
+		}
+		last := part.Entries[count-1]
+		part.PrevLogEntry = last.Index
+		part.PrevLogTerm = last.Term
+		*resp = raft.AppendEntriesResponse{}
+	}
 }
 
 // namedLayer reports the node's id as its local address.

@@ -1,6 +1,7 @@
 package metaraft
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -56,6 +57,34 @@ func TestTransport_survivesRefusedAppends(t *testing.T) {
 			}
 		case <-deadline:
 			t.Fatalf("the leader has stopped sending entries after %d appends", appends)
+		}
+	}
+}
+
+func TestAppendInParts(t *testing.T) {
+	for name, row := range map[string]struct {
+		sizes   []int
+		refused int // the part that the follower refuses, counted from 1
+		want    string
+	}{
+		"a heartbeat":   {nil, 0, "[after 10/1: 0, commit 99]"},
+		"small entries": {[]int{1, 2, 3}, 0, "[after 10/1: 3, commit 99]"},
+		"large entries": {[]int{3 << 20, 1 << 19, 1 << 19, 1}, 0, "[after 10/1: 1, commit 11 after 11/2: 2, commit 13 after 13/4: 1, commit 99]"},
+		"a refusal":     {[]int{1 << 20, 1 << 20, 1 << 20}, 2, "[after 10/1: 1, commit 11 after 11/2: 1, commit 12]"},
+	} {
+		args := &raft.AppendEntriesRequest{PrevLogEntry: 10, PrevLogTerm: 1, LeaderCommitIndex: 99}
+		for i, size := range row.sizes {
+			args.Entries = append(args.Entries, &raft.Log{Index: uint64(11 + i), Term: uint64(2 + i), Data: make([]byte, size)})
+		}
+		var resp raft.AppendEntriesResponse
+		var parts []string
+		err := appendInParts(args, &resp, func(part *raft.AppendEntriesRequest) error {
+			parts = append(parts, fmt.Sprintf("after %d/%d: %d, commit %d", part.PrevLogEntry, part.PrevLogTerm, len(part.Entries), part.LeaderCommitIndex))
+			resp.Success = len(parts) != row.refused
+			return nil
+		})
+		if got := fmt.Sprint(parts); err != nil || got != row.want || resp.Success != (row.refused == 0) {
+			t.Errorf("%s: %s, success %v, %v; want %s", name, got, resp.Success, err, row.want)
 		}
 	}
 }
