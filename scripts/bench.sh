@@ -21,6 +21,7 @@
 #   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
 #   rebalance MEMBERS (50) Kafka members on PARTITIONS (500) beside Kafka: all but one settle, and the last joins;
 #             RUN=Millrace, Kafka or /eager takes a part
+#   assignments  the metadata's files, and the time to create a stream, during ROUNDS (1000) rebalances of 500 kB
 #   client    the Go client's cost for a message
 #   service   publishing, ConsumeBatch and Relay beside the last release's client in ROUNDS (5), and on PARTITIONS (48);
 #             RUN=release, wide or memory takes one part
@@ -188,6 +189,10 @@ bench_group() {
 bench_rebalance() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -run "^TestRebalance\$/${RUN:-}" -count 1 -timeout 0 -v \
     -args -out "$PWD/build/bench-rebalance" -members "${MEMBERS:-50}" -partitions "${PARTITIONS:-500}"
+}
+
+bench_assignments() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestAssignments$' -count 1 -timeout 0 -v -args -assignments "${ROUNDS:-1000}"
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }
