@@ -72,7 +72,9 @@ type handlers struct {
 	memory *charge
 	names  *offsetNames
 
-	skipLog *admission.LogLimiter // of the node
+	// These are the node's.
+	skipLog *admission.LogLimiter
+	pacer   assignmentPacer
 
 	renewed time.Time // when a commit last counted as a heartbeat
 }

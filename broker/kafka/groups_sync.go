@@ -105,8 +105,8 @@ func (h *handlers) syncLed(c *caller, view *catalog.State, m *catalog.KafkaMembe
 	case q.protocolType != "" && q.protocolType != g.Led.Type, q.protocol != "" && q.protocol != g.Led.Protocol:
 		return errOtherProtocol
 	case g.Led.Phase == catalog.LedSyncing && g.Led.Leader == m.ID:
-		// If the catalog no longer waits for the assignment, its state tells why.
-		if err := c.assign(g, q); err != nil && !errors.Is(err, catalog.ErrStaleVersion) {
+		err := h.pacer.run(h.client.Waiter(), q.assignments.left, func() error { return c.assign(g, q) })
+		if err != nil && !errors.Is(err, catalog.ErrStaleVersion) { // then the group's state tells what has happened
 			return err
 		}
 	}
