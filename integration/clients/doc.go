@@ -19,6 +19,7 @@
 // The tests of Kafka's clients also need CASES=all. They are the steps kafka-* of make long.
 // The tests of @platformatic/kafka need a Node.js of 22.22 or later too, whose path is in NODEJS.
 // TestKafkaLibraries needs that, and also cargo, make and a C++ compiler, because two libraries compile librdkafka.
+// The tests of Kafka Connect need Debian's package postgresql.
 // The tests of Terraform's provider need OpenTofu, whose path is in TOFU.
 // kafka_applications_test.go describes the counting applications that most of these tests run.
 //
