@@ -57,6 +57,11 @@ with_opentofu() {
   integration clients '^TestKafkaTerraform' CASES=all CLIENTS=kafka-tools TOFU="$PWD/build/opentofu/bin/tofu"
 }
 
+with_postgresql() { # pattern
+  compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || { apt-get -qq update && apt-get -qq install -y --no-install-recommends postgresql; } || return
+  integration clients "$1" CASES=all CLIENTS=kafka-applications
+}
+
 move_from_3_13() {
   local prefix=$PWD/build/rabbitmq-3.13
   [ -e "$prefix/lib/rabbitmq/sbin/rabbitmq-server" ] || micromamba create -y -p "$prefix" -c conda-forge rabbitmq-server=3.13 || return
@@ -136,6 +141,11 @@ step kafka-older-copies integration cases/kafka '^TestOlderRelease_' CASES=all
 step kafka-upgrade-commits integration clients '^TestKafkaCommits_upgrade$' CASES=all CLIENTS=kafka-applications
 step kafka-frozen integration clients '^TestKafkaFrozenNode_' CASES=all CLIENTS=kafka-applications
 step kafka-offsets integration clients '^TestKafkaOffsets_' CASES=all CLIENTS=kafka-applications
+step kafka-connect with_postgresql '^TestKafkaConnect_(kills|restore|switch)$' # needs Debian or Ubuntu
+step kafka-connect-control with_postgresql '^TestKafkaConnect_onKafka$'
+step kafka-registry integration clients '^TestKafkaRegistry_(kills|restore|switch)$' CASES=all CLIENTS=kafka-applications
+step kafka-registry-control integration clients '^TestKafkaRegistry_onKafka$' CASES=all CLIENTS=kafka-applications
+step kafka-mirrormaker integration clients '^TestKafkaMirrorMaker$' CASES=all CLIENTS=kafka-applications
 step kafka-heaviest heaviest_batches
 step kafka-libraries with_nodejs '^TestKafkaLibraries$' # needs micromamba
 step kafka-libraries-control with_nodejs '^TestKafkaLibraries_onKafka$' # needs micromamba
