@@ -30,9 +30,11 @@ func showKafka(t *testing.T, b *browser, n *harness.Node) {
 func TestPages_kafkaConfigs(t *testing.T) {
 	t.Parallel()
 	b, n := startBrowser(t), harness.Start(t)
-	const file = `{"queues": [{"name": "altered", "type": "stream", "millrace_kafka_configs": {"compression.type": "lz4", "retention.ms": "2592000000"}}]}`
+	const file = `{"queues": [{"name": "altered", "type": "stream", "millrace_kafka_configs": {"compression.type": "lz4", "retention.ms": "2592000000"}},
+		{"name": "table", "type": "stream", "millrace_kafka_configs": {"cleanup.policy": "compact"}}]}`
 	harness.Must(t, n.Call("POST", "/api/v1/definitions", json.RawMessage(file), nil))
 	b.do("connect", n.HTTP)
 	b.do("signIn", "guest", "guest")
 	b.do("kafkaConfigs")
+	b.do("compactTopic")
 }

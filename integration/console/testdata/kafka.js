@@ -1,6 +1,6 @@
 // The records, members and connections of Kafka's clients.
 import assert from "node:assert/strict";
-import { button, open, page, row, see } from "./browser.js";
+import { api, button, open, page, row, see } from "./browser.js";
 import { audit } from "./pages.js";
 
 const desktop = { width: 1280, height: 900 };
@@ -49,4 +49,26 @@ export async function kafkaConfigs() {
   await see(/Age limit\s*30 d.*by its Kafka configs/s);
   await see(/Kafka configs\s*compression\.type\s*lz4\s*retention\.ms\s*2592000000/);
   await see(/Kafka batches\s*packed\s*by its Kafka configs/);
+}
+
+export async function compactTopic() {
+  const dialog = page.locator("dialog");
+  await open("policies");
+  await button("Add policy").press("Enter");
+  for (const [label, text] of [["Name", "all"], ["Pattern", "^table"], ["Age limit", "1h"]]) await dialog.getByLabel(label).fill(text);
+  await see(/No policy limits a compact topic, so it spares .?table/);
+  await page.keyboard.press("Escape");
+
+  await open("stream?stream=table");
+  await see("No space is reclaimed");
+  await audit("compact-topic");
+  await button("Change retention").press("Enter");
+  await dialog.getByLabel("Size limit").fill("1GB");
+  await dialog.locator("[type=submit]:enabled").press("Enter");
+  await dialog.locator(".finding[data-kind=compact]").waitFor();
+  assert.equal((await api("streams/%2F/table/retention")).max_bytes, 0);
+  await dialog.getByLabel("Accept compact").press("Space");
+  await dialog.locator("[type=submit]:enabled").press("Enter");
+  await dialog.waitFor({ state: "detached" });
+  assert.equal((await api("streams/%2F/table/retention")).max_bytes, 1e9);
 }
