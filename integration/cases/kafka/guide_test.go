@@ -26,7 +26,7 @@ func TestGuide_commandsRunAsWritten(t *testing.T) {
 	dir := t.TempDir()
 	harness.Must(t, os.Symlink(binary, filepath.Join(dir, "millrace")))
 
-	outputs := []string{"customer-7:paid\n", "paid\n", "billing in /:", `topic "payments" with 6 partitions`, "terraform in /:", "connect in /:", "registry in /:"}
+	outputs := []string{"customer-7:paid\n", "paid\n", "billing in /:", `topic "payments" with 6 partitions`, "terraform in /:", "connect in /:", "registry in /:", "tally in /:"}
 	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
 	same(t, "the guide's shell blocks", len(blocks), len(outputs))
 	for i, block := range blocks {
