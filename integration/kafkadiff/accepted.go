@@ -76,7 +76,7 @@ var accepted = []row{
 		reason: "They change nothing here.",
 		matches: []match{
 			{step: `ApiVersions 3 {(ClientSoftwareName:"a\\x20b" )?ClientSoftwareVersion`, path: code, kafka: "42", millrace: "0"},
-			{step: `SyncGroup 5 .*(ProtocolType:"connect"|Protocol:"custom")`, path: code, kafka: "23", millrace: "0"},
+			{step: `SyncGroup 5 .*Group:"p\d+\.[gh]".*(ProtocolType:"connect"|Protocol:"custom")`, path: code, kafka: "23", millrace: "0"},
 			{step: noted("InitProducerID", "an empty transactional id|an id without an epoch"), path: code, kafka: "42", millrace: "0"},
 			{step: "CreateTopics", path: code, kafka: "40", millrace: "0", when: sets(`[^=]*`), diverges: true},
 		},
@@ -307,19 +307,20 @@ var accepted = []row{
 		matches: []match{{step: noted("Heartbeat", "its topic is new"), path: code, kafka: "0", millrace: "25", diverges: true}},
 	},
 	{
-		title: "described members", kafka: "shows each member's whole id and subscription", millrace: "shows the start of the id, and the topics that exist",
-		reason: "With the whole id, another client could commit for the member.",
+		title: "described members", kafka: "shows each member's whole id, metadata and assignment", millrace: "shows a part of the id, and only a consumer's partitions and the topics that exist",
+		reason: "With the whole id, another client could commit for the member. Other metadata may hold anything.",
 		matches: []match{
 			{step: "DescribeGroups", path: "MemberID", kafka: `m\d+`, millrace: "another id"},
 			{step: "DescribeGroups", path: "ProtocolMetadata", kafka: `".*\.b,.*missing"`, millrace: `".*\.a,.*\.b"`},
+			{step: "DescribeGroups", path: "ProtocolMetadata|MemberAssignment", millrace: `""`, when: isOfAnotherType},
 		},
 	},
 	{
-		title: "a group's leader", kafka: "lets a member compute the assignment, for any assignor and protocol type", millrace: "[assigns the partitions itself](kafka.md#assignment), and answers `INCONSISTENT_GROUP_PROTOCOL` if it can't",
-		reason: "Stream consumers share the group.",
+		title: "a group's leader", kafka: "lets a member compute the assignment, for any assignor and protocol type", millrace: "[assigns the partitions itself](kafka.md#assignment) for the usual assignors, and refuses a consumer whose topics it can't read from the join",
+		reason: "Stream consumers share the group, and a member needs a permission for its topics.",
 		matches: []match{
 			{step: "JoinGroup", path: "LeaderID", kafka: `""`, millrace: "another id"},
-			{step: noted("JoinGroup", "a custom assignor( first)?|another protocol type|a malformed subscription"), path: code, kafka: "0", millrace: "23", diverges: true},
+			{step: noted("JoinGroup", "a malformed subscription"), path: code, kafka: "0", millrace: "23", diverges: true},
 		},
 	},
 	{
@@ -334,7 +335,7 @@ var accepted = []row{
 			{step: "ListGroups", path: "listed", millrace: absent, when: hasNoOffsets},
 			{step: "DeleteGroups|OffsetDelete", path: `group\S+ ` + code, kafka: "0", millrace: "69", when: hasNoOffsets},
 			{step: "DescribeGroups", path: "State", kafka: `"Empty"`, millrace: `"Dead"`, when: hasNoOffsets},
-			{step: "DescribeGroups", path: "ProtocolType", kafka: `"consumer"`, millrace: `""`, when: hasNoOffsets},
+			{step: "DescribeGroups", path: "ProtocolType", kafka: `"consumer"|"connect"`, millrace: `""`, when: hasNoOffsets},
 			{step: "ListGroups|DescribeGroups", path: "ProtocolType", kafka: `""`, millrace: `"consumer"`},
 		},
 	},

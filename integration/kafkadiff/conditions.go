@@ -196,3 +196,9 @@ func allOf(conditions ...func(Difference) bool) func(Difference) bool {
 		return !slices.ContainsFunc(conditions, func(holds func(Difference) bool) bool { return !holds(d) })
 	}
 }
+
+// isOfAnotherType reports whether Kafka describes the field's group as one of Connect.
+func isOfAnotherType(d Difference) bool {
+	group, _, _ := strings.Cut(d.Path, " ")
+	return d.answers[d.index][group+" ProtocolType"] == `"connect"`
+}

@@ -100,6 +100,7 @@ func Generate(seed uint64) Program {
 	}
 	g.readEverything()
 	g.useCompactTopic()
+	g.useLedGroups()
 	return g.program
 }
 

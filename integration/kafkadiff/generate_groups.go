@@ -1,6 +1,7 @@
 package kafkadiff
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -11,11 +12,12 @@ import (
 const sessionMillis = 600_000
 
 type groupModel struct {
-	name     string
-	assignor string
-	members  []memberModel
-	former   []string // members that have left, or were replaced
-	isStatic bool     // it has had a static member
+	name         string
+	protocolType string // or "" for consumers
+	assignor     string
+	members      []memberModel
+	former       []string // members that have left, or were replaced
+	isStatic     bool     // it has had a static member
 }
 
 type memberModel struct {
@@ -48,7 +50,7 @@ func (g *generator) newJoin(group *groupModel, m memberModel) (Step, *kmsg.JoinG
 	q := &kmsg.JoinGroupRequest{
 		Version: g.versionFor(kmsg.JoinGroup, group), Group: group.name, InstanceID: m.instance,
 		SessionTimeoutMillis: sessionMillis, RebalanceTimeoutMillis: sessionMillis,
-		ProtocolType: "consumer", Protocols: []kmsg.JoinGroupRequestProtocol{g.protocol(group.assignor, topics...)},
+		ProtocolType: cmp.Or(group.protocolType, "consumer"), Protocols: []kmsg.JoinGroupRequestProtocol{g.protocol(group.assignor, topics...)},
 	}
 	versions := &rebalanceVersions{sync: g.versionFor(kmsg.SyncGroup, group), heartbeat: g.versionFor(kmsg.Heartbeat, group)}
 	return Step{request: q, member: m.name, rebalance: versions}, q
