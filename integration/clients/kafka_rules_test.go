@@ -550,15 +550,17 @@ func ruleAcceptedAssignors(g *ruleGroup, _ scriptedKind) {
 	g.settle(members...)
 }
 
-// An application's own assignor would have no effect, so it is refused. The test has its own nodes for their logs.
+// An application's own assignor can't run beside a member that lacks it. The test has its own nodes for their logs.
 func ruleRefusedAssignor(g *ruleGroup, kind scriptedKind) {
 	g.mayFail = true
 	g.addTopic(2)
+	usual := g.join(kind.with("range"))
+	g.awaitShared(usual)
 	a := g.join(kind)
 	node := g.Named(a.awaitAnswer(kmsg.JoinGroup, time.Time{}, 23).node)
 	a.awaitError("InconsistentGroupProtocolException")
 	g.await("the log names the assignor", func() bool { return strings.Contains(node.Log(), "assignor") })
-	g.awaitShared(g.join(kind.with("range")))
+	g.awaitShared(usual)
 }
 
 // A join that changes nothing still has a new generation, which finish checks. The other member is not disturbed.

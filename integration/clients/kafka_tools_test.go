@@ -244,12 +244,11 @@ func TestKafkaTools_missingFeatures(t *testing.T) {
 	})
 	t.Run("streams", func(t *testing.T) {
 		k := start(t)
-		k.wantRefusal([]string{"Program", "streams", k.brokers, "orders", t.TempDir()}, "InconsistentGroupProtocolException")
-		k.awaitLog("does not support Kafka Streams")
+		k.wantRefusal([]string{"Program", "streams", k.brokers, "orders", t.TempDir()}, "kafka.compact_topics")
 	})
 	t.Run("compaction", func(t *testing.T) {
 		k := start(t)
-		k.wantRefusal(k.toolArgs(kafkaTopics, "--create --topic prices --config cleanup.policy=compact"), "cleanup.policy=compact is not supported")
+		k.wantRefusal(k.toolArgs(kafkaTopics, "--create --topic prices --config cleanup.policy=compact"), "no space is reclaimed")
 		k.wantWords(kafkaTopics, "--list", "orders")
 	})
 }
