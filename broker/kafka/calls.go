@@ -76,7 +76,9 @@ type handlers struct {
 	skipLog *admission.LogLimiter
 	pacer   assignmentPacer
 
-	renewed time.Time // when a commit last counted as a heartbeat
+	connected      time.Time
+	renewed        time.Time // when a commit last counted as a heartbeat
+	refusedForSite bool      // a request belongs to another site, so the connection ends after its answer
 }
 
 func isServed(key kmsg.Key, version int16) bool {

@@ -18,6 +18,7 @@
 //   - fetch: how they go out.
 //   - offsets: a partition's ends, and a group's stored offsets.
 //   - groups: joins, heartbeats, and what tools see of the members. In a led group, a client assigns the partitions.
+//   - switch: which clients a former primary sends away.
 //
 // Not here: the bytes of records (wire/kafka, internal/packed), and anything that must outlive a connection. The catalog
 // keeps the groups and assigns the others' partitions, and the metadata's leader keeps their timeouts.

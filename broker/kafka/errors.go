@@ -41,6 +41,7 @@ const (
 	invalidReplicationFactor           = 38
 	invalidReplicaAssignment           = 39
 	invalidConfig                      = 40
+	notController                      = 41
 	invalidRequest                     = 42
 	policyViolation                    = 44
 	outOfOrderSequenceNumber           = 45

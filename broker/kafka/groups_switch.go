@@ -5,17 +5,18 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// followSwitch returns errSendAway if the connection must end after an answer, because its member may belong to
+// followSwitch returns errSendAway if the connection must end after an answer, because its client may belong to
 // another site.
 //
 // A client such as franz-go joins on one connection, and sends heartbeats and commits on another. After a switch, only
 // the first would follow the address to the new primary. The client would join there, hear from this site that it is
 // unknown, and join again for ever. A heartbeat names no topic, so any mirror in the virtual host counts.
 func (h *handlers) followSwitch(a kmsg.Response) error {
+	if h.sendsToolAway(a) {
+		return errSendAway
+	}
 	if !refusesMember(a) {
 		return nil
 	}
@@ -25,29 +26,6 @@ func (h *handlers) followSwitch(a kmsg.Response) error {
 		}
 	}
 	return nil
-}
-
-// errOtherSite makes a member join anew. followSwitch ends its connection.
-var errOtherSite = refuse(unknownMemberID, "a switch has moved all compact topics that the user may write to another site, and the group goes with them")
-
-// checkSite keeps the workers of Connect and the instances of a schema registry from staying with a former primary.
-//
-// Their producers follow a switch, but their group names no topic, so the catalog can't tell that it has moved. Each site
-// would then have a leader. They keep their state in compact topics, so the group belongs where those can be written.
-func (h *handlers) checkSite(view *catalog.State, protocolType string) (err error) {
-	if protocolType == catalog.ConsumerType {
-		return nil
-	}
-	for stream := range view.StreamsOf(h.client.VHost()) {
-		if !stream.IsCompact() || !h.client.May(catalog.Write, stream.Name) {
-			continue
-		}
-		if !stream.Mirror.Switched {
-			return nil
-		}
-		err = errOtherSite
-	}
-	return err
 }
 
 // switchedReadTime is how long one connection may fetch from a former primary.

@@ -30,6 +30,11 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 			p := &answers[i]
 			*p = kmsg.ListOffsetsResponseTopicPartition{Partition: asked.Partition, Offset: noOffset, Timestamp: -1, LeaderEpoch: -1}
 			stream, err := h.topics.toRead(topicPartition{topic: t.Topic, partition: asked.Partition})
+			if err == nil && asked.Timestamp == latest && h.hidesEnd(stream) {
+				h.refusedForSite = true
+				h.client.Warn(errSwitched, "stream", stream.Name, "refused", "the end of a compact topic, to a user who may write it")
+				err = errSwitched
+			}
 			tasks = append(tasks, func() {
 				if err == nil {
 					err = leaders.ask(stream, func(leader *route.Target) error { return h.findOffset(leader, asked.Timestamp, p) })

@@ -74,6 +74,11 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 	if err := checkNamesFree(view, c.VHost(), x); err != nil {
 		return nil, err
 	}
+	if h.hasMoved(view) {
+		h.refusedForSite = true
+		c.Warn(errCreatesThere, "vhost", c.VHost(), "topic", x.Name)
+		return nil, errCreatesThere
+	}
 	d, err := declare(view, c.VHost(), x, t)
 	if err != nil {
 		return nil, err

@@ -88,8 +88,10 @@ func (e *edit) putStream(s *Stream) {
 	}
 	if before != nil {
 		e.shift(before, -1)
+		e.countSwitched(before, -1)
 	}
 	e.shift(s, +1)
+	e.countSwitched(s, +1)
 	e.streams = e.streams.put(s.Incarnation, s)
 	if before == nil {
 		e.names = e.names.put(key(s.VHost, s.Name), s.Incarnation)
@@ -101,6 +103,7 @@ func (e *edit) putStream(s *Stream) {
 // unlistStream removes a stream, and leaves the bindings to its name.
 func (e *edit) unlistStream(s *Stream) {
 	e.shift(s, -1)
+	e.countSwitched(s, -1)
 	e.streams = e.streams.remove(s.Incarnation)
 	e.names = e.names.remove(key(s.VHost, s.Name))
 	e.host(s.VHost, -1)

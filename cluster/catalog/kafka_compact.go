@@ -26,6 +26,15 @@ const (
 // IsCompact reports whether the stream is a partition of a topic whose cleanup.policy includes compact.
 func (s *Stream) IsCompact() bool { return s.Kafka.Cleanup != "" }
 
+// HasSwitchedCompact reports whether a switch has moved any compact stream to another site. It needs no walk.
+func (s *State) HasSwitchedCompact() bool { return s.switchedCompact > 0 }
+
+func (e *edit) countSwitched(s *Stream, sign int) {
+	if s.IsCompact() && s.Mirror.Switched {
+		e.switchedCompact += sign
+	}
+}
+
 // withCleanup reads a cleanup.policy, and drops the limits that are only remembered under it.
 func (k KafkaConfigs) withCleanup(policy string) KafkaConfigs {
 	named := map[string]bool{}

@@ -3,12 +3,14 @@
 package kafka
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/mirror"
@@ -290,4 +292,29 @@ func TestLedGroups_followASwitch(t *testing.T) {
 		m.join()
 	}
 	local.want(0, local.heartbeat()) // its user writes no compact topic
+
+	// An admin client must follow too, or it would create topics here, and rebuild tables only up to this site's end.
+	for code, q := range map[int16]kmsg.Request{41: createTopic("new", 1), 6: listOffsets("configs", -1)} {
+		tool := dial(t, primary.Node)
+		tool.want(code, q)
+		tool.wantClosed()
+	}
+	tool := dial(t, primary.Node)
+	tool.want(3, autoCreate("new"))
+	tool.wantClosed()
+	tool = dial(t, primary.Node)
+	same(t, "the end of another topic", tool.offset("orders", -1), 4)
+	same(t, "the start of a compact one", tool.offset("configs", -2), 0)
+	permit(t, primary.Node, "/", "local", admin.Patterns{Configure: "^new", Write: `^(new|amq\.group\.)`, Read: ".*"})
+	same(t, "the end for a user that only reads", local.offset("configs", -1), 0)
+	local.create("new", 1)
+	rig.Retry(t, hangs, func() error {
+		c.send(metadata("orders"))
+		if _, err := c.read(hangs); err == nil {
+			return errors.New("K8: the former primary keeps an admin client")
+		}
+		return nil
+	})
+	local.want(0, metadata("orders"))
+	local.want(0, local.heartbeat())
 }
