@@ -80,3 +80,9 @@ func (d *ordersDatabase) rows() int {
 	harness.Must(d.t, err)
 	return count
 }
+
+// addTable creates a table with one row.
+func (d *ordersDatabase) addTable(name string) {
+	d.t.Helper()
+	run(d.t, ".", d.psql("-c", "CREATE TABLE "+name+" (id serial PRIMARY KEY); INSERT INTO "+name+" DEFAULT VALUES").Args...)
+}

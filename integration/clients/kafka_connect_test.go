@@ -74,6 +74,7 @@ func TestKafkaConnect_switch(t *testing.T) {
 	for _, feed := range []string{"dr", "back"} {
 		r.switchOver(feed)
 		r.awaitMoved(connectGroup, len(r.workers))
+		r.awaitNewTable("after_" + feed)
 		r.catchUp("the switch of " + feed)
 	}
 	r.finish()
@@ -252,6 +253,21 @@ func (r *connectRun) allWorkersHaveTasks() error {
 		}
 	}
 	return nil
+}
+
+// awaitNewTable adds a table. The source's admin client must create its topic where the source's producer writes.
+func (r *connectRun) awaitNewTable(table string) {
+	r.t.Helper()
+	r.database.addTable(table)
+	ctx, cancel := context.WithTimeout(r.t.Context(), hangs)
+	defer cancel()
+	reader := r.dial(kgo.ConsumeTopics("shop.public."+table), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	defer reader.Close()
+	for reader.PollFetches(ctx).NumRecords() == 0 {
+		if ctx.Err() != nil {
+			r.t.Fatalf("K3: the row of the new table %s has not reached the primary", table)
+		}
+	}
 }
 
 // finish checks that the topic has every row too, because the sink's file outlasts a loss of records.
