@@ -33,6 +33,7 @@ func TestUpgrade_besideALeaderOfRelease09(t *testing.T) {
 	run(t, upgraded, "user tags guest administrator kafka-alter")
 	early := dialOnceOpen(t, upgraded, "orders")
 	says(t, early.want(40, createTopic("new", 1, "compression.type=lz4")).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage, "upgrade")
+	says(t, early.want(40, createTopic("new", 1, "cleanup.policy=compact")).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage, "upgrade")
 	early.create("new", 1, "retention.ms=60000", "cleanup.policy=delete")
 	for _, q := range changesOf("new") {
 		early.want(44, q)
