@@ -9,7 +9,9 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -28,6 +30,7 @@ type countingProgram struct {
 	dir string
 	// settings differ from the library's defaults.
 	settings string
+	login    string // if it is not countingUser
 }
 
 func (c countingClient) install(t *testing.T) countingProgram {
@@ -43,7 +46,7 @@ func (p countingProgram) String() string { return strings.TrimSpace(p.name + " "
 
 // environment returns the variables that both roles get.
 func (p countingProgram) environment(addrs []string) []string {
-	return []string{"BROKERS=" + strings.Join(addrs, ","), "LOGIN=" + countingUser, "PASSWORD=" + countingPassword, "SETTINGS=" + p.settings}
+	return []string{"BROKERS=" + strings.Join(addrs, ","), "LOGIN=" + cmp.Or(p.login, countingUser), "PASSWORD=" + countingPassword, "SETTINGS=" + p.settings}
 }
 
 // A countingGroup supervises the instances of one application, and notes what they handle.
@@ -69,9 +72,11 @@ type countingGroup struct {
 // A countingInstance is a process, and its successors after each stop.
 type countingInstance struct {
 	group     *countingGroup
+	program   countingProgram
 	name      string
 	log       *os.File
 	terminate func()
+	signal    syscall.Signal // what terminate sends
 	ended     chan struct{}
 	worked    time.Time // when it last handled a record
 }
@@ -98,14 +103,38 @@ func countingLogTail(log *os.File) string {
 	return string(text[max(len(text)-bytesMax, 0):])
 }
 
-func (g *countingGroup) startInstance() {
+func (g *countingGroup) startInstance() { g.startInstanceWith(g.program.settings) }
+
+// startInstanceWith starts an instance that has settings of its own.
+func (g *countingGroup) startInstanceWith(settings string) *countingInstance {
 	g.started++
 	name := fmt.Sprint(g.program.name, ".", g.started)
 	wanted, terminate := context.WithCancel(g.t.Context())
-	i := &countingInstance{group: g, name: name, log: createCountingLog(g.t, name), terminate: terminate, ended: make(chan struct{})}
+	i := &countingInstance{group: g, program: g.program.with(settings), name: name, log: createCountingLog(g.t, name),
+		terminate: terminate, signal: syscall.SIGTERM, ended: make(chan struct{})}
 	g.instances = append(g.instances, i)
 	go i.supervise(wanted)
 	g.t.Cleanup(func() { <-i.ended })
+	return i
+}
+
+// kill ends the instance with SIGKILL, and nothing restarts it.
+func (i *countingInstance) kill() {
+	i.signal = syscall.SIGKILL
+	stopCountingInstances(i.group.t, []*countingInstance{i})
+}
+
+// lastLogged returns the submatch of a pattern's last match in the instance's log, as a number, or -1.
+func (i *countingInstance) lastLogged(pattern *regexp.Regexp) int {
+	text, err := os.ReadFile(i.log.Name())
+	harness.Must(i.group.t, err)
+	matches := pattern.FindAllSubmatch(text, -1)
+	if matches == nil {
+		return -1
+	}
+	number, err := strconv.Atoi(string(matches[len(matches)-1][1]))
+	harness.Must(i.group.t, err)
+	return number
 }
 
 // stopCountingInstances sends SIGTERM to all instances at once, and waits for their end.
@@ -114,7 +143,7 @@ func stopCountingInstances(t *testing.T, instances []*countingInstance) {
 	for _, i := range instances {
 		i.terminate()
 	}
-	for _, i := range instances {
+	for _, i := range slices.Clone(instances) { // they may be a group's own list, which this loop shortens
 		select {
 		case <-i.ended:
 		case <-time.After(hangs):
@@ -144,7 +173,7 @@ func (i *countingInstance) runProcess(wanted context.Context) error {
 	g := i.group
 	command := exec.CommandContext(g.t.Context(), g.program.command[0], g.program.command[1:]...)
 	command.Dir = g.program.dir
-	command.Env = slices.Concat(os.Environ(), g.program.environment(g.addrs), []string{"ROLE=consume", "TOPICS=" + strings.Join(g.topics, ","), "GROUP=" + g.name})
+	command.Env = slices.Concat(os.Environ(), i.program.environment(g.addrs), []string{"ROLE=consume", "TOPICS=" + strings.Join(g.topics, ","), "GROUP=" + g.name})
 	command.Stderr = i.log
 	output, err := command.StdoutPipe()
 	if err != nil {
@@ -153,7 +182,7 @@ func (i *countingInstance) runProcess(wanted context.Context) error {
 	if err := command.Start(); err != nil {
 		return err
 	}
-	defer context.AfterFunc(wanted, func() { _ = command.Process.Signal(syscall.SIGTERM) })() // it may have ended already
+	defer context.AfterFunc(wanted, func() { _ = command.Process.Signal(i.signal) })() // it may have ended already
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		record, ok := parseCountedRecord(lines.Text())
 		if !ok {
@@ -273,4 +302,10 @@ func (g *countingGroup) summary(records []countedRecord) string {
 		}
 	}
 	return fmt.Sprintf("%d records, %d repeats, longest pause %.1f s, %d stops", count, g.repeats, pause.Seconds(), g.stops)
+}
+
+func (g *countingGroup) phaseRepeats() int {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.repeats
 }
