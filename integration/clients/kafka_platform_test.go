@@ -62,6 +62,8 @@ default.replication.factor=3
 min.insync.replicas=2
 offsets.topic.num.partitions=3
 leader.imbalance.check.interval.seconds=5
+log.retention.check.interval.ms=1000
+log.segment.delete.delay.ms=1000
 `
 	return &platform{t: t, countingCluster: startControl(t, settings, 3, "health")}
 }
