@@ -146,6 +146,12 @@ step kafka-connect-control with_postgresql '^TestKafkaConnect_onKafka$'
 step kafka-registry integration clients '^TestKafkaRegistry_(kills|restore|switch)$' CASES=all CLIENTS=kafka-applications
 step kafka-registry-control integration clients '^TestKafkaRegistry_onKafka$' CASES=all CLIENTS=kafka-applications
 step kafka-mirrormaker integration clients '^TestKafkaMirrorMaker$' CASES=all CLIENTS=kafka-applications
+step kafka-streams integration clients '^TestKafkaStreams_(kills|restore|switch|exactlyOnce)$' CASES=all CLIENTS=kafka-applications
+step kafka-streams-control integration clients '^TestKafkaStreams_onKafka$' CASES=all CLIENTS=kafka-applications
+step kafka-frameworks integration clients '^TestKafka(NestJS|Faust)$' CASES=all CLIENTS=kafka-applications
+step kafka-frameworks-control integration clients '^TestKafka(NestJS|Faust)_onKafka$' CASES=all CLIENTS=kafka-applications
+step kafka-assignor integration clients '^TestKafkaAssignor$' CASES=all CLIENTS=kafka-applications
+step kafka-assignor-control integration clients '^TestKafkaAssignor_onKafka$' CASES=all CLIENTS=kafka-applications
 step kafka-heaviest heaviest_batches
 step kafka-libraries with_nodejs '^TestKafkaLibraries$' # needs micromamba
 step kafka-libraries-control with_nodejs '^TestKafkaLibraries_onKafka$' # needs micromamba
