@@ -12,13 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/millrace/millrace/node/config"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K17:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K18:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
@@ -34,6 +35,7 @@ import (
 //	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
 //	                                it needs five nodes, and leaves two of them killed
 //	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
+//	deploy                          rolls two of them from a known assignor to a custom one; it follows produce
 //	grow k COUNT                    adds so many partitions to that topic
 //	rebalance STEP member|metadata  causes a rebalance, and hits a stopping member's node or the metadata's leader in the middle;
 //	                                the step is kill, stop or cut, and the cluster settles again
@@ -68,6 +70,7 @@ type kafkaApp struct {
 	probed        []int // machines
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
 	mixed, static, absent *kafkaGroup
+	led                   []*kafkaGroup // in the order of ledGroups
 
 	partitions atomic.Int32 // of kafkaTopic
 	disasters  atomic.Int32 // the failovers and restores of kafkaTopic
@@ -109,6 +112,8 @@ func (w *world) doForKafka(s step) (done bool) {
 		}
 	case s.verb == "groups":
 		w.startKafkaGroups(s.words[0])
+	case s.verb == "deploy":
+		w.deployAssignor()
 	case s.verb == "grow" && s.words[0] == kafkaTopic:
 		w.growTopic(w.number(s.words[1]))
 	case s.verb == "rebalance":
@@ -137,10 +142,18 @@ func (w *world) addTopic(name string, partitions int) *flow {
 	if at := slices.IndexFunc(k.topics, func(f *flow) bool { return f.name == name }); at >= 0 {
 		return k.topics[at]
 	}
-	f := &flow{name: name, super: partitions > 0, packs: k.packs && name != narrowTopic, declared: make(chan struct{})}
+	f := &flow{name: name, super: partitions > 0, packs: k.packs, declared: make(chan struct{})}
 	w.pass(func() { k.declare(f, partitions, false) })
 	k.topics = append(k.topics, f)
 	return f
+}
+
+// createTopic is for configs that only Kafka's calls can set.
+func (w *world) createTopic(c *kgo.Client, topic kmsg.CreateTopicsRequestTopic) {
+	w.demand("K5", func() string {
+		a, err := (&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: 5000}).RequestWith(context.Background(), c)
+		return unless(err == nil && a.Topics[0].ErrorCode == 0, fmt.Sprint("CreateTopics gives ", a, err))
+	})
 }
 
 func (w *world) startKafkaClients(codecs []string) {

@@ -61,10 +61,7 @@ func (w *world) startAdminTools() {
 	topic := topicToCreate(managedTopic, len(configs), k.topicConfigs(fmt.Sprint("segment.bytes=", segmentBytes))...)
 	c := k.open()
 	defer c.Close()
-	w.demand("K5", func() string {
-		a, err := (&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: 5000}).RequestWith(context.Background(), c)
-		return unless(err == nil && a.Topics[0].ErrorCode == 0, fmt.Sprint("CreateTopics gives ", a, err))
-	})
+	w.createTopic(c, topic)
 	counts := new(managedCounts)
 	counts.asked.Store(topic.NumPartitions)
 	counts.granted.Store(topic.NumPartitions)

@@ -33,6 +33,7 @@ func GenerateKafka(seed uint64) Script {
 	codecs := slices.Sorted(maps.Keys(kafkaCodecs))
 	first := int(seed % uint64(len(codecs)))
 	g.say("produce %s %s %s", codecs[first], codecs[(first+1)%len(codecs)], codecs[g.IntN(len(codecs))])
+	g.say("deploy")
 	faults := []string{"kill", "cut", "drain", "drain", oneOf(g.Rand, "kill cut stop stop")}
 	grown := g.IntN(len(faults))
 	forGroups := g.IntN(len(faults))

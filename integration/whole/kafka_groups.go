@@ -81,6 +81,18 @@ func (g *kafkaGroup) anyKafkaMember() (found *kafkaMember) {
 	return found
 }
 
+// isWorking tells whether a running member has a partition.
+func (g *kafkaGroup) isWorking() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for t := range g.turns {
+		if t.member.life.Err() == nil {
+			return true
+		}
+	}
+	return false
+}
+
 // undisturbed tells whether no fault can explain what happens to a turn that began at one time, from another time on.
 func (k *kafkaApp) undisturbed(began, from time.Time) bool {
 	return k.calm.since(began) || k.calm.since(from.Add(-recoveryTime))

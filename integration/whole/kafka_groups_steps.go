@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -13,7 +14,7 @@ import (
 
 // This file has the operator's steps for groups, and checks K3, K5 and K6.
 
-// The static group reads two topics of one partition: a plain stream, and a super stream.
+// The static group reads two topics of one partition: a plain stream, and a compact topic.
 const (
 	plainTopic  = "a"
 	narrowTopic = "b"
@@ -29,18 +30,20 @@ var mixedKinds = []memberKind{
 	{assignor: stickyAssignor}, {assignor: cooperativeAssignor}, {},
 }
 
-// startKafkaGroups starts the mixed group and the static one, which uses an assignor.
+// startKafkaGroups starts the mixed group, the static one, which uses an assignor, and those that a client leads.
 func (w *world) startKafkaGroups(assignor string) {
 	k := w.kafka
 	if kafkaAssignors[assignor] == nil {
 		w.fail("the script has an unknown assignor: %s", assignor)
 	}
 	w.startMixedGroup(3)
-	k.static = w.newKafkaGroup(k, "static", 2, memberLifetime, w.addTopic(plainTopic, 0), w.addTopic(narrowTopic, 1))
+	k.static = w.newKafkaGroup(k, "static", 2, memberLifetime, w.addTopic(plainTopic, 0), w.addCompactTopic(narrowTopic))
 	k.static.setKinds(memberKind{assignor: assignor, static: true})
 	k.static.lasting = true
 	k.static.byRange = assignor == rangeAssignor
 	k.static.members.start()
+	w.startLedGroups(true)
+	k.startElection()
 }
 
 func (w *world) startMixedGroup(members int) {
@@ -74,7 +77,7 @@ func (w *world) newKafkaGroup(k *kafkaApp, name string, members int, lifetime ti
 }
 
 func (k *kafkaApp) runningGroups() []*kafkaGroup {
-	return slices.DeleteFunc([]*kafkaGroup{k.mixed, k.static}, func(g *kafkaGroup) bool { return g == nil })
+	return slices.DeleteFunc(append([]*kafkaGroup{k.mixed, k.static}, k.led...), func(g *kafkaGroup) bool { return g == nil })
 }
 
 // checkKafkaGroup needs paused producers, and members that stay up.
@@ -236,6 +239,9 @@ func (w *world) awaitQuietGroups() {
 	groups := w.kafka.runningGroups()
 	for _, g := range groups {
 		w.demand("K5", func() string {
+			if led, exists := w.catalogView().KafkaGroup(g.app.vhost, g.name); exists && led.IsLed() {
+				return cmp.Or(unsettled(led, len(g.members)), g.imbalance())
+			}
 			for entry := range w.catalogView().Groups() {
 				if entry.Name == g.name && len(entry.Members) != len(g.members) {
 					return fmt.Sprintf("%s has %d processes, but these members on %s: %+v", g.name, len(g.members), entry.Stream, entry.Members)

@@ -35,12 +35,16 @@ const (
 type memberKind struct {
 	assignor string // or "" for Millrace's client, on the stream port
 	static   bool
+	// custom gives the assignor another name, so that a client leads. With fallsBack, the member offers both names.
+	custom, fallsBack bool
 }
 
 func (kind memberKind) String() string {
 	switch {
 	case kind.assignor == "":
 		return "stream"
+	case kind.custom:
+		return "custom " + kind.assignor
 	case kind.static:
 		return "static"
 	}
@@ -57,6 +61,17 @@ const (
 var kafkaAssignors = map[string]func() kgo.GroupBalancer{
 	rangeAssignor: kgo.RangeBalancer, roundRobinAssignor: kgo.RoundRobinBalancer,
 	stickyAssignor: kgo.StickyBalancer, cooperativeAssignor: kgo.CooperativeStickyBalancer,
+}
+
+func (kind memberKind) balancers() []kgo.GroupBalancer {
+	known := kafkaAssignors[kind.assignor]()
+	switch {
+	case kind.fallsBack:
+		return []kgo.GroupBalancer{customAssignor{known}, known}
+	case kind.custom:
+		return []kgo.GroupBalancer{customAssignor{known}}
+	}
+	return []kgo.GroupBalancer{known}
 }
 
 func (g *kafkaGroup) run(in *instance) error {
@@ -111,7 +126,7 @@ func (m *kafkaMember) open(kind memberKind) *kgo.Client {
 	g := m.group
 	options := []kgo.Opt{
 		kgo.WithContext(m.in.life), g.app.dialer(m.in.life, m.in.machine), kgo.WithHooks(m), kgo.WithLogger(m),
-		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.Balancers(kafkaAssignors[kind.assignor]()),
+		kgo.ConsumerGroup(g.name), kgo.ConsumeTopics(g.topics...), kgo.Balancers(kind.balancers()...),
 		kgo.SessionTimeout(sessionTimeout), kgo.RebalanceTimeout(rebalanceTimeout), kgo.HeartbeatInterval(heartbeatEvery),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(),
 		kgo.ConsumeStartOffset(kgo.NewOffset().AtEnd()), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
@@ -119,6 +134,9 @@ func (m *kafkaMember) open(kind memberKind) *kgo.Client {
 	}
 	if kind.static {
 		options = append(options, kgo.InstanceID(staticName(m.in.machine)))
+	}
+	if kind.custom { // only the leader notices added partitions
+		options = append(options, kgo.MetadataMaxAge(10*time.Second))
 	}
 	if g.lasting {
 		options = append(options, kgo.SessionTimeout(lastingSession), kgo.RebalanceTimeout(lastingSession))

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -14,7 +15,7 @@ import (
 //  2. Those two are killed, and the follower returns. The topic has no quorum.
 //  3. The operator runs stream recover, which loses the newest records and leaves an offset gap.
 //
-// A producer and two members on franz-go keep running throughout. They have a ledger of their own, because the other
+// A producer and two groups on franz-go keep running throughout. They have a ledger of their own, because the other
 // topics must lose nothing. Scripted connections to the two nodes without a replica check each single answer.
 
 const (
@@ -28,7 +29,7 @@ type recovery struct {
 	*callTrial
 	app       *kafkaApp
 	partition topicPartition
-	members   *kafkaGroup
+	groups    []*kafkaGroup // a client leads the second one
 	producer  *kafkaProducer
 
 	conn    *trialConn
@@ -59,6 +60,12 @@ func (w *world) recoverTopic() {
 	r.command = func(line string) outcome { return w.runCommand(via, line, nil) }
 	w.feed(r)
 	w.conduct(func() { r.writeKept(bystanders) })
+	led := w.newTrial("void")
+	defer led.close()
+	led.rule = "K18"
+	leader := led.newMember(dealingAssignor, recoveredTopic)
+	leader.via = bystanders[0]
+	w.conduct(func() { led.share(leader) })
 	w.sleep(storeWindow + time.Second)
 
 	saved := time.Now()
@@ -77,10 +84,16 @@ func (w *world) recoverTopic() {
 	})
 	lost := r.app.ledger.acceptLoss(w.logsOf(r), saved)
 	w.events.add("records lost in a recovery", lost)
-	w.conduct(r.acrossTheGap)
+	w.conduct(r.acrossTheGap, func() {
+		time.Sleep(promptly)
+		led.expect("a heartbeat after a recovery", leader.heartbeat(), kerr.UnknownMemberID)
+		led.expect("the commit of a lost position", leader.commit(r.partition.at(r.lostEnd)), kerr.UnknownMemberID)
+	})
 	logs := w.feed(r)
 	r.app.report(cmp.Or(r.app.ledger.compare(logs), r.app.ledger.untold()))
-	w.pass(r.members.members.stop)
+	for _, g := range r.groups {
+		w.pass(g.members.stop)
+	}
 	r.producer.client.Close()
 	w.reportWorkload()
 	w.events.add("recoveries under a group", 1)
@@ -95,9 +108,12 @@ func (w *world) beginRecovery() *recovery {
 	r.packs = w.kafka.packs
 	topic := &flow{name: recoveredTopic, packs: r.packs, declared: make(chan struct{})}
 	w.pass(func() { r.app.declare(topic, 0, false) })
-	r.members = w.newKafkaGroup(r.app, "recovered", 2, 0, topic)
-	r.members.setKinds(memberKind{assignor: rangeAssignor}, memberKind{assignor: cooperativeAssignor})
-	r.members.members.start()
+	r.groups = []*kafkaGroup{w.newKafkaGroup(r.app, "recovered", 2, 0, topic), w.newKafkaGroup(r.app, "led-recovered", 2, 0, topic)}
+	r.groups[0].setKinds(memberKind{assignor: rangeAssignor}, memberKind{assignor: cooperativeAssignor})
+	r.groups[1].setKinds(memberKind{assignor: cooperativeAssignor, custom: true})
+	for _, g := range r.groups {
+		g.members.start()
+	}
 	r.producer = r.app.newProducer(kgo.ProducerBatchCompression(kgo.NoCompression()))
 	return r
 }
@@ -119,7 +135,7 @@ func (w *world) logsOf(r *recovery) kafkaLogs {
 	return kafkaLogs{r.partition: w.readLogs(recoveredTopic, false)[0]}
 }
 
-// feed sends some records, and waits until the group has handled and committed all that the log has.
+// feed sends some records, and waits until the groups have handled and committed all that the log has.
 func (w *world) feed(r *recovery) kafkaLogs {
 	for range 4 {
 		r.producer.sendRound([]topicPartition{r.partition})
@@ -129,6 +145,8 @@ func (w *world) feed(r *recovery) kafkaLogs {
 		return unless(r.app.ledger.unanswered() == 0, "the producer of "+recoveredTopic+" still waits")
 	})
 	logs := w.logsOf(r)
-	w.checkKafkaGroup(r.members, logs)
+	for _, g := range r.groups {
+		w.checkKafkaGroup(g, logs)
+	}
 	return logs
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // This file checks K12 during all faults. Each replica applies retention by itself, so the replica that a node reads may
@@ -38,10 +37,7 @@ func (w *world) startExpiringTopic() {
 	e := &expiringApp{app: k, partition: topicPartition{topic: expiringTopic}}
 	c := k.open(kgo.ProducerLinger(0), kgo.ProducerBatchCompression(kgo.NoCompression())) // or a packed log would not reach its limit
 	topic := topicToCreate(expiringTopic, 1, k.topicConfigs(fmt.Sprint("retention.bytes=", expiringLimit), fmt.Sprint("segment.bytes=", segmentBytes))...)
-	w.demand("K5", func() string {
-		a, err := (&kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{topic}, TimeoutMillis: 5000}).RequestWith(context.Background(), c)
-		return unless(err == nil && a.Topics[0].ErrorCode == 0, fmt.Sprint("CreateTopics gives ", a, err))
-	})
+	w.createTopic(c, topic)
 	go e.produce(c)
 	go e.read()
 	go e.read()

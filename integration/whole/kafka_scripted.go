@@ -28,6 +28,7 @@ type scriptedMember struct {
 	id         string
 	generation int32
 	held       []topicPartition
+	listed     []kmsg.JoinGroupResponseMember // in its last join's answer, if it leads
 }
 
 const anyNode = -1
@@ -70,7 +71,7 @@ func (m *scriptedMember) call(what string, send func(context.Context, kmsg.Reque
 
 // join gives up all partitions, unless the member is cooperative.
 func (m *scriptedMember) join() error {
-	if m.assignor != cooperativeAssignor {
+	if !m.isCooperative() {
 		m.held = nil
 	}
 	for range joinAttemptsMax {
@@ -84,7 +85,9 @@ func (m *scriptedMember) join() error {
 // joinAttemptsMax allows for the answer with the id, and for a few changes between JoinGroup and SyncGroup.
 const joinAttemptsMax = 5
 
-func (m *scriptedMember) joinOnce() error {
+func (m *scriptedMember) joinOnce() error { return m.sendJoin(true) }
+
+func (m *scriptedMember) sendJoin(thenSync bool) error {
 	subscription := kmsg.ConsumerMemberMetadata{Version: 2, Topics: m.topics, Generation: m.generation}
 	for _, p := range m.held {
 		owned := kmsg.ConsumerMemberMetadataOwnedPartition{Topic: p.topic, Partitions: []int32{p.number}}
@@ -102,19 +105,22 @@ func (m *scriptedMember) joinOnce() error {
 			return 0, err
 		case a.ErrorCode == kerr.MemberIDRequired.Code:
 			m.id = a.MemberID
-		case a.ErrorCode == 0 && a.Generation == m.generation:
+		case a.ErrorCode == 0 && a.Generation == m.generation && !m.isLed():
 			m.trial.fail("two joins of a member give the generation %d", a.Generation)
 		case a.ErrorCode == 0:
 			m.id = a.MemberID
 			m.generation = a.Generation
-			return m.sync(ctx, node)
+			m.listed = a.Members
+			if thenSync {
+				return m.sync(ctx, node)
+			}
 		}
 		return a.ErrorCode, nil
 	})
 }
 
 func (m *scriptedMember) sync(ctx context.Context, node kmsg.Requestor) (code int16, _ error) {
-	q := kmsg.SyncGroupRequest{Group: m.trial.group, MemberID: m.id, InstanceID: m.static, Generation: m.generation}
+	q := kmsg.SyncGroupRequest{Group: m.trial.group, MemberID: m.id, InstanceID: m.static, Generation: m.generation, GroupAssignment: m.deal()}
 	a, err := q.RequestWith(ctx, node)
 	if err != nil {
 		return 0, err
@@ -189,7 +195,7 @@ func (m *scriptedMember) follow() (wasQuiet bool) {
 	m.trial.expect("the heartbeat of a live member", err, kerr.RebalanceInProgress)
 	before := m.held
 	m.trial.expect("the join of a live member", m.join(), nil)
-	if m.assignor == cooperativeAssignor && slices.ContainsFunc(before, func(p topicPartition) bool { return !m.holds(p) }) {
+	if m.isCooperative() && slices.ContainsFunc(before, func(p topicPartition) bool { return !m.holds(p) }) {
 		m.trial.expect("the join that gives a partition up", m.join(), nil)
 	}
 	return false

@@ -53,7 +53,7 @@ func (w *world) tryPermissions() {
 	})
 }
 
-// tryDeletion deletes a topic under two members, and creates it again before the second one's next heartbeat.
+// tryDeletion deletes a topic under three members, and creates it again before the next heartbeat of the last two.
 func (w *world) tryDeletion() {
 	const topic = "brief"
 	create := func() {
@@ -73,7 +73,11 @@ func (w *world) tryDeletion() {
 	defer late.close()
 	first := early.newMember(cooperativeAssignor, plainTopic, topic)
 	second := late.newMember(cooperativeAssignor, plainTopic, topic)
-	w.conduct(func() { early.share(first) }, func() { late.share(second) })
+	led := w.newTrial("led")
+	defer led.close()
+	led.rule = "K18"
+	leader := led.newMember(dealingAssignor, plainTopic, topic)
+	w.conduct(func() { early.share(first) }, func() { late.share(second) }, func() { led.share(leader) })
 	remove()
 	w.conduct(func() {
 		early.expect("a heartbeat after a topic's deletion", first.heartbeat(), kerr.RebalanceInProgress)
@@ -84,12 +88,14 @@ func (w *world) tryDeletion() {
 	w.conduct(func() {
 		late.expect("a heartbeat after a topic was replaced", second.heartbeat(), kerr.UnknownMemberID)
 		late.expectIgnored("a member of a replaced topic", second, topicPartition{topic: topic}.at(-1), kerr.UnknownMemberID)
+		led.expect("a heartbeat after a topic was replaced", leader.heartbeat(), kerr.UnknownMemberID)
+		led.expectIgnored("a member of a replaced topic", leader, topicPartition{topic: topic}.at(-1), kerr.UnknownMemberID)
 	})
 	remove()
 }
 
 // beginHandovers lets a member join through each node, and tells it to stop. After a fault, the result checks that the
-// member still has its partitions, and that the handover goes on.
+// member still has its partitions, and that the handover goes on. It does the same for a rebalance that a client leads.
 func (w *world) beginHandovers() (finish func()) {
 	var trials []*trial
 	var before, after []func()
@@ -115,6 +121,11 @@ func (w *world) beginHandovers() (finish func()) {
 			first.leave()
 			second.leave()
 		})
+		led := w.newTrial("unassigned")
+		trials = append(trials, led)
+		begin, end := led.interruptedAssignment(via)
+		before = append(before, begin)
+		after = append(after, end)
 	}
 	w.conduct(before...)
 	return func() {

@@ -31,6 +31,12 @@ func (w *world) runTrials() {
 		defer t.close()
 		parts = append(parts, func() { run(t) })
 	}
+	for name, run := range ledTrials {
+		t := w.newTrial(name)
+		defer t.close()
+		t.rule = "K18"
+		parts = append(parts, func() { run(t) })
+	}
 	w.conduct(parts...)
 	w.tryPermissions()
 	w.tryDeletion()

@@ -37,10 +37,16 @@ var (
 	}
 )
 
-// ciSeeds are those of CI's default form. They must have ciEvents, as each long run must.
-const ciSeeds = "1..40"
+// These are the seeds of CI's default form. They must have the events below, as each long run must.
+const (
+	ciSeeds     = "1..40"
+	ciSiteSeeds = "1..20"
+)
 
-var ciEvents = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
+var (
+	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
+	ciSiteEvents = ledEvents("grow", "restore", "switch", "failover")
+)
 
 const (
 	clusterSteps = "start stop kill cut heal close open empty copy restore remove drain undrain define quorum settle roll lookups swap succeed strangers namesake rehost unwiped isolate leader grow bind prefix revoke grant"
@@ -56,19 +62,14 @@ func TestSeeds(t *testing.T) {
 		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
 	}
 	sum.require(t, clusterSteps, slices.Concat(workloadEvents, clusterEvents, ciEvents))
-	if ranAll := *budget == 0 && !t.Failed(); ranAll && *seeds == ciSeeds {
-		for _, event := range ciEvents {
-			if sum.of(func(r Result) int { return r.Events[event] }) == 0 {
-				t.Errorf("none of CI's seeds has tested this: %s", event)
-			}
-		}
-	}
+	sum.requireInCI(t, ciSeeds, ciEvents)
 }
 
 func TestSites(t *testing.T) {
 	sum := runSeeds(t, "seed", *seeds, GenerateSites)
 	fmt.Printf("FIGURE two sites: %v\n", sum.describe(*seeds))
-	sum.require(t, siteSteps, slices.Concat(workloadEvents, siteEvents))
+	sum.require(t, siteSteps, slices.Concat(workloadEvents, siteEvents, ciSiteEvents))
+	sum.requireInCI(t, ciSiteSeeds, ciSiteEvents)
 }
 
 func runSeeds(t *testing.T, kind, seeds string, generate func(seed uint64) Script) (sum results) {
@@ -157,4 +158,16 @@ func (all results) require(t *testing.T, steps string, events []string) {
 		}
 	}
 	fmt.Println("in all seeds:", strings.Join(list, ", "))
+}
+
+// requireInCI fails a run of just these seeds in which an event never happened.
+func (all results) requireInCI(t *testing.T, these string, events []string) {
+	if ranAll := *budget == 0 && !t.Failed(); !ranAll || *seeds != these {
+		return
+	}
+	for _, event := range events {
+		if all.of(func(r Result) int { return r.Events[event] }) == 0 {
+			t.Errorf("none of CI's seeds has tested this: %s", event)
+		}
+	}
 }

@@ -44,7 +44,7 @@ type sites struct {
 	sent             int    // messages of the step publish
 	distance         time.Duration
 	backup           backup
-	witness          *witness // or nil
+	witnesses        []witness // or nil
 	model
 }
 
@@ -52,6 +52,7 @@ func (w *world) runSites(steps []step) {
 	w.route = &route{conns: map[int][]net.Conn{}}
 	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
 	for _, s := range append(steps, parseStep("sync")) {
+		p.awaitLedGroups(s)
 		w.begin(s)
 		if w.doForKafka(s) || w.doForWorkload(s) {
 			p.synced = false

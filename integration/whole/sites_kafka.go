@@ -19,6 +19,7 @@ func (p *sites) startKafka() {
 	p.kafka = newKafkaApp(p.workload.platform)
 	p.kafka.packs = p.packs
 	p.startMixedGroup(2)
+	p.startLedGroups(false)
 	p.kafka.startProducer(kgo.SnappyCompression())
 	p.kafka.startResendingProducers()
 	p.kafka.startCommitters()
@@ -74,53 +75,76 @@ func (c *routedConn) Write(request []byte) (int, error) {
 	return c.Conn.Write(request)
 }
 
+// awaitLedGroups lets each switch and restore meet all groups that a client leads, because few seeds have those steps.
+func (p *sites) awaitLedGroups(next step) {
+	k := p.kafka
+	if k == nil || next.verb != "switch" && next.verb != "restore" {
+		return
+	}
+	defer k.held.Store(k.held.Swap(true))
+	p.demand("K5", func() string {
+		for _, g := range k.led {
+			if !p.isLed(g) || !g.isWorking() {
+				p.synced = false
+				return "no member of " + g.name + " gets a partition"
+			}
+		}
+		return ""
+	})
+}
+
 // witness is a member that reads the old history, and whose next heartbeat comes after a switch or a recovery.
 type witness struct {
 	*trial
 	member *scriptedMember
 }
 
-// callWitness precedes a procedure that gives kafkaTopic another history.
-func (p *sites) callWitness() {
+// callWitnesses precedes a procedure that gives kafkaTopic another history. The second witness leads its group.
+func (p *sites) callWitnesses() {
 	if p.kafka == nil {
 		return
 	}
-	t := p.newTrial("witness")
-	t.rule = "K8"
-	m := t.newMember(cooperativeAssignor, kafkaTopic)
-	p.conduct(func() { t.share(m) })
-	p.witness = &witness{trial: t, member: m}
+	p.witnesses = nil
+	for _, assignor := range []string{cooperativeAssignor, dealingAssignor} {
+		t := p.newTrial("witness")
+		t.rule = "K8"
+		m := t.newMember(assignor, kafkaTopic)
+		p.conduct(func() { t.share(m) })
+		p.witnesses = append(p.witnesses, witness{trial: t, member: m})
+	}
 }
 
-// hearWitness checks that the member can't go on from its position, at the node that it knows or at the new primary.
-func (p *sites) hearWitness(askFormer bool) {
-	t := p.witness.trial
-	m := p.witness.member
-	p.witness = nil
-	defer t.close()
-	refuse := func() {
-		t.expect("the heartbeat of a member of the former history", m.heartbeat(), kerr.UnknownMemberID)
-		if m.commit(m.held[0].at(1)) == nil {
-			t.fail("a member of the former history can commit")
+// hearWitnesses checks that no member can go on from its position, at the node that it knows or at the new primary.
+func (p *sites) hearWitnesses(askFormer bool) {
+	for _, w := range p.witnesses {
+		if askFormer {
+			p.conduct(w.expectRefusal)
 		}
+		p.aim(w.trial)
+		w.member.client = w.admin.client
+		p.conduct(w.expectRefusal)
+		w.close()
 	}
-	if askFormer {
-		p.conduct(refuse)
+	p.witnesses = nil
+}
+
+func (w witness) expectRefusal() {
+	m := w.member
+	w.expect("the heartbeat of a member of the former history", m.heartbeat(), kerr.UnknownMemberID)
+	if m.commit(m.held[0].at(1)) == nil {
+		w.fail("a member of the former history can commit")
 	}
-	p.aim(t)
-	m.client = t.admin.client
-	p.conduct(refuse)
 }
 
 // recoverKafka checks what the primary has after a disaster, while the route is still blocked.
 func (p *sites) recoverKafka(d disaster) {
-	if p.witness == nil {
+	if p.witnesses == nil {
 		return
 	}
 	p.events.add("lost kafka records", p.kafka.ledger.acceptLoss(p.readTopics(), d.saved))
 	p.kafka.disasters.Add(1)
 	p.events.add("kafka recoveries", 1)
-	p.hearWitness(false)
+	p.hearWitnesses(false)
 }
 
 // bringKafkaBack follows the opening of the route.

@@ -254,7 +254,7 @@ func (p *sites) rebuild(newFeed bool) {
 
 func (p *sites) takeOver() {
 	p.sync()
-	p.callWitness()
+	p.callWitnesses()
 	p.stopWorkload(time.Now())
 	time.Sleep(3 * uploadEvery)
 	folder := p.primary.machines[0].settings.bucket + "/" + p.view(p.primary).Bucket().Cluster

@@ -61,7 +61,7 @@ func (p *sites) beginSwitch() (end func()) {
 		return func() {}
 	}
 	l.resumers.stop()
-	p.callWitness()
+	p.callWitnesses()
 	l.disturb(0)
 	l.expectRefusals(true)
 	before := p.events.all()["messages"]
@@ -72,9 +72,9 @@ func (p *sites) beginSwitch() (end func()) {
 		p.route.block(streamPort) // the former primary itself must send Kafka's clients away
 		l.publishers.stop()
 		p.route.set(p.primary, false)
-		if p.witness != nil {
+		if p.witnesses != nil {
 			p.events.add("kafka switches", 1)
-			p.hearWitness(true)
+			p.hearWitnesses(true)
 		}
 		for f, logs := range p.readFlows() {
 			if err := f.compare(logs); err != nil {
@@ -138,7 +138,7 @@ func (p *sites) losePrimary() disaster {
 	if l == nil {
 		return disaster{}
 	}
-	p.callWitness()
+	p.callWitnesses()
 	d := disaster{saved: p.syncedAt.Add(-mirrorLagMax), lossless: l.paused}
 	l.disturb(time.Since(d.saved) + rewindMax)
 	l.expectRefusals(true)
@@ -255,7 +255,7 @@ func (p *sites) backUp() {
 // restore replaces some of the application's streams with those of the backup. Their mirrors would diverge, so they go too.
 func (p *sites) restore(names []string) {
 	if slices.Contains(names, kafkaTopic) {
-		p.callWitness()
+		p.callWitnesses()
 	}
 	p.stopWorkload(p.backup.saved)
 	p.deleteAll(p.primary, names)
