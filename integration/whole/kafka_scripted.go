@@ -18,6 +18,7 @@ import (
 type scriptedMember struct {
 	trial              *trial
 	client             *kgo.Client
+	protocolType       string
 	assignor           string
 	topics             []string
 	static             *string // or nil
@@ -39,7 +40,8 @@ func (t *trial) newMember(assignor string, topics ...string) *scriptedMember {
 
 func (t *trial) newMemberOn(client *kgo.Client, assignor string, topics ...string) *scriptedMember {
 	return &scriptedMember{
-		trial: t, client: client, assignor: assignor, topics: topics, session: lastingSession, rebalance: lastingSession, via: anyNode, generation: -1,
+		trial: t, client: client, protocolType: "consumer", assignor: assignor, topics: topics,
+		session: lastingSession, rebalance: lastingSession, via: anyNode, generation: -1,
 	}
 }
 
@@ -95,7 +97,7 @@ func (m *scriptedMember) sendJoin(thenSync bool) error {
 	}
 	return m.call("JoinGroup", func(ctx context.Context, node kmsg.Requestor) (int16, error) {
 		q := kmsg.JoinGroupRequest{
-			Group: m.trial.group, MemberID: m.id, InstanceID: m.static, ProtocolType: "consumer",
+			Group: m.trial.group, MemberID: m.id, InstanceID: m.static, ProtocolType: m.protocolType,
 			SessionTimeoutMillis: int32(m.session.Milliseconds()), RebalanceTimeoutMillis: int32(m.rebalance.Milliseconds()),
 			Protocols: []kmsg.JoinGroupRequestProtocol{{Name: m.assignor, Metadata: subscription.AppendTo(nil)}},
 		}

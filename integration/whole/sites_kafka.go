@@ -20,6 +20,7 @@ func (p *sites) startKafka() {
 	p.kafka.packs = p.packs
 	p.startMixedGroup(2)
 	p.startLedGroups(false)
+	p.addCompactTopic(narrowTopic)
 	p.kafka.startProducer(kgo.SnappyCompression())
 	p.kafka.startResendingProducers()
 	p.kafka.startCommitters()
@@ -114,6 +115,22 @@ func (p *sites) callWitnesses() {
 	}
 }
 
+// callWorker precedes a switch. Its group names no topic, and must follow the compact one that its user may write.
+func (p *sites) callWorker() {
+	if p.kafka == nil {
+		return
+	}
+	t := p.newTrial("worker")
+	t.rule = "K18"
+	m := t.newMember(dealingAssignor)
+	m.protocolType = "connect"
+	p.conduct(func() {
+		t.expect("a join", m.join(), nil)
+		t.expect("a heartbeat before a switch", m.heartbeat(), nil)
+	})
+	p.witnesses = append(p.witnesses, witness{trial: t, member: m})
+}
+
 // hearWitnesses checks that no member can go on from its position, at the node that it knows or at the new primary.
 func (p *sites) hearWitnesses(askFormer bool) {
 	for _, w := range p.witnesses {
@@ -131,7 +148,7 @@ func (p *sites) hearWitnesses(askFormer bool) {
 func (w witness) expectRefusal() {
 	m := w.member
 	w.expect("the heartbeat of a member of the former history", m.heartbeat(), kerr.UnknownMemberID)
-	if m.commit(m.held[0].at(1)) == nil {
+	if len(m.held) > 0 && m.commit(m.held[0].at(1)) == nil {
 		w.fail("a member of the former history can commit")
 	}
 }

@@ -62,6 +62,7 @@ func (p *sites) beginSwitch() (end func()) {
 	}
 	l.resumers.stop()
 	p.callWitnesses()
+	p.callWorker()
 	l.disturb(0)
 	l.expectRefusals(true)
 	before := p.events.all()["messages"]
