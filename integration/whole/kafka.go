@@ -41,7 +41,7 @@ import (
 //	                                the step is kill, stop or cut, and the cluster settles again
 //	roll DURATION                   restarts the nodes in turn, and keeps each one away for so long
 //	evict cut|hang                  cuts a member off, or blocks its handler, until the others have its partitions
-//	trials                          lets scripted members try each rule of groups
+//	trials                          lets scripted members try each rule of groups; the last one cuts a node off briefly
 //
 // The clients are franz-go's. They need the build tag synctests, or their locks stop the virtual clock.
 

@@ -49,3 +49,10 @@ func (m *scriptedMember) deal() (all []kmsg.SyncGroupRequestGroupAssignment) {
 func (m *scriptedMember) joinWithoutSync() error { return m.sendJoin(false) }
 
 func (m *scriptedMember) syncAlone() error { return m.call("SyncGroup", m.sync) }
+
+// newWorker returns a member of the type connect, which names no topic.
+func (t *trial) newWorker() *scriptedMember {
+	m := t.newMember(dealingAssignor)
+	m.protocolType = "connect"
+	return m
+}

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // This file checks K18 in a healthy cluster, where each call has one right answer.
@@ -12,6 +13,7 @@ import (
 var ledTrials = map[string]func(*trial){
 	"fenced": (*trial).fenceOfCommits, "revoking": (*trial).lastCooperativeCommit, "departed": (*trial).departedFollowers,
 	"absent": (*trial).absentStaticMember, "idle": (*trial).leaderThatNeverAssigns, "restarted": (*trial).restartedStaticMembers,
+	"reborn": (*trial).generationsOfTwoLives,
 }
 
 // admit takes a follower into the group of a leader that is alone.
@@ -196,4 +198,53 @@ func (t *trial) interruptedAssignment(via int) (before, after func()) {
 		t.share(leader)
 		leader.leave()
 	}
+}
+
+// generationsOfTwoLives rebalances more often than once a second, so that the clock alone can't order the generations.
+func (t *trial) generationsOfTwoLives() {
+	var last int32
+	for range 2 {
+		worker := t.newWorker()
+		for range 5 {
+			if t.expect("a join", worker.join(), nil); worker.generation <= last {
+				t.fail("generation %d follows generation %d", worker.generation, last)
+			}
+			last = worker.generation
+		}
+		worker.leave()
+	}
+}
+
+// tryStaleNode cuts a follower of the metadata off, and asks it about a generation that has ended since. It asks at
+// once, because the node soon notices the cut. The cluster settles again.
+func (w *world) tryStaleNode() {
+	t := w.newTrial("stale")
+	defer t.close()
+	t.rule = "K18"
+	serving := w.where(w.serves)
+	stale := slices.IndexFunc(serving, func(m *machine) bool { return !m.node().AdminParts().Cluster.RaftStatus().Leads })
+	c, err := w.kafka.dial(t.seeds[stale])
+	w.must(err)
+	defer c.Close()
+	worker := t.newWorker()
+	worker.via = (stale + 1) % len(serving)
+	var heartbeat kmsg.HeartbeatRequest
+	confirms := func() bool {
+		a, answered := w.kafka.try(c, &heartbeat)
+		return answered && a.(*kmsg.HeartbeatResponse).ErrorCode == 0
+	}
+	w.conduct(func() {
+		t.expect("a join", worker.join(), nil)
+		if heartbeat = (kmsg.HeartbeatRequest{Group: t.group, MemberID: worker.id, Generation: worker.generation}); !confirms() {
+			t.fail("a node does not confirm the present generation")
+		}
+	})
+	w.perform(parseStep("cut " + serving[stale].name()))
+	w.conduct(func() {
+		if t.expect("a join beside a cut", worker.join(), nil); confirms() {
+			t.fail("a node that is cut off confirms generation %d after generation %d has begun", heartbeat.Generation, worker.generation)
+		}
+		worker.leave()
+	})
+	w.perform(parseStep("settle"))
 }

@@ -41,6 +41,7 @@ func (w *world) runTrials() {
 	w.tryPermissions()
 	w.tryDeletion()
 	w.tryFilterValues()
+	w.tryStaleNode()
 }
 
 // challenge lets a second member join beside one that has all partitions, and returns once the first has been told.

@@ -122,8 +122,7 @@ func (p *sites) callWorker() {
 	}
 	t := p.newTrial("worker")
 	t.rule = "K18"
-	m := t.newMember(dealingAssignor)
-	m.protocolType = "connect"
+	m := t.newWorker()
 	p.conduct(func() {
 		t.expect("a join", m.join(), nil)
 		t.expect("a heartbeat before a switch", m.heartbeat(), nil)
