@@ -56,7 +56,7 @@ func killUnderStreams(t *testing.T, start platformStarter) {
 	r.leader().kill()
 	r.catchUp("the kill of the group's leader")
 	r.startInstance()
-	r.awaitSharedWork()
+	r.awaitSharedWork("the start of an instance")
 	r.wantRepartitionBounded()
 	r.finish()
 	r.wantRepartitionPurged()
@@ -86,7 +86,7 @@ func TestKafkaStreams_switch(t *testing.T) {
 	r := startStreamsRun(t, platformWithStandby)
 	r.wantRepartitionBounded() // so that the feed starts with a trimmed topic
 	r.switchOver("dr")
-	r.awaitSharedWork()
+	r.awaitSharedWork("the switch")
 	r.leader().kill()
 	r.catchUp("the kill of the group's leader")
 	for _, n := range r.sites.standby.Nodes {
@@ -145,7 +145,7 @@ func (r *streamsRun) deploy(first int) {
 	r.group = newCountingGroup(r.t, r.program, streamsID, r.addrs)
 	r.startInstance()
 	r.startInstance()
-	r.awaitSharedWork()
+	r.awaitSharedWork("the start of an instance")
 }
 
 func (r *streamsRun) startInstance() {
@@ -162,16 +162,18 @@ func (r *streamsRun) replaceInstances() {
 }
 
 // awaitSharedWork waits until the group has two members with partitions, and they have caught up.
-func (r *streamsRun) awaitSharedWork() {
+func (r *streamsRun) awaitSharedWork(after string) {
 	r.t.Helper()
+	admin := r.dial() // an older connection may lead to a former primary
+	defer admin.Close()
 	rig.Retry(r.t, countedWithin, func() error {
-		_, shares, err := describeShares(r.t.Context(), r.producer.client, streamsID)
+		_, shares, err := describeShares(r.t.Context(), admin, streamsID)
 		if err == nil && (len(shares) != 2 || shares[0] == 0) {
 			return fmt.Errorf("K5: the members have %v partitions:\n%s", shares, countingLogTail(r.group.instances[0].log))
 		}
 		return err
 	})
-	r.catchUp("the start of an instance")
+	r.catchUp(after)
 }
 
 // leader returns the instance that has computed the latest assignment.
