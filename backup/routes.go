@@ -61,6 +61,8 @@ type Stream struct {
 	Lost chunk.Holes `json:"lost,omitempty"`
 	// TrimmedBefore is the offset of the stream's furthest trim. Nodes before 0.4 send none.
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
+	// Purged is set if a Kafka client has ever deleted its records, as Kafka Streams does with those that it has processed.
+	Purged bool `json:"purged,omitempty"`
 	// Timeline is missing before 0.5, where the incarnation takes its place.
 	Timeline catalog.Timeline `json:"timeline,omitzero"`
 	// Gaps are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
@@ -205,7 +207,7 @@ func describe(s *catalog.Stream) *Stream {
 	stream := &Stream{
 		VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Origin: s.Origin.ID, Restoring: s.Restoring(),
 		Mirror: s.Mirrored(), Home: s.Mirror.Home, Readable: true, Nodes: nodesOf(s), SavedNext: s.Stored.Next, TrimmedBefore: new(s.Trim.Before),
-		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted,
+		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted, Purged: s.KafkaStart.Before > 0,
 	}
 	if s.Origin.Adopted {
 		stream.Adopted = &Adopted{At: s.Created, Next: s.Origin.AdoptedNext, Gaps: s.Gaps}

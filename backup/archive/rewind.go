@@ -128,6 +128,21 @@ func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
 	return lowered
 }
 
+// Overtaken names the consumers that Lower can't move back far enough, because messages that they have processed since
+// the earlier time are deleted. Nobody repeats that work if its results are lost.
+func Overtaken(newest, earlier []Offset, first chunk.Offset) (consumers []string) {
+	resumes := make(map[string]chunk.Offset, len(newest))
+	for _, o := range newest {
+		resumes[o.ConsumerName] = o.ResumesAt()
+	}
+	for _, o := range earlier {
+		if o.ResumesAt() < min(first, resumes[o.ConsumerName]) {
+			consumers = append(consumers, o.Consumer())
+		}
+	}
+	return consumers
+}
+
 func (o Offset) lowerTo(earlier Offset, first chunk.Offset) Offset {
 	lowered := Offset{ConsumerName: o.ConsumerName, Offset: o.Offset}
 	if at := max(earlier.ResumesAt(), first); at < o.ResumesAt() {

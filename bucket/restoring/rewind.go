@@ -62,6 +62,8 @@ func (st *State) Align(ctx context.Context, ignored ...chunk.Incarnation) (Align
 // Offsets says what a Plan has done to the stored offsets of its restore point.
 type Offsets struct {
 	Rewound []Rewind
+	// Overtaken are the consumers that should go back further, to messages that are deleted.
+	Overtaken []string
 	// Earlier means that an earlier restore point has limited them, and Checkpoint that a mirror's checkpoint has.
 	Earlier, Checkpoint bool
 	// MayBeAhead means that the stream was a mirror without a complete checkpoint.
@@ -92,6 +94,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	p.Offsets = Offsets{
 		Earlier: !slices.Equal(earlier, chosen.Offsets), Checkpoint: !slices.Equal(limited, earlier),
 		MayBeAhead: aligned.Checkpoint != nil && !aligned.Checkpoint.Complete(),
+		Overtaken:  archive.Overtaken(chosen.Offsets, aligned.Offsets, p.first),
 	}
 	for i, o := range limited {
 		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {

@@ -17,10 +17,11 @@ func TestAlign(t *testing.T) {
 		orders = "cut 30 0 0 3; cut 50 0 0 5; cut 100 0 0 10; stream 2 invoices; "
 	)
 	for name, row := range map[string]struct {
-		folder  string
-		damaged bool // the restore point of time 50
-		offset  chunk.Offset
-		behind  int
+		folder    string
+		damaged   bool // the restore point of time 50
+		offset    chunk.Offset
+		behind    int
+		overtaken int
 	}{
 		"invoices lags":              {folder: both + orders + "cut 60 0 0 5; claim 20 20; manifest 110 orders=1 invoices=2", offset: 4},
 		"that offset is damaged":     {folder: both + orders + "cut 60 0 0 5; claim 110 60", damaged: true, offset: 2},
@@ -28,6 +29,7 @@ func TestAlign(t *testing.T) {
 		"a stream may be unknown":    {folder: both + orders + "cut 120 0 0 9; claim 40 40", offset: 2},
 		"the consumer is newer":      {folder: both + orders + "cut 10 0 0 1; claim 110 20", offset: tracking.AtStart},
 		"and retention has advanced": {folder: both + "cut 100 6 6 10; stream 2 invoices; cut 10 0 0 1; claim 110 20", offset: 5},
+		"its messages are deleted":   {folder: both + "cut 30 0 0 3; cut 100 6 6 10; stream 2 invoices; cut 60 0 0 5; claim 110 60", offset: 5, overtaken: 1},
 		"invoices is halted":         {folder: "manifest 0 orders=1 invoices=2!why; " + orders + "cut 10 0 0 1; claim 110 10", offset: 9, behind: 1},
 		"invoices has no object":     {folder: both + orders + "claim 110 0", offset: 9, behind: 1},
 		"no claim":                   {folder: both + orders + "cut 10 0 0 1", offset: 9, behind: 2},
@@ -45,7 +47,7 @@ func TestAlign(t *testing.T) {
 		p.LimitOffsets(aligned.Time)
 		c, err := p.Scan(t.Context(), func(*archive.Chunk) error { return nil })
 		f.must(err)
-		if c.Next != 10 || c.Offsets[0].Offset != row.offset || len(aligned.Behind) != row.behind {
+		if c.Next != 10 || c.Offsets[0].Offset != row.offset || len(aligned.Behind) != row.behind || len(p.Offsets.Overtaken) != row.overtaken {
 			t.Errorf("%s: messages up to %d, %v and %+v", name, c.Next, c.Offsets, aligned)
 		}
 	}

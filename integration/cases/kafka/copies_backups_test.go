@@ -5,9 +5,15 @@ package kafka
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -118,4 +124,59 @@ func TestBucket_keepsMetadataThatChangesAlone(t *testing.T) {
 	c = dial(t, a.Node)
 	c.awaitOrdersCommit("new", 0, "done: 2, 3")
 	c.wantOrdersCommit("app", 0, "")
+}
+
+// A worker, such as Kafka Streams, deletes the records of work once it has processed them. If it does so during a backup,
+// a restore can't rewind it to them.
+func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
+	n, c := start(t, "--retention-interval=100ms")
+	run(t, n, "user tags guest administrator kafka-alter")
+	c.create("results", 1)
+	c.create("work", 1, "segment.bytes=65536")
+	for range 60 {
+		c.store("work", filler(10, 1000)...)
+	}
+	c.want(0, commit("worker", "work", 10))
+	work := describe(t, n, "work-0").Incarnation
+
+	// backUp lets the worker go on to an offset just before the command copies work.
+	backUp := func(upTo int64) (result harness.Outcome, copiesBefore int32) {
+		var copies atomic.Int32
+		target, err := url.Parse(n.HTTP)
+		harness.Must(t, err)
+		relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
+		reached := make(chan struct{})
+		proceed := make(chan struct{})
+		hold := sync.OnceFunc(func() { close(reached); <-proceed })
+		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if query := r.URL.Query(); strings.HasSuffix(r.URL.Path, "/cut") && !query.Has("checkpoint") {
+				if query.Get("incarnation") == work {
+					hold()
+				} else {
+					copies.Add(1)
+				}
+			}
+			relay.ServeHTTP(w, r)
+		}))
+		defer proxy.Close()
+		done := make(chan harness.Outcome)
+		go func() { done <- n.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", proxy.URL) }()
+		select {
+		case <-reached:
+		case early := <-done:
+			t.Fatalf("it has not copied work: %v", early)
+		}
+		c.want(0, commit("worker", "work", upTo))
+		c.deleteBefore("work", upTo)
+		rig.Eventually(t, "the older units are gone", func() bool { return int64(describe(t, n, "work-0").FirstOffset) > upTo-100 })
+		copiesBefore = copies.Load()
+		close(proceed)
+		return <-done, copiesBefore
+	}
+	result, _ := backUp(300)
+	result.Want(8)
+	says(t, &result.Err, `which "worker" has processed and deleted during the backup`)
+	result, copiesBefore := backUp(301)
+	result.Want(0)
+	same(t, "the other streams that are copied before a purged one", copiesBefore, 0)
 }

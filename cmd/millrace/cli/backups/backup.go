@@ -154,7 +154,7 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 	reports := make([]*streamReport, len(streams))
 	lacking := make([]archive.Skipped, len(streams))
 	failures := make([]error, len(streams))
-	err = s.each(ctx, len(streams), func(ctx context.Context, s *session, i int) (err error) {
+	export := func(ctx context.Context, s *session, i int) (err error) {
 		stream := &streams[i]
 		if stream.Restoring {
 			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it was still being restored"})
@@ -171,7 +171,12 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: "it could not be saved: " + err.Error()})
 		failures[i] = about(stream.VHost, stream.Name, suggestSkip(stream, err))
 		return nil
-	})
+	}
+	for _, turn := range purgedFirst(streams) {
+		if err == nil {
+			err = s.each(ctx, len(turn), func(ctx context.Context, s *session, i int) error { return export(ctx, s, turn[i]) })
+		}
+	}
 	report.Streams = []*streamReport{}
 	for i, saved := range reports {
 		if failures[i] != nil || streams[i].Restoring || saved != nil && saved.MayLack != "" {

@@ -67,6 +67,9 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 		for _, c := range j.bucket.Offsets.Rewound {
 			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.ConsumerName, From: c.From, To: c.To, Messages: c.Messages})
 		}
+		for _, name := range j.bucket.Offsets.Overtaken {
+			r.note("%s can't go back far enough, because the messages that it had just processed are deleted; their results may be missing", output.ConsumerIn(j.vhost, j.name, name))
+		}
 		earlier = earlier || j.bucket.Offsets.Earlier
 		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint
 		mirrors = mirrors || j.bucket.Mirror

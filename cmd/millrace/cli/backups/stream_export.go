@@ -2,6 +2,7 @@ package backups
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -176,6 +177,10 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 		keep = prefix.Length
 		first = prefix.First()
 	}
+	purged, err := s.purgedMeanwhile(ctx, stream, point.Offsets, first)
+	if err != nil {
+		return nil, err
+	}
 	point.Offsets = s.early.lower(stream, point.Offsets, first)
 	buffer, err := bufferAt(file, keep)
 	if err != nil {
@@ -192,7 +197,7 @@ func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *
 	if err := s.read(ctx, stream, w.Next(), point.Description.Next, &lost, w.Add); err != nil {
 		return nil, err
 	}
-	point.Description.MayLack = lost.leaderLacks()
+	point.Description.MayLack = cmp.Or(lost.leaderLacks(), purged)
 	point.Description.Gaps = backup.SkipLostEnd(point.Description, w.Next())
 	report, err := finishExport(w, point, buffer, file)
 	if err == nil {
