@@ -32,7 +32,7 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 			stream, err := h.topics.toRead(topicPartition{topic: t.Topic, partition: asked.Partition})
 			if err == nil && asked.Timestamp == latest && h.hidesEnd(stream) {
 				h.refusedForSite = true
-				h.client.Warn(errSwitched, "stream", stream.Name, "refused", "the end of a compact topic, to a user who may write it")
+				h.client.Warn(errSwitched, "stream", stream.Name, "call", "ListOffsets")
 				err = errSwitched
 			}
 			tasks = append(tasks, func() {

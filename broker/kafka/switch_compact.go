@@ -50,9 +50,19 @@ func (h *handlers) checkSite(view *catalog.State, protocolType string) error {
 	return nil
 }
 
-// hidesEnd reports whether ListOffsets must not give a partition's end. A user that only reads gets it.
+// hidesEnd reports whether ListOffsets must not give a partition's end, but make its client reconnect.
+//
+// A user who may write a compact topic never gets its end here. Streams also rebuilds tables from topics that it only
+// reads, as a monitoring tool does. Those two look alike, so they get an end only on a new connection, which shows that
+// their address still led here a moment ago.
 func (h *handlers) hidesEnd(stream *catalog.Stream) bool {
-	return stream.IsCompact() && stream.Mirror.Switched && h.client.May(catalog.Write, stream.Name)
+	switch {
+	case !stream.Mirror.Switched:
+		return false
+	case stream.IsCompact() && h.client.May(catalog.Write, stream.Name):
+		return true
+	}
+	return time.Since(h.connected) >= switchedReadTime && h.client.Directory().View().HasSwitchedCompact()
 }
 
 // sendsToolAway reports whether an admin client must reconnect after an answer. It must after one of the refusals

@@ -317,4 +317,6 @@ func TestLedGroups_followASwitch(t *testing.T) {
 	})
 	local.want(0, metadata("orders"))
 	local.want(0, local.heartbeat())
+	local.await(6, listOffsets("orders", -1)) // it may be the source of a table
+	local.wantClosed()
 }
