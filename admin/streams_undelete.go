@@ -146,7 +146,7 @@ func (s *DeletedStream) checkAge(back *catalog.Stream) error {
 		return nil
 	}
 	remedy := "--lift-max-age keeps them"
-	if capped := back.OperatorPolicy; capped.MaxAge != "" {
+	if capped := back.OperatorPolicy; capped.MaxAge != "" && !back.IsCompact() {
 		remedy = fmt.Sprintf("--lift-max-age keeps them only if operator policy %q allows their age", capped.Name)
 	}
 	return fmt.Errorf("%w: all messages of %q are older than its max-age, so retention would delete them at once; %s, and --shorten-retention accepts the loss",

@@ -220,7 +220,7 @@ func (a *streamAudit) retention() (lifts bool) {
 	}
 	if liftHelps {
 		text += "; --lift-max-age prevents that"
-	} else if capping := a.stream.OperatorPolicy; g.limit == "max-age" && capping.MaxAge != "" {
+	} else if capping := a.stream.OperatorPolicy; g.limit == "max-age" && capping.MaxAge != "" && !a.stream.IsCompact() {
 		text += fmt.Sprintf("; operator policy %q sets that limit", capping.Name)
 	}
 	// Not every reader stores an offset. RabbitMQ would keep these messages for it, while Millrace deletes them too.
