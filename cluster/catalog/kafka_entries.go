@@ -175,7 +175,6 @@ func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	if g.IsLed() {
 		e.advance(g)
 		g.countSubscriptions(now)
-		e.changes = append(e.changes, Change{Kind: LedGroupChanged})
 	}
 	wanted := g.entries(now)
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {

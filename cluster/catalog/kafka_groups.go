@@ -146,11 +146,19 @@ func (g *KafkaGroup) member(id string) int {
 func (g *KafkaGroup) Topics() []string {
 	all := map[string]bool{}
 	for i := range g.Members {
+		if g.repeatsTopics(i) {
+			continue
+		}
 		for _, topic := range g.Members[i].Topics {
 			all[topic] = true
 		}
 	}
 	return slices.Sorted(maps.Keys(all))
+}
+
+// repeatsTopics reports whether a member has its predecessor's topics, as most do. That is cheaper than looking them up.
+func (g *KafkaGroup) repeatsTopics(member int) bool {
+	return member > 0 && slices.Equal(g.Members[member].Topics, g.Members[member-1].Topics)
 }
 
 // isWellFormed checks what the commands rely on.
@@ -172,7 +180,9 @@ func (g *KafkaGroup) countSubscriptions(topics *kafkaTopics) {
 	for i := range g.Members {
 		m := &g.Members[i]
 		own := m.Topics
-		if g.IsLed() {
+		if g.IsLed() && g.repeatsTopics(i) {
+			own = nil
+		} else if g.IsLed() {
 			own = slices.DeleteFunc(slices.Clone(own), func(topic string) bool { return counted[topic] })
 			for _, topic := range own {
 				counted[topic] = true

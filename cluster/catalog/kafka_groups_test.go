@@ -286,6 +286,10 @@ func checkKafkaGroups(t *testing.T, s *State) {
 		if !g.isWellFormed() {
 			t.Fatalf("a snapshot could not hold %+v", g)
 		}
+		counted := (&edit{State: *s}).modifyKafkaGroup(g.VHost, g.Name)
+		if counted.countSubscriptions(newKafkaTopics(s)); counted.subscriptions() != g.subscriptions() {
+			t.Fatalf("%+v should have %d subscriptions", g, counted.subscriptions())
+		}
 		for _, m := range g.Members {
 			for _, topic := range m.Topics {
 				for i, stream := range s.KafkaTopic(g.VHost, topic).Streams {

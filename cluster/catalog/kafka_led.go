@@ -92,7 +92,9 @@ func (g *KafkaGroup) vote() (chosen string) {
 }
 
 // advance begins a rebalance if a member has gone, and ends the joins once every member has joined.
+// Every change of a led group passes here, so it also wakes the requests that wait.
 func (e *edit) advance(g *KafkaGroup) {
+	e.changes = append(e.changes, Change{Kind: LedGroupChanged})
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok && len(g.Members) < len(old.Members) {
 		g.Led.Phase = LedJoining
 	}

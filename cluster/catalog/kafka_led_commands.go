@@ -44,6 +44,7 @@ func (c *JoinLedGroup) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrGroupDiffers, "a client leads group %q, and can't share %q with its stream consumers", g.Name, stream))
 	}
 	before := g.load()
+	keepsTopics := g.IsLed() && at >= 0 && slices.Equal(g.Members[at].Topics, join.Consumer.Topics)
 	if !g.IsLed() {
 		g.handOver(c.Type)
 	}
@@ -52,11 +53,17 @@ func (c *JoinLedGroup) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrGroupDiffers, "the member offers no protocol that all members of group %q offer", g.Name))
 	}
 	topics := newKafkaTopics(&e.State)
-	g.countSubscriptions(topics)
+	if !keepsTopics {
+		g.countSubscriptions(topics)
+	}
 	if r := e.checkLedLimits(g, before, join); r != nil {
 		return singleResult(r)
 	}
-	e.putKafkaGroup(g, topics, topics)
+	if keepsTopics {
+		e.putLedPhase(g)
+	} else {
+		e.putKafkaGroup(g, topics, topics)
+	}
 	return singleResult(nil)
 }
 
@@ -84,6 +91,7 @@ func (c *JoinLedGroup) enter(g *KafkaGroup, at int) {
 		return
 	}
 	earlier := g.Members[at]
+	joined.Subscriptions = earlier.Subscriptions
 	joined.LedGeneration = earlier.LedGeneration
 	joined.Assignment = earlier.Assignment
 	if earlier.Nonce == joined.Nonce {
@@ -154,7 +162,13 @@ func (c *AssignLedGroup) apply(e *edit) []Outcome {
 	if r := e.checkLedBytes(g, before); r != nil {
 		return singleResult(r)
 	}
-	topics := newKafkaTopics(&e.State)
-	e.putKafkaGroup(g, topics, topics)
+	e.putLedPhase(g)
 	return singleResult(nil)
+}
+
+// putLedPhase is putKafkaGroup for a led group that has the same members and topics as before. It spares each join of a
+// rebalance the walks of all members' topics.
+func (e *edit) putLedPhase(g *KafkaGroup) {
+	e.advance(g)
+	e.kafkaGroups = e.kafkaGroups.put(key(g.VHost, g.Name), g)
 }
