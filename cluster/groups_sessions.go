@@ -136,7 +136,8 @@ func (t *sessionTimer) expired(g *catalog.KafkaGroup, m *catalog.KafkaMember, no
 	switch {
 	case (now - t.heard).Milliseconds() > int64(m.SessionMS):
 		return "session"
-	case t.rebalancing && !g.IsLed() && (now-t.told).Milliseconds() > int64(m.RebalanceMS):
+	case g.IsLed(): // timePhase has its rebalance timeout
+	case t.rebalancing && (now-t.told).Milliseconds() > int64(max(m.RebalanceMS, m.SessionMS)): // it joins only after a heartbeat
 		return "rebalance"
 	}
 	return ""

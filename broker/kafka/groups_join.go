@@ -51,7 +51,6 @@ type joining struct {
 	clientID        string
 
 	sessionMS, rebalanceMS int32
-	ledRebalanceMS         int32 // as the client has sent it, because it gives its own join up soon after that
 
 	offer        offer
 	subscription subscription // if the catalog assigns
@@ -63,11 +62,10 @@ type joining struct {
 func newJoining(q *kmsg.JoinGroupRequest, clientID string, mayLead bool) *joining {
 	j := &joining{
 		group: q.Group, memberID: q.MemberID, instanceID: q.InstanceID, asksForID: q.Version >= 4, clientID: clientID,
-		sessionMS:   q.SessionTimeoutMillis,
-		rebalanceMS: max(q.RebalanceTimeoutMillis, q.SessionTimeoutMillis), // a member hears of a rebalance only in a heartbeat
+		sessionMS: q.SessionTimeoutMillis, rebalanceMS: q.RebalanceTimeoutMillis,
 	}
-	if j.ledRebalanceMS = q.RebalanceTimeoutMillis; j.ledRebalanceMS <= 0 { // version 0 has none
-		j.ledRebalanceMS = q.SessionTimeoutMillis
+	if j.rebalanceMS <= 0 { // version 0 has none
+		j.rebalanceMS = j.sessionMS
 	}
 	switch j.offer, j.invalid = readOffer(q.ProtocolType, q.Protocols); {
 	case j.invalid != nil:
@@ -77,7 +75,9 @@ func newJoining(q *kmsg.JoinGroupRequest, clientID string, mayLead bool) *joinin
 		j.subscription, j.unassignable = j.offer.firstKnown()
 	}
 	if !mayLead {
-		j.offer.custom = nil // nodes of release 0.9 can't keep them
+		// Nodes of release 0.9 can't keep custom assignors, and their timers take the rebalance timeout as it is.
+		j.offer.custom = nil
+		j.rebalanceMS = max(j.rebalanceMS, j.sessionMS)
 	}
 	if session := j.session(); session < sessionTimeoutMin || session > sessionTimeoutMax {
 		j.invalid = errSessionTimeout

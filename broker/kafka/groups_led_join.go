@@ -85,7 +85,6 @@ func (h *handlers) ledJoinCommand(view *catalog.State, j *joining, id memberID) 
 		return nil, err
 	}
 	join.Consumer.Assignor = j.offer.protocols[0].Name
-	join.Consumer.RebalanceMS = j.ledRebalanceMS
 	join.Consumer.InstanceID = cutText(j.instance(), ledTextBytesMax)
 	join.Consumer.ClientID = cutText(j.clientID, ledTextBytesMax)
 	return &catalog.JoinLedGroup{Join: *join, Type: j.offer.protocolType, Protocols: j.offer.protocols}, nil

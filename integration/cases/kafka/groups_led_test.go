@@ -145,6 +145,19 @@ func TestLedGroups_askForTheHandoverOnceTheLastObstacleHasLeft(t *testing.T) {
 	same(t, "it leads", a.leads(), true)
 }
 
+// The absent member's session outlasts the test.
+func TestLedGroups_handoverEndsAtTheRebalanceTimeout(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	absent := c.custom("range mine")
+	newcomer := dial(t, n).custom("mine range")
+	for _, m := range []*ledMember{absent, newcomer} {
+		m.rebalanceMS = 1_000
+		m.join()
+	}
+	same(t, "the newcomer leads alone", len(newcomer.joined.Members), 1)
+}
+
 func TestLedGroups_staticMembers(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 2)
