@@ -27,7 +27,7 @@ const userHasMoved = "a switch has moved all compact topics that the user may wr
 
 // hasMoved reports whether the user may write compact topics, and a switch has moved them all.
 func (h *handlers) hasMoved(view *catalog.State) (moved bool) {
-	if !view.HasSwitchedCompact() {
+	if !view.HasSwitchedCompact(h.client.VHost()) {
 		return false
 	}
 	for stream := range view.StreamsOf(h.client.VHost()) {
@@ -62,7 +62,7 @@ func (h *handlers) hidesEnd(stream *catalog.Stream) bool {
 	case stream.IsCompact() && h.client.May(catalog.Write, stream.Name):
 		return true
 	}
-	return time.Since(h.connected) >= switchedReadTime && h.client.Directory().View().HasSwitchedCompact()
+	return time.Since(h.connected) >= switchedReadTime && h.client.Directory().View().HasSwitchedCompact(stream.VHost)
 }
 
 // sendsToolAway reports whether an admin client must reconnect after an answer. It must after one of the refusals

@@ -26,12 +26,16 @@ const (
 // IsCompact reports whether the stream is a partition of a topic whose cleanup.policy includes compact.
 func (s *Stream) IsCompact() bool { return s.Kafka.Cleanup != "" }
 
-// HasSwitchedCompact reports whether a switch has moved any compact stream to another site. It needs no walk.
-func (s *State) HasSwitchedCompact() bool { return s.switchedCompact > 0 }
+// HasSwitchedCompact reports whether a switch has moved any compact stream of a virtual host to another site. It needs
+// no walk.
+func (s *State) HasSwitchedCompact(vhost string) bool {
+	_, has := s.switchedCompact.get(vhost)
+	return has
+}
 
 func (e *edit) countSwitched(s *Stream, sign int) {
 	if s.IsCompact() && s.Mirror.Switched {
-		e.switchedCompact += sign
+		e.switchedCompact = addCount(e.switchedCompact, s.VHost, sign)
 	}
 }
 

@@ -61,3 +61,24 @@ func TestCompact_refusesALateDeletion(t *testing.T) {
 		}
 	}
 }
+
+func TestCompact_switchedInItsVHost(t *testing.T) {
+	for policy, compact := range map[string]bool{"compact": true, "delete": false} {
+		w, _ := kafkaTopicWorld(t, kafkaConfigs("cleanup.policy="+policy))
+		want := func(when string, switched bool) {
+			t.Helper()
+			if w.state.HasSwitchedCompact("/") != switched || w.state.HasSwitchedCompact("other") {
+				t.Errorf("%s, %s: switched is not %v in its virtual host alone", policy, when, switched)
+			}
+		}
+		want("at first", false)
+		for _, name := range []string{"t-0", "t-1"} {
+			demote := w.step(name, MirrorDemote)
+			demote.Switched = true
+			w.ok(demote)
+			want("after the switch of "+name, compact)
+		}
+		w.ok(&DeleteSuperStream{VHost: "/", Name: "t"})
+		want("after the deletion", false)
+	}
+}

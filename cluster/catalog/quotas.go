@@ -118,12 +118,14 @@ func (s *State) StreamCountIn(vhost string) int {
 }
 
 // host adjusts the number of streams in a virtual host.
-func (e *edit) host(vhost string, more int) {
-	if n := e.StreamCountIn(vhost) + more; n > 0 {
-		e.hosted = e.hosted.put(vhost, n)
-	} else {
-		e.hosted = e.hosted.remove(vhost)
+func (e *edit) host(vhost string, more int) { e.hosted = addCount(e.hosted, vhost, more) }
+
+// addCount adjusts a virtual host's count. A count of 0 has no entry.
+func addCount(counts tree[string, int], vhost string, more int) tree[string, int] {
+	if n, _ := counts.get(vhost); n+more > 0 {
+		return counts.put(vhost, n+more)
 	}
+	return counts.remove(vhost)
 }
 
 // CheckStreamQuota returns the refusal that so many new streams in a virtual host would get, or nil.
