@@ -121,6 +121,8 @@ type clusterReport struct {
 	Ahead    []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
 	Rewound  []rewoundConsumer      `json:"consumers_rewound,omitempty"`
 	Lagging  []laggingStream        `json:"lagging_streams,omitempty"`
+	// Overtaken can't be rewound far enough.
+	Overtaken []overtakenConsumer `json:"consumers_overtaken,omitempty"`
 	// Tiered counts the streams of which only the bucket has some messages after a take-over.
 	Tiered int `json:"tiered_streams,omitempty"`
 	// Rehearsal says why this cluster could not carry out the take-over that a dry run has checked.

@@ -27,6 +27,13 @@ type rewoundConsumer struct {
 	Messages uint64       `json:"messages"` // that it gets again
 }
 
+// overtakenConsumer is a consumer that should go back to messages that the restore does not have.
+type overtakenConsumer struct {
+	VHost        string `json:"vhost"`
+	Stream       string `json:"stream"`
+	ConsumerName string `json:"reference"`
+}
+
 // laggingStream is a cause of the rewinds.
 type laggingStream struct {
 	VHost    string    `json:"vhost"`
@@ -59,6 +66,7 @@ func (names ignoredStreams) in(state *restoring.State) (found []chunk.Incarnatio
 // noteRewinds names the consumers that go back furthest, and the causes.
 func (r *restore) noteRewinds(jobs []*importJob) {
 	var rewound []rewoundConsumer
+	var overtaken []overtakenConsumer
 	var earlier, checkpoint, mirrors bool
 	for _, j := range jobs {
 		if j.bucket == nil {
@@ -68,7 +76,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.ConsumerName, From: c.From, To: c.To, Messages: c.Messages})
 		}
 		for _, name := range j.bucket.Offsets.Overtaken {
-			r.note("%s can't go back far enough, because the messages that it had just processed are deleted; their results may be missing", output.ConsumerIn(j.vhost, j.name, name))
+			overtaken = append(overtaken, overtakenConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: name})
 		}
 		earlier = earlier || j.bucket.Offsets.Earlier
 		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint
@@ -85,11 +93,23 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	if more := len(rewound) - notesMax; more > 0 {
 		r.note("%d more go back; -o json lists all", more)
 	}
+	r.noteOvertaken(overtaken)
 	if checkpoint {
 		r.note("consumers go back to the last point that all running mirrors had reached")
 	}
 	if earlier {
 		r.noteLagging()
+	}
+}
+
+func (r *restore) noteOvertaken(overtaken []overtakenConsumer) {
+	r.report.Overtaken = overtaken
+	for _, c := range overtaken[:min(len(overtaken), notesMax)] {
+		r.note("%s can't go back far enough, because the messages that it had just processed are gone; their results may be missing",
+			output.ConsumerIn(c.VHost, c.Stream, c.ConsumerName))
+	}
+	if more := len(overtaken) - notesMax; more > 0 {
+		r.note("%d more can't go back far enough; -o json lists all", more)
 	}
 }
 
