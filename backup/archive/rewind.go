@@ -129,14 +129,14 @@ func Lower(newest, earlier []Offset, first chunk.Offset) []Offset {
 }
 
 // Overtaken names the consumers that Lower can't move back far enough, because messages that they have processed since
-// the earlier time are deleted. Nobody repeats that work if its results are lost.
-func Overtaken(newest, earlier []Offset, first chunk.Offset) (consumers []string) {
-	resumes := make(map[string]chunk.Offset, len(newest))
-	for _, o := range newest {
-		resumes[o.ConsumerName] = o.ResumesAt()
-	}
+// the earlier time are deleted. Nobody repeats that work if its results are lost. The stream began at earlierFirst then.
+func Overtaken(newest, earlier []Offset, earlierFirst, first chunk.Offset) (consumers []string) {
+	resumed := make(map[string]chunk.Offset, len(earlier))
 	for _, o := range earlier {
-		if o.ResumesAt() < min(first, resumes[o.ConsumerName]) {
+		resumed[o.ConsumerName] = o.ResumesAt()
+	}
+	for _, o := range newest {
+		if max(resumed[o.ConsumerName], earlierFirst) < min(first, o.ResumesAt()) {
 			consumers = append(consumers, o.Consumer())
 		}
 	}

@@ -22,3 +22,22 @@ func TestLower(t *testing.T) {
 		}
 	}
 }
+
+func TestOvertaken(t *testing.T) {
+	earlier := []Offset{{"advanced", 20, ""}, {"ahead", 29, ""}, {"idle", 5, ""}, {"rewound", 50, ""}, {"deleted", 7, ""}}
+	newest := []Offset{{"advanced", 90, ""}, {"ahead", 90, ""}, {"idle", 5, ""}, {"rewound", 10, ""}, {"new", 90, ""}, {"waiting", tracking.AtStart, ""}}
+	for _, row := range []struct {
+		earlierFirst, first chunk.Offset
+		want                []string
+	}{
+		{0, 0, nil},
+		{0, 21, []string{"new"}},
+		{0, 30, []string{"advanced", "new"}},
+		{25, 30, []string{"advanced", "new"}},
+		{30, 30, nil},
+	} {
+		if got := Overtaken(newest, earlier, row.earlierFirst, row.first); !slices.Equal(got, row.want) {
+			t.Errorf("%+v: %v", row, got)
+		}
+	}
+}

@@ -85,7 +85,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	if len(chosen.Offsets) == 0 {
 		return nil, nil
 	}
-	aligned, err := p.alignedPoint(ctx, chosen)
+	aligned, alignedFirst, err := p.alignedPoint(ctx, chosen)
 	if err != nil {
 		return nil, err
 	}
@@ -94,7 +94,7 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	p.Offsets = Offsets{
 		Earlier: !slices.Equal(earlier, chosen.Offsets), Checkpoint: !slices.Equal(limited, earlier),
 		MayBeAhead: aligned.Checkpoint != nil && !aligned.Checkpoint.Complete(),
-		Overtaken:  archive.Overtaken(chosen.Offsets, aligned.Offsets, p.first),
+		Overtaken:  archive.Overtaken(chosen.Offsets, aligned.Offsets, alignedFirst, p.first),
 	}
 	for i, o := range limited {
 		if from, to := min(chosen.Offsets[i].ResumesAt(), chosen.Next), o.ResumesAt(); to < from {
@@ -104,19 +104,20 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 	return limited, nil
 }
 
-// alignedPoint returns the last restore point up to the time of LimitOffsets, or empty contents. It passes over those
-// inside an outage, whose consumers' results may be lost, and over damaged ones. Older offsets only repeat more work.
-func (p *Plan) alignedPoint(ctx context.Context, chosen *archive.Contents) (*archive.Contents, error) {
+// alignedPoint returns the last restore point up to the time of LimitOffsets, or empty contents, and the stream's first
+// offset at that point. It passes over those inside an outage, whose consumers' results may be lost, and over damaged
+// ones. Older offsets only repeat more work.
+func (p *Plan) alignedPoint(ctx context.Context, chosen *archive.Contents) (*archive.Contents, chunk.Offset, error) {
 	for i, point := range slices.Backward(p.restorePoints[:p.chosen+1]) {
 		if point.time > p.offsetsUntil || outageAt(p.outages, point.time) != nil {
 			continue
 		}
 		if i == p.chosen {
-			return chosen, nil
+			return chosen, p.first, nil
 		}
 		if earlier := p.source.read(ctx, &point); !errors.As(earlier.err, new(*Damage)) {
-			return earlier.Contents, earlier.err
+			return earlier.Contents, point.restorePoint.First, earlier.err
 		}
 	}
-	return new(archive.Contents), nil
+	return new(archive.Contents), 0, nil
 }

@@ -12,7 +12,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -133,25 +132,24 @@ func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
 	run(t, n, "user tags guest administrator kafka-alter")
 	c.create("results", 1)
 	c.create("work", 1, "segment.bytes=65536")
-	for range 60 {
+	for range 100 {
 		c.store("work", filler(10, 1000)...)
 	}
-	c.want(0, commit("worker", "work", 10))
 	work := describe(t, n, "work-0").Incarnation
 
-	// backUp lets the worker go on to an offset just before the command copies work.
-	backUp := func(upTo int64) (result harness.Outcome, copiesBefore int32) {
+	// backUp runs the next step each time that the command is about to copy work.
+	backUp := func(steps ...func()) (result harness.Outcome, folder string, copiesBefore int32) {
 		var copies atomic.Int32
 		target, err := url.Parse(n.HTTP)
 		harness.Must(t, err)
 		relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
 		reached := make(chan struct{})
 		proceed := make(chan struct{})
-		hold := sync.OnceFunc(func() { close(reached); <-proceed })
 		proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if query := r.URL.Query(); strings.HasSuffix(r.URL.Path, "/cut") && !query.Has("checkpoint") {
 				if query.Get("incarnation") == work {
-					hold()
+					reached <- struct{}{}
+					<-proceed
 				} else {
 					copies.Add(1)
 				}
@@ -159,24 +157,49 @@ func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
 			relay.ServeHTTP(w, r)
 		}))
 		defer proxy.Close()
+		defer close(proceed)
+		folder = filepath.Join(t.TempDir(), "backup")
 		done := make(chan harness.Outcome)
-		go func() { done <- n.Run(t, "backup", filepath.Join(t.TempDir(), "backup"), "--addr", proxy.URL) }()
-		select {
-		case <-reached:
-		case early := <-done:
-			t.Fatalf("it has not copied work: %v", early)
+		go func() { done <- n.Run(t, "backup", folder, "--addr", proxy.URL) }()
+		for {
+			select {
+			case <-reached:
+				if len(steps) > 0 {
+					steps[0]()
+					steps = steps[1:]
+				}
+				copiesBefore = copies.Load()
+				proceed <- struct{}{}
+			case result = <-done:
+				same(t, "the steps that are left", len(steps), 0)
+				return result, folder, copiesBefore
+			}
 		}
-		c.want(0, commit("worker", "work", upTo))
-		c.deleteBefore("work", upTo)
-		rig.Eventually(t, "the older units are gone", func() bool { return int64(describe(t, n, "work-0").FirstOffset) > upTo-100 })
-		copiesBefore = copies.Load()
-		close(proceed)
-		return <-done, copiesBefore
 	}
-	result, _ := backUp(300)
+	process := func(upTo int64) func() {
+		return func() {
+			c.store("results", "sum")
+			c.want(0, commit("worker", "work", upTo))
+			c.deleteBefore("work", upTo)
+			rig.Eventually(t, "the older units are gone", func() bool { return int64(describe(t, n, "work-0").FirstOffset) > upTo-100 })
+		}
+	}
+	const repeats = "so the backup reads the offsets again"
+
+	c.want(0, commit("nightly", "work", 10))
+	result, folder, _ := backUp(process(200)) // the worker's first commit
+	result.Want(0)
+	says(t, &result.Err, `"worker" has processed and deleted records of "work-0" in "/", `+repeats)
+	restored := emptySite(t).Node
+	restored.Run(t, "restore", folder).Want(0)
+	same(t, "the restored results", describe(t, restored, "results-0").Messages, 1)
+
+	result, _, copiesBefore := backUp(func() { c.want(0, commit("nightly", "work", 900)) })
+	result.Want(0)
+	same(t, "a repeat for a deletion from before the backup", strings.Contains(result.Err, repeats), false)
+	same(t, "the other streams that are copied before a purged one", copiesBefore, 0)
+
+	result, _, _ = backUp(process(400), process(600), process(800))
 	result.Want(8)
 	says(t, &result.Err, `which "worker" has processed and deleted during the backup`)
-	result, copiesBefore := backUp(301)
-	result.Want(0)
-	same(t, "the other streams that are copied before a purged one", copiesBefore, 0)
 }

@@ -39,7 +39,7 @@ then saves the other streams, names what is or may be missing, and exits with 8.
 	})
 }
 
-func (s *session) backUp(ctx context.Context, folder string, skip []string) (_ *clusterReport, err error) {
+func (s *session) backUpOnce(ctx context.Context, folder string, skip []string) (_ *clusterReport, err error) {
 	report := &clusterReport{Backup: folder, Time: time.Now().UTC().Truncate(time.Second), DryRun: s.dryRun, verb: "would save"}
 	if !s.dryRun {
 		if s.early, err = s.readEarlyOffsets(ctx, skip); err != nil {
@@ -164,6 +164,9 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		if hasCode(err, terminal.NotFound) && s.isDeleted(ctx, stream) {
 			lacking[i] = s.leaveOut(archive.Skipped{VHost: stream.VHost, Name: stream.Name, Reason: deletedMeanwhile})
 			return nil
+		}
+		if errors.Is(err, errPurged) {
+			return err
 		}
 		if err == nil || ctx.Err() != nil || isLocal(err) || errors.Is(err, errNoAnswer) || hasCode(err, terminal.NotAllowed) {
 			return about(stream.VHost, stream.Name, err)

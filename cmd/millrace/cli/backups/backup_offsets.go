@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/millrace/millrace/backup"
@@ -18,6 +17,7 @@ type earlyOffsets map[chunk.Incarnation]*streamOffsets
 type streamOffsets struct {
 	known bool
 	list  []archive.Offset
+	first chunk.Offset // of the stream at that time
 	// checkpointed means that list is a mirror's complete checkpoint.
 	checkpointed bool
 }
@@ -50,7 +50,9 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 		}
 		if err == nil {
 			checkpoint := point.Description.Checkpoint
-			*early[stream.Incarnation] = streamOffsets{known: true, list: checkpoint.Rewind(point.Offsets, 0), checkpointed: checkpoint.Complete()}
+			*early[stream.Incarnation] = streamOffsets{
+				known: true, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, checkpointed: checkpoint.Complete(),
+			}
 		}
 		return nil
 	})
@@ -67,41 +69,6 @@ func (e earlyOffsets) lower(stream *backup.Stream, newest []archive.Offset, firs
 		return archive.Lower(newest, early.list, first)
 	}
 	return newest
-}
-
-// purgedMeanwhile says what a file that begins at first lacks for a rewind to the early offsets, or returns "". It
-// follows the words "read from".
-//
-// Kafka Streams deletes the records of a repartition topic as soon as it has processed them. If their results' stream
-// was copied before that, the backup has neither.
-func (s *session) purgedMeanwhile(ctx context.Context, stream *backup.Stream, newest []archive.Offset, first chunk.Offset) (string, error) {
-	early := s.early[stream.Incarnation]
-	if early == nil {
-		return "", nil
-	}
-	consumers := archive.Overtaken(newest, early.list, first)
-	if len(consumers) == 0 {
-		return "", nil
-	}
-	now, err := s.lookUp(ctx, stream.VHost, stream.Name) // this may be its first purge
-	if err != nil || now == nil || !now.Purged {
-		return "", err
-	}
-	return fmt.Sprintf("its leader without the records before offset %d, which %q has processed and deleted during the backup, so their results may be missing",
-		first, consumers[0]), nil
-}
-
-// purgedFirst returns the indexes of the streams in two turns. Copying the purged ones first leaves their clients little
-// time to delete records, and all other streams then have the results of those that they have deleted.
-func purgedFirst(streams []backup.Stream) (turns [2][]int) {
-	for i := range streams {
-		if streams[i].Purged {
-			turns[0] = append(turns[0], i)
-		} else {
-			turns[1] = append(turns[1], i)
-		}
-	}
-	return turns
 }
 
 // aligns reports whether a stream's saved offsets are no newer than any saved stream. A mirror needs a complete
