@@ -23,6 +23,9 @@ counts = app.Table("counts", default=int)
 async def count(stream):
     async for event in stream.events():
         key = str(event.message.partition)
+        # After a recovery, Faust may read before it seeks to the committed offsets, and then repeats a record. On Kafka too.
+        if event.message.offset < counts[key]:
+            continue
         counts[key] += 1
         print("count", key, counts[key], file=sys.__stdout__)  # Faust sends sys.stdout to its log
 
