@@ -124,6 +124,8 @@ func TestLedGroups_takeOverDuringARollingDeploy(t *testing.T) {
 	same(t, "after it", fmt.Sprint(a.leads(), *a.joined.Protocol), fmt.Sprint(true, "mine"))
 
 	only.leave()
+	a.join()
+	a.sync()
 	back := dial(t, n).custom("range")
 	joinAll(a, back)
 	a.leave()

@@ -97,7 +97,8 @@ func (m *ledMember) sync() string {
 	return m.endSync()
 }
 
-// joinAll adds a newcomer to a group of one, and ends before the assignment.
+// joinAll adds a newcomer to a group of one, and ends before the assignment. No rebalance may be pending, or first
+// would end it before the newcomer has joined.
 func joinAll(first, newcomer *ledMember) {
 	first.t.Helper()
 	newcomer.beginJoin()
