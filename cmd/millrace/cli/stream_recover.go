@@ -146,6 +146,7 @@ func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) err
 func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead) error {
 	if slices.ContainsFunc(streams, admin.RecoveredStream.IsShortened) {
 		fmt.Fprintln(w, output.StopConsumers+"; members of Kafka groups may keep running too")
+		fmt.Fprintln(w, output.StopStateful)
 		fmt.Fprintln(w, output.NewerConsumers)
 		fmt.Fprintln(w, output.ResendFirst)
 	}

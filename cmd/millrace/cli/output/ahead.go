@@ -15,6 +15,10 @@ import (
 const StopConsumers = "stop running consumers first, unless they use Millrace's Go client; " +
 	"other clients resume from the offset in their memory, so they would not reprocess messages whose output was lost"
 
+// StopStateful must follow every advice that exempts the members of Kafka groups. These programs are members too, but
+// remember records that are lost.
+const StopStateful = "in any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and delete the local state of the last two"
+
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
 const (
 	// NewerConsumers is the advice of every command that may lose stored offsets.
