@@ -96,11 +96,12 @@ func (m memberID) String() string {
 
 // caller is the member that a request names.
 type caller struct {
-	client   *broker.Client
-	ref      catalog.KafkaMemberRef
-	nonce    string
-	anyNonce bool
-	catchUp  func() error // does so once for the request
+	client *broker.Client
+	ref    catalog.KafkaMemberRef
+	nonce  string
+	// Only a tool's LeaveGroup sets these.
+	anyNonce, anyUser bool
+	catchUp           func() error // does so once for the request
 }
 
 func (h *handlers) caller(group string, id memberID) *caller {
@@ -112,7 +113,7 @@ func (h *handlers) caller(group string, id memberID) *caller {
 func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
 	m, known := view.KafkaMember(c.ref)
 	switch user := c.client.Login().Identity(); {
-	case !known, m.User != user.Name, m.ByToken != user.ByToken():
+	case !known, !c.anyUser && (m.User != user.Name || m.ByToken != user.ByToken()):
 		return nil, errUnknownMember
 	case m.Nonce != c.nonce && !c.anyNonce: // after errUnknownMember it would join anew, and the two would replace each other for ever
 		return nil, errFenced

@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -91,39 +90,4 @@ func mayBlockOthers(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.
 		sameRights := other.User == m.User && !other.ByToken && !m.ByToken
 		return other.ID != m.ID && !sameRights
 	})
-}
-
-// leaveGroup answers once the catalog has removed the members, so that a script may then reset the group's offsets.
-func (h *handlers) leaveGroup(q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupResponse) {
-	if q.Version < 3 {
-		a.ErrorCode = groupCodeOf(h.leave(h.caller(q.Group, parseMemberID(q.MemberID))))
-		return
-	}
-	catchUp := h.caller(q.Group, memberID{}).catchUp // once for all members of the request
-	for _, named := range q.Members {
-		c := h.caller(q.Group, parseMemberID(named.MemberID))
-		c.catchUp = catchUp
-		if named.MemberID == "" && named.InstanceID != nil { // a tool removes a static member, whichever process has its id
-			c.ref.ID = staticID(h.client.Login().Identity().Name, *named.InstanceID)
-			c.anyNonce = true
-		}
-		code := groupCodeOf(h.leave(c))
-		if code == notCoordinator || code == invalidGroupID { // clients expect only a member's own faults on the member
-			a.ErrorCode = code
-			a.Members = nil
-			return
-		}
-		a.Members = append(a.Members, kmsg.LeaveGroupResponseMember{MemberID: named.MemberID, InstanceID: named.InstanceID, ErrorCode: code})
-	}
-}
-
-func (h *handlers) leave(c *caller) error {
-	_, m, err := c.findNow()
-	if err == nil {
-		err = c.leave(m)
-	}
-	if errors.Is(err, catalog.ErrStaleVersion) { // a join has overtaken it
-		return errOutOfContact // for its code, notCoordinator, at which the client may try again
-	}
-	return err
 }

@@ -126,3 +126,47 @@ func TestLedGroups_areSeenByToolsAndOperators(t *testing.T) {
 	same(t, "the entries", fmt.Sprint(len(groups), len(groups[0].Members)), "2 1")
 	says(t, &groups[0].Members[0].Why, "the group's leader assigns")
 }
+
+// Streams' reset tool removes the members that DescribeGroups shows: a static one by its instance id, and others by their ids.
+func TestLedGroups_areEmptiedByATool(t *testing.T) {
+	n, owner := start(t)
+	owner.create("orders", 2)
+	addUser(t, n, "tool")
+	remove := func(c *conn, group string, code int16) {
+		t.Helper()
+		q := &kmsg.LeaveGroupRequest{Version: 4, Group: group}
+		for _, m := range c.described(group).Members {
+			if m.InstanceID != nil {
+				m.MemberID = ""
+			}
+			q.Members = append(q.Members, kmsg.LeaveGroupRequestMember{MemberID: m.MemberID, InstanceID: m.InstanceID})
+		}
+		answer := c.ask(q).(*kmsg.LeaveGroupResponse)
+		same(t, "the members of "+group, len(answer.Members), 1)
+		same(t, "the code of a removal from "+group, answer.Members[0].ErrorCode, code)
+	}
+	for _, instance := range []*string{nil, new("one")} {
+		led := owner.custom("mine")
+		led.instanceID = instance
+		led.join()
+		led.sync()
+		plain := owner.member("plain", "range", "orders")
+		plain.instanceID = instance
+		plain.wantJoin("orders/0 orders/1")
+		c := owner.described("plain").Members[0]
+		owner.want(25, &kmsg.HeartbeatRequest{Version: 4, Group: "plain", MemberID: c.MemberID, Generation: plain.generation})
+
+		permit(t, n, "/", "tool", admin.Patterns{Read: ".*"})
+		tool := login(t, n, "tool")
+		remove(tool, "app", 25)
+		permit(t, n, "/", "tool", admin.Patterns{Write: ".*", Read: ".*"})
+		remove(tool, "plain", 25) // no permission covers a group that Millrace assigns
+		led.want(0, led.heartbeat())
+		plain.want(0, plain.heartbeat())
+
+		remove(tool, "app", 0)
+		remove(owner, "plain", 0)
+		led.want(25, led.heartbeat())
+		plain.want(25, plain.heartbeat())
+	}
+}
