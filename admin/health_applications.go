@@ -52,6 +52,9 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 		case broker.RefusedAlter:
 			h.addRefusedAlter(text, view)
 			continue
+		case broker.RefusedGroup:
+			h.addRefusedGroup(text, view)
+			continue
 		}
 		stream, exists := view.Incarnation(chunk.Incarnation(n.Subject.Stream))
 		if !exists {
@@ -78,6 +81,14 @@ func (h *Health) addRefusedAlter(r broker.RefusedAlter, view *catalog.State) {
 	if user, local := view.User(r.User); !local || !slices.Contains(user.Tags, catalog.KafkaAlterTag) {
 		h.Notices = append(h.Notices, Notice{Kind: broker.AlterRefused.Code, Subject: Subject{VHost: r.VHost, Stream: r.Topic}})
 		h.RefusedAlters = appendNamed(h.RefusedAlters, r.String())
+	}
+}
+
+// addRefusedGroup adds a refused member, unless its user has got the permission since.
+func (h *Health) addRefusedGroup(r broker.RefusedGroup, view *catalog.State) {
+	if p, has := view.Permission(r.VHost, r.User); !has || !p.Allows(catalog.Write, r.Resource) {
+		h.Notices = append(h.Notices, Notice{Kind: broker.GroupRefused.Code, Subject: Subject{VHost: r.VHost, Consumer: r.Group}})
+		h.RefusedGroups = appendNamed(h.RefusedGroups, r.String())
 	}
 }
 

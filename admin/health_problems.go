@@ -73,6 +73,8 @@ type Health struct {
 	InvalidTopics []string `json:"invalid_topics,omitempty"`
 	// RefusedAlters has recent calls of Kafka clients whose users lack the tag kafka-alter.
 	RefusedAlters []string `json:"refused_alters,omitempty"`
+	// RefusedGroups has the permissions that Kafka clients have recently lacked for groups that a client leads.
+	RefusedGroups []string `json:"refused_groups,omitempty"`
 	// CompactTopics has the largest compact topics, each with the size of the partitions that the node leads.
 	CompactTopics []TopicSize `json:"compact_topics,omitempty"`
 	// CrowdedStreams counts the led streams with more consumer names in use than they may store. Crowded has some of them.
@@ -324,6 +326,12 @@ var nodeConditions = []condition[Health]{{
 		return because("within the last 15 minutes, calls of Kafka clients were refused, because their users lack the tag kafka-alter", strings.Join(h.RefusedAlters, ", "))
 	},
 	remedy: "if the user may change topics, and delete records and offsets, run millrace user tags USER kafka-alter, followed by its present tags; otherwise make the change yourself, or stop the client from sending it",
+}, {
+	kind: "kafka_group_refused", level: LevelWarning, subjects: noticed("kafka_group_refused"),
+	text: func(h *Health) string {
+		return because("within the last 15 minutes, Kafka clients were kept out of their groups, because their users lack a permission", strings.Join(h.RefusedGroups, ", "))
+	},
+	remedy: "if the user may lead that group, add the name to its write pattern with millrace permission set, which replaces all three patterns, or to the token's scopes, and restart the application; otherwise stop it",
 }, {
 	kind: "permission_missing", level: LevelWarning, subjects: noticed("permission_missing"),
 	text: func(h *Health) string {

@@ -83,12 +83,12 @@ func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
 	nodes := []Health{{
 		Node: "n1", GroupFilters: []broker.GroupFilter{mistaken, absent}, Resuming: []broker.Resuming{tool, tool},
 		StuckConsumers: 1, StuckMembers: []broker.StuckMember{{Group: "app"}}, OffsetsAhead: 1, Ahead: []string{"app"}, StartsAhead: []string{"app"}, StalledInGap: []string{"app"},
-		InvalidTopics: []string{"app"}, RefusedAlters: []string{"app"},
+		InvalidTopics: []string{"app"}, RefusedAlters: []string{"app"}, RefusedGroups: []string{"app"},
 		CrowdedStreams: 1, Crowded: []string{"s"}, MetadataFullStreams: 1, MetadataFull: []string{"s"}, LatePublishers: 1, Late: []string{"writer"},
 	}}
 	seen := &Seen{Nodes: nodes, Cluster: &Cluster{Seen: true, sharedOffsets: sharedOffsets(nodes), mixedFilters: mixedFilters(nodes), sharedNames: sharedNames(nodes)}}
 	c := seen.withProblems()
-	if len(c.Problems)+len(c.ProblemDetails)+len(c.Advice) > 0 || len(c.Applications) != 14 {
+	if len(c.Problems)+len(c.ProblemDetails)+len(c.Advice) > 0 || len(c.Applications) != 15 {
 		t.Fatalf("got %+v", c)
 	}
 	metric := problemKinds(Faults(seen))
@@ -100,7 +100,7 @@ func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
 		old.Problems = append(old.Problems, p.Text)
 		old.ProblemDetails = append(old.ProblemDetails, Problem{Kind: p.Kind, Text: p.Text})
 	}
-	if old.SeparateApplications(); len(old.Problems) != 1 || len(old.ProblemDetails) != 1 || len(old.Applications) != 14 {
+	if old.SeparateApplications(); len(old.Problems) != 1 || len(old.ProblemDetails) != 1 || len(old.Applications) != 15 {
 		t.Errorf("an older node's answer becomes %+v", old)
 	}
 }

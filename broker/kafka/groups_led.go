@@ -24,6 +24,7 @@ func groupResource(group string) string { return "amq.group." + group }
 // can starve the others, and Connect's workers forward passwords to it.
 func (h *handlers) checkMayLead(group string) error {
 	if name := groupResource(group); !h.client.May(catalog.Write, name) {
+		h.client.ReportRefusedGroup(group, name)
 		return refuse(groupAuthorizationFailed, "the user lacks the write permission for %q, which a group needs if a client assigns its work", name)
 	}
 	return nil

@@ -50,6 +50,12 @@ func TestLedGroups_areClosedAndHiddenWithoutTheRight(t *testing.T) {
 	same(t, "the description with read", fmt.Sprint(shown.Protocol, shown.Members[0].ProtocolMetadata, shown.Members[0].MemberAssignment), "sessioned[] []")
 	intruder.id = ""
 	c.want(30, intruder.joinRequest())
+
+	remedy := rig.AwaitProblem(t, n, "kafka_group_refused")
+	n.Run(t, "status").Want(0, `"app" may not write to "amq.group.connect-cluster" in "/"`)
+	remedy.Run(`permission set app --write ^amq\.group\.connect-cluster$`, "app")
+	remedy.Ends()
+	c.want(79, intruder.joinRequest())
 }
 
 func TestLedGroups_removeAMemberThatLosesItsRight(t *testing.T) {

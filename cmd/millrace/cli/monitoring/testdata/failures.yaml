@@ -99,6 +99,7 @@ tests:
       - {series: 'up{job="millrace", instance="a"}', values: 1x10}
       - {series: 'millrace_problems{instance="a", kind="stalled_in_gap"}', values: 1x10}
       - {series: 'millrace_problems{instance="a", kind="topic_invalid"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="kafka_group_refused"}', values: 1x10}
     promql_expr_test:
       - expr: *firing
         eval_time: 3m
@@ -106,7 +107,7 @@ tests:
       - expr: *firing
         eval_time: 7m
         exp_samples:
-          - {labels: '{alertname="MillraceKafkaConsumerStuck"}', value: 2}
+          - {labels: '{alertname="MillraceKafkaConsumerStuck"}', value: 3}
 
   - name: a Kafka client lacks the tag for its changes
     interval: 1m
