@@ -133,7 +133,7 @@ var usageMetrics = []metric[usage]{
 	scalar("scrub_damaged_files_total", "Segment files that the scrub has found corrupt or could not open.", func(u *usage) uint64 { return u.Scrub.Damaged + u.Scrub.Unread }),
 	scalar("tracking_bound_ratio_max", "The highest ratio, in any stream, of the bytes of stored offsets to the maximum allowed for them.", func(u *usage) float64 { return u.boundRatioMax }),
 	scalar("tracking_window_seconds_max", "The longest time that a stored offset may wait to be written, in any stream.", func(u *usage) float64 { return float64(u.windowMSMax) / 1000 }),
-	scalar("compaction_droppable_bytes", "Bytes that compaction could free now.", func(u *usage) uint64 { return u.droppable }),
+	scalar("compaction_droppable_bytes", "Bytes that the compaction of tracking data could free now.", func(u *usage) uint64 { return u.droppable }),
 	family("log_bytes", "Bytes of this node's logs, by purpose.", func(u *usage, add addSeries) {
 		add(float64(u.user), "user")
 		add(float64(u.tracking-min(u.sequences, u.tracking)), "offset")
