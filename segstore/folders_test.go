@@ -1,26 +1,37 @@
 package segstore
 
 import (
+	"sync"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
-// afterEachCrash runs change, and opens the states that a power loss at any step can leave.
-func (f *fixture) afterEachCrash(change func() error, check func(*fixture)) {
-	mem := f.fs.(*vfstest.Mem)
+// crashesDuring returns the states that a power loss at any step of change can leave, up to limit for a step and a policy.
+func crashesDuring(mem *vfstest.Mem, change func(), limit int, policies ...vfstest.Policy) []*vfstest.Mem {
+	var mu sync.Mutex // the store's own goroutines write too
 	var states []*vfstest.Mem
-	crash := func(op vfstest.Op, _ string) {
-		if op&vfstest.OpChange != 0 {
-			vfstest.Enumerate(200, func(choose vfstest.Choose) {
-				states = append(states, mem.Crash(vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, Grown: true}, choose))
-			})
+	crash := func(vfstest.Op, string) {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, policy := range policies {
+			states = append(states, mem.Crashes(policy, limit)...)
 		}
 	}
 	mem.Observe(crash)
-	f.must(change())
+	change()
 	mem.Observe(nil)
-	crash(vfstest.OpChange, "")
+	crash(0, "")
+	mu.Lock()
+	defer mu.Unlock()
+	return states
+}
+
+// afterEachCrash runs change, and opens the states that a power loss at any step can leave.
+func (f *fixture) afterEachCrash(change func() error, check func(*fixture)) {
+	mem := f.fs.(*vfstest.Mem)
+	policy := vfstest.Policy{Writes: vfstest.KeepAny, Names: vfstest.KeepAny, Tears: vfstest.TearAny, Grown: true}
+	states := crashesDuring(mem, func() { f.must(change()) }, 200, policy)
 	f.t.Logf("%d crash states", len(states))
 	for _, state := range states {
 		store, err := NewStore(Options{FS: state, Dir: f.dir})

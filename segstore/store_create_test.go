@@ -24,15 +24,9 @@ func TestCreate_powerLossAtEveryStep(t *testing.T) {
 				disk.Add(vfstest.Rule{Ops: ops, Path: "MANIFEST*", Fault: vfstest.Fault{Delay: delays.manifest}})
 				disk.Add(vfstest.Rule{Ops: ops, Path: "data/streams/*", Fault: vfstest.Fault{Delay: delays.manifest}})
 				disk.Add(vfstest.Rule{Ops: ops, Fault: vfstest.Fault{Delay: delays.others}})
-				states := make(chan *vfstest.Mem, 10_000)
-				mem.Observe(func(vfstest.Op, string) {
-					for _, policy := range crashPolicies {
-						vfstest.Enumerate(64, func(choose vfstest.Choose) { states <- mem.Crash(policy, choose) })
-					}
-				})
-				must(t, store.CreateWithPromise(testName, testIncarnation, 1))
-				for len(states) > 0 {
-					wantNewLog(t, <-states, false)
+				create := func() { must(t, store.CreateWithPromise(testName, testIncarnation, 1)) }
+				for _, state := range crashesDuring(mem, create, 64, crashPolicies...) {
+					wantNewLog(t, state, false)
 				}
 				wantNewLog(t, mem.Crash(vfstest.Policy{}, vfstest.Seeded(1)), true)
 			})

@@ -529,17 +529,7 @@ func TestSharedLog_revealsAFileThatWasLostWithThePower(t *testing.T) {
 
 // walkCrashes checks many states that a power loss during change can leave.
 func walkCrashes(mem *vfstest.Mem, change func(), check func(*vfstest.Mem)) {
-	var states []*vfstest.Mem
-	crash := func(vfstest.Op, string) {
-		for _, policy := range crashPolicies {
-			vfstest.Enumerate(8, func(choose vfstest.Choose) { states = append(states, mem.Crash(policy, choose)) })
-		}
-	}
-	mem.Observe(crash)
-	change()
-	mem.Observe(nil)
-	crash(0, "")
-	for _, state := range states {
+	for _, state := range crashesDuring(mem, change, 8, crashPolicies...) {
 		check(state)
 	}
 }

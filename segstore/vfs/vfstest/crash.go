@@ -59,6 +59,19 @@ type Policy struct {
 func (m *Mem) Crash(policy Policy, choose Choose) *Mem {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	return m.crashLocked(policy, choose)
+}
+
+// Crashes returns up to limit results of Crash, all of one moment. Enumerate over Crash won't do while another
+// goroutine writes, because the choices would change under it.
+func (m *Mem) Crashes(policy Policy, limit int) (states []*Mem) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	Enumerate(limit, func(choose Choose) { states = append(states, m.crashLocked(policy, choose)) })
+	return states
+}
+
+func (m *Mem) crashLocked(policy Policy, choose Choose) *Mem {
 	c := &crash{
 		Policy: policy, choose: choose,
 		nodes: map[*node]*node{}, kept: map[*nameOp]bool{},
