@@ -84,13 +84,10 @@ func startPrimary(t *testing.T, args ...string) rig.Site {
 	return rig.Site{T: t, Node: n}
 }
 
-// startWithBucket waits until saving has begun, because that gives each existing stream a new leader.
 func startWithBucket(t *testing.T, args ...string) (_ rig.Site, url string) {
 	t.Helper()
 	url = "file://" + t.TempDir()
-	s := startPrimary(t, bucketFlags(url, args...)...)
-	awaitUploads(t, url)
-	return s, url
+	return startPrimary(t, bucketFlags(url, args...)...), url
 }
 
 func createAtLimit(s rig.Site) ordersHeld {

@@ -38,6 +38,12 @@ func start(t *testing.T, args ...string) (*harness.Node, *conn) {
 	t.Helper()
 	t.Parallel()
 	n := harness.Start(t, append(args, harness.WithKafka)...)
+	for _, arg := range args {
+		// When uploads begin, each existing stream gets a new leader. That may fail a batch, which a conn does not resend.
+		if url := strings.TrimPrefix(arg, "--bucket-url="); strings.HasPrefix(url, "file://") {
+			awaitUploads(t, url)
+		}
+	}
 	return n, dial(t, n)
 }
 
