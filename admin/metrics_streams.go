@@ -90,14 +90,14 @@ var streamMetrics = []streamMetric{
 	}},
 	{"stream_compaction_droppable_bytes", "Bytes that the compaction of tracking data could free now.", single(func(f *LogStats) uint64 { return f.Compaction.Droppable })},
 	{"stream_compaction_dropped_bytes_total", "Bytes that the compaction of tracking data has freed.", single(func(f *LogStats) uint64 { return f.Compaction.Dropped })},
-	{"stream_compaction_rewritten_bytes_total", "Bytes that the compaction of tracking data has copied.", single(func(f *LogStats) uint64 { return f.Compaction.Rewritten })},
+	{"stream_compaction_rewritten_bytes_total", "Bytes copied to drop tracking data, or to merge segments.", single(func(f *LogStats) uint64 { return f.Compaction.Rewritten })},
 	{"stream_compactions_total", "Segments from which tracking data was dropped, and merges of segments.", byKind([]streamKind{
 		{"drop", func(f *LogStats) uint64 { return f.Compaction.Drops }},
 		{"merge", func(f *LogStats) uint64 { return f.Compaction.Merges }},
 	})},
 	{"stream_leads", "1 where the replica leads its stream.", single(func(f *LogStats) uint64 { return oneIf(f.Leads) })},
 	{"stream_publishers_stopped", "1 while the leader stops publishers because no quorum of the stream's nodes has disk space.", single(func(f *LogStats) uint64 { return oneIf(f.PublishersStopped) })},
-	{"stream_compaction_failures_total", "Failed steps of the compaction of tracking data.", single(func(f *LogStats) uint64 { return f.Compaction.Failures })},
+	{"stream_compaction_failures_total", "Failed attempts to drop tracking data, or to merge segments.", single(func(f *LogStats) uint64 { return f.Compaction.Failures })},
 	{"stream_replica_behind_chunks", "Replication lag: chunks of the leader's log that are not known to be durable on a follower.", func(p *metricsText, s *streamStats) {
 		for _, f := range s.Followers {
 			p.series(s).label("node", f.Node).value(f.Behind)
