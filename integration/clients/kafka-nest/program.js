@@ -12,6 +12,8 @@ const { BROKERS, GROUP, LOGIN, PASSWORD, ROLE } = /** @type {Record<string, stri
 const options = {
   client: { brokers: BROKERS.split(","), sasl: { mechanism: "plain", username: LOGIN, password: PASSWORD } },
   consumer: { groupId: GROUP },
+  // KafkaJS looks the end up only after the join has returned, so a new group could skip the first records.
+  subscribe: { fromBeginning: true },
 }
 
 // NestJS would log to standard output, where the test expects only answers.
