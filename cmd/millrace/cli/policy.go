@@ -349,7 +349,8 @@ func policyList(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
 	cmd := &cobra.Command{
 		Use: "list", Short: "list policies and operator policies", Args: command.Arguments(0, 0),
-		Long:    "Lists policies in the order in which they are tried. STREAMS counts those that a policy governs.",
+		Long: `Lists policies in the order in which they are tried. STREAMS counts those that a policy governs.
+That includes the partitions of compact topics, although its limits don't apply to them.`,
 		Example: command.Examples("millrace policy list", "all virtual hosts"),
 	}
 	q.addFlags(cmd, t)
