@@ -2008,6 +2008,7 @@ components:
               kind: {type: string, enum: [argument, policy, set, operator policy]}
               policy: {type: string}
               kafka: {type: boolean, description: "set with the kind argument: the topic's Kafka configs have replaced the declared limit"}
+        compact: {type: boolean, description: "the stream belongs to a compact topic, so a lower limit has the finding compact"}
         unknown: {type: string, description: why the leader's figures are missing}
         first_offset: {type: integer, description: the first message now}
         now: {type: string, format: date-time, description: what time it is by most nodes' clocks}

@@ -29,6 +29,8 @@ type Retention struct {
 	Leads    bool  `json:"leads"`      // this replica decides, and the others follow it
 	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
+	// Compact is set for a compact topic's partition, where a lower limit has the finding compact.
+	Compact bool `json:"compact,omitempty"`
 	// FirstOffset is the offset of the first message, after the deletions of a run.
 	FirstOffset uint64 `json:"first_offset"`
 	// Now is the time according to most nodes. ClockDoubted is set if this node's clock
@@ -152,6 +154,7 @@ func (a retentionAPI) set(r *Request, stream *catalog.Stream, limits map[string]
 		query := dryRun(stream)
 		out = Retention{MaxBytes: *query.Bytes, MaxAgeMS: query.Age.Milliseconds(), Units: []Unit{}, Unknown: unknown.Error()}
 		out.Sources = stream.Retention().Sources()
+		out.Compact = stream.IsCompact()
 	}
 	return out, nil
 }
@@ -203,6 +206,7 @@ func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replicati
 	case err == nil:
 		out := retentionOf(report)
 		out.Sources = stream.Retention().Sources()
+		out.Compact = stream.IsCompact()
 		return out, nil
 	case errors.Is(err, replication.ErrNotLeader):
 		return nil, errElsewhere

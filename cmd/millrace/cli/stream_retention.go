@@ -332,6 +332,9 @@ func outcome(r *admin.Retention, mode retentionMode) string {
 	if heldInOneUnit(r) {
 		text += "; " + oneUnitNote
 	}
+	if mode.dry && r.Compact && (r.MaxBytes > 0 || r.MaxAgeMS > 0) {
+		text += "; the topic is compact, so a lower limit needs --accept compact"
+	}
 	return text
 }
 
