@@ -66,7 +66,7 @@ func streamCreate(t *terminal.Terminal) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		if text := sourcesText(s.Sources); text != "" {
+		if text := streamSources(&s); text != "" {
 			terminal.Fprintf(t.Err, "note: it has %s (%s)\n", argumentsText(s.Arguments), text)
 		}
 		noteIdleCompression(t, &s)
@@ -189,7 +189,7 @@ func describe(w io.Writer, s admin.Stream, wide bool) error {
 	}
 	b := s.Bytes
 	arguments := argumentsText(s.Arguments)
-	if text := sourcesText(s.Sources); text != "" {
+	if text := streamSources(&s); text != "" {
 		arguments += " (" + text + ")"
 	}
 	if len(s.OtherArguments) > 0 {

@@ -218,7 +218,7 @@ func showRetention(w io.Writer, format string, r *admin.Retention, mode retentio
 	if _, err := terminal.Fprintf(w, "Retention   %s\n", limitsText(r.MaxBytes, r.MaxAgeMS)); err != nil {
 		return err
 	}
-	if text := sourcesText(r.Sources); text != "" {
+	if text := retentionSources(r); text != "" {
 		terminal.Fprintf(w, "Sources     %s\n", text)
 	}
 	if r.Unknown != "" {
@@ -257,14 +257,29 @@ func limitsText(bytes, ageMS int64) string {
 }
 
 // sourcesText names the origin of each limit that differs from the declared one.
-func sourcesText(sources map[string]catalog.Source) string {
+func sourcesText(sources map[string]catalog.Source, hasAge, hasSize bool) string {
 	var texts []string
-	for _, limit := range []struct{ key, flag string }{{"max-age", "max-age"}, {"max-length-bytes", "max-bytes"}} {
-		if source, ok := sources[limit.key]; ok {
+	for _, limit := range []struct {
+		key, flag string
+		applies   bool
+	}{{"max-age", "max-age", hasAge}, {"max-length-bytes", "max-bytes", hasSize}} {
+		switch source, ok := sources[limit.key]; {
+		case !ok:
+		case source.Kafka && !limit.applies: // a compact topic's configs may list a limit that is only remembered
+			texts = append(texts, limit.flag+" lifted "+source.String())
+		default:
 			texts = append(texts, limit.flag+" "+source.String())
 		}
 	}
 	return strings.Join(texts, ", ")
+}
+
+func retentionSources(r *admin.Retention) string {
+	return sourcesText(r.Sources, r.MaxAgeMS > 0, r.MaxBytes > 0)
+}
+
+func streamSources(s *admin.Stream) string {
+	return sourcesText(s.Sources, s.Arguments["max-age"] != "", s.Arguments["max-length-bytes"] != "")
 }
 
 // age formats a duration in the syntax of --max-age.

@@ -41,7 +41,7 @@ func (c *retentionCall) onSuper(ctx context.Context, super *admin.SuperStream) e
 			effect = "unknown: " + r.Unknown
 		}
 		results[i] = partitionRetention{p.Name, r}
-		table.Add(results[i], p.Name, limitsText(r.MaxBytes, r.MaxAgeMS), effect, sourcesText(r.Sources))
+		table.Add(results[i], p.Name, limitsText(r.MaxBytes, r.MaxAgeMS), effect, retentionSources(&r))
 	}
 	if c.format == "csv" {
 		return c.print(table)

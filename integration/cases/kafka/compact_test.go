@@ -165,6 +165,17 @@ func TestCompact_isInvisibleToOtherPorts(t *testing.T) {
 	}
 }
 
+func TestCompact_showsNoRememberedLimitAsInForce(t *testing.T) {
+	n, c := start(t)
+	s := rig.Site{T: t, Node: n}
+	c.create("table", 1, compact, "retention.ms=60000", "retention.bytes=1000")
+	c.create("windows", 1, compactDelete, "retention.ms=60000", "retention.bytes=1000")
+	for _, line := range []string{"stream describe ", "stream retention "} {
+		s.Expect(0, "max-age lifted by its Kafka configs, max-bytes lifted by its Kafka configs", line+"table-0")
+		s.Expect(0, "max-age by its Kafka configs, max-bytes lifted by its Kafka configs", line+"windows-0")
+	}
+}
+
 func TestCompact_refusesARecordWithoutAKey(t *testing.T) {
 	n, c := start(t)
 	long := strings.Repeat("v", 500)
