@@ -19,7 +19,7 @@ type member struct {
 
 	id         string
 	generation int32
-	active     bool // its last join has succeeded, and no heartbeat has told it since that it is out
+	active     bool // its last join has succeeded, and no answer has told it since that it is out
 	assigned   []byte
 }
 
@@ -57,7 +57,12 @@ func (m *member) joinAndSync() (responses []*kmsg.JoinGroupResponse, err error) 
 		if err != nil {
 			return responses, err
 		}
-		if synced.ErrorCode != kerr.RebalanceInProgress.Code {
+		switch synced.ErrorCode {
+		case kerr.RebalanceInProgress.Code:
+		case kerr.FencedInstanceID.Code: // a static member's next process has joined between the two requests
+			m.active = false
+			return responses, nil
+		default:
 			m.active = true
 			m.assigned = synced.MemberAssignment
 			return responses, kerr.ErrorForCode(synced.ErrorCode)
