@@ -35,8 +35,10 @@ const (
 var comparedNode = []string{harness.WithKafka, "MILLRACE_STREAM_FAILED_LOGINS_PER_MINUTE=10000"}
 
 // comparedKafka keeps Kafka's defaults, apart from those that would make answers depend on time.
+// The cleaner has a timer of its own, and would expire the programs' old records in a compact,delete topic.
 var comparedKafka = harness.KafkaLogins() + `auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
+log.cleaner.backoff.ms=86400000
 log.initial.task.delay.ms=86400000
 offsets.topic.num.partitions=1
 `
