@@ -32,7 +32,7 @@ const (
 )
 
 // comparedNode has the defaults of a server, but the programs' wrong passwords don't lock guest out.
-var comparedNode = []string{harness.WithKafka, "MILLRACE_STREAM_FAILED_LOGINS_PER_MINUTE=10000"}
+var comparedNode = []string{harness.WithKafka, "MILLRACE_STREAM__FAILED_LOGINS_PER_MINUTE=10000"}
 
 // comparedKafka keeps Kafka's defaults, apart from those that would make answers depend on time.
 // The cleaner has a timer of its own, and would expire the programs' old records in a compact,delete topic.
