@@ -352,7 +352,8 @@ func TestPackedCopy_isReadFromTheBucket(t *testing.T) {
 		c.want(0, produce("orders", b))
 		c.want(0, produce("plain", b))
 	}
-	awaitHistory(a, "orders-0", 50*copiedBatch)
+	// The only part may end after about 60 batches, and the disk drops only whole units, which have 16.
+	awaitHistory(a, "orders-0", 48*copiedBatch)
 	awaitUploads(t, url)
 	if stored := ordersBytes(t, n); stored > uint64(sent)*11/10 {
 		t.Errorf("the stream counts %d bytes for the %d that were sent", stored, sent)
