@@ -152,8 +152,8 @@ func kafkaRoll(t *testing.T, oneAddress bool) {
 	clients := newNamespace(t)
 	own := n.run(`printf %s "$HELM_NAMESPACE"`)
 	n.run("tar --strip-components 1 -xzf " + forHost(t, ".tar.gz"))
-	enable := guide(t, "install.md", "kafka.enabled=true")
-	options := documented(t, "install.md", `(?s)kcat -L (-b millrace\..*?)\n`+"```")
+	enable := guide(t, kubernetesPage, "kafka.enabled=true")
+	options := documented(t, kubernetesPage, `(?s)kcat -L (-b millrace\..*?)\n`+"```")
 	brokers := "3 brokers"
 	if oneAddress { // the Service's own name stands in for a load balancer's
 		enable = strings.NewReplacer("millrace.$NAMESPACE", "millrace-external.$NAMESPACE", "*.millrace-nodes", "unused", "--set ",

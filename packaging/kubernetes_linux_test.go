@@ -108,16 +108,16 @@ func TestKubernetes_lostPodsAndVolumes(t *testing.T) {
 	n.survive("all pods deleted", "kubectl delete pods"+allPods)
 	n.survive("a lost volume", "kubectl delete pvc data-millrace-0 --wait=false; kubectl delete pod millrace-0 --now")
 	if ownCluster() { // other storage may not grow
-		n.survive("larger volumes", guide(t, "scaling.md", "patch pvc"))
+		n.survive("larger volumes", guide(t, kubernetesPage, "patch pvc"))
 	}
 	n.app.finish()
 
 	// Only the volume that was refilled above survives.
-	said := n.run(guide(t, "disaster.md", "kubectl run recover") + documented(t, "disaster.md", "`(recover --i.*?)`"))
+	said := n.run(guide(t, kubernetesPage, "kubectl run recover") + documented(t, kubernetesPage, "`(recover --i.*?)`"))
 	if strings.Count(said, "18 kept") != 2 {
 		t.Errorf("the dry run and the recovery must both show the plan:\n%s", said)
 	}
-	n.run(guide(t, "disaster.md", "kubectl delete pvc"))
+	n.run(guide(t, kubernetesPage, "kubectl delete pvc"))
 	n.awaitHealthy()
 	n.members(3)
 	n.app.checkStored()
@@ -155,7 +155,7 @@ func TestKubernetes_upgrade(t *testing.T) {
 		}
 	}
 	n.wantRacks(before[0].Rack, before[1].Rack, before[2].Rack) // an upgrade moves no replica
-	n.survive("racks from a list", guide(t, "install.md", "racks={"))
+	n.survive("racks from a list", guide(t, kubernetesPage, "racks={"))
 	n.wantRacks("eu-west-1b", "eu-west-1a", "eu-west-1c")
 	n.app.finish()
 }
@@ -178,7 +178,7 @@ func TestKubernetes_lostZone(t *testing.T) {
 		t.Skip("this test needs the machines of scripts/runtime.sh")
 	}
 	n := newNamespace(t)
-	check(t, tree{"spread.yaml": plain([]byte(guide(t, "install.md", "podTemplate:")))}.save(n.dir))
+	check(t, tree{"spread.yaml": plain([]byte(guide(t, kubernetesPage, "podTemplate:")))}.save(n.dir))
 	n.install("--set ", "--values spread.yaml --set replicas=5,")
 	const zones = ` -o 'jsonpath={..metadata.labels.topology\.kubernetes\.io/zone}'`
 	n.wantRacks(strings.Fields(n.run("kubectl get pods" + allPods + zones))...)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
@@ -75,6 +76,9 @@ func (s *shell) finally(report, script string) {
 		s.run(script)
 	})
 }
+
+// kubernetesPage has the chart's less common tasks.
+var kubernetesPage = filepath.Join("reference", "kubernetes.md")
 
 // guide returns the block of code in a page that contains some words.
 func guide(t *testing.T, page, words string) string {
