@@ -20,29 +20,31 @@ import (
 	"github.com/millrace/millrace/internal/nettest"
 )
 
-// guideUser returns a user with exactly the permissions that the guide gives it.
+const applicationsPage = "docs/reference/kafka-applications.md"
+
+// guideUser returns a user with exactly the permissions that the manual gives it.
 func guideUser(t *testing.T, name string) platformUser {
 	t.Helper()
-	page, err := os.ReadFile("../../" + kafkaGuide)
+	page, err := os.ReadFile("../../" + applicationsPage)
 	harness.Must(t, err)
 	command := regexp.MustCompile(`(?m)^millrace permission set ` + name + ` ((?:.*\\\n)*.*)`).FindSubmatch(page)
 	if command == nil {
-		t.Fatalf("%s sets no permissions for %s", kafkaGuide, name)
+		t.Fatalf("%s sets no permissions for %s", applicationsPage, name)
 	}
 	return platformUser{name: name, permissions: strings.Fields(strings.NewReplacer("\\\n", "", "'", "").Replace(string(command[1])))}
 }
 
-// guideProperties returns the guide's block of properties in which a user logs in, fitted to the platform.
+// guideProperties returns the manual's block of properties in which a user logs in, fitted to the platform.
 func (p *platform) guideProperties(user string) string {
 	p.t.Helper()
-	page, err := os.ReadFile("../../" + kafkaGuide)
+	page, err := os.ReadFile("../../" + applicationsPage)
 	harness.Must(p.t, err)
 	for _, block := range regexp.MustCompile("(?s)```properties\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
 		if strings.Contains(block[1], fmt.Sprintf("username=%q", user)) {
 			return strings.NewReplacer(kafkaGuideAddress, p.brokers(), "PASSWORD", countingPassword).Replace(block[1])
 		}
 	}
-	p.t.Fatalf("%s has no properties for %s", kafkaGuide, user)
+	p.t.Fatalf("%s has no properties for %s", applicationsPage, user)
 	return ""
 }
 

@@ -13,13 +13,15 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 )
 
-// The guide's shell blocks run in their order, and only the address is replaced.
+// The shell blocks of the guide, and of the page on applications, run in their order, and only the address is replaced.
 func TestGuide_commandsRunAsWritten(t *testing.T) {
 	if _, err := exec.LookPath("kcat"); err != nil {
 		t.Skip("install kcat, as .ci/run does")
 	}
 	n, _ := start(t)
-	page, err := os.ReadFile("../../../docs/kafka.md")
+	guide, err := os.ReadFile("../../../docs/kafka.md")
+	harness.Must(t, err)
+	applications, err := os.ReadFile("../../../docs/reference/kafka-applications.md")
 	harness.Must(t, err)
 	binary, err := harness.Binary()
 	harness.Must(t, err)
@@ -27,7 +29,7 @@ func TestGuide_commandsRunAsWritten(t *testing.T) {
 	harness.Must(t, os.Symlink(binary, filepath.Join(dir, "millrace")))
 
 	outputs := []string{"customer-7:paid\n", "paid\n", "billing in /:", `topic "payments" with 6 partitions`, "terraform in /:", "connect in /:", "registry in /:", "tally in /:"}
-	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	blocks := regexp.MustCompile("(?s)```sh\n(.*?)```").FindAllStringSubmatch(string(guide)+string(applications), -1)
 	same(t, "the guide's shell blocks", len(blocks), len(outputs))
 	for i, block := range blocks {
 		shell := exec.CommandContext(bounded(t), "sh", "-ec", strings.ReplaceAll(block[1], "localhost:9092", n.Kafka))
