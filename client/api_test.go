@@ -20,7 +20,7 @@ const apiFile = "testdata/api.txt"
 
 const module = "github.com/millrace/millrace/"
 
-// public lists the packages that programs may rely on. docs/go.md tells users the same.
+// public lists the packages that programs may rely on. docs/reference/go.md tells users the same.
 var public = []string{"client", "wire", "wire/amqp", "wire/compress", "wire/routing", "segstore/chunk", "node", "node/config", "millracetest"}
 
 // unpromised lists what is exported only to connect the parts of a node. AdminParts serves the

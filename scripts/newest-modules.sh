@@ -20,7 +20,7 @@ go mod init shop
 go mod edit -require github.com/millrace/millrace@v0.0.0 -replace "github.com/millrace/millrace=$root"
 go mod tidy
 # This is go get -u for all modules but Millrace, which the proxy may not have. It holds raft-boltdb
-# back as docs/go.md says, because v2.3.1 imports a package that go-metrics v0.7.0 dropped.
+# back as docs/reference/go.md says, because v2.3.1 imports a package that go-metrics v0.7.0 dropped.
 boltdb=github.com/hashicorp/raft-boltdb/v2
 go list -deps -f '{{if and .Module .Module.Replace}}{{join .Imports "\n"}}{{end}}' github.com/millrace/millrace/millracetest |
   grep '^[^/]*\.' | grep -v '^github.com/millrace/' | grep -vxF "$boltdb" | sort -u | xargs go get -u "$boltdb@v2.3.0"

@@ -31,10 +31,10 @@ func TestGuides_consumersMissNothingThroughAGrowth(t *testing.T) {
 		stream string
 		build  func(*testing.T) guideConsumer
 	}{
-		"README.md":  {"orders", func(t *testing.T) guideConsumer { return buildBlock(t, "README.md", "c.Consume(", "") }},
-		"go.md":      {"sales", func(t *testing.T) guideConsumer { return buildBlock(t, "docs/go.md", "func serve(", mainOfServe) }},
-		"clients.md": {"sales", func(*testing.T) guideConsumer { return joinAsInTheGuide }},
-		"offsets.md": {"payments", func(*testing.T) guideConsumer { return consumeByCommand }},
+		"README.md":        {"orders", func(t *testing.T) guideConsumer { return buildBlock(t, "README.md", "c.Consume(", "") }},
+		"go.md":            {"sales", func(t *testing.T) guideConsumer { return buildBlock(t, "docs/go.md", "func serve(", mainOfServe) }},
+		"compatibility.md": {"sales", func(*testing.T) guideConsumer { return joinAsInTheGuide }},
+		"offsets.md":       {"payments", func(*testing.T) guideConsumer { return consumeByCommand }},
 	} {
 		t.Run(page, func(t *testing.T) {
 			start := row.build(t)

@@ -13,14 +13,14 @@ import (
 	"testing"
 )
 
-// Each Go block of the README and the guides compiles by itself. The test is in this module because
-// some blocks use RabbitMQ's client.
+// Each Go block of the README, the guides and the page on other clients compiles by itself. The test is in this
+// module because some blocks use RabbitMQ's client.
 func TestGuides_goBlocksCompile(t *testing.T) {
 	guides, err := filepath.Glob("../../docs/*.md")
 	if len(guides) == 0 {
 		t.Fatalf("no guides: %v", err)
 	}
-	for _, page := range append(guides, "../../README.md") {
+	for _, page := range append(guides, "../../README.md", "../../docs/reference/compatibility.md") {
 		text, err := os.ReadFile(page)
 		if err != nil {
 			t.Fatal(err)

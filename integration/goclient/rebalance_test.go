@@ -39,10 +39,10 @@ func thenStore(handle func(*amqp.Message)) stream.MessagesHandler {
 }
 
 func TestGuides_groupPatternIsTested(t *testing.T) {
-	_, rest, found := strings.Cut(string(must(os.ReadFile("../../docs/clients.md"))), "func groupOptions")
+	_, rest, found := strings.Cut(string(must(os.ReadFile("../../docs/reference/compatibility.md"))), "func groupOptions")
 	code, _, _ := strings.Cut(rest, "```")
 	if !found || !strings.Contains(string(must(os.ReadFile("rebalance_test.go"))), code) {
-		t.Error("docs/clients.md and this file have different code")
+		t.Error("docs/reference/compatibility.md and this file have different code")
 	}
 }
 

@@ -16,11 +16,14 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// The commands, flags, settings and variables in the README and the guides exist.
+// The commands, flags, settings and variables in the README, the guides and the reference's recipes exist.
 func TestGuides_nameWhatExists(t *testing.T) {
 	guides, err := filepath.Glob("../../../docs/*.md")
 	if len(guides) == 0 {
 		t.Fatalf("no guides: %v", err)
+	}
+	for _, page := range []string{"access", "automation", "compatibility", "kafka", "kafka-applications", "kubernetes", "mirrors", "super-streams"} {
+		guides = append(guides, "../../../docs/reference/"+page+".md")
 	}
 	checker := newGuideChecker(t)
 	for _, page := range append(guides, "../../../README.md", "../../../SECURITY.md") {
@@ -54,8 +57,8 @@ func TestGuideChecker(t *testing.T) {
 	}
 }
 
-// foreignNames look like ours, but are flags of Docker and Kafka's tools, settings of Kafka, and a prefix of variables.
-var foreignNames = []string{"--env", "--bootstrap-server", "retention.ms", "retention.bytes", "MILLRACE_BUCKET"}
+// foreignNames look like ours, but are flags of Docker and Kafka's tools, settings of Kafka, a file, and a prefix of variables.
+var foreignNames = []string{"--env", "--bootstrap-server", "retention.ms", "retention.bytes", "node.json", "MILLRACE_BUCKET"}
 
 var (
 	fencedCode      = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
