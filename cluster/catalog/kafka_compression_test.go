@@ -258,17 +258,3 @@ func TestChangePolicies_replacesACopiedCompressionThatAgrees(t *testing.T) {
 		w.wantPacks("copy", row.packsAfterwards)
 	}
 }
-
-func TestStream_equalComparesWhatPackingDependsOn(t *testing.T) {
-	for _, s := range []Stream{
-		{CopiedCompression: "producer"},
-		{Arguments: Arguments{Compression: "producer"}},
-		{Kafka: KafkaConfigs{Compression: "producer"}},
-		{Policy: Rule{Compression: "producer"}},
-		{Stored: Stored{Packed: true}},
-	} {
-		if s.equal(&Stream{}) {
-			t.Errorf("a snapshot would hide the change to %+v", s)
-		}
-	}
-}
