@@ -2425,7 +2425,7 @@ components:
         updated: {type: string, format: date-time}
         age_ms: {type: integer, description: of the last update}
         expired_messages: {type: integer, description: deleted messages after the stored offset}
-        expired_messages_total: {type: integer, description: 'also those that the consumer has moved past, since the election of the leader'}
+        expired_messages_total: {type: integer, description: 'also those that the consumer has moved past, since the election of the leader; unlike the metric, it includes records that DeleteRecords only hides'}
         subscribed: {type: boolean, description: 'the consumer has stored nothing, and is known only by its subscription'}
         elsewhere: {type: boolean, description: 'the consumer has no offset, remembered start or subscription in this stream, so every message is unread'}
         remembered: {type: boolean, description: 'a remembered start decides where some kind of consumer goes on under this name; the lag then counts from position, which is absent for 0'}
