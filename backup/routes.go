@@ -63,6 +63,8 @@ type Stream struct {
 	TrimmedBefore *chunk.Offset `json:"trimmed_before,omitempty"`
 	// Purged is set if a Kafka client has ever deleted its records, as Kafka Streams does with those that it has processed.
 	Purged bool `json:"purged,omitempty"`
+	// Compact is set for the partitions of a Kafka topic with cleanup.policy=compact.
+	Compact bool `json:"compact,omitempty"`
 	// Timeline is missing before 0.5, where the incarnation takes its place.
 	Timeline catalog.Timeline `json:"timeline,omitzero"`
 	// Gaps are the stream's offset gaps. They are nil except in the answer to "stream" of a node from 0.5 on.
@@ -207,7 +209,7 @@ func describe(s *catalog.Stream) *Stream {
 	stream := &Stream{
 		VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Origin: s.Origin.ID, Restoring: s.Restoring(),
 		Mirror: s.Mirrored(), Home: s.Mirror.Home, Readable: true, Nodes: nodesOf(s), SavedNext: s.Stored.Next, TrimmedBefore: new(s.Trim.Before),
-		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted, Purged: s.KafkaStart.Before > 0,
+		Timeline: s.Timeline(), Lost: s.Stored.Damage().Accepted, Purged: s.KafkaStart.Before > 0, Compact: s.IsCompact(),
 	}
 	if s.Origin.Adopted {
 		stream.Adopted = &Adopted{At: s.Created, Next: s.Origin.AdoptedNext, Gaps: s.Gaps}

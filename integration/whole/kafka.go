@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K18:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K19:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
@@ -128,6 +128,7 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.runLargeTrials()
 	case s.verb == "calls":
 		w.runCallTrials()
+		w.runBackupTrial()
 	case s.verb == "salvage":
 		w.recoverTopic()
 	default:

@@ -175,7 +175,7 @@ func (s *session) exportAll(ctx context.Context, streams []backup.Stream, folder
 		failures[i] = about(stream.VHost, stream.Name, suggestSkip(stream, err))
 		return nil
 	}
-	for _, turn := range purgedFirst(streams) {
+	for _, turn := range copyTurns(streams) {
 		if err == nil {
 			err = s.each(ctx, len(turn), func(ctx context.Context, s *session, i int) error { return export(ctx, s, turn[i]) })
 		}

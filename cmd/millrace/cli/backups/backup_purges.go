@@ -54,16 +54,3 @@ func (s *session) purgedMeanwhile(ctx context.Context, stream *backup.Stream, ne
 	return fmt.Sprintf("its leader without the records before offset %d, which %q has processed and deleted during the backup, so their results may be missing",
 		first, consumers[0]), nil
 }
-
-// purgedFirst returns the indexes of the streams in two turns. Copying the purged ones first leaves their clients little
-// time to delete records, and little to repeat if they do.
-func purgedFirst(streams []backup.Stream) (turns [2][]int) {
-	for i := range streams {
-		if streams[i].Purged {
-			turns[0] = append(turns[0], i)
-		} else {
-			turns[1] = append(turns[1], i)
-		}
-	}
-	return turns
-}
