@@ -123,6 +123,7 @@ func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
 	}
 	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers+"; members of Kafka groups may keep running too")
 	fmt.Fprintln(q.prose(), output.StopStateful)
+	fmt.Fprintln(q.prose(), output.RewindStateful)
 	fmt.Fprintln(q.prose(), output.NewerConsumers)
 	fmt.Fprintln(q.prose(), output.NewerStreams)
 	fmt.Fprintln(q.prose(), output.ResendFirst)
@@ -186,10 +187,11 @@ published here. A feed ends with its last mirror.
 
 --force never refuses. If the source is gone, it reports from the last comparison. New messages follow
 an offset gap, so that running consumers miss none. Undoing a demotion leaves no gap. Stored offsets go
-back to the last point that all running mirrors had reached, so that no worker skips a message whose
+back to the last point that all running mirrors had reached, so that no consumer skips a message whose
 result is lost. Stop running consumers first, unless they use Millrace's Go client or are members of
 a Kafka group. In any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and
-delete the local state of the last two.
+delete the local state of the last two. Their compact topics are not rewound, so reset or rewind
+Connect's sources, and reset each Streams application that suppresses results.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "only the report",

@@ -147,6 +147,7 @@ func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []ou
 	if slices.ContainsFunc(streams, admin.RecoveredStream.IsShortened) {
 		fmt.Fprintln(w, output.StopConsumers+"; members of Kafka groups may keep running too")
 		fmt.Fprintln(w, output.StopStateful)
+		fmt.Fprintln(w, output.RewindStateful)
 		fmt.Fprintln(w, output.NewerConsumers)
 		fmt.Fprintln(w, output.ResendFirst)
 	}

@@ -70,6 +70,7 @@ func (r *restore) adviseConsumers() {
 	r.noteRewinds(jobs)
 	r.note("stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group; start consumers before the publishers")
 	r.note("%s", output.StopStateful)
+	r.note("%s", output.RewindStateful)
 	r.note("%s", output.ResendFirst)
 	var atStart []string
 	for _, job := range jobs {

@@ -19,6 +19,11 @@ const StopConsumers = "stop running consumers first, unless they use Millrace's 
 // remember records that are lost.
 const StopStateful = "in any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and delete the local state of the last two"
 
+// RewindStateful follows StopStateful. These programs keep their progress as records, which no command can rewind: a
+// registry's topic looks the same, and must keep its newest records.
+const RewindStateful = "compact topics may be newer than the other streams, so reset or rewind each of Connect's sources, " +
+	"and reset each Streams application that suppresses results; otherwise they never write the lost records again"
+
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
 const (
 	// NewerConsumers is the advice of every command that may lose stored offsets.
