@@ -152,6 +152,25 @@ func TestCopiedConfigs_afterAnImportOfDefinitions(t *testing.T) {
 	wantAlteredOrders(a)
 }
 
+func TestCopiedConfigs_definitionsFileUndoesNoChangeAtARestart(t *testing.T) {
+	a, _ := startWithAlteredOrders(t)
+	file := filepath.Join(t.TempDir(), "definitions.json")
+	a.Run("export definitions", file)
+	b := emptySite(t, "--definitions-file", file)
+	rig.Retry(t, hangs, func() error { return checkCopiedConfigs(dial(t, b.Node), "orders", alteredConfigs) })
+	b.Run("user tags guest administrator kafka-alter")
+	c := dial(t, b.Node)
+	c.want(0, editConfigs("orders", "max.message.bytes=900000"))
+	changed := c.declared("orders")
+
+	b.Stop()
+	b.Restart()
+	same(t, "the configs after a restart", dial(t, b.Node).declared("orders"), changed)
+	says(t, new(b.Log()), "the cluster differs from the file")
+	b.Run("import definitions", file)
+	harness.Must(t, checkCopiedConfigs(dial(t, b.Node), "orders", alteredConfigs))
+}
+
 func TestCopiedConfigs_reachTheBucketAlone(t *testing.T) {
 	url := "file://" + t.TempDir()
 	flags := []string{"--bucket-url", url, "--bucket-interval", "200ms", "--bucket-uploads-per-second", "50"}
