@@ -58,7 +58,7 @@ func TestGuideChecker(t *testing.T) {
 }
 
 // foreignNames look like ours, but are flags of Docker and Kafka's tools, settings of Kafka, a file, and a prefix of variables.
-var foreignNames = []string{"--env", "--bootstrap-server", "retention.ms", "retention.bytes", "node.json", "MILLRACE_BUCKET"}
+var foreignNames = []string{"--env", "--bootstrap-server", "--shift-by", "retention.ms", "retention.bytes", "node.json", "MILLRACE_BUCKET"}
 
 var (
 	fencedCode      = regexp.MustCompile("(?s)```(\\w*)\n(.*?)```")
