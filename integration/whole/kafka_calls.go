@@ -73,6 +73,7 @@ var callTrials = []struct {
 	{"K15", "revoked", (*callTrial).revocations},
 	{"K15", "logins", (*callTrial).logins},
 	{"K15", "tenants", (*callTrial).virtualHosts},
+	{"K16", "cleanup", (*callTrial).cleanupBesidePolicies},
 }
 
 // runCallTrials runs them at the same time.

@@ -113,7 +113,10 @@ func TestCompact_remembersTheLimitsThatItDoesNotApply(t *testing.T) {
 
 func TestCompact_noPolicyDeletesARecord(t *testing.T) {
 	t.Parallel()
-	for _, policy := range []string{"--max-bytes 3000", "--max-age 1s", "--operator --max-bytes 3000", "--operator --max-age 1s"} {
+	for policy, asConfig := range map[string]string{
+		"--max-bytes 3000": "retention.bytes=3000", "--operator --max-bytes 3000": "retention.bytes=3000",
+		"--max-age 1s": "retention.ms=1000", "--operator --max-age 1s": "retention.ms=1000",
+	} {
 		t.Run(policy, func(t *testing.T) {
 			n, c := start(t)
 			s := rig.Site{T: t, Node: n}
@@ -126,10 +129,25 @@ func TestCompact_noPolicyDeletesARecord(t *testing.T) {
 			for _, topic := range []string{"earlier", "windows", "later"} {
 				wantTable(s, topic)
 			}
-			c.want(0, editConfigs("earlier", "cleanup.policy=delete"))
+			c.want(44, editConfigs("earlier", "cleanup.policy=delete"))
+			wantTable(s, "earlier")
+			c.want(0, editConfigs("earlier", "cleanup.policy=delete", asConfig))
 			awaitLoss(s, "earlier")
 		})
 	}
+}
+
+// The policy no longer applies once the topic is compact, so the topic's own limit would return.
+func TestCompact_uncoversNoLimitThatAPolicyHasLengthened(t *testing.T) {
+	n, c := start(t)
+	s := rig.Site{T: t, Node: n}
+	s.Run("policy set month .* --yes --max-age 30d")
+	c.createTable("orders", "retention.ms=1000")
+	refusal := c.want(44, editConfigs("orders", compactDelete)).(*kmsg.IncrementalAlterConfigsResponse)
+	says(t, refusal.Resources[0].ErrorMessage, "lower retention.ms from 2592000000 to 1000")
+	c.want(0, editConfigs("orders", compactDelete, "retention.ms=2592000000"))
+	same(t, "the limit in force", describe(t, n, "orders-0").Arguments["max-age"], "2592000s")
+	wantTable(s, "orders")
 }
 
 func TestCompact_noSizeLimitDeletesARecord(t *testing.T) {
