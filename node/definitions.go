@@ -1,7 +1,6 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -144,7 +143,7 @@ func importAtStart(ctx context.Context, c *cluster.Cluster, file *definitions.Fi
 	options := definitions.Options{AtStart: true, Proves: password.NewProver().Proves}
 	view := c.View()
 	changes := 0
-	plan := definitions.NewPlan(keepingKafkaConfigs(keepingAccess(file, view), view), view, options)
+	plan := definitions.NewPlan(keepingAccess(file, view).KeepingKafkaConfigs(view), view, options)
 	for _, f := range plan.Findings() {
 		log.Warn("the import of definitions has a finding", "kind", f.Kind, "vhost", f.VHost, "finding", f.Text)
 	}
@@ -192,19 +191,6 @@ func keepingAccess(file *definitions.File, view *catalog.State) *definitions.Fil
 	f.TopicPermissions = slices.DeleteFunc(slices.Clone(f.TopicPermissions), func(p definitions.TopicPermission) bool {
 		_, exists := p.Existing(view)
 		return exists
-	})
-	return &f
-}
-
-// keepingKafkaConfigs returns a copy of a file without the entries that would replace a stream's Kafka configs. Tools
-// change those while the file stays as it was exported, and a restart must not undo that.
-func keepingKafkaConfigs(file *definitions.File, view *catalog.State) *definitions.File {
-	f := *file
-	f.Queues = slices.DeleteFunc(slices.Clone(f.Queues), func(q definitions.Queue) bool {
-		s, exists := view.Stream(cmp.Or(q.VHost, f.Original, "/"), q.Name)
-		_, configs, err := q.Settings()
-		var none catalog.KafkaConfigs
-		return exists && err == nil && configs != none && s.Kafka != none && s.Kafka != configs
 	})
 	return &f
 }
