@@ -138,7 +138,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			changes[at].EndsCopiedCompression = true
 		}
 		after := s.WithKafka(changes[at].To)
-		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(s, after), limits.checkInForce(after)); err != nil {
+		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(s, after), limits.checkInForce(s, after)); err != nil {
 			return nil, err
 		}
 		if err := checkCompressionInForce(view, s, changes[at].To); err != nil {

@@ -51,10 +51,18 @@ func (list namedLimits) checkUncoversNoLimit(before, after *catalog.Stream) erro
 			shown = min(shown, l.written(before))
 		}
 		isNamed := slices.ContainsFunc(list, func(named namedLimit) bool { return named.config == l.config })
-		if has := l.inForce(after); has < shown && !isNamed {
-			return refuse(policyViolation, "the new cleanup.policy would lower %s from %s to %s in the partition %q, because an operator's policies "+
-				"apply only while a topic is not compact; set %[1]s in the same request", l.config, limitText(shown), limitText(has), after.Name)
+		has := l.inForce(after)
+		if has >= shown || isNamed {
+			continue
 		}
+		possible := has // the policy's
+		if after.IsCompact() {
+			possible = shown
+		}
+		// Spring sends only the configs that differ from the shown ones, so its user needs another tool.
+		return refuse(policyViolation, "the new cleanup.policy would lower %s from %s to %s in the partition %q, because an operator's policies "+
+			"apply only while a topic is not compact; set %[1]s=%[5]s in the same request, or first with kafka-configs",
+			l.config, limitText(shown), limitText(has), after.Name, limitText(possible))
 	}
 	return nil
 }

@@ -120,12 +120,14 @@ func (list namedLimits) spare(s *catalog.Stream, e configEdits) configEdits {
 	return e
 }
 
-// checkInForce takes a partition as it would be after the change.
-func (list namedLimits) checkInForce(s *catalog.Stream) error {
+// checkInForce takes a partition before the change, and as it would be afterwards.
+func (list namedLimits) checkInForce(before, s *catalog.Stream) error {
+	leavesPolicies := s.IsCompact() && !before.IsCompact()
 	for _, l := range list {
 		has := l.inForce(s)
 		switch _, by := l.in(s.Retention()); {
 		case has == l.value, l.isRemembered(s):
+		case by.Kind == catalog.ByArgument && leavesPolicies: // the override ends now, so the longer own limit returns
 		case by.Kind == catalog.ByArgument:
 			return refuse(policyViolation, "only some partitions have the %s %s that DescribeConfigs shows, and it would shorten %q from %s; "+
 				"give all partitions one limit first (an operator sees them with millrace stream retention)", l.config, limitText(l.value), s.Name, limitText(has))
