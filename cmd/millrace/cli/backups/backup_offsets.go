@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"errors"
-	"slices"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
@@ -35,7 +34,7 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 	}
 	return early, s.each(ctx, len(all.Streams), func(ctx context.Context, s *session, i int) error {
 		stream := &all.Streams[i]
-		if stream.Restoring || slices.Contains(skip, shortName(stream)) || slices.Contains(skip, fullName(stream)) {
+		if isLeftOut(stream, skip) {
 			return nil
 		}
 		var point *archive.Batch
