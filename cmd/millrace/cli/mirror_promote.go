@@ -190,8 +190,8 @@ an offset gap, so that running consumers miss none. Undoing a demotion leaves no
 back to the last point that all running mirrors had reached, so that no consumer skips a message whose
 result is lost. Stop running consumers first, unless they use Millrace's Go client or are members of
 a Kafka group. In any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and
-delete the local state of the last two. Their compact topics are not rewound, so reset or rewind
-Connect's sources, and reset each Streams application that suppresses results.
+delete the local state of the last two. Their compact topics are not rewound, so read
+docs/reference/kafka-applications.md before you start them again.
 Without FEED the command takes the mirrors in --vhost that have no feed, and needs --force.`,
 		Example: command.Examples(
 			"millrace mirror promote old --dry-run", "only the report",

@@ -37,8 +37,8 @@ New messages follow an offset gap, so that consumers that have read lost message
 Stored offsets are no newer than any stream's messages, or the command names their consumers.
 Stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group,
 because others resume from memory. In any case, stop Kafka Connect, schema registries, Kafka Streams
-and Faust, and delete the local state of the last two. Their compact topics are not rewound, so reset
-or rewind Connect's sources, and reset each Streams application that suppresses results.
+and Faust, and delete the local state of the last two. Their compact topics are not rewound, so read
+docs/reference/kafka-applications.md before you start them again.
 Start consumers before publishers, because one that is newer than the backup has no stored offset.
 A stream that is newer than the backup reuses its offsets when it is declared again.
 

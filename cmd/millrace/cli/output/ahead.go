@@ -20,9 +20,10 @@ const StopConsumers = "stop running consumers first, unless they use Millrace's 
 const StopStateful = "in any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and delete the local state of the last two"
 
 // RewindStateful follows StopStateful. These programs keep their progress as records, which no command can rewind: a
-// registry's topic looks the same, and must keep its newest records.
-const RewindStateful = "compact topics may be newer than the other streams, so reset or rewind each of Connect's sources, " +
-	"and reset each Streams application that suppresses results; otherwise they never write the lost records again"
+// registry's topic looks the same, and must keep its newest records. The advice orders no reset, because that discards state.
+const RewindStateful = "compact topics may be newer than the other streams, so Connect's sources, and Streams applications that emit " +
+	"a result only once, may never write the lost records again; read \"After a restore or a switch\" in " +
+	"docs/reference/kafka-applications.md before you start them"
 
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
 const (
