@@ -2,6 +2,7 @@ package definitions
 
 import (
 	"cmp"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,37 +14,51 @@ import (
 // KeepingKafkaConfigs returns the copy of a file that a node imports at its start.
 //
 // If a topic's configs differ from the file's, either a tool has changed the topic or somebody has edited the file. A node
-// can't tell which, so it does what deletes nothing: the topic keeps its configs, except that a longer limit in the file
-// applies. A partition that the file adds to an existing topic gets those configs too, or it would keep less than the others.
+// can't tell which, so it does what deletes nothing: the topic keeps its configs, except those by which the file keeps
+// more. A partition that the file adds to an existing topic gets the same configs, or it could keep less than the others.
 func (f *File) KeepingKafkaConfigs(view *catalog.State) *File {
 	lastPartitions := f.lastPartitions(view)
 	kept := *f
 	kept.Queues = slices.Clone(f.Queues)
 	for i, q := range kept.Queues {
-		if _, _, err := q.Settings(); err != nil || q.KafkaConfigs == nil {
-			continue
+		inFile, err := q.Stream(nil)
+		if err != nil {
+			continue // the plan reports it
 		}
 		vhost := cmp.Or(q.VHost, f.Original, "/")
 		s, exists := view.Stream(vhost, q.Name)
 		if !exists {
 			s = lastPartitions[[2]string{vhost, q.Name}]
 		}
-		getsItsFirst := exists && s.Kafka == (catalog.KafkaConfigs{})
-		if s != nil && !getsItsFirst {
-			kept.Queues[i].KafkaConfigs = valuesOf(withLongerLimits(s.TopicConfigs(), q.KafkaConfigs.texts()))
+		if s != nil && overrules(s, inFile, exists) {
+			kept.Queues[i].KafkaConfigs = valuesOf(keepingMore(s, inFile))
 		}
 	}
 	return &kept
 }
 
-// lastPartitions maps each partition that the file binds to an existing topic to that topic's last partition.
+// overrules reports whether the configs of s count for an entry. s is the entry's own stream, or else its topic's last partition.
+func overrules(s, inFile *catalog.Stream, isOwn bool) bool {
+	var none catalog.KafkaConfigs
+	switch {
+	case isOwn: // a stream without configs gets its first ones
+		return s.Kafka != none && inFile.Kafka != none
+	case s.Kafka != none:
+		return true
+	}
+	// The existing partitions get the file's configs too, unless those would shorten their retention.
+	return inFile.Kafka != none && s.WithKafka(inFile.Kafka).Retention().LoweredLimits(s.Retention()) != ""
+}
+
+// lastPartitions maps each numbered partition that the file binds to an existing topic to that topic's last partition.
 func (f *File) lastPartitions(view *catalog.State) map[[2]string]*catalog.Stream {
 	byTopic := map[*catalog.SuperStream]*catalog.Stream{}
 	byPartition := map[[2]string]*catalog.Stream{}
 	for _, b := range f.Bindings {
 		vhost := cmp.Or(b.VHost, f.Original, "/")
 		topic, exists := view.SuperStream(vhost, b.Source)
-		if !exists || !strings.HasPrefix(b.Destination, b.Source+"-") {
+		number, hasPrefix := strings.CutPrefix(b.Destination, b.Source+"-")
+		if _, err := strconv.ParseUint(number, 10, 31); !exists || !hasPrefix || err != nil {
 			continue
 		}
 		if _, known := byTopic[topic]; !known {
@@ -57,16 +72,34 @@ func (f *File) lastPartitions(view *catalog.State) map[[2]string]*catalog.Stream
 	return byPartition
 }
 
-// withLongerLimits gives configs each retention limit that the file names, and that keeps more.
-func withLongerLimits(configs, inFile map[string]string) map[string]string {
-	for _, name := range []string{topicconfig.RetentionMillis, topicconfig.RetentionBytes} {
-		has, errHas := strconv.ParseInt(strings.TrimSpace(configs[name]), 10, 64)
-		wanted, errWanted := strconv.ParseInt(strings.TrimSpace(inFile[name]), 10, 64)
-		isLimited := errHas == nil && has >= 0
-		keepsMore := errWanted == nil && (wanted < 0 || wanted > has)
-		if isLimited && keepsMore {
-			configs[name] = inFile[name]
+// cleanupsByKept lists the values of cleanup.policy from the one that keeps least.
+var cleanupsByKept = []catalog.Cleanup{"", catalog.CleanupCompactDelete, catalog.CleanupCompact}
+
+// keepingMore returns the configs of s, with each of the file's limits and its cleanup.policy if that keeps more.
+func keepingMore(s, inFile *catalog.Stream) map[string]string {
+	configs := s.TopicConfigs()
+	wanted := inFile.TopicConfigs()
+	take := func(name string) {
+		delete(configs, name)
+		if value, isNamed := wanted[name]; isNamed {
+			configs[name] = value
 		}
 	}
+	for _, name := range []string{topicconfig.RetentionMillis, topicconfig.RetentionBytes} {
+		if limitOf(wanted[name]) > limitOf(configs[name]) {
+			take(name)
+		}
+	}
+	if slices.Index(cleanupsByKept, inFile.Kafka.Cleanup) > slices.Index(cleanupsByKept, s.Kafka.Cleanup) {
+		take(topicconfig.CleanupPolicy)
+	}
 	return configs
+}
+
+// limitOf returns the largest number for a limit that is missing or negative.
+func limitOf(text string) int64 {
+	if limit, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64); err == nil && limit >= 0 {
+		return limit
+	}
+	return math.MaxInt64
 }

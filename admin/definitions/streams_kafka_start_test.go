@@ -1,6 +1,7 @@
 package definitions
 
 import (
+	"bytes"
 	"fmt"
 	"strings"
 	"testing"
@@ -18,6 +19,7 @@ func fileOfTopic(partitions int, members string) []byte {
 
 func TestKeepingKafkaConfigs(t *testing.T) {
 	configs := func(list string) string { return `, "millrace_kafka_configs": {` + list + `}` }
+	declared := func(age string) string { return fmt.Sprintf(`, "arguments": {"x-max-age": %q}`, age) }
 	const hour, day, packs = `"retention.ms": "3600000"`, `"retention.ms": "86400000"`, `, "compression.type": "producer"`
 	for name, row := range map[string]struct {
 		before, file string
@@ -26,7 +28,12 @@ func TestKeepingKafkaConfigs(t *testing.T) {
 		"a tool's config stays":     {configs(day + packs), configs(day), "86400s map[compression.type:producer retention.ms:86400000]"},
 		"a tool's longer limit":     {configs(day), configs(hour), "86400s map[retention.ms:86400000]"},
 		"a tool has lifted it":      {configs(""), configs(hour), " map[]"},
-		"a tool has set one":        {configs(day), configs(""), "86400s map[retention.ms:86400000]"},
+		"the file omits the limit":  {configs(day + packs), configs(""), " map[compression.type:producer]"},
+		"the file makes a table":    {configs(hour), configs(`"cleanup.policy": "compact"`), " map[cleanup.policy:compact]"},
+		"the file deletes no more":  {configs(hour + `, "cleanup.policy": "compact,delete"`), configs(hour + `, "cleanup.policy": "compact"`), " map[cleanup.policy:compact retention.ms:3600000]"},
+		"the topic's first configs": {"", configs(`"cleanup.policy": "compact"`), " map[cleanup.policy:compact]"},
+		"a file of release 0.9":     {declared("1h") + configs(day), declared("1h"), "86400s map[retention.ms:86400000]"},
+		"a file without Kafka":      {declared("1h"), declared("1h"), "1h map[]"},
 		"a tool has made a table":   {configs(`"cleanup.policy": "compact"`), configs(hour), " map[cleanup.policy:compact]"},
 		"the file's longer limit":   {configs(hour + packs), configs(day), "86400s map[compression.type:producer retention.ms:86400000]"},
 		"the file lifts it":         {configs(hour), configs(`"retention.ms": "-1"`), " map[retention.ms:-1]"},
@@ -51,13 +58,24 @@ func TestKeepingKafkaConfigs(t *testing.T) {
 	}
 }
 
-func TestKeepingKafkaConfigs_givesAStreamItsFirst(t *testing.T) {
-	first, _ := plan(t, topicFile("", ""), newCluster("0.10.0"), asGuest)
-	f, err := Parse(topicFile(`, "millrace_kafka_configs": {"cleanup.policy": "compact"}`, ""))
-	if err != nil {
-		t.Fatal(err)
-	}
-	if s, _ := NewPlan(f.KeepingKafkaConfigs(first.state), first.state, Options{AtStart: true}).state.Stream("/", "s"); !s.IsCompact() {
-		t.Errorf("the stream has %v", s.Kafka.Map())
+func TestKeepingKafkaConfigs_ofAnAddedStream(t *testing.T) {
+	const short = `, "millrace_kafka_configs": {"retention.ms": "2000"}`
+	named := func(file []byte) []byte { return bytes.ReplaceAll(file, []byte(`"t-1"`), []byte(`"t-audit"`)) }
+	for name, row := range map[string]struct {
+		before, file []byte
+		stream, want string
+	}{
+		"the topic has no configs, and keeps more": {fileOfTopic(1, ""), fileOfTopic(2, short), "t-1", ""},
+		"it is no numbered partition":              {fileOfTopic(1, `, "millrace_kafka_configs": {}`), named(fileOfTopic(2, short)), "t-audit", "2s"},
+	} {
+		first, _ := plan(t, row.before, newCluster("0.10.0"), asGuest)
+		f, err := Parse(row.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		s, _ := NewPlan(f.KeepingKafkaConfigs(first.state), first.state, Options{AtStart: true}).state.Stream("/", row.stream)
+		if got := s.Retention().MaxAge; got != row.want {
+			t.Errorf("%s: the stream has the max-age %q, want %q", name, got, row.want)
+		}
 	}
 }
