@@ -152,7 +152,13 @@ func moveDryRun(body []byte, inQuery, intoBody bool) (_ []byte, dryRun bool, _ e
 // mentionsDryRun reports whether a body that is no JSON object seems to ask for a dry run, as
 // curl -d dry_run=true does. A handler that reads no body would act on such a request.
 func mentionsDryRun(body []byte) bool {
+	var lenient struct {
+		DryRun bool `json:"dry_run"`
+	}
+	_ = json.Unmarshal(body, &lenient) // it takes JSON that is not UTF-8, and the name in any spelling
 	switch {
+	case lenient.DryRun:
+		return true
 	case bytes.IndexByte(body, 0) >= 0: // chunks of a backup, whose messages may hold any text
 		return false
 	case bytes.HasPrefix(body, []byte("--")): // a form, whose file may hold any name
