@@ -10,10 +10,8 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"os"
-	"path"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -125,43 +123,6 @@ func TestBucket_keepsMetadataThatChangesAlone(t *testing.T) {
 	c = dial(t, a.Node)
 	c.awaitOrdersCommit("new", 0, "done: 2, 3")
 	c.wantOrdersCommit("app", 0, "")
-}
-
-// A source notes its position after its records, and a registry stores a schema before them. Whichever topic a backup
-// copies first, it must have neither the position without the records, nor the records without the schema.
-func TestBackup_endsAllTopicsTogetherBesideACompactOne(t *testing.T) {
-	n, c := start(t)
-	for _, topic := range []string{"positions", "schemas"} {
-		c.createTable(topic, compact)
-	}
-	c.create("orders", 1)
-	c.store("orders", "first")
-
-	// Each hook runs once, before the first call of its kind that is not for the early offsets.
-	hooks := map[string]func(){
-		"cut": sync.OnceFunc(func() {
-			c.create("late", 1)
-			c.store("late", "noted in positions")
-		}),
-		"chunks": sync.OnceFunc(func() { c.store("orders", "of a schema that is newer than the copy") }),
-	}
-	target, err := url.Parse(n.HTTP)
-	harness.Must(t, err)
-	relay := httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) { r.SetURL(target) }}
-	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if hook := hooks[path.Base(r.URL.Path)]; hook != nil && !r.URL.Query().Has("checkpoint") {
-			hook()
-		}
-		relay.ServeHTTP(w, r)
-	}))
-	defer proxy.Close()
-	folder := filepath.Join(t.TempDir(), "backup")
-	n.Run(t, "backup", folder, "--addr", proxy.URL).Want(0)
-
-	restored := emptySite(t).Node
-	restored.Run(t, "restore", folder).Want(0)
-	same(t, "the restored orders", describe(t, restored, "orders-0").Messages, 1)
-	same(t, "the restored records of a new topic", describe(t, restored, "late-0").Messages, 1)
 }
 
 // A worker, such as Kafka Streams, deletes the records of work once it has processed them. If it does so during a backup,

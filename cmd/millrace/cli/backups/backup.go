@@ -46,7 +46,7 @@ func (s *session) backUpOnce(ctx context.Context, folder string, skip []string) 
 			return nil, err
 		}
 	}
-	all, err := s.listAndFixEnds(ctx, skip) // after the offsets, because their consumers may have published to a new stream
+	all, err := s.catalogOrStale(ctx) // after the offsets, because their consumers may have published to a new stream
 	if err != nil {
 		return nil, err
 	}

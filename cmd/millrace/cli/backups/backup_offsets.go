@@ -3,6 +3,7 @@ package backups
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
@@ -34,7 +35,7 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 	}
 	return early, s.each(ctx, len(all.Streams), func(ctx context.Context, s *session, i int) error {
 		stream := &all.Streams[i]
-		if isLeftOut(stream, skip) {
+		if stream.Restoring || slices.Contains(skip, shortName(stream)) || slices.Contains(skip, fullName(stream)) {
 			return nil
 		}
 		var point *archive.Batch

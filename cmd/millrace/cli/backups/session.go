@@ -44,7 +44,6 @@ type session struct {
 	waits                  *nodeWaits
 	stale                  bool         // the metadata has no majority; see orStale
 	early                  earlyOffsets // set only by a backup
-	ends                   *fixedEnds   // set only by a backup beside a compact topic
 	repeatsAfterPurge      bool         // the backup has attempts left
 	only                   selection    // set only by the export of a super stream
 }

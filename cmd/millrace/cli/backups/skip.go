@@ -40,11 +40,6 @@ func withPartitions(all *backup.Catalog, names []string) []string {
 	return expanded
 }
 
-// isLeftOut reports whether a backup will not copy a stream. skip comes from withPartitions.
-func isLeftOut(stream *backup.Stream, skip []string) bool {
-	return stream.Restoring || slices.Contains(skip, shortName(stream)) || slices.Contains(skip, fullName(stream))
-}
-
 // skip removes the streams that --skip-stream names from the catalog, and returns them. An
 // unknown name is no error, so a scheduled backup still works after that stream is deleted.
 func (s *session) skip(all *backup.Catalog, names []string) (removed []archive.Skipped) {

@@ -154,14 +154,12 @@ func (s *session) exportLed(ctx context.Context, stream *backup.Stream, file *os
 		Suggest("raise the stream's retention for a while with millrace stream retention")
 }
 
-// exportAfter keeps the prefix, which an interrupted export has written, if it can. Its restore point is always
-// from this run, so an export that is continued days later is not stale.
-func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (_ *streamReport, err error) {
-	point := s.ends.take(stream)
-	if point == nil {
-		if point, err = s.restorePoint(ctx, stream); err != nil {
-			return nil, err
-		}
+// exportAfter keeps the prefix, which an interrupted export has written, if it can. It always takes a new
+// restore point, so an export that is continued days later is not stale.
+func (s *session) exportAfter(ctx context.Context, stream *backup.Stream, file *os.File, prefix *archive.Prefix) (*streamReport, error) {
+	point, err := s.restorePoint(ctx, stream)
+	if err != nil {
+		return nil, err
 	}
 	source := stream.Incarnation
 	if stream.Lost.End() > point.Description.First {
