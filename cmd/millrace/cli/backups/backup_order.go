@@ -7,6 +7,7 @@ import "github.com/millrace/millrace/backup"
 //
 //  1. Compact topics. Connect's sources and Kafka Streams note there what they have written to other topics. Like a
 //     stored offset, such a note must not be newer than those records, or the restored program never writes them.
+//     A registry's topic would be better off last, but looks the same. The manual has it exported again.
 //  2. Purged streams. That leaves their clients little time to delete records, and little to repeat if they do.
 //  3. All others.
 func copyTurns(streams []backup.Stream) (turns [3][]int) {
