@@ -210,7 +210,10 @@ func TestApply_repetitionAndRestoreChangeNothing(t *testing.T) {
 		most := 0
 		var sent [][]byte
 		var answers []Result
-		for step := range 400 {
+		for step := range 4000 {
+			if step >= 400 && most >= 5 { // a seed that has drawn a low quota needs longer
+				break
+			}
 			c := g.command(once)
 			var first, second Result
 			before := once
