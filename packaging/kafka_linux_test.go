@@ -86,7 +86,8 @@ func TestDocker_kafkaDevelopment(t *testing.T) {
 	node := s.command(t.Context(), "exec >log 2>&1\n"+guide(t, "install.md", "dev --kafka"))
 	check(t, node.Start())
 	s.await("grep 'Server startup complete' log")
-	s.wantPaid(documented(t, "kafka.md", "```sh\n([^`]*kcat[^`]*)```"), 1)
+	// Only the guide's kcat lines: this host has no millrace command, and the first use creates the topic.
+	s.wantPaid(documented(t, "kafka.md", `(?m)((?:^.*kcat -b .*\n)+)`), 1)
 	s.run("docker stop $(docker ps --quiet)")
 	check(t, node.Wait())
 }
