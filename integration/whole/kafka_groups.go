@@ -103,8 +103,10 @@ func (g *kafkaGroup) mustKeep(since time.Time) bool {
 	return g.lasting || g.app.undisturbed(since, time.Now())
 }
 
-// begin checks that the partition's previous member has stopped.
-func (g *kafkaGroup) begin(next kafkaTurn) {
+// begin checks that the partition's previous member has stopped. The turn counts from the time when the member was
+// given the partition, because franz-go reports an assignment only after its pending commit. During a fault, that can
+// outlast the session, so that the assignment is out of date.
+func (g *kafkaGroup) begin(next kafkaTurn, given time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if next.member.life.Err() != nil {
@@ -114,11 +116,11 @@ func (g *kafkaGroup) begin(next kafkaTurn) {
 		switch {
 		case previous.member.life.Err() != nil:
 			delete(g.turns, previous)
-		case previous.partition == next.partition && previous != next && g.mustKeep(began):
+		case previous.partition == next.partition && previous != next && g.mustKeep(began) && g.mustKeep(given):
 			g.app.fail("K7: a member of %s gets %v before the previous one has stopped", g.name, next.partition)
 		}
 	}
-	g.turns[next] = time.Now()
+	g.turns[next] = given
 	g.app.events.add("kafka turns", 1)
 }
 

@@ -96,7 +96,7 @@ func (g *kafkaGroup) consumeStreams(in *instance) error {
 	defer c.Close()
 	options := client.BatchOptions{Start: client.Next(), Linger: 200 * time.Millisecond, Rebalanced: func(stream string, assigned bool) {
 		if t := (kafkaTurn{member: in, partition: partitionIn(stream)}); assigned {
-			g.begin(t)
+			g.begin(t, time.Now())
 		} else {
 			g.end(t)
 		}
@@ -114,7 +114,8 @@ func (g *kafkaGroup) consumeStreams(in *instance) error {
 type kafkaMember struct {
 	group  *kafkaGroup
 	in     *instance
-	joined atomic.Pointer[time.Time] // when it last got an assignment
+	synced atomic.Pointer[time.Time] // when it last read an answer to SyncGroup
+	joined atomic.Pointer[time.Time] // when it got the assignment that it last reported
 	fenced atomic.Bool
 	// hangsUntil blocks the next poll's handler until that channel is closed. The handler resets it.
 	hangsUntil atomic.Pointer[chan struct{}]
@@ -199,8 +200,9 @@ func (m *kafkaMember) eachTurn(partitions map[string][]int32, do func(kafkaTurn)
 
 func (m *kafkaMember) assigned(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 	m.Log(kgo.LogLevelInfo, "it gets", "partitions", partitions)
-	m.joined.Store(new(time.Now()))
-	m.eachTurn(partitions, m.group.begin)
+	given := m.synced.Load()
+	m.joined.Store(given)
+	m.eachTurn(partitions, func(t kafkaTurn) { m.group.begin(t, *given) })
 }
 
 func (m *kafkaMember) revoked(ctx context.Context, c *kgo.Client, partitions map[string][]int32) {
@@ -241,6 +243,13 @@ func (m *kafkaMember) OnGroupManageError(err error) {
 func (m *kafkaMember) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, _ error) {
 	if k := m.group.app; key == int16(kmsg.JoinGroup) && k.rolling.Load() {
 		k.fail("K6: during a rolling restart, a member of %s joins again", m.group.name)
+	}
+}
+
+// OnBrokerRead implements kgo.HookBrokerRead.
+func (m *kafkaMember) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+	if key == int16(kmsg.SyncGroup) && err == nil {
+		m.synced.Store(new(time.Now()))
 	}
 }
 
