@@ -6,7 +6,7 @@ help: ## list the targets
 	@awk -F':.*## ' '/^[a-z-]+:.*## / {printf "  make %-16s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 build: ## build bin/millrace, a static binary
 	CGO_ENABLED=0 go build -o bin/millrace ./cmd/millrace
-release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.10.0)
+release: ## fill dist/ with binaries, deb, rpm, images and the chart (PLATFORMS=all, host or linux/arm64,…; VERSION=0.11.0-dev)
 	CGO_ENABLED=0 go -C packaging run -trimpath . -platforms '$(or $(PLATFORMS),all)' -version '$(VERSION)'
 test: ## run the unit tests, and a few tests with real nodes
 	go test ./...

@@ -12,6 +12,8 @@ import (
 // formatFor returns the format of the data directory that goes with a version of the metadata.
 func formatFor(agreed int) journal.Format {
 	switch {
+	case agreed >= catalog.Release011:
+		return journal.Format10
 	case agreed >= catalog.Release010:
 		return journal.Format9
 	case agreed >= catalog.Release09:

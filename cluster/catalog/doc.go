@@ -34,7 +34,7 @@
 //   - a new command: register it by enterSince in command.go, and say in
 //     auditlog_changes.go what it records.
 //   - a new field, of a command or of what the state keeps: give it the tags
-//     `json:"color,omitempty" since:"10"`.
+//     `json:"color,omitempty" since:"11"`.
 //   - a new value of an old field: give the command a method needs.
 //   - a command that is to do something else from now on: let its apply ask
 //     e.Agreed(). All nodes then change at the same place in the log.

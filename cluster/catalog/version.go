@@ -23,9 +23,10 @@ const (
 	Release07  = 8
 	Release09  = 9
 	Release010 = 10
+	Release011 = 11
 
 	// Version is the newest version that this program knows.
-	Version = Release010
+	Version = Release011
 )
 
 // releases tells which release first knew a version. The list only grows: every
@@ -43,6 +44,7 @@ var releases = []struct {
 	{Release07, "0.7.0"},
 	{Release09, "0.9.0"},
 	{Release010, "0.10.0"},
+	{Release011, "0.11.0"},
 }
 
 // KnownBy returns the newest version that a release knows, as far as this program can

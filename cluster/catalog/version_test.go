@@ -17,7 +17,7 @@ func TestKnownBy(t *testing.T) {
 		"0.-2.0": Release01, "0.99999999999999999999.0": Release01, "0.2.0.1": Release01, "2026-11-02": Release01,
 		"0.2.0-dev": Release02, "v0.2.0": Release02, "0.2.0+nightly": Release02, "0.2.9": Release02,
 		"0.3.0-dev": Release03, "0.4.0-dev": Release04, "0.5.0-dev": Release05, "0.6.0-dev": Release06, "0.7.0-dev": Release07,
-		"0.8.0": Release07, "0.9.0-dev": Release09, "0.10.0-dev": Release010, "1.0.0-rc.1": Version,
+		"0.8.0": Release07, "0.9.0-dev": Release09, "0.10.0-dev": Release010, "0.11.0-dev": Release011, "1.0.0-rc.1": Version,
 	} {
 		if got := KnownBy(release); got != want {
 			t.Errorf("%q: version %d, want %d", release, got, want)
@@ -28,7 +28,7 @@ func TestKnownBy(t *testing.T) {
 // Whatever name a build is given, the others learn what it knows.
 func TestAnnounce(t *testing.T) {
 	for release, want := range map[string]string{
-		"0.10.0-dev": "0.10.0-dev", "9.0.0": "9.0.0", "": "0.10.0", "nightly": "0.10.0+nightly", "0.3.0-mine": "0.10.0+0.3.0-mine",
+		"0.11.0-dev": "0.11.0-dev", "9.0.0": "9.0.0", "": "0.11.0", "nightly": "0.11.0+nightly", "0.3.0-mine": "0.11.0+0.3.0-mine",
 	} {
 		if got := Announce(release); got != want || KnownBy(got) != Version {
 			t.Errorf("%q is announced as %q, want %q", release, got, want)
@@ -48,6 +48,8 @@ func TestCommonRelease(t *testing.T) {
 		{"n2", "0.9.0-dev", "0.9.0"},
 		{"n1", "0.10.0", "0.9.0"},
 		{"n2", "0.10.0-dev", "0.10.0"},
+		{"n1", "0.11.0", "0.10.0"},
+		{"n2", "0.11.0-dev", "0.11.0"},
 	} {
 		w.ok(&PutNode{ID: protocol.NodeID(step.node), Disk: "disk-" + step.node, Version: step.release})
 		if raise := w.state.Raise(); raise != nil {

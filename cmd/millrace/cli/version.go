@@ -13,7 +13,7 @@ import (
 
 // Version is this binary's version. A release build sets it with -ldflags. Other nodes learn it
 // from the metadata; see catalog.KnownBy.
-var Version = "0.10.0"
+var Version = "0.11.0-dev"
 
 type versionInfo struct {
 	Version  string `json:"version"`

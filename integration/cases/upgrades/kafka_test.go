@@ -66,7 +66,7 @@ func TestUpgrade_kafkaPortWaitsForTheLastNode(t *testing.T) {
 	})
 
 	first.Stop()
-	refusesUnchanged(t, first, rollBack, "upgrade this node to 0.10.0 or later")
+	refusesUnchanged(t, first, rollBack, "upgrade this node to 0.11.0 or later")
 }
 
 func awaitVoters(t *testing.T, c *harness.Cluster) {
