@@ -29,7 +29,7 @@ func TestRun_verdictOnACase(t *testing.T) {
 func newMockedCheckout(t *testing.T) checkout {
 	c := newCheckout(t)
 	c.mock(`call="${0##*/} $*"; echo "called FULL=$FULL $call"; case $call in $FAILS) exit 1 ;; esac`,
-		"mocks/go", "scripts/lint.sh", "scripts/apidiff.sh", "scripts/race.sh", "scripts/bench.sh", "build/torture.test")
+		"mocks/go", "scripts/lint.sh", "scripts/race.sh", "scripts/bench.sh", "build/torture.test")
 	c.mock(`shift 2; exec "$@"`, "mocks/chrt", "mocks/nice") // a busy machine would starve the steps
 	return c
 }
