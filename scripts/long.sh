@@ -166,6 +166,7 @@ step examples-0.6 scripts/old-examples.sh 0.6
 step examples-0.7 scripts/old-examples.sh 0.7
 step examples-0.8 scripts/old-examples.sh 0.8
 step examples-0.9 scripts/old-examples.sh 0.9
+step examples-0.10 scripts/old-examples.sh 0.10
 step expressions env RABBITMQ="$rabbitmq" go -C integration/goclient test -run '^TestExpressions_' -count 1 -timeout 30m -v # needs micromamba
 step mirror-rabbitmq mirrors "$rabbitmq" '^TestMirror_'
 step move-rabbitmq mirrors "$rabbitmq" '^TestMove_'
@@ -206,6 +207,7 @@ step torture-upgrade-0.6 make torture SEED=27 OLD=0.6
 step torture-upgrade-0.7 make torture SEED=28 OLD=0.7
 step torture-upgrade-0.8 make torture SEED=29 OLD=0.8
 step torture-upgrade-0.9 make torture SEED=30 OLD=0.9
+step torture-upgrade-0.10 make torture SEED=35 OLD=0.10
 step torture-stall make torture SEED=17 FAULTS=hung-disk-all
 step full-load integration cases/limits '^TestFullLoad_' FULL_LOAD=10m
 step torture-broken make torture BROKEN=1

@@ -22,16 +22,17 @@ type Release struct {
 
 // The releases, oldest first. No other file names their commits.
 var (
-	Release01 = newRelease("0.1", "de96cd3")
-	Release02 = newRelease("0.2", "70a901c")
-	Release03 = newRelease("0.3", "e69d44f7")
-	Release04 = newRelease("0.4", "5b032507")
-	Release05 = newRelease("0.5", "964005c8")
-	Release06 = newRelease("0.6", "e13fa8ea")
-	Release07 = newRelease("0.7", "32a0f6ec")
-	Release08 = newRelease("0.8", "49786e65")
-	Release09 = newRelease("0.9", "12048815")
-	Releases  = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07, Release08, Release09}
+	Release01  = newRelease("0.1", "de96cd3")
+	Release02  = newRelease("0.2", "70a901c")
+	Release03  = newRelease("0.3", "e69d44f7")
+	Release04  = newRelease("0.4", "5b032507")
+	Release05  = newRelease("0.5", "964005c8")
+	Release06  = newRelease("0.6", "e13fa8ea")
+	Release07  = newRelease("0.7", "32a0f6ec")
+	Release08  = newRelease("0.8", "49786e65")
+	Release09  = newRelease("0.9", "12048815")
+	Release010 = newRelease("0.10", "6288d041")
+	Releases   = []*Release{Release01, Release02, Release03, Release04, Release05, Release06, Release07, Release08, Release09, Release010}
 )
 
 // LastRelease is the newest of the releases.

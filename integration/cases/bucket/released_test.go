@@ -34,7 +34,7 @@ func prepareReleased(t *testing.T) (n *harness.Node, store objects.Config, folde
 	dir := t.TempDir()
 	harness.Must(t, os.Mkdir(filepath.Join(dir, "bucket"), 0o700))
 	store.URL = "file://" + filepath.Join(dir, "bucket")
-	n = harness.NewCluster(t, 1, append(saverFlags(store, smallDisk...), harness.WithKafka)...).Nodes[0]
+	n = harness.NewCluster(t, 1, append(saverFlags(store, smallDisk...), harness.WithKafka, rig.KeepCompactTopics)...).Nodes[0]
 	return n, store, []string{"-C", dir, "bucket", "-C", filepath.Dir(n.DataDir), n.Name}
 }
 
@@ -61,6 +61,7 @@ func TestFormats_record(t *testing.T) {
 	s.create("orders")
 	s.run(0, "vhost add shop")
 	rig.WriteKafkaSample(t, n)
+	rig.WriteConfiguredSample(t, n)
 	for next := 100; next < releasedMessages; next += 100 {
 		s.resend("orders", next)
 		s.awaitSaved("orders")
@@ -69,7 +70,11 @@ func TestFormats_record(t *testing.T) {
 	s.storeOffset("orders", releasedOffset)
 	s.awaitSaved(rig.SampleTopic + "-0")
 	s.awaitSaved(rig.SampleTopic + "-1")
-	s.awaitManifest(3, "shop")
+	for _, stream := range rig.ConfiguredStreams() {
+		s.awaitSaved(stream)
+	}
+	s.awaitManifest(6, "shop")
+	s.awaitSomeHistory(rig.LargeTable + "-0")
 	s.awaitHistory(n, "orders")
 	n.Stop()
 	runTar(t, folders, "-czf", archive, "--numeric-owner")
@@ -111,6 +116,14 @@ func openReleased(t *testing.T, release *harness.Release) {
 		t.Fatalf("only %d messages are in the history", history)
 	}
 	upgraded.wantReleased(release)
+	if release.Since(harness.Release010) {
+		if upgraded.Describe(rig.LargeTable+"-0").History.Messages == 0 {
+			t.Error("the compact topic has no history")
+		}
+		if start := rig.StartOfSample(t, n); start != rig.SampleStart {
+			t.Errorf("M3: the start after DeleteRecords is %d, want %d", start, rig.SampleStart)
+		}
+	}
 	upgraded.fill("orders", 1)
 	upgraded.run(0, "bucket verify --read")
 
@@ -131,5 +144,8 @@ func (s *saver) wantReleased(release *harness.Release) {
 	s.wantWhole(s.Node, "orders", 0)
 	if release.Since(harness.Release09) {
 		rig.WantKafkaSample(s.T, s.Node)
+	}
+	if release.Since(harness.Release010) {
+		rig.WantConfiguredSample(s.T, s.Node)
 	}
 }

@@ -155,7 +155,10 @@ func TestTakeOver_bucketsOfAllReleases(t *testing.T) {
 		s.run(0, "policy set short ^orders --max-age 10m")
 		s.restore(store, "", takeOver).Want(7, "shorter retention")
 		took := "took over 1 stream"
-		if release.Since(harness.Release09) {
+		switch {
+		case release.Since(harness.Release010):
+			took = "took over 6 streams"
+		case release.Since(harness.Release09):
 			took = "took over 3 streams"
 		}
 		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, took)

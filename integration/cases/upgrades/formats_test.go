@@ -117,6 +117,9 @@ func TestFormats_backupsOfAllReleases(t *testing.T) {
 		if err := errors.Join(err, json.Unmarshal(original, &want), json.Unmarshal([]byte(newReleasedData(t, n).lookAsJSON()), &got)); err != nil {
 			t.Fatal(err)
 		}
+		if release == harness.Release010 { // its backups lack the start
+			want[deletedStart] = 0.0
+		}
 		ofCreation := cmpopts.IgnoreMapEntries(func(key string, _ any) bool { // a restore creates things anew
 			return key == "stream's incarnation" || key == "stream's created" || key == "created"
 		})

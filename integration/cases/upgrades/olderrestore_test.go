@@ -80,7 +80,7 @@ func TestBackup_release03GetsNoWiderPermission(t *testing.T) {
 	}
 }
 
-// A cluster that can no longer roll back can still return to 0.8 or 0.9 through a backup or its bucket.
+// A cluster that can no longer roll back can still return to a recent release through a backup or its bucket.
 func TestBackup_recentReleasesRestoreAnUpgradedCluster(t *testing.T) {
 	t.Parallel()
 	backup := t.TempDir()
@@ -95,7 +95,7 @@ func TestBackup_recentReleasesRestoreAnUpgradedCluster(t *testing.T) {
 		return len(status.Streams) == 1 && status.Streams[0].State == bucket.Saved
 	})
 	n.Stop()
-	for _, release := range []*harness.Release{harness.Release08, harness.Release09} {
+	for _, release := range []*harness.Release{harness.Release08, harness.Release09, harness.Release010} {
 		t.Run(release.Name, func(t *testing.T) {
 			for _, source := range []string{backup, url} {
 				old := release.Start(t)

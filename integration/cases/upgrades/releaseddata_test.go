@@ -25,7 +25,7 @@ import (
 // releasedRounds publish more than the stream's limit allows.
 const releasedRounds = 20
 
-var recordedSettings = append([]string{harness.WithKafka}, rig.TrackingSettings...)
+var recordedSettings = append([]string{harness.WithKafka, rig.KeepCompactTopics}, rig.TrackingSettings...)
 
 // A node opens the data directories that the last release left after a stop and after a kill. It
 // must find all their contents.
@@ -87,6 +87,7 @@ func (d *releasedData) fill() {
 	}
 	d.publishAs("writer", 100)
 	rig.WriteKafkaSample(t, d.Node)
+	rig.WriteConfiguredSample(t, d.Node)
 	for _, change := range []struct {
 		method, path string
 		body         any
@@ -186,14 +187,24 @@ func (d *releasedData) look() map[string]any {
 	}
 	seen["log-in"] = fmt.Sprint(err)
 	seen["messages"] = d.messages(ctx)
-	if hasKafka := d.Node.Request(http.MethodGet, "/api/v1/"+samplePartitions[0], nil).Failure() == nil; hasKafka { // from 0.9 on
+	if d.has(rig.SampleTopic + "-0") { // from 0.9 on
 		rig.WantKafkaSample(d.T, d.Node)
 		for _, path := range samplePartitions {
 			partition := d.answer(path).(map[string]any)
 			seen[path] = []any{partition["messages"], partition["stored_offsets"], partition["publisher_sequences"]}
 		}
 	}
+	if d.has(rig.LargeTable + "-0") { // from 0.10 on
+		rig.WantConfiguredSample(d.T, d.Node)
+		seen[deletedStart] = rig.StartOfSample(d.T, d.Node)
+	}
 	return seen
+}
+
+const deletedStart = "start after DeleteRecords"
+
+func (d *releasedData) has(stream string) bool {
+	return d.Node.Request(http.MethodGet, "/api/v1/streams/%2F/"+stream, nil).Failure() == nil
 }
 
 var samplePartitions = []string{"streams/%2F/" + rig.SampleTopic + "-0", "streams/%2F/" + rig.SampleTopic + "-1"}
