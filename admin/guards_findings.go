@@ -11,6 +11,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // This file has the protocol of the guards. A handler reports what it has found before it acts, and
@@ -95,7 +96,7 @@ const (
 func (f Finding) Blocks() bool { return f.Severity == Refuses }
 
 func blocking(kind FindingKind, remedy, format string, args ...any) Finding {
-	return Finding{Kind: kind, Severity: Refuses, Text: fmt.Sprintf(format, args...), Remedy: remedy, Accept: "--accept " + string(kind)}
+	return Finding{Kind: kind, Severity: Refuses, Text: fmt.Sprintf(format, args...), Remedy: remedy, Accept: shell.Words("--accept", kind)}
 }
 
 func note(kind FindingKind, format string, args ...any) Finding {

@@ -3,11 +3,11 @@ package admin
 import (
 	"cmp"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
@@ -149,7 +149,7 @@ func (j *copyJudge) judgeDamage(stream *catalog.Stream, report *copyReport) {
 		}
 	}
 	name := fmt.Sprintf("%s at offset %d on %s", stream.Name, shown.Offset, strings.Join(damaged, " and "))
-	repair := "millrace replica repair " + argumentsOf(stream)
+	repair := shell.Millrace("replica repair", stream.Name).In(stream.VHost).String()
 	switch {
 	case len(damaged) == 0: // that replica was removed a moment ago
 	case good:
@@ -175,8 +175,12 @@ func trimRemedy(stream *catalog.Stream, d hosting.Damage) string {
 	if d.Resume <= d.First {
 		return "trim the stream once a newer unit of retention has begun"
 	}
-	return fmt.Sprintf("let consumers read what they can, and then run millrace stream trim %s --before %d, which deletes the offsets %d to %d, the intact ones too%s",
-		argumentsOf(stream)+when(stream.IsCompact(), " --accept compact"), d.Resume, d.First, d.Resume-1, when(stream.Saved(), ", also from the bucket"))
+	trim := shell.Millrace("stream trim", stream.Name).In(stream.VHost)
+	if stream.IsCompact() {
+		trim = trim.With("--accept", "compact")
+	}
+	return fmt.Sprintf("let consumers read what they can, and then run %s, which deletes the offsets %d to %d, the intact ones too%s",
+		trim.With("--before", d.Resume), d.First, d.Resume-1, when(stream.Saved(), ", also from the bucket"))
 }
 
 // downRemedy returns "" if all nodes that are down could be removed.
@@ -201,17 +205,3 @@ func (j *copyJudge) downRemedy() string {
 }
 
 func firstOf(names []string) string { return some(names[:min(len(names), namedMax)], len(names)) }
-
-var plainWord = regexp.MustCompile(`^[\w/][\w./:@-]*$`)
-
-// argumentsOf names a stream in a command. Users paste remedies into a shell, so a name that
-// would need quotes becomes a placeholder.
-func argumentsOf(stream *catalog.Stream) string {
-	word := func(name, placeholder string) string {
-		if plainWord.MatchString(name) {
-			return name
-		}
-		return placeholder
-	}
-	return word(stream.Name, "STREAM") + when(stream.VHost != "/", " --vhost "+word(stream.VHost, "VHOST"))
-}

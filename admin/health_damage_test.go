@@ -18,7 +18,7 @@ func TestProblems_ofCopies(t *testing.T) {
 	}{
 		{name: "a good copy answers", on: "n1 n2 n3", damaged: "n2", kind: "replica_damaged", remedy: "millrace replica repair s "},
 		{name: "a sole replica", on: "n1", damaged: "n1", kind: "stream_damaged", remedy: "trim s --before 140, which deletes the offsets 70 to 139"},
-		{name: "a name for a shell", stream: "a; rm b", on: "n1", damaged: "n1", kind: "stream_damaged", remedy: "trim STREAM --before", never: "rm b"},
+		{name: "a name for a shell", stream: "a; rm b", on: "n1", damaged: "n1", kind: "stream_damaged", remedy: "trim 'a; rm b' --before"},
 		{name: "all are damaged", on: "n1 n2", damaged: "n1 n2", kind: "stream_damaged", remedy: "try millrace replica repair s;"},
 		{name: "the good copy is down", on: "n1 n2 n3", damaged: "n1 n2", down: "n3", kind: "stream_damaged", remedy: "bring back n3"},
 		{name: "its node must stay", on: "n1 n2 n3", damaged: "n1 n2", down: "n3", kind: "node_down", remedy: "start n3", never: "cluster remove"},

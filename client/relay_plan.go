@@ -1,6 +1,10 @@
 package client
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/internal/shell"
+)
 
 // A relay (Client.Relay) reads an input stream, and publishes a result for each message to an output
 // stream. A result's publishing id is its input's offset plus one. The output drops any id that is not
@@ -14,9 +18,9 @@ import "fmt"
 
 // relayState is what a relay finds when it gets an input partition.
 type relayState struct {
-	partition, group  string
-	acceptEarlierLoss bool
-	record            relayFields
+	vhost, partition, group string
+	acceptEarlierLoss       bool
+	record                  relayFields
 
 	input  timeline
 	kept   offsetRange // the offsets that the input has; its next message gets kept.to
@@ -55,8 +59,8 @@ func planTurn(s relayState) (relayPlan, error) {
 	}
 	start := s.record.firstInput()
 	if s.stored < start && !s.reachesStart() {
-		return relayPlan{}, fmt.Errorf("%w: the stored offset lies before this prefix's first input; run millrace tracking set %s %s %d, or choose a new RelayOptions.Prefix to relay those inputs again",
-			ErrRelayUnsafe, s.partition, s.group, start-1)
+		return relayPlan{}, fmt.Errorf("%w: the stored offset lies before this prefix's first input; run %s, or choose a new RelayOptions.Prefix to relay those inputs again",
+			ErrRelayUnsafe, shell.Millrace("tracking set", s.partition, s.group, start-1).In(s.vhost))
 	}
 	s.stored = max(s.stored, start) // a recovery may rewind the group to inputs that belong to an earlier prefix (W2)
 	p := relayPlan{record: s.record, from: s.stored}

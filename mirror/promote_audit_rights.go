@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -84,7 +85,7 @@ func (a *audit) heldRevocations(c *changes) {
 	if len(users) == 0 {
 		return
 	}
-	remedy := "review millrace mirror status, and run millrace mirror resume " + a.feed.Name
+	remedy := "review millrace mirror status, and run " + shell.Millrace("mirror resume", a.feed.Name).String()
 	if a.clients == nil { // the source does not answer
 		remedy = "revoke them here with millrace user delete or permission clear"
 	}

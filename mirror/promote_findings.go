@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // Promotion is the report of a promotion, which makes mirrors writable, or of a switch, which
@@ -89,7 +90,7 @@ func (q *Request) acceptance(kind Kind) (flag string, given bool) {
 	case kind == KindRetention:
 		return "--shorten-retention", q.ShortenRetention
 	case slices.Contains(Acceptable, kind):
-		return "--accept " + string(kind), slices.Contains(q.Accept, kind)
+		return shell.Words("--accept", kind), slices.Contains(q.Accept, kind)
 	}
 	return "--force", false
 }

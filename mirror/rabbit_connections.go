@@ -26,7 +26,9 @@ const (
 )
 
 const (
-	dialTimeout = 10 * time.Second
+	// connectionLabel begins the name of a feed's connections.
+	connectionLabel = "millrace mirror"
+	dialTimeout     = 10 * time.Second
 	// usersMax bounds the streams of one connection. Each needs two of its 256 subscriptions.
 	usersMax = 100
 	// dialsPerAddress lets a load balancer lead to each node in turn.
@@ -99,7 +101,7 @@ type connRequest struct {
 
 func newPool(f *catalog.Feed, vhost string, settings *tls.Config, memory *memory) (*pool, error) {
 	p := &pool{memory: memory, dialing: make(chan struct{}, 1), missed: map[string]time.Time{}, conns: map[*client.Conn]*pooledConn{}, config: client.Config{
-		User: f.Source.User, Password: f.Source.Password, VirtualHost: vhost, Name: "millrace mirror " + f.Name,
+		User: f.Source.User, Password: f.Source.Password, VirtualHost: vhost, Name: connectionLabel + " " + f.Name,
 		Heartbeat: 10 * time.Second, Timeout: sourceTimeout,
 	}}
 	for i, address := range f.Source.Rabbit {

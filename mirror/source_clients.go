@@ -70,7 +70,7 @@ func (c *clients) askRabbit(ctx context.Context, from *source) error {
 	}
 	for _, conn := range connections {
 		label, labelled := conn.Label.(string)
-		if feeds := conn.User == from.User && (strings.HasPrefix(label, "millrace mirror") || !labelled && overview.DisableStats); !feeds {
+		if feeds := conn.User == from.User && (strings.HasPrefix(label, connectionLabel) || !labelled && overview.DisableStats); !feeds {
 			c.connections = append(c.connections, connection{conn.VHost, conn.User, conn.Name, conn.Protocol == "stream" && len(c.unknown) == 0})
 		}
 	}

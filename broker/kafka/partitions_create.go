@@ -14,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // growthTimeoutMax bounds the timeout that a client may ask for, because a growth holds up its connection.
@@ -129,9 +130,5 @@ func (h *handlers) grow(ctx context.Context, asked *kmsg.CreatePartitionsRequest
 }
 
 func (h *handlers) growAdvice(asked *kmsg.CreatePartitionsRequestTopic) string {
-	advice := fmt.Sprintf("an administrator adds partitions with: millrace stream grow %s --partitions %d", asked.Topic, asked.Count)
-	if vhost := h.client.VHost(); vhost != defaultVHost {
-		advice += " --vhost " + vhost
-	}
-	return advice
+	return fmt.Sprint("an administrator adds partitions with: ", shell.Millrace("stream grow", asked.Topic).With("--partitions", asked.Count).In(h.client.VHost()))
 }

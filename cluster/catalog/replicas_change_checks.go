@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -24,7 +25,7 @@ func (s *State) CanAdd(stream *Stream, node protocol.NodeID, up func(protocol.No
 	case stream.replica(node) >= 0:
 		return refuse(ErrReplicaExists, "stream %q on %q", stream.Name, node)
 	case n.Leaving || n.Draining:
-		return refuse(ErrUnsafe, "node %q is being drained; millrace node undrain %s first, or take another node", node, node)
+		return refuse(ErrUnsafe, "node %q is being drained; %s first, or take another node", node, shell.Millrace("node undrain", node))
 	case !up(node):
 		return refuse(ErrUnsafe, "node %q does not answer; start it, or take another node", node)
 	}
@@ -72,12 +73,13 @@ func (s *State) CanMove(stream *Stream, from, to protocol.NodeID, up func(protoc
 // moving refuses while a replica is joining or leaving. A stream allows one change at a
 // time.
 func (s *Stream) moving() error {
+	list := shell.Millrace("replica list", s.Name).In(s.VHost)
 	for _, r := range s.Replicas {
 		switch {
 		case r.Leaving:
-			return refuse(ErrUnsafe, "the replica of %q on %q is being removed; ask again once it is gone (millrace replica list %s)", s.Name, r.Node, s.Name)
+			return refuse(ErrUnsafe, "the replica of %q on %q is being removed; ask again once it is gone (%s)", s.Name, r.Node, list)
 		case r.NonVoting || !r.Voter:
-			return refuse(ErrUnsafe, "the replica of %q on %q is still catching up; ask again once it is in sync (millrace replica list %s), or remove it", s.Name, r.Node, s.Name)
+			return refuse(ErrUnsafe, "the replica of %q on %q is still catching up; ask again once it is in sync (%s), or remove it", s.Name, r.Node, list)
 		}
 	}
 	return nil

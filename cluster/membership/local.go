@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
 	"github.com/millrace/millrace/cluster/metaraft"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/vfs"
 )
@@ -95,8 +96,8 @@ func CheckCertified(id identity.Identity, cluster string) error {
 	if cluster == "" || id.Cluster == "" || id.Cluster == cluster || id.Founding {
 		return nil
 	}
-	return fmt.Errorf("%w: node %q is of cluster %s, its certificate of %s; issue one with millrace cert issue --cluster %[3]s",
-		metaraft.ErrOtherCluster, id.Node, id.Cluster, cluster)
+	return fmt.Errorf("%w: node %q is of cluster %s, its certificate of %s; issue one with %s",
+		metaraft.ErrOtherCluster, id.Node, id.Cluster, cluster, shell.Millrace("cert issue").With("--cluster", id.Cluster))
 }
 
 // self is this node as the catalog should list it.

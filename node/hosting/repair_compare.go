@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -101,7 +102,7 @@ func (c *Comparer) report(s *catalog.Stream, b replication.Boundary) {
 	}
 	c.differing.Add(1)
 	c.config.Log.Error("this replica and its leader's hold other messages", "stream", s.Name, "vhost", s.VHost, "leader", s.Leader.Node,
-		"before chunk", uint64(b.LSN), "offset", uint64(b.Offset), "try", "millrace segment verify "+s.Name+" on both nodes")
+		"before chunk", uint64(b.LSN), "offset", uint64(b.Offset), "try", shell.Millrace("segment verify", s.Name).In(s.VHost).String()+" on both nodes")
 }
 
 // compareBoundaries counts the boundaries that both logs have, and returns those

@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // bucketChange asks for the name of the cluster's folder before it acts.
@@ -173,7 +174,7 @@ func changesText(changes []saving.Change) string {
 func rescueText(status *bucket.Status, changes []saving.Change) (text string) {
 	for _, c := range changes {
 		if len(c.GivesUp) > 0 {
-			text += terminal.Sprintf("  millrace restore %s/%s/aside --incarnation %s --as NAME\n", status.URL, status.Folder, c.Stream.String())
+			text += fmt.Sprintf("  %s\n", shell.Millrace("restore", status.URL+"/"+status.Folder+"/aside").With("--incarnation", c.Stream, "--as", "NAME"))
 		}
 	}
 	if text == "" {

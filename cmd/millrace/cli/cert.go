@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
@@ -100,8 +101,8 @@ func certIssue(t *terminal.Terminal) *cobra.Command {
 			return err
 		}
 		answer := map[string]string{"cluster": clusterID, "node": args[0], "certificate": cert, "key": key}
-		return output.Printf(t.Out, o.format, answer, "node %s of cluster %s: --node-tls-cert %s --node-tls-key %s --node-tls-ca %s\n",
-			args[0], clusterID, cert, key, filepath.Join(o.ca, caCertFile))
+		return output.Printf(t.Out, o.format, answer, "node %s of cluster %s: %s\n",
+			args[0], clusterID, shell.Words("--node-tls-cert", cert, "--node-tls-key", key, "--node-tls-ca", filepath.Join(o.ca, caCertFile)))
 	}
 	return cmd
 }
@@ -119,7 +120,7 @@ a running node takes the new certificate without a restart.`,
 	}
 	o.addFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return o.issue(t, args[0], "server", "--tls-cert %s --tls-key %s", func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error) {
+		return o.issue(t, args[0], "server", "--tls-", func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error) {
 			return a.IssueServer(args, now, valid)
 		})
 	}
@@ -137,7 +138,7 @@ a password (EXTERNAL), if the node's tls.client_ca is this authority.`,
 	}
 	o.addFlags(cmd)
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return o.issue(t, args[0], "client", "--cert %s --key %s", func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error) {
+		return o.issue(t, args[0], "client", "--", func(a *link.Authority, now time.Time, valid time.Duration) (link.Pair, error) {
 			return a.IssueClient(args[0], now, valid)
 		})
 	}
@@ -181,13 +182,13 @@ func (o *issueFlags) write(name string, sign signer) (cert, key string, err erro
 }
 
 // issue writes a server or client certificate. use is a format for the flags that take its files.
-func (o *issueFlags) issue(t *terminal.Terminal, name, kind, use string, sign signer) error {
+func (o *issueFlags) issue(t *terminal.Terminal, name, kind, flagPrefix string, sign signer) error {
 	cert, key, err := o.write(name, sign)
 	if err != nil {
 		return err
 	}
 	return output.Printf(t.Out, o.format, map[string]string{kind: name, "certificate": cert, "key": key},
-		"%s %s: "+use+"; the other side verifies it with %s\n", kind, name, cert, key, filepath.Join(o.ca, caCertFile))
+		"%s %s: %s; the other side verifies it with %s\n", kind, name, shell.Words(flagPrefix+"cert", cert, flagPrefix+"key", key), filepath.Join(o.ca, caCertFile))
 }
 
 func readAuthority(dir string) (*link.Authority, error) {

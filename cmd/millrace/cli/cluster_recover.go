@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -156,9 +157,10 @@ func recoveryProblem(err error) error {
 }
 
 func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
-	if url := terminal.ShellWord(r.Bucket); r.Bucket != "" {
+	if r.Bucket != "" {
 		_, _ = terminal.Fprintf(w, "A take-over of the bucket may keep more messages and streams than this node has. Compare before you start it:\n"+
-			"  millrace bucket list %s --streams\n  millrace restore %s --take-over    on a new cluster, in place of this recovery\n\n", url, url)
+			"  %s\n  %s    on a new cluster, in place of this recovery\n\n",
+			shell.Millrace("bucket list", r.Bucket).With("--streams"), shell.Millrace("restore", r.Bucket).With("--take-over"))
 	}
 	var nodes []string
 	for _, n := range r.GivenUp {

@@ -3,22 +3,19 @@ package cli
 import (
 	"cmp"
 	"context"
-	"strings"
 
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // An existing stream may hold messages, so the advice in this file never suggests deleting it.
 
-// changedBy holds the advice for each stream argument that stream retention can't change.
-var changedBy = map[string]string{
-	"initial-cluster-size":          "millrace replica add STREAM NODE    one more replica",
-	"queue-leader-locator":          "millrace replica transfer STREAM NODE    have another node lead it",
+// fixedArguments holds the advice for each stream argument that no command changes.
+var fixedArguments = map[string]string{
 	"stream-max-segment-size-bytes": "--segment-bytes as it was: it is fixed when a stream is created",
 	"stream-initial-offset":         "--initial-offset as it was: it is fixed when a stream is created",
 	"stream-filter-size-bytes":      "--filter-size as it was: it is fixed when a stream is created",
@@ -30,8 +27,7 @@ func (q *vhostCall) differs(ctx context.Context, refused error, name string, ask
 	if err := q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, &there); err != nil {
 		return refused // the differences are unknown
 	}
-	stream := command.InVHost(name, q.vhost)
-	limits := ""
+	var limits []any
 	var others []string
 	for _, d := range admin.Differences(there.Arguments, asked) {
 		if source := there.Sources[d.Argument]; source.Policy != "" || source.Kafka {
@@ -39,18 +35,22 @@ func (q *vhostCall) differs(ctx context.Context, refused error, name string, ask
 		}
 		switch d.Argument {
 		case "max-age":
-			limits += " --set max-age=" + cmp.Or(flags.Lookup("max-age").Value.String(), "none")
+			limits = append(limits, "--set", "max-age="+cmp.Or(flags.Lookup("max-age").Value.String(), "none"))
 		case "max-length-bytes":
-			limits += " --set max-bytes=" + cmp.Or(flags.Lookup("max-bytes").Value.String(), "none")
+			limits = append(limits, "--set", "max-bytes="+cmp.Or(flags.Lookup("max-bytes").Value.String(), "none"))
+		case "initial-cluster-size":
+			others = append(others, shell.Millrace("replica add", name, "NODE").In(q.vhost).Explained("one more replica"))
+		case "queue-leader-locator":
+			others = append(others, shell.Millrace("replica transfer", name, "NODE").In(q.vhost).Explained("have another node lead it"))
 		default:
-			others = append(others, strings.Replace(changedBy[d.Argument], "STREAM", stream, 1))
+			others = append(others, fixedArguments[d.Argument])
 		}
 	}
 	p := *terminal.Explain(refused)
 	p.Try = nil
-	if limits != "" {
-		set := "millrace stream retention " + stream + limits
-		p.Suggest(set+" --dry-run    what would be deleted", set+"    change it")
+	if len(limits) > 0 {
+		set := shell.Millrace("stream retention", name).In(q.vhost).With(limits...)
+		p.Suggest(set.With("--dry-run").Explained("what would be deleted"), set.Explained("change it"))
 	}
 	return p.Suggest(others...)
 }

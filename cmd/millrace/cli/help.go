@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // helpTemplate puts the examples first: most users who ask for help want a line to
@@ -51,7 +52,7 @@ func flagHelp(flags *pflag.FlagSet) string {
 	if connecting == nil {
 		return own.FlagUsages()
 	}
-	return own.FlagUsages() + "\nmillrace help connecting explains " + strings.Join(connecting, " ")
+	return own.FlagUsages() + "\n" + shell.Millrace("help connecting").String() + " explains " + strings.Join(connecting, " ")
 }
 
 // isConnecting reports whether a flag says how to reach a node or log in.

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // limitable describes something that has limits: a user or a virtual host.
@@ -61,7 +62,7 @@ func limitSet(t *terminal.Terminal, of *limitable, prefix string) *cobra.Command
 				continue
 			}
 			if values[i] < 0 {
-				return terminal.Usage("--%s is %d, but must be 0 or more", name, values[i]).Suggest(prefix + " clear " + args[0] + " " + name)
+				return terminal.Usage("--%s is %d, but must be 0 or more", name, values[i]).Suggest(shell.Millrace(strings.TrimPrefix(prefix, "millrace ")+" clear", args[0], name).String())
 			}
 			limits[name] = values[i]
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/mirror"
 )
@@ -114,7 +115,7 @@ func (s *sourceFlags) readAddresses() error {
 		for i, address := range list {
 			u, err := url.Parse(address)
 			if err != nil || u.Host == "" {
-				return terminal.Usage("an address of the source is not a URL").Suggest("--from "+mirror.RabbitScheme+"://USER@HOST:5552", "--from-http http://USER@HOST:PORT")
+				return terminal.Usage("an address of the source is not a URL").Suggest(shell.Words("--from", mirror.RabbitScheme+"://USER@HOST:5552"), "--from-http http://USER@HOST:PORT")
 			}
 			if _, given := u.User.Password(); given {
 				return terminal.Usage("an address of the source holds a password").Because("other users of the machine can see a command line").Suggest("--from-password-file FILE")
@@ -226,7 +227,7 @@ func printCreated(q *apiCall, feed *mirror.NewFeed, report *mirror.Report, delet
 	if feed.DryRun {
 		verb = "would create"
 	}
-	if err := printWithSummary(q, out, fmt.Sprintf("%s feed %s with %s", verb, terminal.Quote(feed.Name), output.Plural(fine, "mirror"))); err != nil {
+	if err := printWithSummary(q, out, fmt.Sprintf("%s feed %s with %s", verb, shell.Visible(feed.Name), output.Plural(fine, "mirror"))); err != nil {
 		return err
 	}
 	if err := printDefinitions(q, report, deleted); err != nil {
@@ -288,7 +289,7 @@ func resumeFeed(cmd *cobra.Command, q *mirrorFlags) error {
 	}
 	for _, f := range before.Feeds {
 		for _, d := range f.Deletions {
-			fmt.Fprintf(q.Terminal.Err, "accepted the deletion of %s %s\n", d.Kind, terminal.Quote(d.Name))
+			fmt.Fprintf(q.Terminal.Err, "accepted the deletion of %s %s\n", d.Kind, shell.Visible(d.Name))
 		}
 	}
 	return nil
@@ -298,7 +299,7 @@ func waitingDeletions(report *mirror.Report) error {
 	for _, f := range report.Feeds {
 		if len(f.Deletions) > 0 {
 			return terminal.Fail(terminal.Degraded, "the deletions of feed %q wait, because %s", f.Name, f.Deletions[0].Reason).
-				Suggest("millrace mirror resume " + terminal.Quote(f.Name) + "    accepts them")
+				Suggest(shell.Millrace("mirror resume", f.Name).Explained("accepts them"))
 		}
 	}
 	return nil

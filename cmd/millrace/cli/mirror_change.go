@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/mirror"
 )
 
@@ -101,7 +102,7 @@ func mirrorPasswd(t *terminal.Terminal) *cobra.Command {
 		if err := q.Call(cmd.Context(), "POST", mirror.Path+"/password", mirror.NewPassword{Feed: args[0], Password: s.feed.Password}, nil); err != nil {
 			return err
 		}
-		return q.done(map[string]string{"feed": args[0]}, "changed the password of feed %s", terminal.Quote(args[0]))
+		return q.done(map[string]string{"feed": args[0]}, "changed the password of feed %s", shell.Visible(args[0]))
 	}
 	return cmd
 }

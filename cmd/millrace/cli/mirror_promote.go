@@ -18,6 +18,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/mirror"
 )
 
@@ -276,8 +277,8 @@ func adviseSwitch(err error, feed string) error {
 	if problem.Code == terminal.BadUsage {
 		return problem
 	}
-	again := "millrace mirror switch " + terminal.ShellWord(feed)
-	return problem.Suggest(again+"    finishes it", again+" --undo    opens the source again")
+	again := shell.Millrace("mirror switch", feed)
+	return problem.Suggest(again.Explained("finishes it"), again.With("--undo").Explained("opens the source again"))
 }
 
 // reverseCommand returns the command that creates the feed in the other direction. If this feed used TLS
@@ -291,19 +292,18 @@ func reverseCommand(f *mirror.Feed, addr string) string {
 		}
 		addr = u.String()
 	}
-	words := []string{"millrace", "mirror", "create", f.Name, "--all", "--replace"}
-	if !f.All {
-		words = append(words[:4], "--vhost", f.FromVHost, "--from-vhost", f.VHost)
+	create := shell.Millrace("mirror create", f.Name)
+	if f.All {
+		create = create.With("--all", "--replace")
+	} else {
+		create = create.With("--vhost", f.FromVHost, "--from-vhost", f.VHost)
 	}
 	if f.Match != "" {
-		words = append(words, "--match", f.Match)
+		create = create.With("--match", f.Match)
 	}
-	words = append(words, "--from-http", addr, "--from-password-file", "FILE")
+	create = create.With("--from-http", addr, "--from-password-file", "FILE")
 	if usesTLS(addr) {
-		words = append(words, "--from-ca", "CA_FILE")
+		create = create.With("--from-ca", "CA_FILE")
 	}
-	for i, word := range words {
-		words[i] = terminal.ShellWord(word)
-	}
-	return strings.Join(words, " ")
+	return create.String()
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // effectRowsMax bounds the streams that a table of a policy's effect shows, unless it is wide.
@@ -104,7 +105,7 @@ func (q *policyFlags) setCompression(value, name string) error {
 		return terminal.Usage("an operator policy only caps retention, so it takes no --compression-type")
 	case value == catalog.Default:
 		if delete(q.request.Definition, catalog.KeyCompression); len(q.request.Definition) == 0 {
-			return terminal.Usage("the policy would have no key").Suggest("millrace policy delete " + command.InVHost(name, q.vhost))
+			return terminal.Usage("the policy would have no key").Suggest(shell.Millrace("policy delete", name).In(q.vhost).String())
 		}
 	default:
 		q.request.Definition[catalog.KeyCompression], _ = json.Marshal(value) // a string always encodes

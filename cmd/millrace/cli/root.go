@@ -123,7 +123,7 @@ func flagProblem(err error) *terminal.Problem {
 
 // connectionFlags returns the flags for reaching a node that have been set, without the passwords of URLs.
 // It adds the variables that select a cluster, because they may be set for this command alone.
-func connectionFlags(t *terminal.Terminal, flags *pflag.FlagSet) (words []string) {
+func connectionFlags(t *terminal.Terminal, flags *pflag.FlagSet) (words []any) {
 	fromVariable := map[string]bool{"addr": t.Getenv("MILLRACE_ADDR") != "", "profile": t.Getenv("MILLRACE_PROFILE") != ""}
 	flags.VisitAll(func(f *pflag.Flag) {
 		given := f.Changed || fromVariable[f.Name]
@@ -134,7 +134,7 @@ func connectionFlags(t *terminal.Terminal, flags *pflag.FlagSet) (words []string
 		for i := range items {
 			items[i] = terminal.HidePasswords(items[i])
 		}
-		words = append(words, "--"+f.Name+"="+terminal.ShellWord(strings.Join(items, ",")))
+		words = append(words, "--"+f.Name+"="+strings.Join(items, ","))
 	})
 	return words
 }

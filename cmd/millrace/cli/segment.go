@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/node/hosting"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/offline"
@@ -63,7 +64,7 @@ func (s *source) folders(name string) ([]admin.StreamFolder, error) {
 	found, err := admin.FindFolder(s.dataDir, hosting.LogName(s.vhost, name))
 	if err == nil && len(found) == 0 {
 		return nil, terminal.Fail(terminal.NotFound, "%s has no files of stream %q in virtual host %q", s.dataDir, name, s.vhost).
-			Suggest("millrace segment verify --all --data-dir " + s.dataDir)
+			Suggest(shell.Millrace("segment verify").With("--all", "--data-dir", s.dataDir).String())
 	}
 	return found, err
 }
@@ -183,7 +184,7 @@ func (s *source) chunks(ctx context.Context, args []string) ([]admin.Chunk, erro
 	if len(args) == 1 {
 		if _, err := os.Stat(args[0]); errors.Is(err, os.ErrNotExist) {
 			return nil, terminal.Fail(terminal.NotFound, "there is no file %q: %w", args[0], err).
-				Suggest("millrace segment dump "+terminal.ShellWord(args[0])+" SEGMENT    if that is a stream", "millrace segment list "+terminal.ShellWord(args[0]))
+				Suggest(shell.Millrace("segment dump", args[0], "SEGMENT").Explained("if that is a stream"), shell.Millrace("segment list", args[0]).String())
 		} else if err != nil {
 			return nil, err
 		}

@@ -25,6 +25,7 @@ import (
 	"github.com/millrace/millrace/cluster/password"
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/node"
 	"github.com/millrace/millrace/node/config"
 )
@@ -50,7 +51,7 @@ the file. An unknown key stops the start.`,
 		}
 		if isPackagedFile(file) && c.DataDir == defaults.DataDir && !holdsNode(c.DataDir) && holdsNode(packagedDataDir) {
 			return forGood(terminal.Usage("the service keeps its data in %s, but this command would begin anew in %s", packagedDataDir, c.DataDir)).
-				Suggest("sudo -u millrace millrace server --config " + file + " --data-dir " + packagedDataDir)
+				Suggest(shell.Words("sudo", "-u", "millrace", "millrace", "server", "--config", file, "--data-dir", packagedDataDir))
 		}
 		signal.Ignore(syscall.SIGHUP, syscall.SIGPIPE) // a server outlives its terminal and its log reader
 		return serve(cmd.Context(), t, c)
@@ -230,7 +231,7 @@ func showWildcards(a admin.Addresses, c config.Config) admin.Addresses {
 func loginHints(view *catalog.State, c config.Config) []string {
 	name, given := c.FirstAdministrator()
 	if _, exists := view.User(name); given && exists {
-		return []string{"log in as " + terminal.Quote(name)}
+		return []string{"log in as " + shell.Visible(name)}
 	}
 	if user, exists := view.User("guest"); !exists || user.Hash != password.GuestHash {
 		return nil
@@ -291,13 +292,14 @@ func holdsNode(dir string) bool {
 // oldCopyProblem adds the ways on for an old copy of a sole voter's directory. The export uses free
 // ports and no settings file, because the cluster's clients would otherwise publish to the copy.
 func oldCopyProblem(p *terminal.Problem, dir string) *terminal.Problem {
-	moved := terminal.ShellWord(filepath.Clean(dir) + ".old")
+	moved := filepath.Clean(dir) + ".old"
+	recovery := shell.Millrace("cluster recover")
 	return forGood(p).Because("it would overrule the cluster that it has since grown into; its files are kept").Suggest(
-		"to rejoin: move the directory's content to "+moved+", and start the node with --join",
-		"to export what only the copy has: millrace cluster recover --data-dir "+moved,
-		"    then, without --config: millrace server --data-dir "+moved+" --stream-addr localhost:0 --http-addr localhost:0",
+		"to rejoin: move the directory's content to "+shell.Words(moved)+", and start the node with --join",
+		"to export what only the copy has: "+recovery.With("--data-dir", moved).String(),
+		"    then, without --config: "+shell.Millrace("server").With("--data-dir", moved, "--stream-addr", "localhost:0", "--http-addr", "localhost:0").String(),
 		"    then millrace stream export, with the --addr that this prints",
-		"only if no other member is left: millrace cluster recover --data-dir "+terminal.ShellWord(dir)+", and start the node as usual")
+		"only if no other member is left: "+recovery.With("--data-dir", dir).String()+", and start the node as usual")
 }
 
 // startProblem says what to do about a node that did not start.
@@ -320,10 +322,10 @@ func startProblem(err error, c config.Config) error {
 			Suggest(fmt.Sprintf("sudo chown -R %d FOLDER    on the host", os.Geteuid()))
 	case errors.Is(err, os.ErrPermission) && holdsNode(c.DataDir):
 		return forGood(p).Because("the process may not use a file in "+c.DataDir+", which holds the node's data").
-			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), terminal.ShellWord(c.DataDir)))
+			Suggest("start the node as the user who owns the folder", fmt.Sprintf("sudo chown -R %d %s    give it to this user", os.Geteuid(), shell.Words(c.DataDir)))
 	case underSystemd() && (errors.Is(err, syscall.EROFS) || errors.Is(err, os.ErrPermission)) && errors.As(err, new(*fs.PathError)):
 		return forGood(p).Because("the service may write only to /var/lib/millrace and to its ReadWritePaths, and only as its own user").Suggest(
-			"install -d -o millrace -g millrace -m 700 "+terminal.ShellWord(c.DataDir),
+			"install -d -o millrace -g millrace -m 700 "+shell.Words(c.DataDir),
 			"systemctl edit millrace    add ReadWritePaths="+c.DataDir+" under [Service]; a path in /home also needs ProtectHome=no")
 	case errors.Is(err, os.ErrPermission):
 		return p.Because("the process may not use " + c.DataDir).Suggest("--data-dir ELSEWHERE")

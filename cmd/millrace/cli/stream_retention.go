@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/internal/usertext"
 )
 
@@ -167,7 +168,7 @@ func parseLimits(set []string) (map[string]string, error) {
 		case value == "none":
 			value = ""
 		case value == "":
-			return nil, terminal.Usage("--set %s has no value", text).Suggest("--set " + name + "=none   to lift it")
+			return nil, terminal.Usage("--set %s has no value", text).Suggest(shell.Words("--set", name+"=none") + "    to lift it")
 		case key == "max-length-bytes":
 			n, ok := usertext.Size(value)
 			if !ok || n == 0 {

@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // This file has the commands for deleted streams. They belong to the groups "stream" and "super".
@@ -197,7 +198,7 @@ func (o *deletedOptions) suggestTrim(ctx context.Context, name string, err error
 		return err
 	}
 	return terminal.Fail(terminal.NotFound, "%q is not deleted, and purge only removes deleted streams", name).
-		Suggest("millrace stream trim " + command.InVHost(name, q.vhost) + " --all    to empty it")
+		Suggest(shell.Millrace("stream trim", name).In(q.vhost).With("--all").Explained("to empty it"))
 }
 
 func (k deletedKind) contents(streams []admin.DeletedStream) string {

@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // This file finds out whether a name means a super stream. A stream of that name goes first.
@@ -51,7 +51,7 @@ func (q *vhostCall) noteHiddenSuper(ctx context.Context, name string) {
 	}
 	if q.Call(ctx, "GET", remote.StreamPath(q.vhost, name), nil, nil) == nil {
 		q.note("the stream %s hides the super stream of that name, so publish, consume and the Go client use the stream; "+
-			"if you meant the partitions, read or copy the stream's messages, and then run millrace stream delete %s", name, command.InVHost(name, q.vhost))
+			"if you meant the partitions, read or copy the stream's messages, and then run %s", name, shell.Millrace("stream delete", name).In(q.vhost))
 	}
 }
 
@@ -90,27 +90,27 @@ func explainSuperStream(t *terminal.Terminal, cmd *cobra.Command, failure error)
 	q.vhost = cmp.Or(l.vhost(), "/")
 	return q.orSuper(cmd.Root().Context(), l.args[at], failure, func(super *admin.SuperStream) error {
 		p := terminal.Usage("%q is a super stream, and this command needs a single stream", super.Name)
-		named := command.InVHost(super.Name, super.VHost)
 		if cmd.Name() == "delete" {
-			return p.Suggest("millrace super delete " + named + "    delete it with all its partitions")
+			return p.Suggest(shell.Millrace("super delete", super.Name).In(super.VHost).Explained("delete it with all its partitions"))
 		}
 		if len(super.Partitions) > 0 {
 			l.args[at] = super.Partitions[0].Stream.Name
-			p.Suggest(commandLine(cmd, l.args) + "    for one partition")
+			p.Suggest(commandLine(cmd, l.args).Explained("for one partition"))
 		}
-		return p.Suggest("millrace super describe " + named + "    list the partitions")
+		return p.Suggest(shell.Millrace("super describe", super.Name).In(super.VHost).Explained("list the partitions"))
 	})
 }
 
 // commandLine repeats a command with other arguments. It leaves out the flags for connecting.
-func commandLine(cmd *cobra.Command, args []string) string {
-	line := cmd.CommandPath()
+func commandLine(cmd *cobra.Command, args []string) shell.Command {
+	var operands []any
 	for _, arg := range args {
-		line += " " + terminal.ShellWord(arg)
+		operands = append(operands, arg)
 	}
+	line := shell.Millrace(strings.TrimPrefix(cmd.CommandPath(), "millrace "), operands...)
 	cmd.Flags().Visit(func(f *pflag.Flag) {
 		if !isConnecting(cmd.Flags(), f.Name) {
-			line += " --" + f.Name + "=" + terminal.ShellWord(f.Value.String())
+			line = line.With("--" + f.Name + "=" + f.Value.String())
 		}
 	})
 	return line

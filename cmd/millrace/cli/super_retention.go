@@ -2,16 +2,15 @@ package cli
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // This file has stream retention and stream trim for super streams. Neither is atomic, and both can be repeated.
@@ -59,7 +58,7 @@ func (c *confirmedCall) trimSuper(ctx context.Context, super *admin.SuperStream,
 	partitions := partitionsOf(super)
 	if request.BeforeOffset != nil && len(partitions) > 0 {
 		return terminal.Usage("%q is a super stream, and each of its partitions has its own offsets", super.Name).Suggest(
-			fmt.Sprintf("millrace stream trim %s --before %d    for one partition", command.InVHost(partitions[0].Name, c.vhost), *request.BeforeOffset),
+			shell.Millrace("stream trim", partitions[0].Name).In(c.vhost).With("--before", *request.BeforeOffset).Explained("for one partition"),
 			"--before @TIME or --all    for all partitions")
 	}
 	request.DryRun = true

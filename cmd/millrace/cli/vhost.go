@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 func vhostCommand(t *terminal.Terminal) *cobra.Command {
@@ -100,7 +101,7 @@ func vhostDelete(t *terminal.Terminal) *cobra.Command {
 			return terminal.Fail(terminal.NotFound, "virtual host %q does not exist", args[0]).Suggest("millrace vhost list")
 		}
 		if at >= 0 && list[at].Protected {
-			return terminal.Fail(terminal.Unsafe, "virtual host %q is protected from deletion", args[0]).Suggest("millrace vhost unprotect " + terminal.ShellWord(args[0]))
+			return terminal.Fail(terminal.Unsafe, "virtual host %q is protected from deletion", args[0]).Suggest(shell.Millrace("vhost unprotect", args[0]).String())
 		}
 		if at >= 0 { // otherwise the node explains
 			name := args[0]

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -27,7 +28,7 @@ func withPath(count, at int) cobra.PositionalArgs {
 		switch path := args[at]; {
 		case elsewhere.MatchString(path):
 			return terminal.Usage("%s is not a path on this machine", path).Because("backups and exports are local files").
-				Suggest("use a local path, and copy it with a tool such as rclone or rsync", terminal.ShellWord("./"+path)+"    if a local folder has that name")
+				Suggest("use a local path, and copy it with a tool such as rclone or rsync", shell.Words("./"+path)+"    if a local folder has that name")
 		case path == "-":
 			return terminal.Usage("- is not a regular file or a folder").Because("the command reads its files twice, so it can't use a pipe")
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // A scheduled backup goes on after a disaster, and saves the emptied or the new cluster. So the newest
@@ -137,7 +138,7 @@ func (r *restore) checkNewest(paths []string) error {
 func refuseNewest(why string, older []choice, newest choice) error {
 	refusal := terminal.Fail(terminal.Unsafe, "%s, so repeat the command with the path of one backup", why)
 	for _, c := range append(older[:min(len(older), choicesMax)], newest) {
-		refusal.Suggest("millrace restore " + terminal.ShellWord(c.path) + "    " + c.why)
+		refusal.Suggest(shell.Millrace("restore", c.path).Explained(c.why))
 	}
 	return refusal
 }

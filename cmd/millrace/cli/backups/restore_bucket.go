@@ -19,6 +19,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -85,15 +86,15 @@ func (b *bucketStream) scan(ctx context.Context, visit func(*archive.Chunk) erro
 
 // waysAround returns commands that restore what the damage has left.
 func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
-	line := fmt.Sprintf("millrace restore %s --incarnation %s --as NAME", terminal.ShellWord(b.source.String()), b.Stream)
+	restore := shell.Millrace("restore", b.source.String()).With("--incarnation", b.Stream, "--as", "NAME")
 	if d.Earlier != nil {
-		return []string{fmt.Sprintf("%s --until @%d --before-offset %d    restores the previous restore point", line, d.Earlier.Time, d.Earlier.Next)}
+		return []string{restore.With("--until", fmt.Sprintf("@%d", d.Earlier.Time), "--before-offset", d.Earlier.Next).Explained("restores the previous restore point")}
 	}
 	if d.Range.First > b.First() {
-		lines = append(lines, fmt.Sprintf("%s --before-offset %d    restores the earlier messages", line, d.Range.First))
+		lines = append(lines, restore.With("--before-offset", d.Range.First).Explained("restores the earlier messages"))
 	}
 	if !strings.Contains(d.Key, layout.RestorePointsPrefix) {
-		lines = append(lines, fmt.Sprintf("%s --from-offset %d    restores the later messages", line, d.Range.Next))
+		lines = append(lines, restore.With("--from-offset", d.Range.Next).Explained("restores the later messages"))
 	}
 	return lines
 }
@@ -227,7 +228,7 @@ func (r *restore) chooseFolder(ctx context.Context, url string, flags *bucketFla
 		return nil, remote.SeveralClusters(ctx, url, likely)
 	case chosen.Cluster == cluster.BucketFolder && (r.until == archive.Forever || !chosen.HasStreams):
 		return nil, terminal.Fail(terminal.NotFound, "%s holds no other cluster's streams", url).Because("the folder "+chosen.Cluster+" is this cluster's own").
-			Suggest("check the URL", "--until @TIME    restores an earlier state of this cluster", terminal.ShellWord(chosen.URL)+"    restores its last saved state")
+			Suggest("check the URL", "--until @TIME    restores an earlier state of this cluster", shell.Words(chosen.URL)+"    restores its last saved state")
 	}
 	for _, s := range all {
 		switch {
@@ -339,7 +340,7 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 				continue
 			}
 		}
-		r.note("the bucket also has a deleted stream %q in %q, saved %s; --incarnation %s restores it", s.Name, s.VHost, restoring.TimeText(s.Saved), s.Incarnation)
+		r.note("the bucket also has a deleted stream %q in %q, saved %s; %s restores it", s.Name, s.VHost, restoring.TimeText(s.Saved), shell.Words("--incarnation", s.Incarnation))
 	}
 	if others > notesMax {
 		r.note("the bucket has %d more deleted streams; --only NAME shows those of one name", others-notesMax)
@@ -359,7 +360,7 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 		r.note("the folder has %d more such objects", len(state.Foreign)-notesMax)
 	}
 	if state.HasAside {
-		r.note("millrace bucket resume has given up some objects; millrace restore %s --dry-run lists their streams", terminal.ShellWord(source.URL+"/aside"))
+		r.note("millrace bucket resume has given up some objects; %s lists their streams", shell.Millrace("restore", source.URL+"/aside").With("--dry-run"))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -120,8 +121,8 @@ func (r *restore) noteLagging() {
 	for i, s := range r.lagging {
 		r.report.Lagging = append(r.report.Lagging, laggingStream{s.VHost, s.Name, time.UnixMilli(int64(s.Complete)).UTC()})
 		if i < notesMax {
-			r.note("consumers go back because %q in %q is complete only up to %s; if none publishes its results there, add --no-rewind-for %s",
-				s.Name, s.VHost, restoring.TimeText(s.Complete), terminal.ShellWord(shortName(&backup.Stream{VHost: s.VHost, Name: s.Name})))
+			r.note("consumers go back because %q in %q is complete only up to %s; if none publishes its results there, add %s",
+				s.Name, s.VHost, restoring.TimeText(s.Complete), shell.Words("--no-rewind-for", shortName(&backup.Stream{VHost: s.VHost, Name: s.Name})))
 		}
 	}
 	if more := len(r.lagging) - notesMax; more > 0 {

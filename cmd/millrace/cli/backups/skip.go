@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // fullName identifies a stream in one word. The virtual host is escaped, because both names may
@@ -72,5 +73,5 @@ func (s *session) noteLacking(lacking archive.Skipped, state string) {
 
 // suggestSkip adds the flag that leaves a stream out to that stream's error.
 func suggestSkip(stream *backup.Stream, err error) error {
-	return terminal.Explain(err).Suggest("--skip-stream " + terminal.ShellWord(shortName(stream)) + "    saves everything else")
+	return terminal.Explain(err).Suggest(shell.Words("--skip-stream", shortName(stream)) + "    saves everything else")
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // exportSuper saves a super stream as a backup that has nothing else. Single files would lack the binding
@@ -27,7 +28,7 @@ func (s *session) exportSuper(ctx context.Context, super key, folder string) (re
 	s.only = selection{vhost: super.vhost, names: []string{super.name}}
 	report, err := s.backUp(ctx, folder, nil)
 	if err == nil && !s.dryRun {
-		s.note("%q is a super stream; millrace restore %s brings it back", super.name, terminal.ShellWord(folder))
+		s.note("%q is a super stream; %s brings it back", super.name, shell.Millrace("restore", folder))
 	}
 	return report, err
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // An Override is a kind of finding that a command's --accept may name.
@@ -26,7 +27,7 @@ func AddAccept(cmd *cobra.Command, overrides ...Override) {
 	for _, o := range overrides {
 		meanings = append(meanings, fmt.Sprintf("%s lets %s", o.Kind, o.Meaning))
 		if o.Alias != "" {
-			cmd.Flags().BoolVar(o.Given, o.Alias, false, fmt.Sprintf("same as --accept %s", o.Kind))
+			cmd.Flags().BoolVar(o.Given, o.Alias, false, "same as "+shell.Words("--accept", o.Kind))
 		}
 	}
 	cmd.Flags().Var(acceptFlag(overrides), "accept", "go on despite a kind of finding: "+strings.Join(meanings, "; "))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // Group is a command that only has subcommands.
@@ -34,7 +35,7 @@ func NoSubcommand(cmd *cobra.Command, args []string) error {
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
 		line := cmd.CommandPath() + " " + near[0]
 		for _, arg := range args[1:] {
-			line += " " + terminal.ShellWord(arg)
+			line += " " + shell.Words(arg)
 		}
 		return p.Suggest(line)
 	}

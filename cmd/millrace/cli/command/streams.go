@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/wire/routing"
 )
@@ -97,14 +98,6 @@ func AnyVHost(cmd *cobra.Command) {
 	flag.DefValue = ""
 }
 
-// InVHost returns the arguments that name a stream or a user in a suggested command.
-func InVHost(name, vhost string) string {
-	if vhost == "/" {
-		return terminal.ShellWord(name)
-	}
-	return terminal.ShellWord(name) + " --vhost " + terminal.ShellWord(vhost)
-}
-
 // AddRouting declares --routing.
 func AddRouting(flags *pflag.FlagSet, strategy *string) {
 	flags.Func("routing", "the `strategy` that selects a partition: hash, or key for the binding key (default: hash if the first partition is NAME-0)", func(text string) error {
@@ -119,5 +112,5 @@ func AddRouting(flags *pflag.FlagSet, strategy *string) {
 // NoRoute is the error for a routing key that leads to no partition.
 func NoRoute(superStream, vhost, key string) error {
 	return terminal.Fail(terminal.NotFound, "no partition of %q has the binding key %q", superStream, key).
-		Suggest("millrace super describe "+InVHost(superStream, vhost)+"    see the binding keys", "--routing hash    if its publishers hash their keys")
+		Suggest(shell.Millrace("super describe", superStream).In(vhost).Explained("see the binding keys"), "--routing hash    if its publishers hash their keys")
 }

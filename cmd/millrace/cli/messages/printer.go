@@ -11,8 +11,8 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/wire/amqp"
 )
 
@@ -69,13 +69,12 @@ func (p *printer) printChunk(stream string, d *client.Delivery, wanted span) (ne
 }
 
 func (p *printer) cannotUnpack(stream string, d *client.Delivery, err error) error {
-	name := command.InVHost(stream, p.o.access.VHost)
 	after := uint64(d.Header.Next())
-	skip := fmt.Sprintf("millrace consume %s --offset %d", name, after)
+	skip := shell.Millrace("consume", stream).In(p.o.access.VHost).With("--offset", after).String()
 	if p.fromBucket {
 		skip = fmt.Sprintf("--offset %d", after)
 	} else if p.o.name != "" {
-		skip = fmt.Sprintf("millrace tracking set %s %s %d", name, terminal.ShellWord(p.o.name), after-1)
+		skip = shell.Millrace("tracking set", stream, p.o.name, after-1).In(p.o.access.VHost).String()
 	}
 	return terminal.Fail(terminal.Failed, "stream %q has messages that can't be unpacked: %w", stream, err).
 		Because("a publisher sent a malformed sub-batch, or used an unknown compression").Suggest(skip + "    go on after it")

@@ -20,6 +20,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -104,7 +105,7 @@ well.`,
 			file, err := os.Open(args[1])
 			if errors.Is(err, os.ErrNotExist) {
 				return terminal.Fail(terminal.NotFound, "there is no file %q: %w", args[1], err).
-					Suggest("echo " + terminal.ShellWord(args[1]) + " | millrace publish " + terminal.ShellWord(args[0]) + "    if that is the message")
+					Suggest(shell.Words("echo", args[1]) + " | " + shell.Millrace("publish", args[0]).Explained("if that is the message"))
 			}
 			if err != nil {
 				return err
@@ -128,7 +129,7 @@ func checkKeyFlag(cmd *cobra.Command) error {
 		return nil
 	}
 	return terminal.Usage("--key takes the file of a TLS key, and there is no file %q", key).
-		Suggest("--routing-key " + terminal.ShellWord(key) + "    the key that selects a super stream's partition")
+		Suggest(shell.Words("--routing-key", key) + "    the key that selects a super stream's partition")
 }
 
 // check rejects flags that don't go together, and encodes the properties.
@@ -502,13 +503,13 @@ func (p *publishRun) explainFailure(ctx context.Context, err error, result publi
 		b = terminal.Explain(p.access.Problem(err, p.stream)).Suggest("--timeout 5m    wait longer")
 	case errors.As(context.Cause(ctx), &waited) && !unanswered:
 		b = p.suggestMirror(waited.Because(so), err).
-			Suggest("millrace replica list "+command.InVHost(p.stream, p.access.VHost)+"    which replicas are there", "--timeout 5m    wait longer")
+			Suggest(shell.Millrace("replica list", p.stream).In(p.access.VHost).Explained("which replicas are there"), "--timeout 5m    wait longer")
 	case ctx.Err() != nil && waited == nil:
 		b = terminal.Fail(terminal.Failed, "interrupted after %s, of which %d are confirmed", output.Plural(result.Messages, "message"), result.Confirmed).Because(so)
 	case errors.Is(err, client.ErrMessagesLost):
 		b = terminal.Fail(terminal.Failed, "%w", err).Because("it was restored, recovered or promoted by force")
 		if !p.resume {
-			b.Suggest("millrace consume "+command.InVHost(p.stream, p.access.VHost)+" --last 10    see which lines it has kept", "then publish the lines after them again")
+			b.Suggest(shell.Millrace("consume", p.stream).In(p.access.VHost).With("--last", "10").Explained("see which lines it has kept"), "then publish the lines after them again")
 		}
 	case errors.Is(err, client.ErrTakenOver):
 		b = terminal.Fail(terminal.Conflict, "another publisher has taken over the name %q", p.name).Because(so)
@@ -534,7 +535,7 @@ func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Pro
 	} else if !refused(err) {
 		return b
 	}
-	return b.Suggest("millrace stream describe " + command.InVHost(stream, p.access.VHost) + "    whether it is a mirror, which takes messages only after a promotion")
+	return b.Suggest(shell.Millrace("stream describe", stream).In(p.access.VHost).Explained("whether it is a mirror, which takes messages only after a promotion"))
 }
 
 // confirmedLines says which lines are stored for certain.

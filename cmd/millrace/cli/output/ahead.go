@@ -9,6 +9,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // StopConsumers is the advice of every command that may move stored offsets back.
@@ -70,14 +71,14 @@ type ConsumerAhead struct {
 }
 
 // Ahead describes a consumer that may be ahead.
-func Ahead(vhost, stream, consumerName string, connectionFlags []string) ConsumerAhead {
-	flags := strings.Join(append([]string{"--yes"}, connectionFlags...), " ")
+func Ahead(vhost, stream, consumerName string, connectionFlags []any) ConsumerAhead {
+	words := append([]any{"millrace", "tracking", "set", "--vhost", vhost, "--yes"}, connectionFlags...)
 	word := consumerName
 	if !utf8.ValidString(consumerName) || strings.ContainsFunc(consumerName, unicode.IsControl) {
-		flags += " --base64"
+		words = append(words, "--base64")
 		word = base64.StdEncoding.EncodeToString([]byte(consumerName))
 	}
-	line := fmt.Sprintf("millrace tracking set --vhost %s %s -- %s %s first", terminal.ShellWord(vhost), flags, terminal.ShellWord(stream), terminal.ShellWord(word))
+	line := shell.Words(append(words, "--", stream, word, "first")...) // it ends with the word that users replace
 	return ConsumerAhead{VHost: vhost, Stream: stream, ConsumerName: consumerName, Rewind: line}
 }
 

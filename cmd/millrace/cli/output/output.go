@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // Formats are the values of -o. JSON is a stable contract with golden tests, and CSV has the same
@@ -101,7 +102,7 @@ func (l *Listing) Print(w io.Writer, format string) error {
 		for _, row := range l.rows {
 			name := row[0].Text
 			if strings.ContainsAny(name, "\n\r") { // scripts would take it for several names
-				name = terminal.Quote(name)
+				name = shell.Visible(name)
 			}
 			if _, err := fmt.Fprintln(w, name); err != nil {
 				return err

@@ -9,6 +9,7 @@ import (
 	"github.com/jedib0t/go-pretty/v6/text"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 const (
@@ -61,7 +62,7 @@ func (l *Listing) tableColumns(wide bool) (columns []*tableColumn) {
 		c := &tableColumn{right: declared.rightAligned, cells: append([]string{declared.title}, make([]string, len(l.rows))...)}
 		for row, cells := range l.rows {
 			if i < len(cells) {
-				c.cells[row+1] = terminal.Quote(cells[i].Text)
+				c.cells[row+1] = shell.Visible(cells[i].Text)
 			}
 		}
 		for _, cell := range c.cells {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -105,10 +106,10 @@ func suggestFolders(ctx context.Context, p *terminal.Problem, sources []*restori
 	for _, s := range sources {
 		sum, err := s.Summarize(ctx)
 		if err != nil {
-			p.Suggest(terminal.ShellWord(s.URL) + "    " + err.Error())
+			p.Suggest(shell.Words(s.URL) + "    " + err.Error())
 			continue
 		}
-		text := fmt.Sprintf("%s    last upload %s, %s, %s, complete up to %s; %s", terminal.ShellWord(s.URL), output.TimeCell(int64(sum.LastUpload)).Text,
+		text := fmt.Sprintf("%s    last upload %s, %s, %s, complete up to %s; %s", shell.Words(s.URL), output.TimeCell(int64(sum.LastUpload)).Text,
 			output.Plural(len(sum.Streams), "stream"), output.Size(sum.Bytes), output.TimeCell(int64(sum.Complete)).Text, FolderNote(sum))
 		p.Suggest(strings.TrimSuffix(text, "; "))
 	}
@@ -142,7 +143,7 @@ func BucketProblem(s *restoring.Source, err error) error {
 	case errors.Is(err, restoring.ErrNoStream):
 		p := terminal.Fail(terminal.NotFound, "%s has %w", s, err)
 		if !s.Aside {
-			p.Suggest(terminal.ShellWord(s.URL+"/aside") + "    has what millrace bucket resume gave up")
+			p.Suggest(shell.Words(s.URL+"/aside") + "    has what millrace bucket resume gave up")
 		}
 		return p
 	case errors.Is(err, restoring.ErrRestorePointGone):

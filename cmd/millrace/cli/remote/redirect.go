@@ -5,6 +5,7 @@ import (
 	"net/url"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // redirectsMax allows for a redirect from http to https and for a further proxy.
@@ -32,7 +33,7 @@ func redirected(res *http.Response) *terminal.Problem {
 		Because("a command acts only on what it names, so it does not follow a redirect")
 	if to.RequestURI() == res.Request.URL.RequestURI() {
 		base := url.URL{Scheme: to.Scheme, Host: to.Host}
-		p.Suggest("--addr " + base.String())
+		p.Suggest(shell.Words("--addr", base.String()))
 	}
 	return p
 }

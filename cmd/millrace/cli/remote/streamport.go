@@ -14,8 +14,8 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
-	"github.com/millrace/millrace/cmd/millrace/cli/command"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -190,9 +190,9 @@ func (a *StreamPort) Problem(err error, stream string) error {
 	case errors.Is(err, client.ErrStreamReplaced):
 		return terminal.Fail(terminal.NotFound, "stream %q: %w", stream, err).
 			Because("the new stream has other messages under the same offsets").
-			Suggest("millrace consume " + command.InVHost(stream, a.VHost) + " --offset first -f    read the new stream")
+			Suggest(shell.Millrace("consume", stream).In(a.VHost).With("--offset", "first", "-f").Explained("read the new stream"))
 	case code == wire.CodeStreamDoesNotExist:
-		return terminal.Fail(terminal.NotFound, "there is no stream %q: %w", stream, err).Suggest("millrace stream create "+command.InVHost(stream, a.VHost), "millrace stream list")
+		return terminal.Fail(terminal.NotFound, "there is no stream %q: %w", stream, err).Suggest(shell.Millrace("stream create", stream).In(a.VHost).String(), "millrace stream list")
 	case code == wire.CodeAuthenticationFailure && a.byToken:
 		return terminal.Fail(terminal.NotAllowed, "%s does not accept the token: %w", addr, err).Because("it may have expired; the node's log has the reason (login failed)")
 	case code == wire.CodeAuthenticationFailure:
@@ -240,6 +240,6 @@ func (a *StreamPort) accessRefused(err error, stream string) error {
 		user = "USER"
 	}
 	return terminal.Fail(terminal.NotAllowed, "%s needs the %s permission for %q in virtual host %q: %w", who, a.needs, stream, a.VHost, err).
-		Suggest("millrace permission list --of "+command.InVHost(user, a.VHost)+"    as an administrator: see the patterns",
+		Suggest(shell.Millrace("permission list").With("--of", user).In(a.VHost).Explained("as an administrator: see the patterns"),
 			"millrace permission set --help    how to change them")
 }

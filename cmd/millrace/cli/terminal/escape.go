@@ -6,20 +6,16 @@ import (
 	"io"
 	"slices"
 	"sync"
-	"unicode"
 	"unicode/utf8"
+
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // This file shows text from clients safely.
 //
 // Clients choose names and message bodies. Control characters in them could clear a terminal,
-// change its title or overwrite earlier output. Quote makes one name safe, EscapingWriter escapes a whole
+// change its title or overwrite earlier output. shell.Visible makes one name safe, EscapingWriter escapes a whole
 // output stream, and LogLines keeps a name from forging log entries.
-
-// isControl reports whether r controls the terminal or the text direction instead of being shown.
-func isControl(r rune) bool {
-	return unicode.IsControl(r) || unicode.Is(unicode.Bidi_Control, r) || r == '\u2028' || r == '\u2029'
-}
 
 // short holds the characters that have a two-character escape.
 var short = map[rune]string{'\n': `\n`, '\r': `\r`, '\t': `\t`}
@@ -32,7 +28,7 @@ func Escape(into, text []byte, keep ...rune) []byte {
 		switch {
 		case r == utf8.RuneError && n == 1:
 			into = fmt.Appendf(into, `\x%02x`, text[0])
-		case !isControl(r) || slices.Contains(keep, r):
+		case !shell.IsControl(r) || slices.Contains(keep, r):
 			into = append(into, text[:n]...)
 		case short[r] != "":
 			into = append(into, short[r]...)
@@ -73,7 +69,7 @@ func (s *EscapingWriter) Write(text []byte) (int, error) {
 	return len(text), nil
 }
 
-// A quotedArg is a string argument, usually a name. Every verb except %q passes it through Quote.
+// A quotedArg is a string argument, usually a name. Every verb except %q passes it through shell.Visible.
 type quotedArg string
 
 // A Paragraph is a multi-line argument that is not quoted. The caller must quote the names in it.
@@ -83,22 +79,22 @@ type Paragraph string
 func (p quotedArg) Format(f fmt.State, verb rune) {
 	text := string(p)
 	if verb != 'q' {
-		text = Quote(text)
+		text = shell.Visible(text)
 	}
 	fmt.Fprintf(f, fmt.FormatString(f, verb), text)
 }
 
-// Sprintf is fmt.Sprintf with string arguments passed through Quote.
+// Sprintf is fmt.Sprintf with string arguments passed through shell.Visible.
 func Sprintf(format string, args ...any) string {
 	return fmt.Sprintf(format, quoteArgs(args)...)
 }
 
-// Fprintf is fmt.Fprintf with string arguments passed through Quote.
+// Fprintf is fmt.Fprintf with string arguments passed through shell.Visible.
 func Fprintf(w io.Writer, format string, args ...any) (int, error) {
 	return fmt.Fprintf(w, format, quoteArgs(args)...)
 }
 
-// quoteArgs wraps the strings in args so that package fmt passes them through Quote.
+// quoteArgs wraps the strings in args so that package fmt passes them through shell.Visible.
 func quoteArgs(args []any) []any {
 	args = slices.Clone(args)
 	for i, arg := range args {

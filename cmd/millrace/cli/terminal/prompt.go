@@ -10,6 +10,8 @@ import (
 	"unicode/utf8"
 
 	"golang.org/x/term"
+
+	"github.com/millrace/millrace/internal/shell"
 )
 
 // An interrupt ends any prompt at once and restores the terminal's mode.
@@ -60,7 +62,7 @@ func Confirm(t *Terminal, warning, name string) error {
 		return Fail(Failed, "not confirmed: nothing was done")
 	case err != nil:
 		return fmt.Errorf("read the confirmation: %w", err)
-	case line != name && line != Quote(name):
+	case line != name && line != shell.Visible(name):
 		return Fail(Failed, "not confirmed: nothing was done")
 	}
 	return nil

@@ -20,9 +20,9 @@ type Terminal struct {
 	InTTY, OutTTY, ErrTTY bool
 	Getenv                func(string) string
 	Interrupted           <-chan struct{} // closed when a signal asks the process to exit
-	// ConnectionFlags are the given flags for reaching a node, quoted for a shell. A printed command
+	// ConnectionFlags are the given flags for reaching a node. A printed command
 	// repeats them, so that it reaches the same cluster.
-	ConnectionFlags []string
+	ConnectionFlags []any
 }
 
 // OfProcess returns the standard streams of this process. It escapes control characters on standard
