@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/millrace/millrace/internal/packed/packedtest"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -209,4 +211,40 @@ func TestPacked_keepsNoLargerBufferThanItNeeds(t *testing.T) {
 	if v := f.next(f.attachFirst()); cap(v.Data) != BlockBytes(len(v.Data)) {
 		t.Errorf("%d bytes are in a buffer of %d", len(v.Data), cap(v.Data))
 	}
+}
+
+func TestPacked_readersShareAConversionInProgress(t *testing.T) {
+	f := memFixture(t)
+	f.packed(chunk.CompressionZstd, 100, 1000)
+	stored := f.next(f.log.AttachLSN(f.log.Tail().LSN))
+	readers := []*Reader{f.attachFirst(), f.attachFirst()}
+	synctest.Test(t, func(t *testing.T) {
+		views := make([]View, 1+len(readers))
+		reserved := make([]any, len(views))
+		go func() {
+			views[0], _ = runningConversions.do(stored.Data, func() (View, error) {
+				time.Sleep(time.Second)
+				return plainView(&stored, 1<<20)
+			})
+		}()
+		synctest.Wait()
+		for i, r := range readers {
+			r.Admit = func(shared any, _ int) bool {
+				reserved[i] = shared
+				return true
+			}
+			go func() { views[1+i] = f.next(r) }()
+		}
+		time.Sleep(2 * time.Second)
+		synctest.Wait()
+		owner := views[0].owner
+		for i, v := range views[1:] {
+			if v.owner != owner || reserved[i] != any(owner) || len(f.check(&v)) != 100 {
+				t.Errorf("reader %d has a conversion or a reservation of its own", i)
+			}
+		}
+		if refs := owner.refs.Load(); int(refs) != len(views) {
+			t.Errorf("%d views have %d references", len(views), refs)
+		}
+	})
 }
