@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/declare"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -26,6 +27,7 @@ type incoming struct {
 	properties    amqp091.Properties // they point into header
 	size          uint64             // of the whole body
 	body          []byte             // stays empty if the body is one frame
+	giveBack      func()             // returns a large body's memory to its pool; may be nil
 	charged       int                // its part of Reader.Assembled
 	claim         *admission.Claim   // the memory reservation for the body or new forwarders; may be nil
 }
@@ -58,11 +60,20 @@ func (s *session) charge(m *incoming) {
 	m.charged = held
 }
 
+func (m *incoming) dropBody() {
+	m.body = nil
+	if m.giveBack != nil {
+		m.giveBack()
+		m.giveBack = nil
+	}
+}
+
 func (s *session) dropIncoming(ch *channel) {
 	m := ch.incoming
 	if m == nil {
 		return
 	}
+	m.dropBody()
 	s.frames.PassOn(m.charged)
 	if m.claim != nil {
 		s.frames.Unreserve()
@@ -117,11 +128,11 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		if most := s.client.MessageBytesMax(); m.size > uint64(most) {
 			return raise(amqp091.PreconditionFailed, "message size %d is larger than the limit of %d", m.size, most)
 		}
-		if err := s.reserve(m, int(m.size)); err != nil {
+		if err := s.reserve(m, socket.BorrowedSize(int(m.size))); err != nil {
 			return err
 		}
 		if m.claim != nil {
-			m.body = make([]byte, 0, m.size)
+			m.body, m.giveBack = socket.BorrowBytes(int(m.size))
 		}
 	case uint64(len(m.body)+len(frame.Payload)) > m.size:
 		return raise(amqp091.FrameError, "a message's body is longer than the %d bytes that its header names", m.size)
@@ -141,7 +152,7 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.forwarders.full() {
 		return err
 	}
-	m.body = nil // the claim covers the converted message from now on, and must not wait for the client
+	m.dropBody() // the claim covers the converted message from now on, and must not wait for the client
 	return s.forwarders.flush(s.agreed.wantsBlocked)
 }
 

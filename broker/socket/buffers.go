@@ -39,6 +39,16 @@ func (pools *bufferPools) give(b *buffer) {
 	}
 }
 
+// BorrowBytes returns an empty slice from the read buffers' pool, with the capacity BorrowedSize(size).
+// The caller must not use it after giveBack.
+func BorrowBytes(size int) (bytes []byte, giveBack func()) {
+	b := buffers.take(size)
+	return b.bytes[:0], func() { buffers.give(b) }
+}
+
+// BorrowedSize returns the memory that BorrowBytes takes.
+func BorrowedSize(size int) int { return bufferSize(size) }
+
 // bufferSize returns the size of the smallest buffer that holds so many bytes.
 func bufferSize(size int) int { return max(size, 1<<(bufferClass(size)+bufferBitsMin)) }
 
