@@ -37,6 +37,7 @@ type Health struct {
 	MemoryLimit       int64  `json:"memory_limit_bytes,omitempty"`
 	ConnectionsHold   int64  `json:"connections_held_bytes,omitempty"` // the part that clients hold
 	ConnectionsClosed uint64 `json:"connections_closed_for_memory,omitempty"`
+	Spooled           int64  `json:"connections_spooled_bytes,omitempty"` // on disk, for slow clients
 	LogLinesDropped   uint64 `json:"log_lines_dropped,omitempty"`
 
 	Clock           string   `json:"clock,omitempty"`            // how the clock differs from the others

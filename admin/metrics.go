@@ -57,6 +57,7 @@ var healthMetrics = []metric[Health]{
 	scalar("memory_used_bytes", "Memory in use, without garbage.", func(h *Health) int64 { return h.MemoryUsed }),
 	scalar("memory_limit_bytes", "The node's memory limit; 0 = no limit.", func(h *Health) int64 { return h.MemoryLimit }),
 	scalar("connections_held_bytes", "Memory held by half received requests, unread answers and unconfirmed messages.", func(h *Health) int64 { return h.ConnectionsHold }),
+	scalar("connections_spooled_bytes", "Deliveries that wait in temporary files for slow clients.", func(h *Health) int64 { return h.Spooled }),
 	scalar("log_lines_dropped_total", "Log lines that were dropped because standard error was blocked or closed.", func(h *Health) uint64 { return h.LogLinesDropped }),
 	scalar("connections_closed_for_memory_total", "Connections closed because they held the most memory for the longest time.", func(h *Health) uint64 { return h.ConnectionsClosed }),
 }

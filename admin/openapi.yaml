@@ -1732,6 +1732,7 @@ components:
         memory_used_bytes: {type: integer, description: 'memory in use, garbage apart'}
         memory_limit_bytes: {type: integer, description: 'memory that the node keeps to'}
         connections_held_bytes: {type: integer, description: 'memory held by half received requests, unread answers and unconfirmed messages'}
+        connections_spooled_bytes: {type: integer, description: deliveries that wait in temporary files for slow clients}
         log_lines_dropped: {type: integer, description: because standard error was blocked or closed}
         connections_closed_for_memory: {type: integer, description: 'connections closed because they held the most memory for the longest time'}
         oauth_keys: {type: integer, description: the keys with which the node checks tokens}

@@ -134,7 +134,7 @@ func (c *Client) Reader() *socket.Reader { return c.frames }
 
 // NewWriter returns the connection's output. Call it once, and pass what wakes its goroutine.
 func (c *Client) NewWriter(wake chan struct{}) socket.Writer {
-	return socket.NewWriter(c.conn, c.config.BlockedSocketTimeout, c.account, &c.broker.stats.sentBytes, wake)
+	return socket.NewWriter(c.conn, c.config.BlockedSocketTimeout, c.account, c.config.Spool, &c.broker.stats.sentBytes, wake)
 }
 
 // Account returns the connection's share of the node's memory.

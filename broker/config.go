@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/wire"
 )
@@ -137,6 +138,8 @@ type Config struct {
 	// unconfirmed messages. Messages that are not confirmed get half of it at most. Default: twice
 	// UnconfirmedBytesNode, and 64 MiB at least.
 	Memory *admission.Budget
+	// Spool takes the deliveries that slow clients have not read while Memory is scarce. It may be nil.
+	Spool *socket.Spool
 	// AnswerBytes [stream.answer_bytes] is how much may wait to be written to a
 	// connection, not counting deliveries, before the broker stops reading from it.
 	// Default 1 MiB.

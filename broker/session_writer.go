@@ -24,7 +24,7 @@ type writer struct {
 // run writes until the outbox is finished or dead, or the socket fails.
 func (w *writer) run() error {
 	defer w.heartbeat.stop()
-	defer w.socket.Release()
+	defer w.socket.Close()
 	defer w.socket.releaseViews()
 	defer w.deliveries.cursors.Close()
 	for {
@@ -65,7 +65,10 @@ func (w *writer) round() (more bool, err error) {
 	if more, err = w.deliveries.deliver(); err != nil {
 		return false, err
 	}
-	return more, w.socket.Flush()
+	if err := w.socket.Flush(); err != nil {
+		return false, err
+	}
+	return more, w.socket.Drain()
 }
 
 // sleep releases the writer's memory, and waits for work or the next heartbeat.

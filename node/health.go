@@ -35,7 +35,7 @@ func (n *Node) Health() admin.Health {
 	h := admin.Health{
 		Node: n.config.NodeName, Version: n.version, Failure: admin.ErrorText(n.Err()),
 		Memory: n.memory.problem(), MemoryUsed: n.memory.used.Load(), MemoryLimit: n.memory.limit.Load(),
-		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Disconnects(),
+		ConnectionsHold: n.limits.clients.Held(), ConnectionsClosed: n.limits.clients.Disconnects(), Spooled: n.limits.spool.Bytes(),
 		Clock: n.clocks.problem(), ClockAheadMS: n.clocks.Ahead().Milliseconds(), TimeOutvoted: n.clocks.outvoted.Load(), ClocksDisagree: n.clocks.disputeText(),
 	}
 	h.SetDisk(disks.State(n.storage.state.Load()))

@@ -10,6 +10,8 @@ import (
 	"github.com/dustin/go-humanize"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // limits divides the machine's memory and files among the node's parts.
@@ -28,6 +30,8 @@ type limits struct {
 	segments int
 	// deleted is how many deleted files stay open while they are freed in steps.
 	deleted int
+	// spool has the temporary files of slow clients.
+	spool *socket.Spool
 }
 
 const (
@@ -88,7 +92,7 @@ func (n *Node) setLimits(context.Context) error {
 }
 
 // The node reserves filesOwnEighths of its file limit, up to filesOwnMax. The store keeps
-// 1,024 segments open, and links and the raft log need some more.
+// 1,024 segments open, the spool as many files, and links and the raft log need some more.
 const (
 	filesOwnEighths = 3
 	filesOwnMax     = 4096
@@ -100,12 +104,14 @@ const (
 func (n *Node) shareFiles(all int64) {
 	operators := n.config.HTTPConnections
 	defer func() { n.limits.http = admission.NewHTTPGuard(operators, n.limits.clients) }()
+	n.limits.spool = &socket.Spool{Dir: n.config.DataDir, FilesMax: filesOwnMax / 4, Spare: n.spareSpace}
 	if all == 0 {
 		return
 	}
 	own := min(all*filesOwnEighths/8, filesOwnMax)
 	n.limits.segments = int(own / 4)
 	n.limits.deleted = int(own / 8)
+	n.limits.spool.FilesMax = int(own / 4)
 	clients := int(all - own)
 	operators = min(operators, clients/httpPart)
 	clients -= operators
@@ -114,4 +120,14 @@ func (n *Node) shareFiles(all int64) {
 			"files", all, "connections", clients, "stream.connections", asked)
 		n.config.Broker.Connections = clients
 	}
+}
+
+// spareSpace returns the free bytes of the data directory's disk above its low watermark.
+func (n *Node) spareSpace() int64 {
+	free, errFree := vfs.OS{}.FreeSpace(n.config.DataDir)
+	total, errTotal := vfs.OS{}.Capacity(n.config.DataDir)
+	if errFree != nil || errTotal != nil {
+		return 0
+	}
+	return int64(free) - int64(n.config.Disk.Limits(total).Low)
 }

@@ -96,6 +96,7 @@ step install integration cases/operations '^TestInstall_' INSTALL=1
 step limits integration cases/limits '^TestLimits_manyTimes$' LIMITS=10
 step kafka-load integration cases/kafka '^TestMemory_|^TestOffsets_aMillion|^TestFetch_closesReaders'
 step packed-memory integration cases/kafka '^TestPackedMemory_'
+step slow-readers integration cases/kafka '^TestSlowReaders_'
 step pairs integration cases/limits '^TestPairs_' PAIRS=full
 step growth integration cases/cluster '^TestGrowth_' CASES=all
 step two-spellings integration cases/upgrades '^TestUpgrade_twoSpellings$' CASES=all

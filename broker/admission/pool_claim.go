@@ -110,6 +110,22 @@ func (c *Claim) Release() {
 	r.grant()
 }
 
+// Active reports whether the claim holds memory, or waits for it.
+func (c *Claim) Active() bool { return c != nil && c.active }
+
+// Scarce reports whether claims wait for this kind of memory, or half of it is in use.
+func (c *Claim) Scarce() bool {
+	return c.pool.waiters.Load() > 0 || c.pool.used.Load() > c.pool.size/2
+}
+
+// WidelyShared reports whether so many claims share this one's memory that its part would need no reservation.
+func (c *Claim) WidelyShared() bool {
+	c.pool.mu.Lock()
+	defer c.pool.mu.Unlock()
+	s := c.pool.shareOf(c)
+	return s.holders > 1 && s.bytes/int64(s.holders) <= TightBytes
+}
+
 // crowdedFrom is the number of claims that must hold memory for a pool to count as crowded.
 const crowdedFrom = 64
 

@@ -16,7 +16,7 @@ func (s *session) write() {
 	w.deliveries = deliverer{
 		client: s.client, socket: &w.socket, out: &s.out, stores: &s.offsets, cursors: s.client.NewKeeper(&w.socket), agreed: &s.agreed, failed: s.logFailed,
 	}
-	defer w.socket.Release()
+	defer w.socket.Close()
 	defer w.deliveries.cursors.Close()
 	if err := w.run(); err != nil {
 		s.client.WriteFailed(err)
@@ -49,7 +49,10 @@ func (w *writer) run() error {
 		if err != nil {
 			return err
 		}
-		if err := w.socket.Flush(); err != nil || finishing {
+		if err := w.socket.Flush(); err != nil {
+			return err
+		}
+		if err := w.socket.Drain(); err != nil || finishing {
 			return err
 		}
 		w.quiet = w.quiet && !w.socket.Wrote

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 
@@ -61,6 +62,7 @@ func (o *output) queue(j job) error {
 
 // run is the writer goroutine. Between jobs, it frees what idle readers hold.
 func (o *output) run(idle *readers) {
+	defer o.socket.Close()
 	for {
 		select {
 		case j, more := <-o.jobs:
@@ -80,6 +82,9 @@ func (o *output) run(idle *readers) {
 // finish runs a job, and reports whether the connection goes on.
 func (o *output) finish(j job) bool {
 	err := j.run()
+	if err == nil || errors.Is(err, errSendAway) {
+		err = cmp.Or(o.socket.Drain(), err)
+	}
 	o.socket.Idle()
 	o.queued.add(-jobBytes - j.bytes)
 	wait.Signal(o.ran)

@@ -34,19 +34,17 @@ func setLowWaterMark(fd uintptr, bytes int) {
 	_ = unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVLOWAT, bytes)
 }
 
-// SendFile sends a section of a file without copying it through memory. Call Flush first.
-// It leaves the file's own position alone, so many connections can share one descriptor.
-func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
-	socket, okSocket := rawConn(w.conn.Stream)
+// sendSection passes a section of a file to the socket itself.
+func (w *Writer) sendSection(from io.ReaderAt, position, length int64) error {
+	socket, okSocket := rawConn(w.conn.raw)
 	file, okFile := rawConn(from)
 	if !okSocket || !okFile {
-		return w.copySection(from, position, length)
+		return w.copySection(from, position, length, w.writeRaw)
 	}
 	left := int(length)
-	w.count(left)
 	w.sendTimeout.Begin()
 	for left > 0 {
-		if err := w.setDeadline(); err != nil {
+		if err := w.setDeadline(0); err != nil {
 			return err
 		}
 		sent, err := sendSome(socket, file, &position, left)

@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// SendFile sends a section of a file. Call Flush first.
-func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
-	return w.copySection(from, position, length)
+// sendSection passes a section of a file to the socket itself.
+func (w *Writer) sendSection(from io.ReaderAt, position, length int64) error {
+	return w.copySection(from, position, length, w.writeRaw)
 }
 
 // Acknowledge does nothing, because only Linux has TCP_QUICKACK.

@@ -128,10 +128,17 @@ func (w *Writer) writeTLS(pieces ...[]byte) error {
 			if !c.cork.full() {
 				continue
 			}
-			if err := c.cork.drain(w.writeRaw); err != nil {
+			if err := c.cork.drain(w.writeRecords); err != nil {
 				return err
 			}
 		}
 	}
-	return c.cork.drain(w.writeRaw)
+	return c.cork.drain(w.writeRecords)
+}
+
+func (w *Writer) writeRecords(records []byte) error {
+	w.records[0] = records
+	w.left = w.records[:]
+	defer clear(w.records[:])
+	return w.writeOrSpool()
 }

@@ -35,21 +35,25 @@ type Writer struct {
 	timeout     time.Duration
 	sendTimeout *admission.SendTimeout
 	claim       *admission.Claim
+	wake        chan struct{}
 	reserved    bool // memory is reserved through claim
 	starved     bool // it waits for memory
+	sending     bool // the caller holds data that it has given to Send
+	spooled     spoolFile
 
 	begun   int // Buf[begun:] is not in vectors yet
 	vectors net.Buffers
 	left    net.Buffers // the unwritten rest of vectors; a local variable would escape to the heap
+	records [1][]byte   // the memory of left under TLS
 	size    int         // bytes in vectors
 	covered int         // those of them that the claim covers
 }
 
 // NewWriter returns a Writer that fails with ErrBlocked if the client reads nothing for the time
 // of timeout. A client that reads slowly is not an error. wake gets a token when a starved Writer has its memory.
-func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, counter *atomic.Uint64, wake chan struct{}) Writer {
+func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, spool *Spool, counter *atomic.Uint64, wake chan struct{}) Writer {
 	return Writer{
-		conn: conn, account: account, counter: counter, timeout: timeout,
+		conn: conn, account: account, counter: counter, timeout: timeout, wake: wake, spooled: spoolFile{spool: spool},
 		sendTimeout: admission.NewSendTimeout(conn.raw, timeout, account), claim: account.ClaimForAnswers(wake),
 	}
 }
@@ -79,6 +83,7 @@ func (w *Writer) EndTurn() (starved bool) {
 	}
 	w.reserved = false
 	w.starved = false
+	w.sending = false
 	return starved
 }
 
@@ -94,6 +99,12 @@ func (w *Writer) FlushFirst(before int) bool {
 
 // Release gives back reserved memory, or the place in the queue for it.
 func (w *Writer) Release() { w.claim.Release() }
+
+// Close frees all that the Writer holds, once the connection has ended.
+func (w *Writer) Close() {
+	w.claim.Release()
+	w.spooled.close()
+}
 
 // Tight reports whether the node is short of memory for connections.
 func (w *Writer) Tight() bool { return w.account.Tight() }
@@ -123,10 +134,12 @@ func (w *Writer) Grow(bytes int) bool {
 }
 
 // Send is Refer for data that is counted elsewhere, such as by Admit. It flushes from time to time.
+// Drain must follow.
 //
 // Hundreds of connections may send the same message, and each step of another client's request waits until
 // all of them have had the CPU. So in a crowd it writes less at a time, and yields.
 func (w *Writer) Send(data []byte) error {
+	w.sending = true
 	size := sendPiece
 	crowded := w.claim.Crowded()
 	if crowded {
@@ -180,17 +193,7 @@ func (w *Writer) Flush() error {
 		return w.writeTLS(w.vectors...)
 	}
 	w.left = w.vectors
-	w.sendTimeout.Begin()
-	for len(w.left) > 0 {
-		if err := w.setDeadline(); err != nil {
-			return err
-		}
-		n, err := w.left.WriteTo(w.conn.Stream)
-		if err != nil && !w.sendTimeout.Left(int(n), err) {
-			return w.explain(err)
-		}
-	}
-	return nil
+	return w.writeOrSpool()
 }
 
 func (w *Writer) reset() {
@@ -208,9 +211,21 @@ func (w *Writer) Idle() {
 	w.Buf = RecycleOutput(w.Buf)
 }
 
-// copySection writes a section of a file through a buffer.
-func (w *Writer) copySection(from io.ReaderAt, position, length int64) error {
+// SendFile sends a section of a file, if possible without copying it through memory. Call Flush first.
+// It leaves the file's own position alone, so many connections can share one descriptor.
+func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
 	w.count(int(length))
+	if w.conn.tls != nil {
+		return w.copySection(from, position, length, func(b []byte) error { return w.writeTLS(b) })
+	}
+	if err := w.sendSpooled(); err != nil {
+		return err
+	}
+	return w.sendSection(from, position, length)
+}
+
+// copySection writes a section of a file through a buffer.
+func (w *Writer) copySection(from io.ReaderAt, position, length int64, write func([]byte) error) error {
 	w.account.Hold(admission.Answered, sectionPiece)
 	piece := buffers.take(sectionPiece)
 	defer buffers.give(piece)
@@ -219,7 +234,7 @@ func (w *Writer) copySection(from io.ReaderAt, position, length int64) error {
 		if _, err := from.ReadAt(b, position+length-left); err != nil {
 			return fmt.Errorf("read chunk to deliver: %w", err)
 		}
-		if err := w.writeAll(b); err != nil {
+		if err := write(b); err != nil {
 			return err
 		}
 		left -= int64(len(b))
@@ -227,18 +242,11 @@ func (w *Writer) copySection(from io.ReaderAt, position, length int64) error {
 	return nil
 }
 
-func (w *Writer) writeAll(b []byte) error {
-	if w.conn.tls != nil {
-		return w.writeTLS(b)
-	}
-	return w.writeRaw(b)
-}
-
 // writeRaw writes to the socket itself, for as long as the client keeps reading.
 func (w *Writer) writeRaw(b []byte) error {
 	w.sendTimeout.Begin()
 	for len(b) > 0 {
-		if err := w.setDeadline(); err != nil {
+		if err := w.setDeadline(0); err != nil {
 			return err
 		}
 		n, err := w.conn.raw.Write(b)
@@ -255,7 +263,14 @@ func (w *Writer) count(bytes int) {
 	w.counter.Add(uint64(bytes))
 }
 
-func (w *Writer) setDeadline() error { return w.conn.raw.SetWriteDeadline(w.sendTimeout.Deadline()) }
+// setDeadline ends the next write at the next check of the client's progress, or after patience unless that is 0.
+func (w *Writer) setDeadline(patience time.Duration) error {
+	deadline := w.sendTimeout.Deadline()
+	if patience > 0 && time.Until(deadline) > patience {
+		deadline = time.Now().Add(patience)
+	}
+	return w.conn.raw.SetWriteDeadline(deadline)
+}
 
 // explain turns a write timeout into ErrBlocked.
 func (w *Writer) explain(err error) error {

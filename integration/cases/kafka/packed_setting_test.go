@@ -53,6 +53,11 @@ func openAMQP(t *testing.T, n *harness.Node, methods ...amqp091.Method) *bufio.R
 	harness.Must(t, err)
 	t.Cleanup(func() { conn.Close() })
 	harness.Must(t, conn.SetDeadline(time.Now().Add(hangs)))
+	return openAMQPOver(t, conn, methods...)
+}
+
+func openAMQPOver(t *testing.T, conn net.Conn, methods ...amqp091.Method) *bufio.Reader {
+	t.Helper()
 	frames := []byte(amqp091.ProtocolHeader)
 	frames = amqp091.AppendMethod(frames, 0, &amqp091.ConnectionStartOK{Mechanism: "PLAIN", Response: []byte("\x00guest\x00guest")})
 	frames = amqp091.AppendMethod(frames, 0, &amqp091.ConnectionTuneOK{})
@@ -61,7 +66,7 @@ func openAMQP(t *testing.T, n *harness.Node, methods ...amqp091.Method) *bufio.R
 	for _, m := range methods {
 		frames = amqp091.AppendMethod(frames, 1, m)
 	}
-	_, err = conn.Write(frames)
+	_, err := conn.Write(frames)
 	harness.Must(t, err)
 	return bufio.NewReader(conn)
 }
