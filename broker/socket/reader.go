@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"crypto/tls"
 	"encoding/binary"
 	"errors"
 	"io"
@@ -283,6 +284,9 @@ func (r *Reader) count(n int) {
 
 // readPortable reads from a connection that can't be polled, such as one under TLS. It waits with
 // the small array peek, and takes a buffer only once bytes have arrived.
+//
+// It then adds the rest of TLS's record. Otherwise a caller that takes all that Peek returns would
+// empty the buffer each time, and so never get more than that array holds.
 func (r *Reader) readPortable() (int, error) {
 	r.charge()
 	if r.buffer != nil {
@@ -293,6 +297,11 @@ func (r *Reader) readPortable() (int, error) {
 	n, err := r.conn.Read(r.peek[:])
 	if n > 0 {
 		r.splitter.Received(copy(r.space(), r.peek[:n]))
+	}
+	if secure, ok := r.conn.(*tls.Conn); ok && n == len(r.peek) {
+		rest := readReceived(secure, r.space())
+		r.splitter.Received(rest)
+		n += rest
 	}
 	return n, err
 }

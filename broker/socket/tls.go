@@ -1,7 +1,9 @@
 package socket
 
 import (
+	"crypto/tls"
 	"net"
+	"os"
 	"sync"
 )
 
@@ -10,7 +12,10 @@ import (
 // TLS also writes from within a read, to reply to a key update. Such replies leave with the next flush.
 type cork struct {
 	net.Conn
-	pause *readPause // nil until the connection has a Reader
+
+	// Only the goroutine that reads uses these.
+	pause       *readPause // nil until the connection has a Reader
+	refusesRead bool       // see readReceived
 
 	mu      sync.Mutex // guards the fields below
 	on      bool
@@ -56,6 +61,9 @@ func (c *cork) Read(p []byte) (int, error) {
 	if failed != nil {
 		return 0, failed
 	}
+	if c.refusesRead {
+		return 0, os.ErrDeadlineExceeded // the only kind of error after which TLS reads on
+	}
 	if c.pause == nil {
 		return c.Conn.Read(p)
 	}
@@ -63,6 +71,19 @@ func (c *cork) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
 	c.pause.afterRead(n, len(p))
 	return n, err
+}
+
+// readReceived reads only what TLS has taken from the socket already, so it never waits. TLS repeats an
+// error at the next read.
+func readReceived(secure *tls.Conn, p []byte) int {
+	below, ok := secure.NetConn().(*cork)
+	if !ok {
+		return 0
+	}
+	below.refusesRead = true
+	n, _ := secure.Read(p)
+	below.refusesRead = false
+	return n
 }
 
 func (c *cork) set(on bool) {
