@@ -4,7 +4,8 @@
 #   node      publish, consume and end to end on one node, beside the disk's own speed
 #   peers     one and three nodes beside RabbitMQ and NATS; docs/internals/benchmarks.md has the options
 #   guard     fails if a path has lost a quarter of its speed; RECORD=1 writes new baselines
-#   tls       clients over TLS beside the plain port, ROUNDS (3) times in turn
+#   tls       the node's CPU time for small and large batches over TLS, on each port and between nodes, in ROUNDS (5)
+#   tlsrate   stream clients' rates over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
 #   powerloss the start of 10,000 streams after a power loss, beside 0.4, in ROUNDS (3); needs root
@@ -94,6 +95,10 @@ bench_guard() {
 }
 
 bench_tls() {
+  MILLRACE_BINARY=${MILLRACE_BINARY:-$PWD/bin/millrace} go test ./integration/speed -run '^TestTLS$' -count 1 -v -args -tls "${ROUNDS:-5}"
+}
+
+bench_tlsrate() {
   local rounds=${ROUNDS:-3} kind size
   bin/millrace cert init-ca bench --out "$dir/ca" >/dev/null
   bin/millrace cert server localhost 127.0.0.1 ::1 --ca "$dir/ca" --out "$dir/tls" >/dev/null
