@@ -71,6 +71,9 @@ func (c *Cluster) View() *catalog.State { return c.raft.View() }
 // Current waits until View shows all that was committed before the call.
 func (c *Cluster) Current(ctx context.Context) error { return c.raft.Current(ctx) }
 
+// CatchUp is like Current, but writes nothing and needs no leader. So it works on full disks.
+func (c *Cluster) CatchUp(ctx context.Context) error { return c.raft.CatchUp(ctx) }
+
 // Subscribe reports all changes in order, once View shows them. notify runs on raft's goroutine
 // under a lock: it must not block, subscribe or cancel.
 func (c *Cluster) Subscribe(notify func([]catalog.Change)) (cancel func()) {

@@ -28,12 +28,13 @@ const (
 	MethodDrain       uint16 = 0x010f
 	MethodHeartbeats  uint16 = 0x0116
 	// Every node answers these itself.
-	MethodWho      uint16 = 0x0110
-	MethodUsage    uint16 = 0x0111
-	MethodApplied  uint16 = 0x0112
-	MethodReach    uint16 = 0x0113
-	MethodLacks    uint16 = 0x0114
-	MethodStopping uint16 = 0x0115
+	MethodWho         uint16 = 0x0110
+	MethodUsage       uint16 = 0x0111
+	MethodApplied     uint16 = 0x0112
+	MethodReach       uint16 = 0x0113
+	MethodLacks       uint16 = 0x0114
+	MethodStopping    uint16 = 0x0115
+	MethodLastCommand uint16 = 0x0117
 )
 
 // Statuses of the answers.

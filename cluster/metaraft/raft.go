@@ -85,6 +85,11 @@ type Raft struct {
 	nextPeer  atomic.Uint32             // chooses the node to ask while the leader is unknown
 	announce  watermark                 // the commit index that followers should learn
 	announced uint64                    // owned by announceCommits
+
+	lastCommandOf func(context.Context, protocol.NodeID) (uint64, error)
+	// onlyBarriersUntil is a committed index up to which the log has no command that View lacks. It spares
+	// lastCommand from reading the same barriers again.
+	onlyBarriersUntil watermark
 }
 
 // instance is one run of the raft library on the store.
@@ -101,6 +106,7 @@ func New(life context.Context, config Config) *Raft {
 	r.failure, r.fail = context.WithCancelCause(context.Background())
 	r.propose = Register(r, MethodPropose, r.proposeHere)
 	r.propagate = RegisterAction(r, MethodPropagate, r.propagateHere)
+	r.lastCommandOf = RegisterReport(r, MethodLastCommand, r.lastCommand)
 	r.handlers[MethodOnBehalf] = r.serveOnBehalf
 	r.barrier = Register(r, MethodBarrier, func(ctx context.Context, _ None) (None, error) { return None{}, r.Barrier(ctx) })
 	return r
