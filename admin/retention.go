@@ -210,7 +210,7 @@ func (a retentionAPI) report(r *Request, stream *catalog.Stream, query replicati
 		return out, nil
 	case errors.Is(err, replication.ErrNotLeader):
 		return nil, errElsewhere
-	case r.Context().Err() != nil:
+	case errors.Is(err, replication.ErrUnconfirmed), r.Context().Err() != nil:
 		return nil, err
 	}
 	return nil, fmt.Errorf("%w: %w", errNoReplica, err)

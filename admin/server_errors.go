@@ -157,6 +157,7 @@ var statuses = []struct {
 	{catalog.ErrNodeInUse, http.StatusConflict, "node_in_use", "see millrace cluster members"},
 	{cluster.ErrOtherCluster, http.StatusConflict, "other_cluster", tryEmptyDirectory},
 	{cluster.ErrTwin, http.StatusConflict, "other_cluster", tryEmptyDirectory},
+	{replication.ErrUnconfirmed, http.StatusServiceUnavailable, "unavailable", "see millrace status; most of the stream's replicas and most of the metadata's voters must answer"},
 	{cluster.ErrUnavailable, http.StatusServiceUnavailable, "unavailable", "see millrace cluster members; a quorum of the metadata's voters must answer"},
 	{catalog.ErrLimit, http.StatusTooManyRequests, "limit", ""},
 	{replication.ErrNotLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},

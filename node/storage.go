@@ -117,6 +117,9 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)
 		},
+		CurrentSettings: func(i chunk.Incarnation, answer func(replication.Settings, error)) {
+			s.hosting.CurrentSettings(i, answer)
+		},
 		Begun: func(i chunk.Incarnation) { s.hosting.RunBegan(i) }, Missing: func(i chunk.Incarnation) { s.hosting.FilesMissing(i) },
 	})
 	s.hosting = hosting.New(c, store, s.replicas, &s.stopped, s.log.Named("hosting"))

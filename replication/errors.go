@@ -46,6 +46,8 @@ var (
 	// ErrStuck: the leader has no majority, or has committed nothing for DelayMax. A batch that
 	// fails with it may still be committed.
 	ErrStuck = fmt.Errorf("%w: no quorum confirms the stream's messages", ErrUnavailable)
+	// ErrUnconfirmed: retention has deleted nothing, because no quorum has confirmed the leader and its limits (E5).
+	ErrUnconfirmed = errors.New("retention deletes nothing without a quorum")
 	// ErrRestoring: the stream takes no publishers until its restore has finished.
 	ErrRestoring = fmt.Errorf("%w: the stream is being restored", ErrUnavailable)
 	// ErrRestoreBatch: a RestoreBatch is malformed or does not continue the log.

@@ -43,6 +43,9 @@ type Config struct {
 	Limits protocol.Limits
 	// RetainEvery is the interval of retention. The default is 10 s.
 	RetainEvery time.Duration
+	// CurrentSettings answers with a stream's settings as a quorum of the metadata has them after the call. A leader
+	// asks before it deletes messages. If it is nil, the replica's own settings count as current.
+	CurrentSettings func(stream chunk.Incarnation, answer func(Settings, error))
 	// Disk configures the monitoring of the disk.
 	Disk DiskConfig
 	// Clocks returns the known clocks of the cluster's members.

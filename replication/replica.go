@@ -60,7 +60,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	if n.config.History != nil {
 		c.history = n.config.History(s.Incarnation)
 	}
-	r.retention = retainer{core: c}
+	r.retention = retainer{core: c, confirmEpoch: r.requests.confirmEpoch}
 	r.damage = damage{core: c, retention: &r.retention}
 	pending := tracking.NewPending(s.Settings.Log.Caps)
 	r.usage = usage{core: c, stores: &r.stores, pending: pending, polled: r.pacing.renewGrace}
@@ -324,6 +324,9 @@ func (s *Settings) deletes() bool { return s.retains() || s.boundsLocally() }
 func (r *Replica) configure(s Settings) {
 	promoted := r.core.stream.Settings.Mirror && !s.Mirror
 	r.pacing.recountExpiry(r.core.stream.Settings.Gaps, s.Gaps)
+	if s.limits() != r.core.stream.Settings.limits() {
+		r.retention.withdraw()
+	}
 	r.core.stream.Settings = s
 	r.core.setStamp()
 	if promoted {
@@ -334,7 +337,6 @@ func (r *Replica) configure(s Settings) {
 	r.mirrored.Store(s.Mirror)
 	r.restoring.Store(s.Restoring)
 	r.retention.limited.Store(s.deletes())
-	r.retention.expired.Store(0)
 	r.assembly.draft.filterLength = s.FilterLength
 	if r.core.run != nil {
 		r.core.run.log.Configure(s.Log)

@@ -120,9 +120,19 @@ func (r *requests) awaitTail(done func(error)) { r.awaitCommit(r.core.run.log.Ta
 
 // awaitCommit is awaitTail for any chunk. It also waits for the epoch's barrier.
 func (r *requests) awaitCommit(lsn chunk.LSN, done func(error)) {
+	r.await(protocol.Input{Kind: protocol.InQuery, LSN: lsn}, done)
+}
+
+// confirmEpoch calls done when a majority has confirmed that this replica still leads.
+func (r *requests) confirmEpoch(done func(error)) {
+	r.await(protocol.Input{Kind: protocol.InConfirm}, done)
+}
+
+func (r *requests) await(query protocol.Input, done func(error)) {
 	r.lastID++
 	r.queries[r.lastID] = sequenceQuery{answer: func(_ uint64, _ bool, err error) { done(err) }}
-	r.core.step(protocol.Input{Kind: protocol.InQuery, ID: r.lastID, LSN: lsn})
+	query.ID = r.lastID
+	r.core.step(query)
 }
 
 // answer completes a sequence query.

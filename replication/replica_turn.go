@@ -62,9 +62,7 @@ func (r *Replica) Turn() (again bool) {
 		u.log.SetCommit(u.protocol.Persistable())
 	}
 	r.assembly.forgetUnused()
-	checksLimits := r.retention.due
-	r.retention.apply()
-	if checksLimits {
+	if checked := r.retention.apply(); checked {
 		r.pacing.observeStart()
 		r.pacing.storePastDeleted()
 		r.pacing.watchUsage()

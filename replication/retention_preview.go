@@ -57,7 +57,7 @@ type retentionQuery struct {
 // the stream has messages in tiered storage. Then another goroutine searches the bucket and calls
 // answer, so that the loop does not wait.
 //
-// Errors: ErrNotLeader if q.Run is set, segstore.ErrHistory if q.TrimAt is set, ErrUnavailable,
+// Errors: ErrNotLeader or ErrUnconfirmed if q.Run is set, segstore.ErrHistory if q.TrimAt is set, ErrUnavailable,
 // ErrClosed.
 func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, error)) {
 	if !q.logOnly {

@@ -50,22 +50,15 @@ func (r *retainer) evictionEnd() (_ chunk.Offset, ok bool) {
 	return 0, false
 }
 
-// evict drops the requested units that the bucket has. Unlike the local limits, it may take the last message:
-// during a disk alarm, no newer one can arrive.
-func (r *retainer) evict(saved *retention.Saved) error {
+// eviction returns the policy that drops the requested units that the bucket has, and asks for the upload of the others.
+// Unlike the local limits, it may take the last message: during a disk alarm, no newer one can arrive.
+func (r *retainer) eviction(saved *retention.Saved, expired chunk.Offset) (_ retention.Policy, wanted bool) {
 	end, _ := r.evictionEnd()
-	if end == 0 {
-		return nil
-	}
 	if end > saved.Next.Offset {
 		r.requestParts(end)
 	}
-	if !saved.MayEvict(r.core.run.log.First(), chunk.Offset(r.expired.Load())) {
-		return nil
-	}
 	policy := retention.Policy{Trim: retention.Trim{Before: end, Newest: math.MaxInt64}, Floor: &saved.Next.Offset}
-	_, err := r.core.run.log.Retention.Apply(policy, 0)
-	return err
+	return policy, end != 0 && saved.MayEvict(r.core.run.log.First(), expired)
 }
 
 // requestParts has the messages below an offset uploaded as parts, however few they are.

@@ -133,26 +133,29 @@ func searchOf(ctx context.Context, h History) retention.Search {
 	}
 }
 
-// boundLocally drops the retention units that exceed the local limits and are in the bucket already.
-func (r *retainer) boundLocally() error {
+// localPolicies drop the retention units that are in the bucket already, and exceed the local limits or must be evicted.
+// expired is where the stream's own limits want it to begin.
+func (r *retainer) localPolicies(expired chunk.Offset) (policies []timedPolicy) {
 	c := r.core
 	s := &c.stream.Settings
 	saved, ok := c.saved()
-	_, next := c.run.protocol.Commit()
-	floor := saved.LocalFloor(c.run.log.First(), next, chunk.Offset(r.expired.Load()))
 	if !ok {
 		return nil
 	}
-	if err := r.evict(&saved); err != nil || floor == 0 {
-		return err
+	if eviction, wanted := r.eviction(&saved, expired); wanted {
+		policies = append(policies, timedPolicy{Policy: eviction})
+	}
+	_, next := c.run.protocol.Commit()
+	floor := saved.LocalFloor(c.run.log.First(), next, expired)
+	if floor == 0 {
+		return policies
 	}
 	policy := retention.Policy{BytesMax: s.LocalBytes, Floor: &floor, Local: true}
 	now, known := c.node.time.TimeForAge(s.LocalAge, c.now)
 	if known {
 		policy.AgeMax = s.LocalAge.Milliseconds()
 	}
-	_, err := c.run.log.Retention.Apply(policy, now)
-	return err
+	return append(policies, timedPolicy{policy, now})
 }
 
 // reportTimeout bounds the bucket search for a retention report. It is shorter than the timeout of a node

@@ -35,13 +35,12 @@ func (r *Retention) Apply(policy retention.Policy, now chunk.Timestamp) (moved b
 	return true, r.moveStart(n)
 }
 
-// Expired returns the offset at which a policy would start the log if tiered storage did not
-// hold it back (Policy.Floor), or 0.
-func (r *Retention) Expired(policy retention.Policy, now chunk.Timestamp) chunk.Offset {
+// Due returns the offset at which Apply would start the log, or 0 if it would drop nothing.
+func (r *Retention) Due(policy retention.Policy, now chunk.Timestamp) chunk.Offset {
 	in := r.input()
 	in.Policy = policy
 	in.Now = now
-	return retention.Expired(in)
+	return retention.Due(&in)
 }
 
 // Units reports what a policy would do with each retention unit now, oldest first. A unit is

@@ -34,6 +34,7 @@ type Host struct {
 
 	local   Local
 	queue   *queue
+	queries settingsQueries
 	stopped *Stopped
 	log     hclog.Logger
 	started time.Time
@@ -53,6 +54,7 @@ type Host struct {
 func New(c *config.Config, store *segstore.Store, replicas *replication.Node, stopped *Stopped, log hclog.Logger) *Host {
 	node := protocol.NodeID(c.NodeName)
 	h := &Host{LookupEvery: time.Second, queue: newQueue(), stopped: stopped, log: log, started: time.Now(), roster: planner.NewRoster(node)}
+	h.queries.wake = make(chan struct{}, 1)
 	h.local = Local{
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
@@ -107,6 +109,7 @@ func (h *Host) Follow(c *cluster.Cluster) {
 	}
 	h.work.Go(func() { h.sweepFolders(c) })
 	h.work.Go(func() { h.dropUnlisted(c) })
+	h.work.Go(func() { h.answerQueries(c) })
 }
 
 // Stop waits for the work in progress. It leaves the replicas running.

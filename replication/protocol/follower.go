@@ -71,7 +71,7 @@ func (f *Follower) step(now Tick, in *Input, out []Output) []Output {
 		return f.truncationDone(out)
 	case InDurable:
 		return f.ack(out)
-	case InAppend, InQuery, InTransfer:
+	case InAppend, InQuery, InConfirm, InTransfer:
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: ReasonNotLeader, Epoch: f.journal.Promise})
 	}
 	return out

@@ -59,6 +59,9 @@ const (
 	// InQuery asks whether a publisher's sequence, applied by the chunk LSN,
 	// may be answered; ID returns with the answer.
 	InQuery
+	// InConfirm asks only whether a majority still follows this leader. Unlike InQuery, it does not wait for
+	// the barrier, which a follower with a full disk may be unable to take (E5).
+	InConfirm
 
 	// From other replicas.
 
@@ -79,7 +82,7 @@ const (
 
 var inputNames = [...]string{"none", "fence", "assign", "config", "registered", "transfer",
 	"persisted", "durable", "truncated", "reset", "log-start", "damaged", "salvaged", "failed", "closed", "append", "flushed",
-	"stored", "query", "connected", "disconnected", "message", "read", "read-end", "tick"}
+	"stored", "query", "confirm", "connected", "disconnected", "message", "read", "read-end", "tick"}
 
 func (k InputKind) String() string { return inputNames[k] }
 

@@ -79,7 +79,7 @@ func (l *Leader) step(now Tick, in *Input, out []Output) []Output {
 		return l.readEnd(now, in, out)
 	case InStored:
 		return l.stored(now, in.ID, out)
-	case InQuery:
+	case InQuery, InConfirm:
 		return l.query(in, out)
 	case InTransfer:
 		return l.handOver(now, in, out)

@@ -32,11 +32,13 @@ func (l *Leader) shareable(p *Progress) bool {
 		(!p.pendingSet || p.pendingTo < l.version)
 }
 
-// query is a client's waiting query for a publisher's last sequence (F3).
+// query is a client's waiting query for a publisher's last sequence (F3), or a leader's own before it deletes (E5).
 type query struct {
 	id    uint64
 	lsn   chunk.LSN // chunk that applied the sequence
 	round uint64    // the first round of checks that begins after the query arrived
+	// epochOnly means that the round alone answers the query.
+	epochOnly bool
 }
 
 // query queues a sequence query. It is answered when its chunk is committed and a majority
@@ -45,7 +47,7 @@ func (l *Leader) query(in *Input, out []Output) []Output {
 	if len(l.queries) >= l.limits.Queries {
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: ReasonBusy, Epoch: l.epoch})
 	}
-	q := query{id: in.ID, lsn: in.LSN, round: l.round + 1}
+	q := query{id: in.ID, lsn: in.LSN, round: l.round + 1, epochOnly: in.Kind == InConfirm}
 	l.queries = append(l.queries, q)
 	if !l.asking {
 		out = l.ask(out)
@@ -91,7 +93,8 @@ func (l *Leader) answer(out []Output) []Output {
 }
 
 func (l *Leader) answerable(q query) bool {
-	return q.round <= l.checked && l.ready && q.lsn <= l.commit
+	committed := l.ready && q.lsn <= l.commit
+	return q.round <= l.checked && (q.epochOnly || committed)
 }
 
 // confirmed reports whether a majority of the voters has confirmed the round.

@@ -12,7 +12,7 @@ const (
 
 	// OutReport answers InFence ID: Report, to which the driver adds Pending.
 	OutReport
-	// OutRefuse answers InFence, InAssign, InAppend, InTransfer or InQuery ID with Reason; Epoch
+	// OutRefuse answers InFence, InAssign, InAppend, InTransfer, InQuery or InConfirm ID with Reason; Epoch
 	// is the lowest one that the replica accepts.
 	OutRefuse
 	// OutPropose asks for a metadata command: Proposal.

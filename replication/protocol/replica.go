@@ -164,7 +164,7 @@ func (r *Replica) stop(why Reason, out []Output) []Output {
 
 func (r *Replica) stoppedStep(in *Input, out []Output) []Output {
 	switch in.Kind {
-	case InFence, InAssign, InAppend, InQuery, InTransfer:
+	case InFence, InAssign, InAppend, InQuery, InConfirm, InTransfer:
 		return append(out, Output{Kind: OutRefuse, ID: in.ID, Reason: ReasonStoppedRun, Epoch: r.journal.Promise})
 	}
 	return out

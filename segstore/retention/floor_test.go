@@ -18,8 +18,8 @@ func TestRetain_stopsAtFloor(t *testing.T) {
 	}
 	for floor, want := range map[chunk.Offset]int{0: 0, 19: 1, 20: 2, 30: 3, 40: 3} {
 		in.Policy.Floor = &floor
-		if got := Retain(&in); got != want || Expired(in) != 30 {
-			t.Errorf("with floor %d, %d segments go and the limit wants offset %d", floor, got, Expired(in))
+		if got := Retain(&in); got != want || Due(&in) != 10*chunk.Offset(want) {
+			t.Errorf("with floor %d, %d segments go and the log would start at offset %d", floor, got, Due(&in))
 		}
 		if held := Units(&in)[2].Hold == HoldFloor; held != (want < 3) {
 			t.Errorf("with floor %d, the third unit is %+v", floor, Units(&in)[2])

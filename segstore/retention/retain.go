@@ -93,10 +93,9 @@ func Retain(in *RetainInput) int {
 	return starts[keep]
 }
 
-// Expired returns the offset at which Retain would start the log without a floor, or 0 if it would remove nothing.
-func Expired(in RetainInput) chunk.Offset {
-	in.Policy.Floor = nil
-	if n := Retain(&in); n > 0 {
+// Due returns the offset at which Retain would start the log, or 0 if it would remove nothing.
+func Due(in *RetainInput) chunk.Offset {
+	if n := Retain(in); n > 0 {
 		return in.Segments[n].BaseOffset
 	}
 	return 0
