@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K19:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K20:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
@@ -32,6 +32,7 @@ import (
 // These steps need a settled cluster:
 //
 //	calls [large]                   checks the answers to single requests, or to the costly ones; see kafka_calls.go
+//	lengthen cut|freeze             lengthens the limits of topics while their leader is away, and lets it lead again
 //	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
 //	                                it needs five nodes, and leaves two of them killed
 //	groups ASSIGNOR                 starts the groups of kafka_groups.go; it precedes produce
@@ -129,6 +130,8 @@ func (w *world) doForKafka(s step) (done bool) {
 	case s.verb == "calls":
 		w.runCallTrials()
 		w.runBackupTrial()
+	case s.verb == "lengthen":
+		w.lengthenBehindLeader(s.words[0])
 	case s.verb == "salvage":
 		w.recoverTopic()
 	default:

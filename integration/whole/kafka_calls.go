@@ -114,15 +114,21 @@ func (w *world) newCallTrial(rule, name string) *callTrial {
 // runAlone gives a trial its virtual host for as long as it runs.
 func (t *callTrial) runAlone(run func(*callTrial)) {
 	defer t.close()
+	t.addOwnVHost()
+	run(t)
+	t.deleteOwnVHost()
+}
+
+func (t *callTrial) addOwnVHost() {
 	t.addVHost(t.vhost)
 	t.addUser(t.vhost)
 	t.operate("permission set %s %[1]s --configure .* --write .* --read .*", t.vhost)
 	if t.packs {
 		t.operate("policy set --yes packing .* --vhost %s --compression-type producer", t.vhost)
 	}
-	run(t)
-	t.operate("vhost delete %s --now --yes", t.vhost)
 }
+
+func (t *callTrial) deleteOwnVHost() { t.operate("vhost delete %s --now --yes", t.vhost) }
 
 func (t *callTrial) close() {
 	for _, c := range t.conns {

@@ -29,6 +29,7 @@ func GenerateKafka(seed uint64) Script {
 	if seed%3 == 1 {
 		g.say("calls large")
 	}
+	g.say("lengthen %s", []string{"cut", "freeze"}[seed/2%2])
 	g.say("groups %s", []string{cooperativeAssignor, roundRobinAssignor, rangeAssignor, stickyAssignor}[seed%4])
 	codecs := slices.Sorted(maps.Keys(kafkaCodecs))
 	first := int(seed % uint64(len(codecs)))

@@ -63,7 +63,7 @@ func (w *world) announce(s step) {
 	hitsOne := len(s.nodes) == 1 && w.settled >= 3
 	switch s.verb {
 	case "set", "wait", "await", "copy", "quorum", "settle", "expect", "define", "leader", "grow", "bind", "prefix", "rewind", "check", "pause", "revoke", "grant":
-	case "kafka", "pack", "produce", "burst", "visit", "groups", "deploy", "rebalance", "trials", "calls", "salvage":
+	case "kafka", "pack", "produce", "burst", "visit", "groups", "deploy", "rebalance", "trials", "calls", "lengthen", "salvage":
 	case "roll":
 		if len(s.words) == 0 { // a slow one announces each stop
 			l.disturb(lostWithAll)
