@@ -186,8 +186,26 @@ func (b *RestoreBatch) check() error {
 	return nil
 }
 
-func restoredOffset(o tracking.StoredOffset) *TrackingChange {
-	return &TrackingChange{Reference: o.Name, Offset: o.Offset, Metadata: o.Metadata}
+func restoredOffset(o tracking.StoredOffset) TrackingChange {
+	return TrackingChange{Reference: o.Name, Offset: o.Offset, Metadata: o.Metadata, Use: o.Use}
+}
+
+// restoredOffsets moves all times of use forward until the latest is now. No consumer could run while the stream was
+// only a backup, so that time must not count as idle.
+func restoredOffsets(offsets []tracking.StoredOffset, now chunk.Timestamp) []TrackingChange {
+	var latest chunk.Timestamp
+	for _, o := range offsets {
+		latest = max(latest, o.Use.Last)
+	}
+	changes := make([]TrackingChange, len(offsets))
+	for i, o := range offsets {
+		if o.Use.Known() && latest < now {
+			o.Use.First += now - latest
+			o.Use.Last += now - latest
+		}
+		changes[i] = restoredOffset(o)
+	}
+	return changes
 }
 
 // restorer writes a RestoreBatch in the leader's event loop.
@@ -235,11 +253,17 @@ func (r restorer) appendChunk(content *chunk.Content) error {
 func (r restorer) appendTracking(batch *RestoreBatch) error {
 	c := r.core
 	c.stamp = max(c.stamp, c.node.time.Time(c.now))
-	for _, o := range batch.Offsets {
-		r.pacing.change(restoredOffset(o))
+	changes := restoredOffsets(batch.Offsets, c.stamp)
+	if len(changes) > 0 && !r.pacing.beginTimes() {
+		return ErrUnavailable
 	}
+	for i := range changes {
+		r.pacing.change(&changes[i])
+	}
+	r.pacing.copyTimes(changes)
 	if !r.pacing.startSegment(plan.RollControl, batch.Sequences) {
 		return ErrUnavailable
 	}
+	r.pacing.writeTimes() // the snapshot has them, so this only ends their copying
 	return nil
 }

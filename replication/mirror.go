@@ -2,6 +2,7 @@ package replication
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/millrace/millrace/replication/protocol"
@@ -52,7 +53,9 @@ type MirrorBatch struct {
 	// survive an election that drops the uncommitted chunks (F5). A Position of 0 changes nothing.
 	Offsets  []TrackingChange
 	Position chunk.Offset
-	Chunks   []MirrorChunk
+	// Times change only the Use of their names.
+	Times  []TrackingChange
+	Chunks []MirrorChunk
 	// Sequences correct those of the mirror after the last chunk.
 	Sequences []tracking.SequenceUpdate
 }
@@ -156,7 +159,7 @@ func (b *MirrorBatch) changes() (all []TrackingChange) {
 func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 }
 
 func (b *MirrorBatch) onlyCheckpoint() bool {
-	return len(b.Checkpoint) > 0 && !b.writes() && len(b.Offsets) == 0 && b.Position == 0
+	return len(b.Checkpoint) > 0 && !b.writes() && len(b.Offsets)+len(b.Times) == 0 && b.Position == 0
 }
 
 func (b *MirrorBatch) check() error {
@@ -171,7 +174,7 @@ func (b *MirrorBatch) check() error {
 			return fmt.Errorf("the chunk at offset %d has too many publishers", c.BaseOffset)
 		}
 	}
-	for _, o := range b.Offsets {
+	for _, o := range slices.Concat(b.Offsets, b.Times) {
 		if err := o.check(); err != nil {
 			return err
 		}
@@ -254,15 +257,22 @@ func (m copier) storeOffsets(batch *MirrorBatch) {
 	p := m.pacing
 	p.takeStores() // clients' earlier stores go first
 	before := p.pending.Version()
-	p.protect(func() {
-		for _, c := range batch.changes() {
-			if readsHere := p.usage.names[c.Reference] == tracking.Subscribed; !c.Forget || !readsHere {
-				p.change(&c)
-			}
+	var copied []TrackingChange
+	for _, c := range batch.changes() {
+		if readsHere := p.usage.names[c.Reference] == tracking.Subscribed; !c.Forget || !readsHere {
+			p.change(&c)
 		}
-	})
-	if p.pending.Withholds() { // the followers would otherwise hold the position without these offsets
+		if !c.Forget && !reservedForMirror(c.Reference) {
+			copied = append(copied, c)
+		}
+	}
+	hasTimes := p.copyTimes(append(copied, batch.Times...))
+	// The followers would hold the position without offsets that have metadata, and a barrier takes no name beyond the cap.
+	if hasTimes || p.pending.Withholds() || p.pending.Overfull() || p.pending.Excess(m.core.run.log.Tracking()) > 0 {
 		p.flush()
+	}
+	if hasTimes {
+		p.writeTimes()
 	}
 	if p.pending.Version() != before {
 		m.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})

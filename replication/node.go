@@ -83,10 +83,12 @@ type Config struct {
 	// Evicted is called when a stream has evicted references because it has too many, at
 	// most once a minute for each stream.
 	Evicted func(chunk.Incarnation, tracking.Stats)
+	// EstablishedEvicted is called for each name that a leader evicts for a new one, if tracking.Victim.Established holds.
+	EstablishedEvicted func(chunk.Incarnation, tracking.Victim)
 	// StaleEvicted is called for each stored offset that a leader evicts after Settings.Grace. expired
 	// counts the messages that its consumer has missed.
 	StaleEvicted func(stream chunk.Incarnation, reference string, expired uint64)
-	// Notices takes the reports of kind LateIDs. It may be nil.
+	// Notices takes the reports of the kinds LateIDs and OffsetEvicted. It may be nil.
 	Notices *notices.List
 	// LateID is called when a publisher enters that list.
 	LateID func(stream chunk.Incarnation, publisherName string, id uint64)
@@ -291,8 +293,9 @@ func (n *Node) closeReplicas(ctx context.Context) error {
 // sweep closes the files of idle streams and runs retention on streams that have limits.
 func (n *Node) sweep() {
 	n.config.Store.CloseUnused()
+	now := chunk.Timestamp(n.time.Monotonic(n.config.Clock.Now()).Milliseconds())
 	n.EachReplica(func(r *Replica) {
-		if r.retention.limited.Load() || r.usage.watched.Load() {
+		if r.retention.limited.Load() || r.usage.watched.Load() || r.pacing.censusIsDue(now) {
 			r.inbox.post(event{kind: eventRetain})
 		}
 	})

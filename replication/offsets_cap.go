@@ -1,8 +1,12 @@
 package replication
 
 import (
-	"github.com/millrace/millrace/replication/protocol"
+	"fmt"
+	"time"
+
+	"github.com/millrace/millrace/internal/notices"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file lets new consumer names into a stream that is near its cap, the limit on names with a
@@ -54,20 +58,47 @@ func (p *pacing) takeStores() {
 	}
 }
 
-// protect runs stores so that the cap evicts unused names first.
-func (p *pacing) protect(stores func()) {
-	p.pending.Protect(p.core.run.log.Tracking(), p.usage.of, stores)
+// evict deletes the names that must make room for the pending ones, and reports the established ones among them. Call
+// it just before the pending offsets are taken.
+func (p *pacing) evict() {
+	c := p.core
+	now := p.timeOfUseNow()
+	victims := p.pending.Evict(c.run.log.Tracking(), p.usage.of, now)
+	if len(victims) > 0 {
+		p.stores.forget()
+	}
+	for _, v := range victims {
+		if v.Established(now) {
+			p.reportEvicted(v)
+		}
+	}
+}
+
+// OffsetEvicted is the notice about a consumer that had run for long, and whose offset the cap has evicted.
+var OffsetEvicted = notices.Kind{Code: "offset_evicted", Lasts: time.Hour}
+
+func (p *pacing) reportEvicted(v tracking.Victim) {
+	config := &p.core.node.config
+	stream := p.core.stream.Incarnation
+	consumerName, _ := tracking.ConsumerOf(v.Name)
+	config.Notices.Report(OffsetEvicted, notices.Subject{Stream: uint64(stream), Name: consumerName}, func(fmt.Stringer) fmt.Stringer { return nil })
+	if config.EstablishedEvicted != nil {
+		config.EstablishedEvicted(stream, v)
+	}
+}
+
+// flushIfOverfull writes the pending offsets if the followers could not hold them all.
+func (p *pacing) flushIfOverfull() {
+	if p.pending.Overfull() {
+		p.flush()
+	}
 }
 
 // query is lookup for a client, which thereby uses the name.
 func (p *pacing) query(name string) (chunk.Offset, bool, error) {
 	offset, ok, err := p.lookup(name)
-	if ok && p.accepts() && p.usage.touch(name) {
-		before := p.pending.Version()
-		p.pending.RewriteUsed(p.core.run.log.Tracking(), p.usage.of)
-		if p.pending.Version() != before {
-			p.core.step(protocol.Input{Kind: protocol.InStored, ID: p.pending.Version()})
-		}
+	if ok && p.accepts() {
+		p.usage.touch(name)
 	}
 	return offset, ok, err
 }

@@ -86,7 +86,7 @@ type commits struct {
 	// These describe the commits that are taken and not written.
 	waiting  []func(error)
 	names    []string // whose pending offsets they need
-	needsAll bool     // they need all pending offsets: a new name must come with the rewrites that protect others (F10)
+	needsAll bool     // they need all pending offsets: a new name must come with the deletion that makes room for it (F10)
 	// The log's tail when the first one was taken, and when the last one was.
 	firstTail, tail chunk.Tail
 }
@@ -134,18 +134,12 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 		return ErrMetadataFull
 	}
 	p.observeStart()
-	wasUnused := p.usage.touch(name) // the cap must not undo the commit at once
-	p.protect(func() {
-		for i := range changes {
-			p.change(&changes[i])
-			_, isLogged := state.Offset([]byte(changes[i].Reference))
-			c.needsAll = c.needsAll || !isLogged
-			c.names = append(c.names, changes[i].Reference)
-		}
-	})
-	if before := p.pending.Version(); wasUnused { // a pending name may be about to evict this one
-		p.pending.RewriteUsed(state, p.usage.of)
-		c.needsAll = c.needsAll || p.pending.Version() != before
+	p.usage.touch(name) // the cap must not undo the commit at once
+	for i := range changes {
+		p.change(&changes[i])
+		_, isLogged := state.Offset([]byte(changes[i].Reference))
+		c.needsAll = c.needsAll || !isLogged
+		c.names = append(c.names, changes[i].Reference)
 	}
 	p.stores.countCommit()
 	c.tail = c.core.run.protocol.Tail()

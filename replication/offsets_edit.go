@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -102,6 +103,8 @@ type TrackingChange struct {
 	Publisher bool
 	Offset    chunk.Offset
 	Metadata  string
+	// Use is the name's time of use in the stream that a mirror or a restore copies.
+	Use tracking.TimeOfUse
 	// Before, if not 0, lets the change happen only if the last update of the
 	// stored offset is older.
 	Before chunk.Timestamp
@@ -112,6 +115,9 @@ type TrackingChange struct {
 func (c TrackingChange) check() error {
 	if len(c.Metadata) > tracking.MetadataLengthMax {
 		return ErrMetadataLength
+	}
+	if !c.Use.Valid() {
+		return fmt.Errorf("%q has the time of use %v", c.Reference, c.Use)
 	}
 	return checkReference(c.Reference)
 }
@@ -144,8 +150,7 @@ func (r *Replica) BeginChangeTracking(changes []TrackingChange, done func(change
 	})
 }
 
-// changesAtOnce bounds the changes between two flushes. The stream's limit on offsets
-// bounds them too, because tracking.Pending drops its oldest entries beyond that.
+// changesAtOnce bounds the changes between two flushes.
 const changesAtOnce = 1000
 
 // changeTracking applies the changes. If it returns nil, done is called later.
@@ -165,28 +170,25 @@ func (e *editor) changeTracking(changes []TrackingChange, done func([]string, er
 	e.pacing.observeStart()
 	e.pacing.flush()
 	tail := e.core.run.protocol.Tail()
-	atOnce := min(changesAtOnce, e.core.stream.Settings.offsetsMax())
 	if len(changes) == 1 && !changes[0].Forget { // the cap must not undo the change at once
 		e.pacing.usage.touch(changes[0].Reference)
 	}
 	var changed []string
 	var writers []tracking.SequenceUpdate
-	for part := range slices.Chunk(changes, atOnce) {
+	for part := range slices.Chunk(changes, changesAtOnce) {
 		if !e.pacing.accepts() {
 			return ErrUnavailable
 		}
-		e.pacing.protect(func() {
-			for _, c := range part {
-				if c.Publisher {
-					if _, ok := e.core.run.log.Tracking().Sequence([]byte(c.Reference)); ok {
-						writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
-						changed = append(changed, c.Reference)
-					}
-				} else if !reservedForMirror(c.Reference) && e.pacing.changeWithStart(&c) {
+		for _, c := range part {
+			if c.Publisher {
+				if _, ok := e.core.run.log.Tracking().Sequence([]byte(c.Reference)); ok {
+					writers = append(writers, tracking.SequenceUpdate{Ref: c.Reference, Forget: true})
 					changed = append(changed, c.Reference)
 				}
+			} else if !reservedForMirror(c.Reference) && e.pacing.changeWithStart(&c) {
+				changed = append(changed, c.Reference)
 			}
-		})
+		}
 		e.pacing.flush()
 	}
 	if e.pacing.expiry.First() > 0 { // a new value may be stale at once

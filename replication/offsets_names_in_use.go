@@ -21,8 +21,8 @@ type Usage struct {
 //
 // Consumers connect to any node, so the leader has to poll. A poll at fixed intervals would not do: a
 // burst of new names could fill the cap between two polls, or before a new leader's first one. So
-// work that may evict a name waits for a poll that begins after it. A stream with room and without stale
-// offsets never polls.
+// work that may evict a name waits for a poll that begins after it. Otherwise a stream polls only while it
+// has stale offsets, and for its census.
 type usage struct {
 	core    *core
 	stores  *stores
@@ -55,10 +55,10 @@ func (u *usage) polls() bool { return u.core.node.config.PollUsage != nil }
 
 // of returns how a name is used.
 func (u *usage) of(name string) tracking.Use {
-	if _, ok := u.recent[name]; ok || reservedForMirror(name) {
+	consumerName, _ := tracking.ConsumerOf(name) // a remembered start is kept with its consumer
+	if u.recent[name] != 0 || u.recent[consumerName] != 0 || reservedForMirror(name) {
 		return tracking.Subscribed
 	}
-	consumerName, _ := tracking.ConsumerOf(name) // a remembered start is kept with its consumer
 	return max(u.names[consumerName], u.likely[name])
 }
 
@@ -67,19 +67,17 @@ func (u *usage) mayBeUsed(r tracking.StoredOffset) bool {
 	return u.of(r.Name) != tracking.Unused || u.resumed.MayUse(r.Offset)
 }
 
-// touch protects a name until a poll can tell whether its client has stayed. It reports whether the name was unused.
-func (u *usage) touch(name string) (wasUnused bool) {
+// touch protects a name until a poll can tell whether its client has stayed.
+func (u *usage) touch(name string) {
 	if u.names == nil && u.begun == u.answered {
-		return false // nothing is evicted before the next poll
+		return // nothing is evicted before the next poll
 	}
-	wasUnused = u.of(name) == tracking.Unused
 	if u.recent == nil {
 		u.recent = map[string]uint64{}
 	}
 	if len(u.recent) < u.core.stream.Settings.offsetsMax() {
 		u.recent[name] = u.nextPoll()
 	}
-	return wasUnused
 }
 
 // knownAsOf returns the monotonic time from which all uses are known, or false while a node gives no answer.

@@ -37,6 +37,8 @@ type pacing struct {
 	evictionsReported time.Time
 	publisherMemory   int64 // at the last updateStats
 
+	census census
+
 	// storesPoll is the last poll for which takeStores has held a store back.
 	storesPoll uint64
 
@@ -93,7 +95,9 @@ func (p *pacing) lead() bool {
 	for i := range updates {
 		before.epoch = max(before.epoch, updates[i].Epoch)
 	}
+	updates, newNames := c.run.log.Tracking().Fitting(updates)
 	p.pending.Lead(c.epoch)
+	p.census.restart(c.monotonic)
 	p.ledSince = c.monotonic
 	p.lastUser = c.monotonic - trailerWait
 	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.monotonic)
@@ -102,6 +106,10 @@ func (p *pacing) lead() bool {
 		return false
 	}
 	p.stores.lead(c.epoch, before)
+	for _, u := range newNames { // they would evict others, so they wait for a poll like a client's (F10)
+		_, _, _, _ = p.stores.put(Origin{}, u.Ref, u.Offset, c.node.position(c.now)) // the gate has just opened
+		c.inbox.wake()
+	}
 	p.finishPromotion()
 	return c.failed == nil
 }
@@ -111,6 +119,7 @@ func (p *pacing) stepDown() {
 	p.pacer = nil
 	p.expiry = tracking.Expiry{}
 	p.usage.stepDown()
+	p.census.stop()
 }
 
 // accepts reports whether stored offsets may change now.
@@ -131,16 +140,15 @@ func (p *pacing) takeStoresExcept(hold func(*latestStore) bool) {
 	p.observeStart()
 	state := c.run.log.Tracking()
 	before := p.pending.Version()
-	p.protect(func() {
-		for _, s := range p.stored {
-			if !reservedForMirror(s.consumerName) && p.pacer.Store(state, s.consumerName, s.offset, c.stamp, c.monotonic) == tracking.Back {
-				p.urgent = true
-			}
-			if tracking.ReplacesStart(s.offset) {
-				p.forgetStart(s.consumerName)
-			}
+	for _, s := range p.stored {
+		if !reservedForMirror(s.consumerName) && p.pacer.Store(state, s.consumerName, s.offset, c.stamp, c.monotonic) == tracking.Back {
+			p.urgent = true
 		}
-	})
+		if tracking.ReplacesStart(s.offset) {
+			p.forgetStart(s.consumerName)
+		}
+	}
+	p.flushIfOverfull()
 	if p.pending.Version() == before {
 		p.pending.Skip() // no value is new, but the followers must hear that clients have stored (F8)
 	}
@@ -206,6 +214,7 @@ func (p *pacing) dueInTrailer() bool {
 func (p *pacing) userTrailer(sequences []tracking.SequenceUpdate, space int) (trailer []byte, offsetBytes int) {
 	p.updates = p.updates[:0]
 	if p.dueInTrailer() {
+		p.evict()
 		p.updates = p.pending.Take(p.updates, space)
 	}
 	p.trailer = p.core.run.log.Tracking().EncodeTrailer(p.trailer[:0], false, sequences, nil)
@@ -249,6 +258,7 @@ func (p *pacing) writeDelta() {
 		if p.pending.Len() == 0 {
 			return // the new segment's snapshot included them
 		}
+		p.evict()
 		p.updates = p.pending.Take(p.updates[:0], chunk.TrailerLengthMax)
 		p.trailer = tracking.EncodeDelta(p.trailer[:0], p.updates)
 		length, ok := c.appendControl(chunk.Delta, 0, p.trailer)
@@ -263,6 +273,9 @@ func (p *pacing) writeDelta() {
 // snapshot of all sequences and offsets, including the pending ones (F1). roll returns false
 // if the replica has stopped.
 func (p *pacing) roll(next plan.Appending) bool {
+	if p.pending.Len() > 0 && !p.beginTimes() {
+		return false
+	}
 	log := p.core.run.log
 	var offsetBytes int64 // bytes of stored offsets that the next chunk will carry
 	if next == plan.AppendingDelta || next == plan.AppendingUser && p.dueInTrailer() {
@@ -290,6 +303,7 @@ func (p *pacing) writeSnapshot(kind plan.RollKind, o tracking.SnapshotOptions) b
 	}
 	o.Now = c.stamp
 	o.Epoch = c.epoch
+	p.evict()
 	o.Evicted = p.evictStale()
 	parts := log.Tracking().EncodeSnapshot(o, p.pending)
 	for i, part := range parts {
@@ -362,6 +376,7 @@ const evictionsEvery = time.Minute
 func (p *pacing) updateStats() {
 	c := p.core
 	stats := c.run.log.Tracking().Stats()
+	p.scheduleCensus(&stats)
 	stats.Offsets -= p.reservedOffsets()
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
 	if grown := stats.PublisherMemory - p.publisherMemory; grown > 0 {

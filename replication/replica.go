@@ -63,7 +63,7 @@ func newReplica(n *Node, s Stream) *Replica {
 	r.retention = retainer{core: c, confirmEpoch: r.requests.confirmEpoch}
 	r.damage = damage{core: c, retention: &r.retention}
 	pending := tracking.NewPending(s.Settings.Log.Caps)
-	r.usage = usage{core: c, stores: &r.stores, pending: pending, polled: r.pacing.renewGrace}
+	r.usage = usage{core: c, stores: &r.stores, pending: pending, polled: r.pacing.polled}
 	r.pacing = pacing{core: c, usage: &r.usage, retention: &r.retention, stores: &r.stores, pending: pending}
 	r.pacing.heard = n.position(n.config.Clock.Now())
 	r.assembly = assembly{core: c, pacing: &r.pacing, publishers: &r.publishers, awaitTail: r.requests.awaitTail}

@@ -108,6 +108,8 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 // do, because its leader knew that first.
 func (w *writer) raiseFor(h *chunk.Header, payload []byte) error {
 	switch j := w.progress.journal; {
+	case !j.InForce(journal.Format10) && tracking.NeedsFormat10(h, payload):
+		return j.Raise(journal.Format10)
 	case !j.InForce(journal.Format9) && needsFormat9(h, payload):
 		return j.Raise(journal.Format9)
 	case h.Extended() && !j.InForce(journal.Format3):

@@ -48,6 +48,7 @@ func TestFormat_aChunkRaisesIt(t *testing.T) {
 		commit := tracking.Update{Ref: "g", Version: 1000, HasMetadata: true, Metadata: "m"}
 		f.append(f.control(chunk.Delta, 0, tracking.EncodeDelta(nil, []tracking.Update{commit})))
 	})
+	chunkRaises(t, journal.Format10, func(f *fixture) { f.append(f.control(chunk.Delta, 0, tracking.AppendTimesStart(nil, 1))) })
 }
 
 func chunkRaises(t *testing.T, format journal.Format, write func(*fixture)) {

@@ -22,13 +22,14 @@ const checkpointVersion = 1
 // short id + 1 or 0), each reference (len, reference, epoch, version, 0 | 1
 // forgotten, time, offset), each short id's (len, reference), in their orders. With flag bit 2,
 // one or more owners (len, reference, LSN, instance) follow up to the end. With flag bit 3, each Kafka
-// producer ends in its batches and each reference in its metadata, even if there are none.
+// producer ends in its batches and each reference in its metadata, even if there are none. With flag bit 4, each
+// reference that is not forgotten then has its time of use (first, length).
 func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 	if s.staging != nil {
 		return dst, false
 	}
 	format9 := s.needsFormat9()
-	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2)|flag(s.owners.len() > 0, 4)|flag(format9, 8))
+	dst = append(dst, checkpointVersion, flag(s.known, 1)|flag(s.shorts.valid, 2)|flag(s.owners.len() > 0, 4)|flag(format9, 8)|flag(s.keepsTimes, 16))
 	for _, v := range []uint64{
 		uint64(s.last.LSN), uint64(s.last.Epoch),
 		uint64(s.publishers.len()), uint64(s.offsets.len()), uint64(len(s.shorts.refs)),
@@ -59,6 +60,9 @@ func (s *State) AppendCheckpoint(dst []byte) (out []byte, ok bool) {
 		if format9 {
 			dst = appendMetadata(dst, e.value.metadata)
 		}
+		if s.keepsTimes && !e.value.forgotten {
+			dst = e.value.use.Append(dst)
+		}
 	}
 	for _, ref := range s.shorts.refs {
 		dst = appendRef(dst, ref)
@@ -82,12 +86,13 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	s := New(caps, 0)
 	version := r.byte()
 	flags := r.byte()
-	if r.failed || version != checkpointVersion || flags > 15 {
+	if r.failed || version != checkpointVersion || flags > 31 {
 		return nil, malformed("checkpoint of version %d, flags %02x", version, flags)
 	}
 	s.known = flags&1 != 0
 	s.shorts.valid = flags&2 != 0
 	format9 := flags&8 != 0
+	s.keepsTimes = flags&16 != 0
 	s.last = chunk.Tail{LSN: chunk.LSN(r.uvarint())}
 	s.last.Epoch = chunk.Epoch(r.uvarint())
 	publishers := r.uvarint()
@@ -133,6 +138,7 @@ func DecodeCheckpoint(caps Caps, b []byte) (*State, error) {
 	}
 	s.trimOffsets()
 	s.justEvicted = nil
+	s.tombstones = nil
 	s.trimPublishers()
 	return s, nil
 }
@@ -175,6 +181,10 @@ func (s *State) loadStored(r *reader, format9 bool) error {
 	if format9 {
 		metadata = string(r.metadata())
 	}
+	var use TimeOfUse
+	if s.keepsTimes && forgotten == 0 {
+		use = r.timeOfUse()
+	}
 	if r.failed {
 		return nil // the caller checks r.failed
 	}
@@ -185,7 +195,7 @@ func (s *State) loadStored(r *reader, format9 bool) error {
 		return malformed("checkpoint's forgotten reference %q has metadata", ref)
 	}
 	e := s.offsets.add(string(ref), epoch, version)
-	e.value = stored{offset: chunk.Offset(offset), time: chunk.Timestamp(time), forgotten: forgotten == 1, metadata: metadata}
+	e.value = stored{offset: chunk.Offset(offset), time: chunk.Timestamp(time), forgotten: forgotten == 1, metadata: metadata, use: use}
 	s.metadata.replace("", metadata)
 	s.forgotten += int(forgotten)
 	return ordered(s.offsets, e)

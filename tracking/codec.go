@@ -25,6 +25,7 @@ const (
 	tagOwnerSet       = 0x05 // ref, instance
 	tagOffset         = 0x11 // ref, version step, offset
 	tagOffsetForget   = 0x12 // ref, version step
+	tagTimes          = 0x13 // begins a delta that has no items; see isTimesDelta
 
 	tagPublisher = 0x21 // ref, LSN, sequence
 	tagStored    = 0x22 // ref, epoch, version, age, offset
@@ -34,6 +35,8 @@ const (
 	// These continue the item before them, in all three kinds of payload.
 	tagBatches  = 0x31 // after a sequence: see KafkaBatches.Append
 	tagMetadata = 0x32 // after an offset: length, bytes
+	// This one is only in snapshots.
+	tagTimeOfUse = 0x33 // after an offset and its metadata: first, length
 )
 
 func malformed(format string, args ...any) error {

@@ -10,7 +10,7 @@
 // follower holds copies for the next election (F5). Pacer decides when to write them, within a byte
 // budget. Outbox holds the stores that no leader has taken yet, on the node of their client (F8).
 // Expiry counts the messages that expire unread, and decides when a stale offset is evicted.
-// Pending.Protect keeps the cap away from the names that are in use (F10).
+// Pending.Evict chooses the names that make room for new ones, by their Use and their TimeOfUse (F10).
 // For Kafka's clients, State also keeps each producer's last batches (KafkaBatches) and each commit's metadata.
 // Position decides where a consumer goes on, from its stored offset and its remembered start.
 //

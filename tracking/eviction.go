@@ -2,9 +2,9 @@ package tracking
 
 import (
 	"cmp"
-	"iter"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -73,113 +73,177 @@ func (r UnnamedStartOffsets) Likeliest(all []StoredOffset, known Uses, offsetsMa
 // Room returns how many new names can surely be stored before the cap evicts one. It may be negative.
 func (p *Pending) Room(s *State) int { return p.most - (s.offsets.len() - s.forgotten) - p.Len() }
 
-// Protect runs a leader's stores, and then makes sure that the cap evicts unused names first.
-//
-// Every replica evicts the least recently written name, because it knows only the log. So Protect
-// stores each name in use again, with its present value, if the pending updates would evict it. Those
-// stores reach the followers and the log together with the new names, so they also survive an election.
-func (p *Pending) Protect(s *State, use func(name string) Use, stores func()) {
-	most := p.most
-	before := p.Len()
-	p.most = math.MaxInt // the set must not drop an update before the victims are chosen
-	stores()
-	p.most = most
-	if p.Len() > before {
-		p.RewriteUsed(s, use)
-	}
+// Excess returns how many names must go before the pending updates fit under the cap.
+func (p *Pending) Excess(s *State) int {
+	added, deleted := p.growth(s)
+	return max(s.offsets.len()-s.forgotten+added-deleted-p.most, 0)
 }
 
-// RewriteUsed stores the names in use again that the cap would evict. Call it when a name has come into use.
-func (p *Pending) RewriteUsed(s *State, use func(name string) Use) {
+// growth counts the names that the pending updates add to the log, and those that they delete from it.
+func (p *Pending) growth(s *State) (added, deleted int) {
+	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
+		switch isLogged := s.live(e.ref) != nil; {
+		case e.value.forget && isLogged:
+			deleted++
+		case !e.value.forget && !isLogged:
+			added++
+		}
+	}
+	return added, deleted
+}
+
+const (
+	// abandonedAfter is how long Kafka keeps the offsets of a stopped group: seven days, in milliseconds.
+	abandonedAfter = 7 * 24 * hour
+	// establishedAfter is the length of use from which an operator must hear of a name's eviction.
+	establishedAfter = hour
+)
+
+// A Victim is a name that the cap has evicted.
+type Victim struct {
+	Name   string
+	Offset chunk.Offset
+	Use    TimeOfUse
+}
+
+// Established reports whether the name was in use for over an hour, and within the last seven days.
+func (v Victim) Established(now chunk.Timestamp) bool {
+	return v.Use.Length() > establishedAfter && !v.Use.abandoned(now)
+}
+
+func (t TimeOfUse) abandoned(now chunk.Timestamp) bool {
+	return t.Known() && now-t.Last >= abandonedAfter
+}
+
+// Evict makes the pending updates fit under the cap, and returns the names that it has deleted for that. A leader
+// must call it just before it writes them.
+//
+// A replica knows only the log, so its cap evicts the least recently written name, which is just that of a stopped
+// consumer. Writing the names that should stay again would cost up to the whole cap for each new name. So the leader
+// deletes its victims, and puts all deletions first. A replica then never holds more names than the cap.
+func (p *Pending) Evict(s *State, use func(name string) Use, now chunk.Timestamp) []Victim {
 	if p.Room(s) >= 0 {
-		return
-	}
-	for _, name := range p.toRewrite(s, use) {
-		p.rewrite(s, name)
-	}
-	p.trim()
-}
-
-// toRewrite returns the names that the cap would evict before a name with a weaker use.
-//
-// The victims should be the names with the weakest use, and among equals the oldest. But replicas
-// evict strictly from the oldest on. So each name that should stay, and is older than a victim,
-// must be stored again, which makes it the newest. Rewriting every name in use would write far
-// more. In this example, two names must go:
-//
-//	oldest first  a           b         c          d        e
-//	use           Subscribed  Accessed  Accessed   Unused   Subscribed
-//	outcome       rewritten   evicted   rewritten  evicted  left alone
-//
-// A single pass could not decide about b, because b goes only if fewer than two unused names exist,
-// and those may come later. So the first pass counts how many victims each use must give, and the
-// second picks them.
-func (p *Pending) toRewrite(s *State, use func(string) Use) (names []string) {
-	excess := p.excess(s)
-	if excess <= 0 {
 		return nil
 	}
-	victims, left := p.countVictims(s, use, excess)
-	for name := range p.evictionOrder(s) {
-		if left == 0 {
-			break
-		}
-		if count := &victims[use(name)]; *count > 0 {
-			*count--
-			left--
-		} else {
-			names = append(names, name)
-		}
+	added, deleted := p.growth(s)
+	overflow := s.offsets.len() - s.forgotten + added - p.most
+	if overflow <= 0 {
+		return nil
 	}
-	return names
+	var victims []Victim
+	if overflow > deleted {
+		victims = chooseVictims(p.candidates(s, use, now), overflow-deleted, p.most)
+	}
+	for _, v := range victims {
+		p.Forget(s, []byte(v.Name), now)
+	}
+	s.offsetsEvicted += uint64(len(victims))
+	p.putDeletionsFirst()
+	return victims
 }
 
-// excess returns how many names the cap evicts at most when the pending updates are written.
-func (p *Pending) excess(s *State) int {
-	names := s.offsets.len() - s.forgotten
-	for e := p.updates.front(); e != nil; e = p.updates.after(e) {
-		if in := s.offsets.byRef[e.ref]; in == nil || in.value.forgotten {
-			names++
+// putDeletionsFirst gives all other updates new versions, in their present order.
+func (p *Pending) putDeletionsFirst() {
+	e := p.updates.front()
+	for range p.updates.len() {
+		next := p.updates.after(e)
+		if !e.value.forget {
+			p.put(e, nil, nil, e.value)
 		}
+		e = next
 	}
-	return names - p.most
 }
 
-// countVictims divides excess evictions among the uses, the weakest first.
-func (p *Pending) countVictims(s *State, use func(string) Use, excess int) (victims [Subscribed + 1]int, total int) {
+// candidate is a name that the cap may evict. Among equally used names, the one with the lowest rank goes first.
+type candidate struct {
+	Victim
+	use  Use
+	rank int64
+}
+
+// candidates returns all names by rank: the abandoned ones, and then the others by the length of their use. Among equals
+// the least recently written comes first.
+//
+// The newest name comes last. Otherwise it would be its own victim, and a full stream would lock out new consumers.
+func (p *Pending) candidates(s *State, use func(string) Use, now chunk.Timestamp) []candidate {
+	all := make([]candidate, 0, s.offsets.len()+p.Len())
+	newest := -1
+	for e := range s.storedAndPending(p) {
+		if e.value.forgotten {
+			continue
+		}
+		c := candidate{Victim: Victim{Name: e.ref, Offset: e.value.offset}, use: use(e.ref)}
+		if s.keepsTimes {
+			c.Use = p.timeOfUse(s, e.ref)
+			c.rank = rankOf(c.Use, now)
+		}
+		if consumerName, isStart := ConsumerOf(e.ref); isStart && s.keepsTimes && s.live(consumerName) != nil {
+			c.rank = max(c.rank, rankOf(p.timeOfUse(s, consumerName), now)) // a start is stored only once
+		}
+		if s.live(e.ref) == nil {
+			newest = len(all)
+		}
+		all = append(all, c)
+	}
+	if newest >= 0 {
+		all[newest].rank = math.MaxInt64
+	}
+	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	return all
+}
+
+func rankOf(use TimeOfUse, now chunk.Timestamp) int64 {
+	if use.abandoned(now) {
+		return int64(use.Last - now)
+	}
+	return use.Length()
+}
+
+// chooseVictims picks count of the ranked candidates, those with the weakest use first.
+//
+// A throwaway name stays Accessed for as long as its connection is open. So such names are spared in only half of the
+// places that subscriptions leave, and those of the lowest ranks count as unused. Otherwise a few connections could
+// push out every stopped consumer.
+func chooseVictims(ranked []candidate, count, offsetsMax int) (victims []Victim) {
 	var found [Subscribed + 1]int
-	for name := range p.evictionOrder(s) {
-		found[use(name)]++
-		if found[Unused] == excess {
-			break // no name in use has to go
+	for i := range ranked {
+		found[ranked[i].use]++
+	}
+	unspared := found[Accessed] - (offsetsMax-found[Subscribed]+1)/2
+	for i := 0; i < len(ranked) && unspared > 0; i++ {
+		if ranked[i].use == Accessed {
+			ranked[i].use = Unused
+			unspared--
 		}
 	}
-	for i := range victims {
-		victims[i] = min(found[i], excess-total)
-		total += victims[i]
-	}
-	return victims, total
-}
-
-// evictionOrder yields the names of a leader's stored and pending offsets, in the order that they will have in the log.
-// A pending one may precede a stored one, because commits are written ahead of older updates.
-func (p *Pending) evictionOrder(s *State) iter.Seq[string] {
-	return func(yield func(string) bool) {
-		for e := range s.storedAndPending(p) {
-			if !e.value.forgotten && !yield(e.ref) {
-				return
+	for use := Unused; use <= Subscribed; use++ {
+		for i := 0; i < len(ranked) && len(victims) < count; i++ {
+			if ranked[i].use == use {
+				victims = append(victims, ranked[i].Victim)
 			}
 		}
 	}
+	return victims
 }
 
-// rewrite makes a name's present offset the newest update.
-func (p *Pending) rewrite(s *State, name string) {
-	now, _ := p.StoredOffset(s, []byte(name))
-	e, known := p.find(s, []byte(name))
-	u := update{offset: now.Offset, time: now.Updated}
-	if e != nil {
-		u = e.value // it may set metadata
+// Fitting divides the updates that a new leader has inherited. Those that fit can go into its barrier without an
+// eviction. The others are new names, which must wait until the leader knows the names in use. It sorts updates.
+func (s *State) Fitting(updates []Update) (fit, others []Update) {
+	slices.SortFunc(updates, func(a, b Update) int { return strings.Compare(a.Ref, b.Ref) }) // the barrier's order
+	room := s.caps.Offsets - (s.offsets.len() - s.forgotten)
+	fit = updates[:0]
+	for _, u := range updates {
+		switch isLogged := s.live(u.Ref) != nil; {
+		case u.Forget && isLogged:
+			room++
+		case u.Forget || isLogged:
+		case room > 0:
+			room--
+		default:
+			others = append(others, u)
+			continue
+		}
+		fit = append(fit, u)
 	}
-	p.put(e, known, nil, u)
+	return fit, others
 }

@@ -3,52 +3,147 @@ package tracking
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Bursts of new names reach the log in deltas, snapshots and the barrier of a follower that takes over. Every
-// replica keeps the subscribed names, even if the bursts' names are in weaker use.
-func TestProtect_keepsNamesInUse(t *testing.T) {
+func newTimedLog(t testing.TB, caps Caps) *testLog {
+	l := newTestLog(t, caps)
+	l.now = 100 * abandonedAfter
+	l.write(chunk.Delta, 0, AppendTimesStart(nil, l.now))
+	return l
+}
+
+func (l *testLog) evict(uses Uses) []Victim {
+	return l.pending.Evict(l.state, func(name string) Use { return uses[name] }, l.now)
+}
+
+func TestEvict_order(t *testing.T) {
+	const day = 24 * hour
+	names := []struct { // in the order in which they must go
+		name         string
+		length, idle chunk.Timestamp
+		use          Use
+		established  bool
+	}{
+		{"abandoned first", day, 9 * day, Unused, false},
+		{"abandoned", 0, 7 * day, Unused, false},
+		{"once", 0, 0, Unused, false},
+		{"a minute", minute, 6 * day, Unused, false},
+		{"an hour", hour, 0, Unused, false},
+		{"a day", day, 6 * day, Unused, true},
+		{"accessed", 0, 0, Accessed, false},
+		{"subscribed", 0, 8 * day, Subscribed, false},
+	}
+	l := newTimedLog(t, Caps{Offsets: len(names)})
+	uses := Uses{}
+	for _, n := range slices.Backward(names) {
+		l.store(n.name, 1)
+		l.pending.CopyUse(l.state, n.name, TimeOfUse{l.now - n.idle - n.length, l.now - n.idle}, l.now)
+		uses[n.name] = n.use
+	}
+	l.delta()
+	l.times()
+	for i, n := range names {
+		uses[fmt.Sprint(i)] = Subscribed
+		l.store(fmt.Sprint(i), 1)
+		l.pending.CopyUse(l.state, fmt.Sprint(i), TimeOfUse{l.now - 1, l.now}, l.now)
+		if v := l.evict(uses); len(v) != 1 || v[0].Name != n.name || v[0].Established(l.now) != n.established {
+			t.Fatalf("evicted %+v, want %+v", v, n)
+		}
+		l.delta()
+	}
+}
+
+// A stream that is full of established names still takes a new one, and a flood costs it only one of them.
+func TestEvict_admitsANewName(t *testing.T) {
+	l := newTimedLog(t, Caps{Offsets: 100})
+	for offset := range chunk.Offset(2) {
+		for i := range 100 {
+			l.store(fmt.Sprint("old", i), offset)
+		}
+		l.delta()
+		l.now += 2 * hour
+	}
+	established := 0
+	for i := range 50 {
+		l.store(fmt.Sprint("new", i), 1)
+		if l.evict(nil)[0].Established(l.now) {
+			established++
+		}
+		l.delta()
+		if _, ok := l.state.Offset(fmt.Append(nil, "new", i)); !ok || len(l.records[len(l.records)-1].payload) > 30 {
+			t.Fatalf("new name %d is stored: %t, in %d bytes", i, ok, len(l.records[len(l.records)-1].payload))
+		}
+	}
+	if established != 1 {
+		t.Errorf("%d established names are evicted", established)
+	}
+}
+
+// Bursts of new names reach the log in deltas, snapshots and the barrier of a follower that takes over, while their
+// connections may stay open. Every replica keeps the subscribed names, and those of the stopped consumers.
+func TestEvict_keepsSubscribedAndStoppedConsumers(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		caps := Caps{Offsets: 2 + r.IntN(12)}
+		caps := Caps{Offsets: 8 + r.IntN(12)}
 		l := newTestLog(t, caps)
-		uses := Uses{}
-		values := make([]chunk.Offset, 1+r.IntN(caps.Offsets-1))
-		for i := range values {
-			uses.Add(fmt.Sprint("used", i), Subscribed)
-			l.store(fmt.Sprint("used", i), 0)
+		kept := map[string]chunk.Offset{"from 0.10": 5, "stopped": 2, "subscribed0": 0, "subscribed1": 0}
+		uses := Uses{"subscribed0": Subscribed, "subscribed1": Subscribed}
+		l.store("from 0.10", 5)
+		l.delta()
+		l.now += 2 * abandonedAfter
+		l.write(chunk.Delta, 0, AppendTimesStart(nil, l.now))
+		l.store("stopped", 2)
+		if r.IntN(2) == 0 {
+			l.delta()
 		}
-		for range 60 {
-			l.pending.Protect(l.state, func(name string) Use { return uses[name] }, func() {
-				i := r.IntN(len(values))
-				values[i] += chunk.Offset(r.IntN(2))
-				l.store(fmt.Sprint("used", i), values[i])
-				for range r.IntN(2 * caps.Offsets) {
-					name := fmt.Sprint("other", r.IntN(50))
-					uses[name] = Use(r.IntN(2))
-					l.store(name, chunk.Offset(r.IntN(3)))
-				}
-			})
-			switch r.IntN(4) {
-			case 0:
-				l.delta()
-			case 1:
+		l.now += minute
+		l.store("stopped", 2)
+		l.store("subscribed0", 0)
+		l.store("subscribed1", 0)
+		l.delta()
+		l.times()
+		for round := range 60 {
+			l.now += 100
+			name := fmt.Sprint("subscribed", r.IntN(2))
+			kept[name] += chunk.Offset(r.IntN(2))
+			l.store(name, kept[name])
+			for range r.IntN(2 * caps.Offsets) {
+				name := fmt.Sprint("other", r.IntN(50))
+				uses[name] = Use(r.IntN(2))
+				l.store(name, chunk.Offset(r.IntN(3)))
+			}
+			switch how := r.IntN(5); {
+			case how == 0:
+				l.evict(uses)
 				l.snapshot(0, 0)
-			case 2:
+			case how == 1:
+				l.evict(uses)
+				for l.pending.Len() > 0 { // in several chunks
+					l.user(l.pending.Take(nil, 100))
+				}
+			case how == 2 || l.pending.Overfull():
+				l.evict(uses)
+				l.delta()
+			case how == 3:
 				follower := NewPending(caps)
 				follower.Merge(l.pending.AppendSince(nil, 0))
-				l.barrier(l.state.Last().Epoch+1, follower.ForBarrier(l.state, l.state.Last())...)
+				fit, _ := l.state.Fitting(follower.ForBarrier(l.state, l.state.Last()))
+				l.barrier(l.state.Last().Epoch+1, fit...)
 			default:
 				continue
 			}
 			replica := fold(t, caps, l.records)
-			for i, want := range values {
-				if got, ok := replica.Offset(fmt.Append(nil, "used", i)); !ok || got.Offset != want {
-					t.Fatalf("seed %d: used%d has %d (%v), want %d", seed, i, got.Offset, ok, want)
+			for name, want := range kept {
+				if got, ok := replica.Offset([]byte(name)); !ok || got.Offset != want {
+					t.Fatalf("seed %d, round %d: %s has %d (%v), want %d", seed, round, name, got.Offset, ok, want)
 				}
+			}
+			if replica.Stats().OffsetsEvicted > 0 {
+				t.Fatalf("seed %d, round %d: a replica has chosen a victim", seed, round)
 			}
 		}
 	}

@@ -29,3 +29,16 @@ func (s *State) needsFormat9() bool {
 	}
 	return s.metadata.encoded > 0
 }
+
+// NeedsFormat10 reports whether a payload has times of use, which release 0.10 can't read.
+func NeedsFormat10(h *chunk.Header, payload []byte) bool {
+	if h.Type != chunk.Snapshot {
+		return isTimesDelta(payload)
+	}
+	for it := PartItemsIn(h, payload); it.Next(); {
+		if it.Item().HasUse {
+			return true
+		}
+	}
+	return false
+}

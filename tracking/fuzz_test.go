@@ -16,6 +16,8 @@ func FuzzApply(f *testing.F) {
 	f.Add(unhex(f, "testdata/forget.hex"), uint8(chunk.Delta), uint16(0))
 	f.Add(unhex(f, "testdata/kafka-trailer.hex"), uint8(chunk.User), uint16(0))
 	f.Add(unhex(f, "testdata/kafka-snapshot.hex"), uint8(chunk.Snapshot), uint16(chunk.FlagSnapshotFirst|chunk.FlagSnapshotLast))
+	f.Add(unhex(f, "testdata/times.hex"), uint8(chunk.Delta), uint16(0))
+	f.Add(unhex(f, "testdata/times-snapshot.hex"), uint8(chunk.Snapshot), uint16(chunk.FlagSnapshotFirst|chunk.FlagSnapshotLast))
 	f.Add([]byte{0, 0, 0, 1}, uint8(chunk.Snapshot), uint16(chunk.FlagSnapshotFirst|chunk.FlagSnapshotLast))
 	f.Fuzz(func(t *testing.T, payload []byte, typ uint8, flags uint16) {
 		l := newTestLog(t, Caps{Offsets: 4, Publishers: 4})
@@ -54,6 +56,7 @@ func FuzzApply(f *testing.F) {
 func FuzzDecodeCheckpoint(f *testing.F) {
 	f.Add(unhex(f, "testdata/checkpoint.hex"))
 	f.Add(unhex(f, "testdata/kafka-checkpoint.hex"))
+	f.Add(unhex(f, "testdata/times-checkpoint.hex"))
 	f.Add([]byte{1, 0, 0, 0, 0, 0, 0})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		s, err := DecodeCheckpoint(Caps{}, b)

@@ -66,6 +66,14 @@ func (l *testLog) take() []Update { return l.pending.Take(nil, chunk.TrailerLeng
 
 func (l *testLog) delta() { l.t.Helper(); l.write(chunk.Delta, 0, EncodeDelta(nil, l.take())) }
 
+// times writes the times of use that the log needs.
+func (l *testLog) times() {
+	l.t.Helper()
+	if payload := l.pending.TakeTimes(nil, l.state, l.now); len(payload) > 0 {
+		l.write(chunk.Delta, 0, payload)
+	}
+}
+
 func (l *testLog) user(updates []Update, sequences ...SequenceUpdate) {
 	l.t.Helper()
 	l.write(chunk.User, 0, l.state.EncodeTrailer(nil, false, sequences, updates))
@@ -123,6 +131,9 @@ func (l *testLog) step(r *rand.Rand) {
 		}
 	case n < 15:
 		l.barrier(l.epoch + chunk.Epoch(1+r.Intn(2)))
+	case n == 19 && r.Intn(4) == 0:
+		l.write(chunk.Delta, 0, AppendTimesStart(nil, l.now))
+		l.times()
 	case n < 17:
 		l.snapshot(chunk.Offset(r.Intn(20)), 40+r.Intn(400))
 	default:

@@ -12,7 +12,7 @@ import (
 //
 //	the item has      its offset is    the metadata is
 //	metadata          any              replaced, or cleared if the new one is empty
-//	none              unchanged        kept, as when a leader repeats an offset to protect it from the cap
+//	none              unchanged        kept, as when a stream client stores it again
 //	none              another one      cleared, as when a stream client moves on
 
 const (
@@ -101,7 +101,7 @@ func (p *Pending) Set(s *State, ref []byte, offset chunk.Offset, metadata string
 		u.setsMetadata = true
 		u.largeGrowth = uint16(largeGrowth(logged, metadata))
 	}
-	p.set(p.updates.find(ref), logged, ref, u)
+	p.put(p.updates.find(ref), logged, ref, u)
 	if has && offset < current.Offset {
 		return Back
 	}

@@ -30,8 +30,7 @@ func TestMetadata_staysWithItsOffset(t *testing.T) {
 		{"a store of another offset", func(l *testLog) { l.store("g", 11) }, 11, ""},
 		{"a store after pending metadata", func(l *testLog) { l.set("g", 11, "new"); l.store("g", 12) }, 12, ""},
 		{"back to the offset, without metadata", func(l *testLog) { l.store("g", 11); l.set("g", 10, "") }, 10, ""},
-		{"a rewrite", func(l *testLog) { l.pending.rewrite(l.state, "g") }, 10, "old"},
-		{"a rewrite of pending metadata", func(l *testLog) { l.set("g", 11, "new"); l.pending.rewrite(l.state, "g") }, 11, "new"},
+		{"pending metadata behind deletions", func(l *testLog) { l.set("g", 11, "new"); l.pending.putDeletionsFirst() }, 11, "new"},
 		{"a deletion and a store", func(l *testLog) { l.pending.Forget(l.state, []byte("g"), l.now); l.delta(); l.store("g", 10) }, 10, ""},
 	} {
 		for how, write := range map[string]func(*testLog){"delta": (*testLog).delta, "snapshot": func(l *testLog) { l.snapshot(0, 0) }} {
@@ -63,24 +62,14 @@ func TestMetadata_leavesTheLeaderOnlyInAChunk(t *testing.T) {
 	}
 }
 
-// The new name comes first in the chunk, and evicts the name that the rewrite then brings back.
+// In a log of release 0.10, a new name comes first in its chunk, and evicts the name that a rewrite then brings back.
 func TestMetadata_outlivesTheCap(t *testing.T) {
-	for how, write := range map[string]func(*testLog){
-		"delta":   (*testLog).delta,
-		"barrier": func(l *testLog) { l.barrier(2, l.pending.ForBarrier(l.state, l.state.Last())...) },
-	} {
-		t.Run(how, func(t *testing.T) {
-			l := newTestLog(t, Caps{Offsets: 2})
-			l.set("g", 10, "m")
-			l.delta()
-			l.store("idle", 1)
-			l.delta()
-			uses := Uses{"g": Subscribed, "a": Subscribed}
-			l.pending.Protect(l.state, func(name string) Use { return uses[name] }, func() { l.store("a", 1) })
-			write(l)
-			l.wantMetadata("g", 10, "m")
-		})
-	}
+	l := newTestLog(t, Caps{Offsets: 2})
+	l.set("g", 10, "m")
+	l.store("idle", 1)
+	l.delta()
+	l.write(chunk.Delta, 0, EncodeDelta(nil, []Update{{Ref: "a", Offset: 1, Version: 3}, {Ref: "g", Offset: 10, Version: 4}}))
+	l.wantMetadata("g", 10, "m")
 }
 
 func TestMetadata_largeValuesShareALimit(t *testing.T) {

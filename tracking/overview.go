@@ -12,6 +12,8 @@ type StoredOffset struct {
 	Pending bool
 	// Metadata is what a Kafka client has committed with this offset.
 	Metadata string
+	// Use is the time of use as far as the log has it.
+	Use TimeOfUse
 }
 
 // StoredOffsets lists every reference that has an offset, in the order of their last updates.
@@ -24,7 +26,7 @@ func (p *Pending) StoredOffsets(s *State) []StoredOffset {
 		}
 		list = append(list, StoredOffset{
 			Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Pending: p.updates.byRef[e.ref] != nil,
-			Metadata: e.value.metadata,
+			Metadata: e.value.metadata, Use: p.storedUse(s, e.ref),
 		})
 	}
 	return list
@@ -36,11 +38,11 @@ func (p *Pending) StoredOffset(s *State, ref []byte) (StoredOffset, bool) {
 		if e.value.forget {
 			return StoredOffset{}, false
 		}
-		return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true, Metadata: metadataOf(s, e)}, true
+		return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: e.value.time, Pending: true, Metadata: metadataOf(s, e), Use: p.storedUse(s, e.ref)}, true
 	}
 	e := s.offsets.find(ref)
 	if e == nil || e.value.forgotten {
 		return StoredOffset{}, false
 	}
-	return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Metadata: e.value.metadata}, true
+	return StoredOffset{Name: e.ref, Offset: e.value.offset, Updated: lastUpdate(&e.value), Metadata: e.value.metadata, Use: e.value.use}, true
 }

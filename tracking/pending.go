@@ -35,6 +35,7 @@ type Pending struct {
 	// These sum the fields of the updates that set metadata.
 	metadataBytes, largeGrowth int
 	dropped                    uint64
+	uses                       map[string]unwrittenUse // only a leader's
 }
 
 // update is an entry's value in Pending. The entry's key is the epoch (major) and the version
@@ -57,21 +58,25 @@ func (u *update) metadataLength() int {
 	return metadataOverhead + len(u.metadata)
 }
 
-// NewPending returns an empty set. Like State, it evicts the oldest update beyond caps.Offsets
-// references.
+// NewPending returns an empty set. A follower's drops the oldest update beyond caps.Offsets references, so a leader
+// must write its own when it has more; see Overfull.
 func NewPending(caps Caps) *Pending {
-	return &Pending{updates: newTable[update](), most: caps.orDefault().Offsets}
+	return &Pending{updates: newTable[update](), most: caps.orDefault().Offsets, uses: map[string]unwrittenUse{}}
 }
 
 // Lead empties the set and starts to count the versions of a leader's epoch.
 func (p *Pending) Lead(epoch chunk.Epoch) {
 	p.Clear()
+	clear(p.uses)
 	p.epoch = epoch
 	p.version = 0
 }
 
 // Len returns the number of updates.
 func (p *Pending) Len() int { return p.updates.len() }
+
+// Overfull reports whether there are more updates than a follower can hold.
+func (p *Pending) Overfull() bool { return p.Len() > p.most }
 
 // Bytes estimates the size of the updates in a trailer or delta.
 func (p *Pending) Bytes() int { return p.bytes }
@@ -104,14 +109,19 @@ func (p *Pending) Current(s *State, ref []byte) (chunk.Offset, bool) {
 func (p *Pending) Store(s *State, ref []byte, offset chunk.Offset, now chunk.Timestamp) Outcome {
 	e, known := p.find(s, ref)
 	current, has := value(e, known)
+	if has && e != nil && s.live(e.ref) == nil {
+		p.noteUse(e.ref, e.value.time) // the log will have only the time of its chunk
+	}
 	if has && current == offset {
 		if e != nil {
 			e.value.time = max(e.value.time, now)
+		} else {
+			p.noteUse(known.ref, now)
 		}
 		s.Refresh(ref, now)
 		return Same
 	}
-	p.set(e, known, ref, update{offset: offset, time: now})
+	p.put(e, known, ref, update{offset: offset, time: now})
 	if has && offset < current {
 		return Back
 	}
@@ -125,7 +135,8 @@ func (p *Pending) Forget(s *State, ref []byte, now chunk.Timestamp) bool {
 	if _, has := value(e, known); !has {
 		return false
 	}
-	p.set(e, known, ref, update{forget: true, time: now})
+	p.put(e, known, ref, update{forget: true, time: now})
+	delete(p.uses, string(ref))
 	return true
 }
 
@@ -148,13 +159,7 @@ func value(e *entry[update], known *entry[stored]) (offset chunk.Offset, has boo
 	return 0, false
 }
 
-// set records a reference's newest update, within the cap.
-func (p *Pending) set(e *entry[update], known *entry[stored], ref []byte, u update) {
-	p.put(e, known, ref, u)
-	p.trim()
-}
-
-// put is set without the cap. It reuses the state's string for the reference, so that the steady state
+// put records a reference's newest update. It reuses the state's string for the reference, so that the steady state
 // allocates nothing.
 func (p *Pending) put(e *entry[update], known *entry[stored], ref []byte, u update) {
 	p.version++

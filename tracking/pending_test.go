@@ -93,16 +93,19 @@ func TestPending_since(t *testing.T) {
 	want(t, NewPending(Caps{}).AppendSince(nil, 0))
 }
 
+// Only a follower drops updates beyond the cap. A leader must choose its victims.
 func TestPending_cap(t *testing.T) {
-	p := NewPending(Caps{Offsets: 2})
-	p.Lead(1)
-	s := New(Caps{Offsets: 2}, 1)
+	caps := Caps{Offsets: 2}
+	leader := NewPending(caps)
+	leader.Lead(1)
 	for i, ref := range []string{"a", "b", "a", "c"} {
-		p.Store(s, []byte(ref), chunk.Offset(i+1), 0)
+		leader.Store(New(caps, 1), []byte(ref), chunk.Offset(i+1), 0)
 	}
+	p := NewPending(caps)
+	p.Merge(leader.Append(nil))
 	want(t, p.Append(nil), "a=3 v1.3", "c=4 v1.4")
-	if p.Dropped() != 1 {
-		t.Fatalf("dropped %d", p.Dropped())
+	if p.Dropped() != 1 || !leader.Overfull() {
+		t.Fatalf("dropped %d; the leader has %d", p.Dropped(), leader.Len())
 	}
 }
 

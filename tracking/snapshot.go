@@ -68,8 +68,15 @@ func (s *State) EncodeSnapshot(o SnapshotOptions, pending *Pending) [][]byte {
 		}
 	}
 	for e := range s.storedAndPending(pending) {
-		if !omitted(e, &o) {
-			w.stored(e, &o)
+		switch {
+		case omitted(e, &o):
+		case e.value.forgotten || !s.keepsTimes:
+			w.stored(e, &o, nil)
+		case pending == nil:
+			w.stored(e, &o, &e.value.use)
+		default:
+			use := pending.timeOfUse(s, e.ref)
+			w.stored(e, &o, &use)
 		}
 	}
 	return w.finish()
@@ -135,7 +142,7 @@ func lastUpdate(v *stored) chunk.Timestamp { return max(v.time, v.refreshed) }
 //	| 23 | len | reference | version |                               forgotten in
 //	+----+-----+-----------+---------+                               this epoch
 //
-// Batches may follow a publisher, and metadata a stored offset.
+// Batches may follow a publisher, and metadata and a time of use a stored offset.
 // Numbers are uvarints. The age is the milliseconds from the last update to the chunk's timestamp.
 // Across all parts, owners and then publishers come first, each by (LSN, reference). The other items follow by (epoch,
 // version, reference).
@@ -178,7 +185,8 @@ func (w *partWriter) publisher(e *entry[publisher]) {
 	w.end(at)
 }
 
-func (w *partWriter) stored(e *entry[stored], o *SnapshotOptions) {
+// stored appends an offset or a tombstone. use may be nil.
+func (w *partWriter) stored(e *entry[stored], o *SnapshotOptions, use *TimeOfUse) {
 	at := len(w.part)
 	if e.value.forgotten {
 		w.part = appendRef(append(w.part, tagForgotten), e.ref)
@@ -192,6 +200,9 @@ func (w *partWriter) stored(e *entry[stored], o *SnapshotOptions) {
 	}
 	if e.value.metadata != "" {
 		w.part = appendMetadata(append(w.part, tagMetadata), e.value.metadata)
+	}
+	if use != nil {
+		w.part = use.Append(append(w.part, tagTimeOfUse))
 	}
 	w.end(at)
 }
@@ -227,6 +238,7 @@ type SnapshotItem struct {
 	Sequence  uint64
 	Forgotten bool
 	Stored    Stored
+	HasUse    bool // the item has Stored.Use
 	Batches   KafkaBatches
 }
 
@@ -271,6 +283,9 @@ func (it *PartItems) Next() bool {
 		i.Stored.Offset = chunk.Offset(r.uvarint())
 		if r.skip(tagMetadata) {
 			i.Stored.Metadata = r.someMetadata()
+		}
+		if i.HasUse = r.skip(tagTimeOfUse); i.HasUse {
+			i.Stored.Use = r.timeOfUse()
 		}
 	case tagForgotten:
 		i.Forgotten = true
@@ -330,6 +345,7 @@ type staging struct {
 	owners     *table[Instance]
 	forgotten  int
 	metadata   metadataTotals
+	keepsTimes bool // all stored offsets have a time of use, or none has
 }
 
 func (g *staging) complete() bool { return g != nil && g.next.part == g.next.parts }
@@ -388,8 +404,14 @@ func (g *staging) load(h *chunk.Header, payload []byte) error {
 		if g.offsets.find(i.Ref) != nil {
 			return malformed("snapshot's reference %q twice", i.Ref)
 		}
+		if !i.Forgotten {
+			if isFirst := g.offsets.len() == g.forgotten; !isFirst && i.HasUse != g.keepsTimes {
+				return malformed("snapshot has times of use for only some names, up to %q", i.Ref)
+			}
+			g.keepsTimes = i.HasUse
+		}
 		e := g.offsets.add(string(i.Ref), uint64(i.Stored.Epoch), i.Stored.Version)
-		e.value = stored{offset: i.Stored.Offset, time: i.Stored.Time, forgotten: i.Forgotten, metadata: i.Stored.Metadata}
+		e.value = stored{offset: i.Stored.Offset, time: i.Stored.Time, forgotten: i.Forgotten, metadata: i.Stored.Metadata, use: i.Stored.Use}
 		g.metadata.replace("", e.value.metadata)
 		if err := ordered(g.offsets, e); err != nil {
 			return err
@@ -407,6 +429,7 @@ func (s *State) adopt(g *staging) {
 	s.publishers = g.publishers
 	s.forgotten = g.forgotten
 	s.metadata = g.metadata
+	s.keepsTimes = g.keepsTimes
 	s.owners = g.owners
 	s.staging = nil
 	s.known = true

@@ -3,12 +3,13 @@ package tracking
 import (
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Caps bound a stream's state. Beyond them the least recently updated entry is evicted, by LSN or
-// (epoch, version). A zero field takes the default.
+// (epoch, version). A leader deletes other stored offsets before that happens (Pending.Evict). A zero field takes the default.
 type Caps struct {
 	Offsets    int // stored offsets, 10,000 by default
 	Publishers int // publishers with a sequence, 65,536 by default; Kafka's producers get a quarter as many besides
@@ -42,6 +43,7 @@ type Stored struct {
 	Version uint64
 	// Metadata is what a Kafka client has committed with this offset (F12).
 	Metadata string
+	Use      TimeOfUse
 }
 
 // Sequence is a publisher's last publishing id and the chunk that holds its
@@ -68,9 +70,12 @@ type State struct {
 	// forgotten counts the tombstones in offsets.
 	forgotten int
 	metadata  metadataTotals
-	// justEvicted has the offsets with metadata that the cap has evicted while the current chunk is applied. A leader
-	// repeats the names in use after the new ones that would evict them (F10), and that must keep their metadata.
+	// justEvicted has the offsets with metadata that the cap has evicted while the current chunk is applied. Leaders
+	// of release 0.10 repeat the names in use after the new ones that evict them, and that must keep their metadata.
 	justEvicted map[string]*entry[stored]
+	// tombstones has the names of some of them, oldest first, while the current chunk is applied.
+	tombstones []string
+	keepsTimes bool // of use; see time_of_use.go
 
 	offsetsEvicted    uint64
 	publishersEvicted uint64
@@ -87,6 +92,7 @@ type stored struct {
 	// update can't bring the reference back (F5).
 	forgotten bool
 	metadata  string
+	use       TimeOfUse // zero in a tombstone, and unless the state keeps times
 }
 
 // publisher is an entry's value in publishers; the LSN is its key.
@@ -132,7 +138,7 @@ func (s *State) Offset(ref []byte) (Stored, bool) {
 }
 
 func storedOf(e *entry[stored]) Stored {
-	return Stored{Offset: e.value.offset, Time: e.value.time, Epoch: chunk.Epoch(e.major), Version: e.minor, Metadata: e.value.metadata}
+	return Stored{Offset: e.value.offset, Time: e.value.time, Epoch: chunk.Epoch(e.major), Version: e.minor, Metadata: e.value.metadata, Use: e.value.use}
 }
 
 // Sequence returns a publisher's last sequence.
@@ -185,6 +191,7 @@ type Stats struct {
 	Owners                    int // publisher names with an Instance
 	ShortIDs                  int // in the present segment
 	// These count evictions since New or DecodeCheckpoint. Those of Kafka's producers are routine, and don't count.
+	// Only the leader counts the offsets that it has chosen to evict.
 	OffsetsEvicted, PublishersEvicted uint64
 	// SnapshotBytesMax is an upper bound for the total payload of a snapshot.
 	SnapshotBytesMax int64
@@ -221,6 +228,9 @@ func (s *State) Stats() Stats {
 
 func (s *State) snapshotBytesMax() int64 {
 	offsets := int64(s.offsets.refBytes+s.metadata.encoded) + int64(s.offsets.len())*storedLengthMax
+	if s.keepsTimes {
+		offsets += int64(s.offsets.len()) * (1 + timeOfUseLengthMax)
+	}
 	publishers := int64(s.publishers.refBytes()+s.owners.refBytes) + int64(s.publishers.len()+s.owners.len())*publisherLengthMax
 	batches := int64(s.publishers.kafka.len()) * int64(KafkaBatchesLengthMax)
 	return partHeaderLength + offsets + publishers + batches
@@ -273,6 +283,7 @@ func (s *State) Apply(h *chunk.Header, payload []byte) error {
 		s.adopt(set)
 	}
 	s.justEvicted = nil
+	s.tombstones = nil
 	return nil
 }
 
@@ -320,6 +331,13 @@ func (s *State) applyOffset(h *chunk.Header, i *Item) {
 	default:
 		v.metadata = keptMetadata(e, v.offset)
 	}
+	switch {
+	case !s.keepsTimes || i.Forget:
+	case e == nil || e.value.forgotten:
+		v.use = usedAt(h.Timestamp)
+	default:
+		v.use = e.value.use.until(h.Timestamp)
+	}
 	if e == nil {
 		e = s.offsets.add(string(i.Ref), uint64(h.Epoch), i.Version)
 	} else {
@@ -341,10 +359,8 @@ func (s *State) applyOffset(h *chunk.Header, i *Item) {
 func (s *State) trimOffsets() {
 	for s.offsets.len() > s.caps.Offsets {
 		e := s.offsets.front()
-		for s.forgotten > 0 && !e.value.forgotten {
-			e = s.offsets.after(e)
-		}
-		if e.value.forgotten {
+		if s.forgotten > 0 {
+			e = s.oldestTombstone()
 			s.forgotten--
 		} else {
 			s.offsetsEvicted++
@@ -353,6 +369,26 @@ func (s *State) trimOffsets() {
 			s.evictMetadata(e)
 		}
 		s.offsets.remove(e)
+	}
+}
+
+// oldestTombstone must be called only if there is one. It searches once for all of them, because a chunk that
+// replaces thousands of names would otherwise pass all live ones each time.
+func (s *State) oldestTombstone() *entry[stored] {
+	for {
+		if len(s.tombstones) == 0 {
+			for e := s.offsets.back(); len(s.tombstones) < s.forgotten; e = e.prev {
+				if e.value.forgotten {
+					s.tombstones = append(s.tombstones, e.ref)
+				}
+			}
+			slices.Reverse(s.tombstones)
+		}
+		e := s.offsets.byRef[s.tombstones[0]]
+		s.tombstones = s.tombstones[1:]
+		if e != nil && e.value.forgotten {
+			return e
+		}
 	}
 }
 

@@ -188,8 +188,13 @@ type Items struct {
 	version uint64
 }
 
-// ItemsIn starts a walk.
-func ItemsIn(payload []byte) Items { return Items{r: reader{b: payload}} }
+// ItemsIn starts a walk. A delta of times has no items.
+func ItemsIn(payload []byte) Items {
+	if isTimesDelta(payload) {
+		return Items{}
+	}
+	return Items{r: reader{b: payload}}
+}
 
 // Next steps to the next item, and tells whether there is one.
 func (it *Items) Next() bool {
@@ -285,6 +290,9 @@ func SequenceBytes(h *chunk.Header, payload []byte) int64 {
 // checkUpdates validates a payload's order, item kinds and short ids, so that applyUpdates can't
 // fail.
 func checkUpdates(h *chunk.Header, payload []byte, shorts *shortIDs) error {
+	if isTimesDelta(payload) {
+		return checkTimes(h, payload)
+	}
 	c := checker{h: h, shorts: shorts, next: uint64(len(shorts.refs))}
 	it := ItemsIn(payload)
 	for it.Next() {
@@ -374,6 +382,9 @@ func (c *checker) risesShort(ref string) bool {
 
 // applyUpdates applies a payload that checkUpdates has accepted.
 func (s *State) applyUpdates(h *chunk.Header, payload []byte) {
+	if isTimesDelta(payload) {
+		s.applyTimes(payload)
+	}
 	it := ItemsIn(payload)
 	for it.Next() {
 		switch i := it.Item(); {

@@ -154,7 +154,7 @@ func (s *stream) sampledEverywhere() {
 }
 
 // TestOvertake_largeCommitsAtTheCap: a few groups commit 4 KiB of metadata, while 10,000 other names store and new
-// ones keep coming. Half of the groups commit only once, so only the leader's rewrites save them from the cap (F10).
+// ones keep coming. Half of the groups commit only once, so only the leader's polls save them from the cap (F10).
 func TestOvertake_largeCommitsAtTheCap(t *testing.T) {
 	t.Parallel()
 	const groups, newNames = 20, 2000

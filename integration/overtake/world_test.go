@@ -17,6 +17,7 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -90,6 +91,7 @@ func (w *world) start() {
 	var err error
 	w.store, err = segstore.NewStore(segstore.Options{FS: w.disk, Dir: "data", Syncer: vfs.NewInlineSyncer(), CacheBytes: 1 << 20})
 	harness.Must(w.t, err)
+	harness.Must(w.t, w.store.Journal().Raise(journal.Newest))
 	w.node = replication.NewNode(replication.Config{
 		ID: w.id, Store: w.store, Transport: transport{w}, PollUsage: w.pollUsage, Scheduler: w.turns, Clock: w.clock, CompactBytesPerSecond: w.rate,
 		Lost: func(_ chunk.Incarnation, err error) { w.t.Errorf("a run was lost: %v", err) },

@@ -118,6 +118,7 @@ const (
 	markMetadataLater
 	markMetadataInSnapshot
 	markMetadataAtCap
+	markStoppedAtCap
 	markBatchesInSnapshot
 	markBatchResent
 	markBatchResentLater
@@ -238,6 +239,7 @@ var markNames = [marks][2]string{
 	markMetadataLater:      {"I35", "a later leader returns the metadata of an acknowledged commit"},
 	markMetadataInSnapshot: {"I35", "a snapshot holds metadata"},
 	markMetadataAtCap:      {"I35", "a name has metadata in a stream whose cap evicts others"},
+	markStoppedAtCap:       {"I34", "a stopped group keeps its offset in a stream whose cap evicts others"},
 	markBatchesInSnapshot:  {"I17", "a snapshot holds a Kafka producer's batches"},
 	markBatchResent:        {"I36", "a committed batch is resent and confirmed"},
 	markBatchResentLater:   {"I36", "a later leader than stored a batch confirms its resend"},

@@ -19,6 +19,8 @@ type group struct {
 	history *history
 	// busyUntil is when the client gives up waiting for its last request.
 	busyUntil int64
+	// A group that stops does so once the committed chunks show it in use for longer than the passers-by.
+	stops, stopped bool
 }
 
 // requestTimeout is how long a Kafka client waits for an answer.
@@ -28,6 +30,7 @@ func (g *group) join(s *stream) {
 	g.stream = s
 	g.history = &history{evicts: g.w.opts.capsNames()}
 	g.busyUntil = 0
+	g.stopped = false
 	s.groups = append(s.groups, g)
 }
 
@@ -47,7 +50,7 @@ func (g *group) settled() bool {
 func (g *group) act() {
 	w := g.w
 	// Most values stay the last for a while, so that their loss shows.
-	if w.now < g.busyUntil || !w.chance(250) {
+	if g.stopped || w.now < g.busyUntil || !w.chance(250) {
 		return
 	}
 	if !w.calm && w.chance(500) && g.repeatAtDeposed() {
@@ -206,13 +209,21 @@ func (g *group) query(r *replication.Replica, at leaderEpoch) {
 
 // checkCommitted looks at the name after each committed chunk.
 func (g *group) checkCommitted(h *chunk.Header) {
-	stored, _ := g.stream.ghost.tracking.Offset([]byte(g.name))
+	stored, has := g.stream.ghost.tracking.Offset([]byte(g.name))
 	if stored.Metadata != "" && h.Type == chunk.Snapshot {
 		g.w.reach(markMetadataInSnapshot)
 	}
-	if stored.Metadata != "" && g.stream.ghost.tracking.Stats().OffsetsEvicted > 0 {
+	stats := g.stream.ghost.tracking.Stats()
+	if stored.Metadata != "" && stats.Offsets == stats.OffsetsMax {
 		g.w.reach(markMetadataAtCap)
 	}
+	if g.stopped && !has {
+		g.w.violate("I34", "%s has stopped, and names that were stored only once have pushed out its offset", g)
+	}
+	if g.stopped && stats.Offsets == stats.OffsetsMax {
+		g.w.reach(markStoppedAtCap)
+	}
+	g.stopped = g.stops && stored.Use.Length() > 0
 	g.check(g.history.acknowledged, positionIn(g.stream.ghost.tracking, g.name), "the committed chunks")
 }
 

@@ -42,7 +42,7 @@ func (wl *workload) addKafkaClients() {
 	w := wl.w
 	for _, s := range w.streams {
 		for i := range groupsEach {
-			g := &group{w: w, name: fmt.Sprint("g", i)}
+			g := &group{w: w, name: fmt.Sprint("g", i), stops: i == 0 && w.opts.capsNames()}
 			g.join(s)
 			wl.clients = append(wl.clients, g)
 		}
@@ -54,8 +54,8 @@ func (wl *workload) addKafkaClients() {
 	}
 }
 
-// passBy stores an offset under a name that never comes again. The leader must then rewrite the groups'
-// offsets, or the cap would evict them (F10).
+// passBy stores an offset under a name that never comes again. The leader must then evict another such name,
+// or the cap would take a group's offset (F10).
 func (wl *workload) passBy() {
 	if _, r, _ := wl.leading(wl.w.anyStream()); r != nil {
 		wl.visitors++
@@ -64,7 +64,7 @@ func (wl *workload) passBy() {
 	}
 }
 
-// usagePoller answers a leader's polls for the names in use, which are those of the groups.
+// usagePoller answers a leader's polls for the names in use, which are those of the running groups.
 func (n *node) usagePoller(life int) func(chunk.Incarnation, func(replication.Usage)) {
 	w := n.w
 	if !w.opts.capsNames() {
@@ -77,7 +77,9 @@ func (n *node) usagePoller(life int) func(chunk.Incarnation, func(replication.Us
 			}
 			names := tracking.Uses{}
 			for _, g := range w.streamOf(inc).groups {
-				names.Add(g.name, tracking.Subscribed)
+				if !g.stopped {
+					names.Add(g.name, tracking.Subscribed)
+				}
 			}
 			answer(replication.Usage{Names: names, Complete: true})
 		})

@@ -14,7 +14,11 @@ func (w *World) sharesLog() bool { return w.seed%4 != 1 }
 func (n *node) checkpoint(life int) {
 	w := n.w
 	if w.sharesLog() && (!w.opts.extended || w.chance(500)) {
-		_ = n.store.Journal().Raise(journal.Format3) // the next round tries again
+		format := journal.Format3
+		if w.opts.capsNames() {
+			format = journal.Format10 // for the times of use
+		}
+		_ = n.store.Journal().Raise(format) // the next round tries again
 	}
 	more, _ := n.store.CheckpointStep()
 	n.store.Journal().Sync(nil)
