@@ -38,7 +38,7 @@ func startsAsOffsets(offsets []archive.Offset) []archive.Offset {
 		o.ConsumerName, _ = tracking.ConsumerOf(o.ConsumerName)
 		if at, stored := indexes[o.ConsumerName]; stored {
 			if combined, _ := (tracking.Position{Offset: list[at].Offset, Stored: true, Start: o.Offset, Remembered: true}).WithStart(); combined != list[at].Offset {
-				list[at] = archive.Offset{ConsumerName: o.ConsumerName, Offset: combined}
+				list[at] = archive.Offset{ConsumerName: o.ConsumerName, Offset: combined, Use: list[at].Use}
 			}
 		} else {
 			list = append(list, o)

@@ -35,7 +35,7 @@ func (e extras) trackingOf(point *replication.RestorePoint) (offsets []archive.O
 		stored = slices.Concat(stored, point.Starts)
 	}
 	for _, o := range stored {
-		offset := archive.Offset{ConsumerName: o.Name, Offset: o.Offset}
+		offset := archive.Offset{ConsumerName: o.Name, Offset: o.Offset, Use: o.Use}
 		if e.metadata {
 			offset.Metadata = o.Metadata
 		}

@@ -208,7 +208,7 @@ func offsetsOf(point *archive.Batch, wanted func(chunk.Offset) bool) map[string]
 	offsets := map[string]replication.TrackingChange{}
 	for _, o := range point.Offsets {
 		if wanted(o.Offset) {
-			offsets[o.ConsumerName] = replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset, Metadata: o.Metadata}
+			offsets[o.ConsumerName] = replication.TrackingChange{Reference: o.ConsumerName, Use: o.Use, Offset: o.Offset, Metadata: o.Metadata}
 		}
 	}
 	return offsets

@@ -163,7 +163,7 @@ func (w *worker) storeOffsets(ctx context.Context, batch *replication.MirrorBatc
 		batch.Checkpoint = w.checkpoint.takeChanges(w.parts.Config.Tracking.StoredOffsets)
 	}
 	w.settled.Store(w.checkpoint.settled())
-	if len(batch.Offsets)+len(batch.Checkpoint) == 0 && batch.Position == 0 {
+	if len(batch.Offsets)+len(batch.Times)+len(batch.Checkpoint) == 0 && batch.Position == 0 {
 		return nil
 	}
 	err := w.apply(batch, 0).await(ctx)

@@ -49,6 +49,7 @@ type worker struct {
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
 	// consumer of the mirror has stored. The worker changes it under mu.
 	offsets offsetValues
+	times   map[string]tracking.TimeOfUse // of the same names
 	// Only the worker's own goroutine uses these.
 	copied copiedConsumers
 	lane   lane
@@ -77,7 +78,7 @@ type progress struct {
 func newWorker(parts *admin.Parts, stream *catalog.Stream, from *source) *worker {
 	return &worker{
 		parts: parts, stream: stream, source: from, hurry: make(chan struct{}, 1), writing: make(chan struct{}, 1),
-		offsets: offsetValues{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
+		offsets: offsetValues{}, times: map[string]tracking.TimeOfUse{}, progress: progress{started: time.Now(), gaps: stream.Gaps},
 		copied: copiedConsumers{names: map[string]bool{}, recorded: stream.Mirror.ConsumerDigests},
 	}
 }
@@ -268,6 +269,8 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 	for _, reference := range slices.Sorted(maps.Keys(offsets)) {
 		if known, ok := w.offsets[reference]; offsets[reference].Forget || !ok || known != valueOf(offsets[reference]) {
 			stores.Offsets = append(stores.Offsets, offsets[reference])
+		} else if w.times[reference] != offsets[reference].Use {
+			stores.Times = append(stores.Times, offsets[reference])
 		}
 	}
 	w.recordConsumers(ctx, stores.Offsets)
@@ -279,13 +282,13 @@ func (w *worker) write(ctx context.Context, t *tail, offsets map[string]replicat
 	if err = w.append(ctx, t); err == nil {
 		err = t.committing.awaitAll(ctx)
 	}
-	if err == nil && (len(stores.Offsets) > 0 || position != 0) {
+	if err == nil && (len(stores.Offsets)+len(stores.Times) > 0 || position != 0) {
 		err = w.storeOffsets(ctx, stores)
 	}
 	if err != nil {
 		return err
 	}
-	w.remember(stores.Offsets)
+	w.remember(slices.Concat(stores.Offsets, stores.Times))
 	w.note(func(p *progress) {
 		changes := t.chunks + len(stores.Offsets)
 		if changes > 0 || position > p.readTo {
@@ -320,10 +323,13 @@ func (w *worker) remember(changes []replication.TrackingChange) {
 	defer w.mu.Unlock()
 	if len(w.offsets) > rememberedMax {
 		clear(w.offsets)
+		clear(w.times)
 	}
 	for _, c := range changes {
 		w.offsets[c.Reference] = valueOf(c)
+		w.times[c.Reference] = c.Use
 		if c.Forget {
+			delete(w.times, c.Reference)
 			delete(w.offsets, c.Reference)
 			delete(w.copied.names, c.Reference)
 		}

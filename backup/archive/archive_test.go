@@ -38,7 +38,7 @@ func sequence(name string, last uint64, lsn chunk.LSN) Sequence {
 // sample has five chunks with the timestamps 10 to 50.
 func sample() *Batch {
 	b := &Batch{
-		Offsets:   []Offset{{"slow", 100, ""}, {"fast\xff", 105, ""}},
+		Offsets:   []Offset{{ConsumerName: "slow", Offset: 100}, {ConsumerName: "fast\xff", Offset: 105}},
 		Sequences: []Sequence{sequence("early", 7, 1), sequence("aliased", 5, 6), sequence("late", 1, 6)},
 		Description: &Description{
 			VHost: "/", Name: "orders", Arguments: map[string]string{"max-age": "7D"}, Declared: map[string]string{},
@@ -315,6 +315,7 @@ func FuzzRead(f *testing.F) {
 		f.Add(byte(kindChunk), onlyPayload(&Batch{Chunks: []Chunk{c}}))
 	}
 	f.Add(byte(kindCommit), onlyPayload(&Batch{Offsets: withMetadata().Offsets[:1]}))
+	f.Add(byte(kindEnd), []byte(`{"times_of_use":"AQE="}`))
 	f.Add(byte(kindKafkaChunk), onlyPayload(&Batch{Chunks: withBatches().Chunks[4:]}))
 	f.Add(byte(kindKafkaSequence), onlyPayload(&Batch{Sequences: withBatches().Sequences[1:2]}))
 	f.Fuzz(func(t *testing.T, kind byte, input []byte) {

@@ -15,7 +15,10 @@ import (
 // withMetadata is the sample with three commits that have metadata, and one that has none.
 func withMetadata() *Batch {
 	b := sample()
-	b.Offsets = []Offset{{"slow", 100, "done: 102"}, {"plain", 101, ""}, {"fast\xff", 105, "\x00\xff"}, {"new", tracking.AtStart, "done: 1"}}
+	b.Offsets = []Offset{
+		{ConsumerName: "slow", Offset: 100, Metadata: "done: 102"}, {ConsumerName: "plain", Offset: 101}, {ConsumerName: "fast\xff", Offset: 105, Metadata: "\x00\xff"},
+		{ConsumerName: "new", Offset: tracking.AtStart, Metadata: "done: 1"},
+	}
 	return b
 }
 
@@ -56,12 +59,12 @@ func TestGolden_version4(t *testing.T) {
 
 func TestVersion_is4OnlyWithMetadata(t *testing.T) {
 	for o, want := range map[Offset]Version{
-		{"c", 7, ""}:                 Version1,
-		{"c", tracking.AtStart, ""}:  Version3,
-		{"c", 7, "m"}:                Version4,
-		{"c", tracking.AtStart, "m"}: Version4,
+		{ConsumerName: "c", Offset: 7}:                               Version1,
+		{ConsumerName: "c", Offset: tracking.AtStart}:                Version3,
+		{ConsumerName: "c", Offset: 7, Metadata: "m"}:                Version4,
+		{ConsumerName: "c", Offset: tracking.AtStart, Metadata: "m"}: Version4,
 	} {
-		offsets := []Offset{o, {"other", 1, ""}}
+		offsets := []Offset{o, {ConsumerName: "other", Offset: 1}}
 		file := (&Contents{Offsets: offsets}).Version()
 		body := Version(be.Uint32((&Batch{Offsets: offsets}).Encode()[len(magic):]))
 		if file != want || body != want {
@@ -74,7 +77,7 @@ func TestMetadata_malformedIsRefused(t *testing.T) {
 	const offset = "\x00\x00\x00\x00\x00\x00\x00\x07"
 	longest := strings.Repeat("m", 4096)
 	got, err := decodeRecord(kindCommit, []byte(offset+"\x01c\x10\x00"+longest))
-	if err != nil || !reflect.DeepEqual(got.Offsets, []Offset{{"c", 7, longest}}) {
+	if err != nil || !reflect.DeepEqual(got.Offsets, []Offset{{ConsumerName: "c", Offset: 7, Metadata: longest}}) {
 		t.Fatalf("the longest metadata is not read: %v", err)
 	}
 	for name, payload := range map[string]string{
@@ -97,7 +100,7 @@ func TestScan_untilDropsTheMetadataOfRewoundOffsets(t *testing.T) {
 	got, err := Scan(&file, 29, nil)
 	must(t, err)
 	want := withMetadata().Offsets
-	want[2] = Offset{"fast\xff", 101, ""}
+	want[2] = Offset{ConsumerName: "fast\xff", Offset: 101}
 	if !slices.Equal(got.Offsets, want) {
 		t.Errorf("got %+v", got.Offsets)
 	}
@@ -123,13 +126,13 @@ func TestLower_keepsOnlyMetadataOfTheEarlierTime(t *testing.T) {
 		"cleared":                    {commit{5, "old"}, commit{5, ""}, commit{5, ""}, 0},
 		"rewound":                    {commit{5, "old"}, commit{2, "new"}, commit{2, ""}, 0},
 	} {
-		got := Lower([]Offset{{"c", c.newest.offset, c.newest.metadata}}, []Offset{{"c", c.earlier.offset, c.earlier.metadata}}, c.first)
-		if got[0] != (Offset{"c", c.want.offset, c.want.metadata}) {
+		got := Lower([]Offset{{ConsumerName: "c", Offset: c.newest.offset, Metadata: c.newest.metadata}}, []Offset{{ConsumerName: "c", Offset: c.earlier.offset, Metadata: c.earlier.metadata}}, c.first)
+		if got[0] != (Offset{ConsumerName: "c", Offset: c.want.offset, Metadata: c.want.metadata}) {
 			t.Errorf("%s: got %+v, want %+v", name, got[0], c.want)
 		}
 	}
-	for _, o := range Lower([]Offset{{"a", 9, "new"}, {"b", start, "new"}}, nil, 0) {
-		if o != (Offset{o.ConsumerName, start, ""}) {
+	for _, o := range Lower([]Offset{{ConsumerName: "a", Offset: 9, Metadata: "new"}, {ConsumerName: "b", Offset: start, Metadata: "new"}}, nil, 0) {
+		if o != (Offset{ConsumerName: o.ConsumerName, Offset: start}) {
 			t.Errorf("a new consumer has %+v", o)
 		}
 	}
@@ -137,8 +140,12 @@ func TestLower_keepsOnlyMetadataOfTheEarlierTime(t *testing.T) {
 
 func TestCheckpoint_dropsTheMetadataOfItsEntries(t *testing.T) {
 	c := Checkpoint{tracking.Digest("moved"): 3, tracking.Digest("stuck"): 5}
-	got := c.Rewind([]Offset{{"moved", 5, "m"}, {"stuck", 5, "m"}, {"idle", 5, "m"}}, 0)
-	if want := []Offset{{"moved", 3, ""}, {"stuck", 5, ""}, {"idle", 5, "m"}}; !slices.Equal(got, want) {
+	got := c.Rewind([]Offset{
+		{ConsumerName: "moved", Offset: 5, Metadata: "m"}, {ConsumerName: "stuck", Offset: 5, Metadata: "m"}, {ConsumerName: "idle", Offset: 5, Metadata: "m"},
+	}, 0)
+	if want := []Offset{
+		{ConsumerName: "moved", Offset: 3}, {ConsumerName: "stuck", Offset: 5}, {ConsumerName: "idle", Offset: 5, Metadata: "m"},
+	}; !slices.Equal(got, want) {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -99,7 +99,7 @@ func (r *rewinder) rewind(c *Contents) {
 func (c *Contents) RewindOffsets() {
 	for i, o := range c.Offsets {
 		if o.ResumesAt() > c.Next {
-			c.Offsets[i] = Offset{ConsumerName: o.ConsumerName, Offset: tracking.Before(c.Next)}
+			c.Offsets[i] = Offset{ConsumerName: o.ConsumerName, Offset: tracking.Before(c.Next), Use: o.Use}
 		}
 	}
 }
@@ -144,7 +144,7 @@ func Overtaken(newest, earlier []Offset, earlierFirst, first chunk.Offset) (cons
 }
 
 func (o Offset) lowerTo(earlier Offset, first chunk.Offset) Offset {
-	lowered := Offset{ConsumerName: o.ConsumerName, Offset: o.Offset}
+	lowered := Offset{ConsumerName: o.ConsumerName, Offset: o.Offset, Use: o.Use}
 	if at := max(earlier.ResumesAt(), first); at < o.ResumesAt() {
 		lowered.Offset = tracking.Before(at)
 	}

@@ -11,8 +11,14 @@ import (
 
 func TestLower(t *testing.T) {
 	const start = tracking.AtStart
-	earlier := []Offset{{"advanced", 20, ""}, {"rewound", 50, ""}, {"reset", 50, ""}, {"begun", start, ""}, {"deleted", 7, ""}, {"parked", math.MaxUint64, ""}}
-	newest := []Offset{{"advanced", 90, ""}, {"rewound", 10, ""}, {"reset", start, ""}, {"begun", 90, ""}, {"new", 90, ""}, {"parked", math.MaxUint64, ""}}
+	earlier := []Offset{
+		{ConsumerName: "advanced", Offset: 20}, {ConsumerName: "rewound", Offset: 50}, {ConsumerName: "reset", Offset: 50},
+		{ConsumerName: "begun", Offset: start}, {ConsumerName: "deleted", Offset: 7}, {ConsumerName: "parked", Offset: math.MaxUint64},
+	}
+	newest := []Offset{
+		{ConsumerName: "advanced", Offset: 90}, {ConsumerName: "rewound", Offset: 10}, {ConsumerName: "reset", Offset: start},
+		{ConsumerName: "begun", Offset: 90}, {ConsumerName: "new", Offset: 90}, {ConsumerName: "parked", Offset: math.MaxUint64},
+	}
 	for first, want := range map[chunk.Offset][]chunk.Offset{
 		0:  {20, 10, start, start, start, math.MaxUint64},
 		30: {29, 10, start, 29, 29, math.MaxUint64},
@@ -24,8 +30,14 @@ func TestLower(t *testing.T) {
 }
 
 func TestOvertaken(t *testing.T) {
-	earlier := []Offset{{"advanced", 20, ""}, {"ahead", 29, ""}, {"idle", 5, ""}, {"rewound", 50, ""}, {"deleted", 7, ""}}
-	newest := []Offset{{"advanced", 90, ""}, {"ahead", 90, ""}, {"idle", 5, ""}, {"rewound", 10, ""}, {"new", 90, ""}, {"waiting", tracking.AtStart, ""}}
+	earlier := []Offset{
+		{ConsumerName: "advanced", Offset: 20}, {ConsumerName: "ahead", Offset: 29}, {ConsumerName: "idle", Offset: 5},
+		{ConsumerName: "rewound", Offset: 50}, {ConsumerName: "deleted", Offset: 7},
+	}
+	newest := []Offset{
+		{ConsumerName: "advanced", Offset: 90}, {ConsumerName: "ahead", Offset: 90}, {ConsumerName: "idle", Offset: 5},
+		{ConsumerName: "rewound", Offset: 10}, {ConsumerName: "new", Offset: 90}, {ConsumerName: "waiting", Offset: tracking.AtStart},
+	}
 	for _, row := range []struct {
 		earlierFirst, first chunk.Offset
 		want                []string

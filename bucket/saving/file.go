@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/bits"
 
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/bucket/layout"
@@ -107,6 +108,9 @@ func termsOf(c *Config, s *catalog.Stream) uint64 {
 	return hash(text)
 }
 
+// A time of use alone causes an upload only when its length has doubled, or its last use is on a new day. These are milliseconds.
+const useUnit, lastUseUnit = 15_000, 24 * 60 * 60 * 1000
+
 // sumOf returns a hash of all that a restore point says, but for its time. It is never 0. Each leader may list
 // references in another order.
 func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
@@ -115,6 +119,9 @@ func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 		sum += hash(fmt.Appendf(nil, "o%d %s", o.Offset, o.ConsumerName))
 		if o.HasMetadata() {
 			sum += hash(fmt.Appendf(nil, "m%q %s", o.ConsumerName, o.Metadata))
+		}
+		if doublings := bits.Len64(uint64(o.Use.Length() / useUnit)); doublings > 0 {
+			sum += hash(fmt.Appendf(nil, "u%d %d %s", doublings, o.Use.Last/lastUseUnit, o.ConsumerName))
 		}
 	}
 	for _, s := range point.Sequences {
