@@ -68,11 +68,11 @@ var streamMetrics = []streamMetric{
 		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsets) }},
 		{"sequence", func(f *LogStats) uint64 { return uint64(f.Sequences) }},
 	})},
-	{"stream_tracking_entries_max", "Maximum number of consumer names or publisher names. Beyond it, the least recently used one is evicted.", byKind([]streamKind{
+	{"stream_tracking_entries_max", "Maximum number of consumer names or publisher names. Beyond it, a new name evicts an unused one.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return uint64(f.StoredOffsetsMax) }},
 		{"sequence", func(f *LogStats) uint64 { return uint64(f.SequencesMax) }},
 	})},
-	{"stream_tracking_evictions_total", "Consumer names and publisher names that were evicted at the maximum.", byKind([]streamKind{
+	{"stream_tracking_evictions_total", "Consumer names and publisher names that were evicted at the maximum. Only the leader counts consumer names.", byKind([]streamKind{
 		{"offset", func(f *LogStats) uint64 { return f.StoredOffsetsEvicted }},
 		{"sequence", func(f *LogStats) uint64 { return f.SequencesEvicted }},
 	})},

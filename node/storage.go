@@ -66,6 +66,7 @@ type storage struct {
 	state     atomic.Uint32 // the disks.State that follows from them
 	alarm     diskAlarm
 	peerDisks peerDisks
+	evictions evictionRecorder
 }
 
 // retryAfterMS is the delay before a leader repeats an unanswered message. A follower drops
@@ -112,7 +113,8 @@ func (s *storage) open(ctx context.Context, limits *limits, transport *transport
 		Duplicates: duplicates[c.PublisherDuplicate], RetainEvery: c.RetentionInterval, Clocks: clocks.all, TimeChanged: clocks.timeChanged,
 		CorrectionsFailed: clocks.correctionsFailed,
 		Disk:              replication.DiskConfig{Rule: c.Disk, Changed: s.diskChanged, Failed: s.diskFailed, Reclaim: s.reclaim}, Neighbour: s.peerDisks.neighbour,
-		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, Evicted: s.evicted, StaleEvicted: s.staleEvicted, LateID: s.lateID, Notices: &s.notices, PollUsage: s.poller.Poll,
+		Propose: s.propose, Yield: s.yield, Lost: s.runEnded, LateID: s.lateID, Notices: &s.notices, PollUsage: s.poller.Poll,
+		Evicted: s.evicted, EstablishedEvicted: s.establishedEvicted, StaleEvicted: s.staleEvicted,
 		History: func(i chunk.Incarnation) replication.History {
 			kept, _ := store.Journal().State(i)
 			return s.history.Of(i, kept.Promise)
@@ -244,7 +246,7 @@ func (s *storage) runEnded(stream chunk.Incarnation, err error) {
 }
 
 func (s *storage) evicted(stream chunk.Incarnation, stats tracking.Stats) {
-	s.log.Warn("tracking is full: the least recently used consumer names or publisher names are evicted (tracking.stored_offsets, tracking.publishers)",
+	s.log.Warn("tracking is full: unused consumer names or publisher names are evicted (tracking.stored_offsets, tracking.publishers)",
 		"stream", stream.String(), "stored_offsets", stats.Offsets, "stored_offsets_evicted", stats.OffsetsEvicted,
 		"publishers", stats.Publishers, "publishers_evicted", stats.PublishersEvicted)
 }

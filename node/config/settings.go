@@ -182,7 +182,7 @@ func (c *Config) settings() []setting {
 		row("tracking.control_roll_bytes", &c.Tracking.ControlRollBytes, segstore.ControlBytesDefault, sized(atLeast[int64](1)),
 			"bytes of stored offsets at which a segment may be closed early"),
 		row("tracking.stored_offsets", &c.Tracking.StoredOffsets, tracking.OffsetsMaxDefault, atLeast(1),
-			"maximum number of a stream's stored offsets; the oldest one that is not in use is evicted. Use the same value on all nodes, because the leader's applies"),
+			"maximum number of a stream's stored offsets; a new name evicts an unused one, the abandoned and the short-lived first. Use the same value on all nodes, because the leader's applies"),
 		row("tracking.publishers", &c.Tracking.Publishers, tracking.PublishersMaxDefault, atLeast(1),
 			"maximum number of a stream's publisher sequences; the least recently used is evicted. Use the same value on all nodes"),
 		row("tracking.grace", &c.Tracking.Grace, tracking.GraceDefault*time.Millisecond, span("0s", "10Y"),
