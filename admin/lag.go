@@ -102,7 +102,7 @@ func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
 			continue
 		}
 		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Untracked: l.subscribers.broker.Untracked, Expected: l.expected[id], Copying: isCopying(stream)}
-		s.KafkaStart = stream.KafkaStart.Before
+		s.KafkaStart = stream.KafkaStart
 		if limit, ok := stream.InForce().MaxLength(); ok {
 			s.BytesMax = uint64(limit)
 			s.SegmentBytes = uint64(stream.InForce().SegmentSize())

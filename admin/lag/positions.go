@@ -25,8 +25,9 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	slices.Sort(names)
 	list := make([]Consumer, 0, len(names))
 	end := sync.OnceValue(m.end)
+	kafkaStart := sync.OnceValue(m.kafkaStart)
 	for _, name := range slices.Compact(names) {
-		c, listed := m.position(name, entries[name], entries[tracking.StartName(name)], tracked.Progress)
+		c, listed := m.position(name, entries[name], entries[tracking.StartName(name)], tracked.Progress, kafkaStart)
 		if o := c.Stored; o != nil {
 			c.Ahead = o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end()
 		}
@@ -42,7 +43,7 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 // A stopped consumer goes on at tracking.Position.Next. A subscription shows which kind of consumer runs, so it
 // chooses the position within tracking.Position.Span, but none before the stored offset. Without a stored offset, the
 // subscription alone counts. An expected consumer that has nothing here has the whole stream to read.
-func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress) (_ Consumer, listed bool) {
+func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress, kafkaStart func() chunk.Offset) (_ Consumer, listed bool) {
 	if m.WithRemembered && offset == nil && start != nil {
 		offset = new(*start)
 		offset.Name = name
@@ -61,8 +62,8 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	startAlone := known && !p.Stored
 	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
 	c.first = m.first
-	if !connected && m.KafkaStart <= m.next { // a start beyond the end is from before a recovery, and hides nothing
-		c.first = max(m.first, m.KafkaStart)
+	if !connected && next < m.KafkaStart.Before {
+		c.first = kafkaStart()
 	}
 	switch {
 	case connected && !p.Stored:

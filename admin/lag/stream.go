@@ -4,6 +4,7 @@ import (
 	"context"
 	"slices"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -34,9 +35,9 @@ type Stream struct {
 	BytesMax, SegmentBytes uint64 // 0 without a limit on size
 	// Copying is set for a mirror and during a restore, where offsets may arrive before their messages.
 	Copying bool
-	// KafkaStart is the offset below which DeleteRecords has hidden the records from Kafka's clients. They count as expired,
+	// KafkaStart says up to where DeleteRecords has hidden the records from Kafka's clients. They count as expired,
 	// except for a name whose subscription on another port can still read them.
-	KafkaStart chunk.Offset
+	KafkaStart catalog.Trim
 }
 
 // Measure returns the lag of the consumer with a name, or of all for "". It reads as much as that takes.
@@ -72,6 +73,7 @@ type measurement struct {
 	round    uint64
 	now      chunk.Timestamp // the leader's time of the last answer
 	lastRead span
+	found    foundStart
 }
 
 // update replaces the consumers and fills in their lag. It returns those for which memory is not enough.

@@ -163,6 +163,8 @@ func TestDeleteRecords_hidesNothingYounger(t *testing.T) {
 	c = dialOnceOpen(t, n, "orders")
 	c.store("orders", "v", "w", "x", "y", "z")
 	c.wantStart("orders", 0)
+	c.want(0, commit("app", "orders", 1))
+	rig.WantCommand(t, n, "tracking list orders-0 -o json", 0, `"lag_messages": 4,`)
 	same(t, "the low watermark", c.deleteBefore("orders", 1), 1)
 	c.wantStart("orders", 1)
 }
