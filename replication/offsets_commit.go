@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"math"
 	"slices"
 	"time"
 
@@ -17,6 +18,19 @@ import (
 // After ErrReferenceLength, ErrMetadataLength, ErrMetadataFull and ErrStuck, nothing has changed. After ErrNotLeader,
 // ErrUnavailable, ErrClosed or a *RefusedError, the value may or may not persist.
 func (r *Replica) CommitOffset(epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {
+	r.CommitOffsetAfter(math.MaxUint64, epoch, consumerName, offset, metadata, done)
+}
+
+// Position returns the position of the replica's last change of a stored offset, or a later one. The replicas of a
+// node share these positions, until it restarts.
+func (r *Replica) Position() uint64 {
+	return r.stores.position(r.core.node.position(r.core.node.config.Clock.Now()))
+}
+
+// CommitOffsetAfter is CommitOffset for a commit that another node has sent after it has learned a Position. It fails
+// with ErrOvertaken, and changes nothing, if the name has changed since. Such a commit may have been held up on the
+// link until its client gave up, and must not replace what was stored afterwards.
+func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {
 	changes := []TrackingChange{{Reference: consumerName, Offset: offset, Metadata: metadata}}
 	if err := changes[0].check(); err != nil {
 		done(err)
@@ -35,7 +49,7 @@ func (r *Replica) CommitOffset(epoch chunk.Epoch, consumerName string, offset ch
 			return
 		}
 		r.commits.inOrder(changes, func() {
-			if err := r.commits.take(epoch, changes, done); err != nil {
+			if err := r.commits.take(known, epoch, changes, done); err != nil {
 				done(err)
 			}
 		})
@@ -120,7 +134,7 @@ func (c *commits) inOrder(changes []TrackingChange, take func()) {
 }
 
 // take makes a commit pending. Its own change is the first. If take returns nil, done is called later.
-func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
+func (c *commits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
 	p := c.pacing
 	if !c.editor.accepts() || c.core.epoch != epoch || !p.stores.open() {
 		return ErrNotLeader
@@ -129,6 +143,9 @@ func (c *commits) take(epoch chunk.Epoch, changes []TrackingChange, done func(er
 	name := changes[0].Reference
 	if reservedForMirror(name) {
 		return ErrReferenceInUse
+	}
+	if p.stores.changedAfter(name, known) {
+		return ErrOvertaken
 	}
 	if !p.pending.MetadataFits(state, []byte(name), changes[0].Metadata) {
 		return ErrMetadataFull

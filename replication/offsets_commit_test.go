@@ -265,3 +265,27 @@ func TestCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
 		}
 	})
 }
+
+// A commit that a link has held up must not replace what anybody has stored since it was sent.
+func TestCommit_thatArrivesLateIsRefused(t *testing.T) {
+	f := newFixture(t, vfstest.NewMem(), "/data")
+	f.lead(1)
+	commitAfter := func(known uint64, offset chunk.Offset) error {
+		return AwaitDone(f.context(), func(done func(error)) { f.replica.CommitOffsetAfter(known, 1, "g", offset, "", done) })
+	}
+	for name, change := range map[string]func(){
+		"a commit":                func() { f.commit("g", 10, "") },
+		"an operator's change":    func() { f.wantChanged([]string{"g"}, set("g", 10)) },
+		"a stream client's store": func() { f.must(f.replica.StoreOffset("g", 10)) },
+	} {
+		sent := f.replica.Position()
+		f.commit("other", 1, "")
+		f.must(commitAfter(sent, 5))
+		sent = f.replica.Position()
+		change()
+		if err := commitAfter(sent, 90); !errors.Is(err, ErrOvertaken) {
+			t.Errorf("after %s: %v", name, err)
+		}
+		f.wantCommit("g", 10, "")
+	}
+}

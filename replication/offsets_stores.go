@@ -223,6 +223,24 @@ func (r *epochState) lastChangeElsewhere(e *latestStore, node string) uint64 {
 	return max(e.elsewhereAt, r.anonymousUntil)
 }
 
+// changedAfter reports whether a reference may have changed after a position, in this epoch.
+func (s *stores) changedAfter(consumerName string, position uint64) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	last := s.anonymousUntil
+	if e := s.latest[consumerName]; e != nil {
+		last = max(last, e.changedAt)
+	}
+	return last > position
+}
+
+// position returns now, unless a change has a later position.
+func (s *stores) position(now uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return max(s.order, now)
+}
+
 // lookup returns the newest value stored under a reference in this epoch.
 func (s *stores) lookup(consumerName string) (chunk.Offset, bool) {
 	s.mu.Lock()

@@ -28,6 +28,9 @@ const (
 	commitsAtOnce = partitionsMax
 	// commitBytes is the memory of a commit that waits, mostly its goroutine's stack.
 	commitBytes = 8 << 10
+	// overtakenAttempts bounds the repetitions without a pause, for a group whose offset others keep changing. Each
+	// checks the member again, because the change may be that of its successor.
+	overtakenAttempts = 16
 )
 
 // checkGroupID accepts the ids that can be consumer names.
@@ -58,10 +61,15 @@ func (h *handlers) offsetCommit(q *kmsg.OffsetCommitRequest, offsets []sentOffse
 		}
 		tasks = append(tasks, func() {
 			errs[i] = leaders.ask(stream, func(leader *route.Target) error {
-				if stores, err := committer.mayStore(sent.topicPartition, leader.Stream); !stores {
-					return err
+				for range overtakenAttempts {
+					if stores, err := committer.mayStore(sent.topicPartition, leader.Stream); !stores {
+						return err
+					}
+					if err := h.commit(leader, group, sent); !errors.Is(err, replication.ErrOvertaken) {
+						return err
+					}
 				}
-				return h.commit(leader, group, sent)
+				return route.ErrUnavailable
 			})
 		})
 	}

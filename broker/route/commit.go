@@ -1,9 +1,12 @@
 package route
 
 import (
+	"cmp"
 	"errors"
+	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -15,9 +18,11 @@ import (
 const commitsMax = 256
 
 // committer is a Replica that takes commits. These methods can't join Replica, because that would break its other
-// implementations. One without them is treated like a leader of release 0.9. Both call back once, from any goroutine.
+// implementations. One without them is treated like a leader of release 0.9. They call back once, from any goroutine.
 type committer interface {
 	CommitOffset(epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
+	CommitOffsetAfter(known uint64, epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
+	Position() uint64
 	BeginQueryCommit(reference string, answer func(stored tracking.StoredOffset, known bool, err error))
 }
 
@@ -25,6 +30,8 @@ var _ committer = (*replication.Replica)(nil)
 
 // Commit stores an offset with its metadata, and returns nil only when a majority has synced them (rule F11 in
 // replication/PROTOCOL.md). The commit's metadata must be empty until all nodes run release 0.10.
+//
+// After replication.ErrOvertaken nothing is stored. The caller should repeat the commit at once if it still wants it.
 func (t *Target) Commit(consumerName string, offset chunk.Offset, metadata string) error {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return err
@@ -46,8 +53,61 @@ func (t *Target) commit(c offsetCommit) error {
 		return err
 	}
 	defer func() { <-t.peer.commits }()
+	if t.router.config.Catalog.View().Agreed() >= catalog.Release011 {
+		return t.peer.commitInOrder(t.waiter, c)
+	}
 	_, err := t.peer.call(t.waiter, methodCommit, c.append(nil))
 	return err
+}
+
+// commitInOrder sends a commit that can't replace a change that is made after this call has ended.
+//
+// A link can hold a request up for longer than its caller waits. Meanwhile the client may commit through another node,
+// or its partition may go to another member. So the request names the last position that this node has heard from the
+// leader's node, and the leader refuses it if the name has changed since. Each answer brings a new position.
+func (p *peer) commitInOrder(w *wait.Waiter, c offsetCommit) error {
+	known := p.position.ofLink.Load()
+	body, err := p.call(w, methodCommitInOrder, c.append(appendU64(nil, known.Load())))
+	if err != nil {
+		return err
+	}
+	receipt, err := decodeCommitReceipt(body)
+	if err != nil {
+		return err
+	}
+	for old := known.Load(); old < receipt.position && !known.CompareAndSwap(old, receipt.position); {
+		old = known.Load()
+	}
+	if !receipt.stored {
+		return replication.ErrOvertaken
+	}
+	return nil
+}
+
+// knownPosition is the highest replication.Replica.Position that a node has sent. Positions begin again when that node
+// restarts, so each link has its own, and a late answer can't raise the next link's.
+type knownPosition struct{ ofLink atomic.Pointer[atomic.Uint64] }
+
+func (k *knownPosition) forget() { k.ofLink.Store(new(atomic.Uint64)) }
+
+func (s *Server) commitInOrder(body []byte, reply replyFunc) {
+	known, c, err := decodeOrderedCommit(body)
+	var replica Replica
+	if err == nil {
+		replica, err = s.leader(c.stream, c.epoch)
+	}
+	leader, ok := replica.(committer)
+	if err != nil || !ok {
+		reply.with(nil, cmp.Or(err, errMalformedRequest))
+		return
+	}
+	leader.CommitOffsetAfter(known, c.epoch, c.consumerName, c.offset, c.metadata, func(err error) {
+		receipt := commitReceipt{stored: err == nil, position: leader.Position()}
+		if errors.Is(err, replication.ErrOvertaken) {
+			err = nil
+		}
+		reply.with(receipt.append(nil), err)
+	})
 }
 
 func commitHere(replica Replica, c offsetCommit, done func(error)) {

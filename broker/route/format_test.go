@@ -33,6 +33,8 @@ func goldenRequests() map[string][]byte {
 	commit := offsetCommit{stream: 0x0102030405060708, epoch: 9, offset: 35, consumerName: "reader", metadata: "hi"}
 	return map[string][]byte{
 		"commit":   commit.append(nil),
+		"ordered":  commit.append(appendU64(nil, 36)),
+		"refused":  commitReceipt{position: 37}.append(nil),
 		"found":    Committed{Offset: 35, Known: true, Metadata: "hi"}.append(nil),
 		"chained":  pipelined.append(nil),
 		"read":     whole.append(nil),
@@ -127,6 +129,10 @@ func FuzzRequests(f *testing.F) {
 		same("store", err, again)
 		commit, err := decodeCommit(body)
 		same("commit", err, commit.append(nil))
+		position, commit, err := decodeOrderedCommit(body)
+		same("ordered", err, commit.append(appendU64(nil, position)))
+		answer, err := decodeCommitReceipt(body)
+		same("refused", err, answer.append(nil))
 		committed, err := decodeCommitted(body)
 		same("found", err, committed.append(nil))
 		late, err := decodeLate(body)

@@ -29,6 +29,7 @@ type peer struct {
 	window     frameWindow
 	publishers remotePublishers
 	commits    chan struct{} // has a token for each unanswered commit
+	position   knownPosition
 }
 
 // caller sends requests to one other node.
@@ -46,6 +47,7 @@ func (r *Router) peer(node string) *peer {
 		p = &peer{caller: caller{r.config.Peers, node, r.config.RequestTimeout}, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
 		p.publishers = remotePublishers{caller: &p.caller, window: &p.window, open: map[uint64]*remotePublisher{}}
 		p.commits = make(chan struct{}, commitsMax)
+		p.position.forget()
 		r.peers[node] = p
 	}
 	return p
@@ -56,6 +58,7 @@ func (r *Router) peer(node string) *peer {
 func (r *Router) PeerGone(node string) {
 	p := r.peer(node)
 	p.publishers.loseAll()
+	p.position.forget()
 	p.window.capacity.Announce()
 	r.relays.peerGone(node)
 }

@@ -28,6 +28,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodPostponeZero:  (*Server).postponeZero,
 	methodSubscribed:    (*Server).subscribed,
 	methodCommit:        (*Server).commit,
+	methodCommitInOrder: (*Server).commitInOrder,
 	methodQueryCommit:   (*Server).queryCommit,
 }
 
