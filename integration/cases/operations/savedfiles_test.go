@@ -113,7 +113,9 @@ func TestSavedFiles_namedCauses(t *testing.T) {
 		says       string
 	}{
 		{"publish orders FILE --json", record + record + "\n \n", 0, "2 messages"},
-		{"publish orders FILE --json", record + "\n" + record, 1, "line 2: it is empty"},
+		{"publish orders FILE --json", record + "\n" + record + " \t\n" + record, 0, "3 messages"},
+		{"publish orders FILE --json", record + "  \n" + record + "{\n", 1, "lines 1 to 3 are confirmed"},
+		{"publish orders FILE --routing-separator : --store-key", "a:1\n \nb:2\n", 0, "2 messages"},
 		{"publish orders FILE", gzipped, 1, "gzip"},
 		{"stream import FILE copy", gzipped, 1, "gzip"},
 		{"import definitions FILE", "{\"users\": [],\n}", 2, "remove the comma"},

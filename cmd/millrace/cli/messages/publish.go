@@ -65,6 +65,8 @@ stores the key with each message, where Kafka's and AMQP's clients and the filte
 m.routing_key find it. STREAM may then be a plain stream too. Kafka's clients hash a key
 differently, so they may send the same key to another partition.
 
+With --json, or with a key in each line, blank lines are skipped.
+
 If its node stops or the stream's leader moves, the command fails over to another node and
 sends the unconfirmed lines again. With --name, publishing is idempotent: each line is stored
 once. Without it, publishing is at-least-once: some of these lines may be stored twice, and the
@@ -237,6 +239,7 @@ type publishRun struct {
 	begin                    time.Time // written before forwarders
 	sent, confirmed, refused atomic.Uint64
 	refusedWith              atomic.Uint32
+	lastLine                 atomic.Uint64                // the number of the last line that was sent; blank lines count too
 	before                   atomic.Uint64                // lines that an earlier run has stored
 	forwarders               atomic.Pointer[[]*forwarder] // nil until all are declared
 }
@@ -407,7 +410,7 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, er
 // slow pipe are not delayed. A fault of the input is a terminal.Problem.
 func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 	var message []byte
-	var blank uint64 // the first empty line, where JSON is expected
+	skipsBlank := p.json || p.keyPerLine() // such a line can be no message
 	for n := uint64(1); ; n++ {
 		if lines.drained() { // checking ctx for every line would cost 10 %
 			if err := cmp.Or(ctx.Err(), p.each((*forwarder).Flush)); err != nil {
@@ -422,11 +425,8 @@ func (p *publishRun) send(ctx context.Context, lines *lineReader) error {
 			return terminal.Fail(terminal.Failed, "can't read the input at line %d: %w", n, err)
 		case len(text) > frameMax:
 			return tooLarge(n, client.ErrTooLarge)
-		case (p.json || p.routingField != "") && len(bytes.TrimSpace(text)) == 0:
-			blank = cmp.Or(blank, n) // it does no harm at the end, but lines are counted by their numbers
+		case skipsBlank && len(bytes.TrimSpace(text)) == 0:
 			continue
-		case blank != 0:
-			return terminal.Fail(terminal.Failed, "can't publish line %d: it is empty", blank)
 		case n == 1 && !p.json && isRecord(text):
 			fmt.Fprintln(p.notes, "note: each line of JSON becomes a body; --json publishes the messages that the lines describe")
 		}
@@ -449,6 +449,7 @@ func (p *publishRun) sendLine(ctx context.Context, n uint64, key string, message
 		return err
 	}
 	id := out.base + n
+	previous := p.lastLine.Swap(n)
 	if id <= out.stored {
 		p.sent.Add(1)
 		p.before.Add(1)
@@ -459,7 +460,8 @@ func (p *publishRun) sendLine(ctx context.Context, n uint64, key string, message
 	p.sent.Add(1)
 	err = p.sendOne(out.ReliablePublisher, id, message)
 	if errors.Is(err, client.ErrTooLarge) && out.Err() == nil {
-		p.sent.Store(n - 1) // it was counted, but not sent
+		p.sent.Store(p.sent.Load() - 1) // it was counted, but not sent
+		p.lastLine.Store(previous)
 		out.newest.Store(before)
 		return tooLarge(n, err)
 	}
@@ -540,7 +542,8 @@ func (p *publishRun) suggestMirror(b *terminal.Problem, err error) *terminal.Pro
 
 // confirmedLines says which lines are stored for certain.
 func (p *publishRun) confirmedLines(result publishResult) string {
-	upTo := result.Messages
+	lines := p.lastLine.Load()
+	upTo := lines
 	for _, out := range p.declared() {
 		if settled := out.SettledUpTo(); settled < out.newest.Load() {
 			upTo = min(upTo, settled-min(out.base, settled))
@@ -550,13 +553,13 @@ func (p *publishRun) confirmedLines(result publishResult) string {
 	if result.Refused > 0 {
 		text += fmt.Sprintf(", except %d that were refused", result.Refused)
 	}
-	rest := output.Plural(result.Messages-upTo, "line")
+	rest := output.Plural(lines-upTo, "line")
 	switch {
 	case result.Messages == 0:
 		return "no line was sent"
 	case upTo == 0:
 		return fmt.Sprintf("no line is confirmed; %s may be stored all the same", rest)
-	case upTo < result.Messages:
+	case upTo < lines:
 		text += fmt.Sprintf("; %s after them may be stored all the same", rest)
 	}
 	return text
