@@ -235,6 +235,18 @@ func TestFromMillrace_followsBindingsAndReferences(t *testing.T) {
 	a.Await("s", mirror.Detached, 1)
 }
 
+func TestFromRabbit_mirrorsAnEmptyStreamWithAnInitialOffset(t *testing.T) {
+	t.Parallel()
+	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
+	source.SetArguments(map[string]map[string]any{"s": {"x-queue-type": "stream", "x-stream-initial-offset": 1000}})
+	source.Replace("s")
+	site.Run("mirror create old", source.Flags...)
+	site.Await("s", mirror.CaughtUp, 0)
+	same(t, "the offset that the mirror waits for", describe(site, "s").Arguments["stream-initial-offset"], "1000")
+	source.Append("s", user(1000, "a"))
+	site.Await("s", mirror.CaughtUp, 1001)
+}
+
 func TestFromRabbit_mirrorsStreamsWithOddArguments(t *testing.T) {
 	t.Parallel()
 	source, site := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
