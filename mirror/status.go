@@ -70,6 +70,9 @@ type Mirror struct {
 	forbidden bool // the feed's user may not read the stream
 }
 
+// KnowsBehind reports whether Behind says anything. It is also 0 before the first comparison, and once the mirror has stopped comparing.
+func (m Mirror) KnowsBehind() bool { return m.Behind > 0 || m.State == CaughtUp }
+
 func byName(a, b Mirror) int {
 	return cmp.Or(cmp.Compare(a.Feed, b.Feed), cmp.Compare(a.VHost, b.VHost), cmp.Compare(a.Stream, b.Stream))
 }

@@ -348,8 +348,9 @@ func mirrorStatus(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "status [FEED]", Short: "show the state and lag of each mirror", Args: command.Arguments(0, 1),
 		Long: `Shows the mirrors of one feed, or all. BEHIND and COPIED count offsets at the last comparison with the
-source. A mirror in the state "level" is caught up. LAG is the time since the mirror was known to have
-everything. For a feed with --all, a second table lists the definitions that it does not copy, and the
+source, and are empty if it is unknown what the mirror lacks. A mirror in the state "level" is caught up.
+LAG is the time since the mirror was known to have everything.
+For a feed with --all, a second table lists the definitions that it does not copy, and the
 deletions that wait for millrace mirror resume. The exit code is 8 if a mirror has stopped or can't
 reach its source, or if deletions wait.`,
 		Example: command.Examples("millrace mirror status old", "", "millrace mirror status old --wait", "until all are caught up"),
@@ -397,14 +398,23 @@ func underWay(m mirror.Mirror) bool {
 
 func summaryOf(mirrors []mirror.Mirror) string {
 	var level, copied, behind uint64
+	known := true
 	for _, m := range mirrors {
 		if m.State == mirror.CaughtUp {
 			level++
 		}
 		copied += copiedBy(m)
 		behind += m.Behind
+		known = known && m.KnowsBehind()
 	}
-	return fmt.Sprintf("%d of %d caught up; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), output.Count(behind))
+	lacking := output.Count(behind)
+	switch {
+	case !known && behind == 0:
+		lacking = "an unknown number"
+	case !known:
+		lacking = "at least " + lacking
+	}
+	return fmt.Sprintf("%d of %d caught up; %s copied, %s behind", level, len(mirrors), output.Plural(copied, "offset"), lacking)
 }
 
 func copiedBy(m mirror.Mirror) uint64 { return m.Next - min(m.First+m.Skipped, m.Next) }
@@ -423,8 +433,14 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 		if m.Stuck {
 			m.Reason = "no progress for over a minute: " + cmp.Or(m.Reason, "the source sends nothing")
 		}
-		out.Add(m, m.Stream, m.VHost, cmp.Or(m.Feed, output.None), state, strconv.FormatUint(m.Next, 10), output.CountCell(m.Behind),
-			output.PercentCell(copiedBy(m), copiedBy(m)+m.Behind), lag, cmp.Or(m.Leader, output.None), output.CountCell(uint64(m.RaisedTimestamps)), cmp.Or(m.Reason, output.None))
+		behind := output.CountCell(m.Behind)
+		copied := output.PercentCell(copiedBy(m), copiedBy(m)+m.Behind)
+		if !m.KnowsBehind() { // CSV keeps the numbers, as JSON does
+			behind.Text = output.None
+			copied.Text = output.None
+		}
+		out.Add(m, m.Stream, m.VHost, cmp.Or(m.Feed, output.None), state, strconv.FormatUint(m.Next, 10), behind,
+			copied, lag, cmp.Or(m.Leader, output.None), output.CountCell(uint64(m.RaisedTimestamps)), cmp.Or(m.Reason, output.None))
 		if !m.State.Fine() || m.Stuck {
 			troubled = append(troubled, m.Stream)
 		}

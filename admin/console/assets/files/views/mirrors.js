@@ -34,7 +34,7 @@ const mirrorColumns = [
   text("Feed", (m) => m.feed),
   text("State", (m) => m.state, (_, m) => html`${stateBadge(m)}${m.reason && html` <small>${m.reason}</small>`}`),
   number("Next offset", (m) => m.next_offset),
-  number("Behind", (m) => m.behind_offsets, undefined, "Offsets that the source had at the last comparison, and the mirror lacks."),
+  number("Behind", (m) => (m.behind_offsets > 0 || m.state === "level" ? m.behind_offsets : undefined), undefined, "Offsets that the source had at the last comparison, and the mirror lacks."),
   number("Lag", (m) => (m.level_at || m.state === "detached" ? m.lag_seconds * 1000 : undefined), period, "Time since the mirror was known to have everything."),
   buttons((m) => ["overtaken", "diverged"].includes(m.state) && actionButton(resumeMirror(m))),
 ];
