@@ -160,7 +160,7 @@ func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
 		defer close(proceed)
 		folder = filepath.Join(t.TempDir(), "backup")
 		done := make(chan harness.Outcome)
-		go func() { done <- n.Run(t, "backup", folder, "--addr", proxy.URL) }()
+		go func() { done <- n.Run(t, "backup", folder, "--skip-stream", "scratch", "--addr", proxy.URL) }()
 		for {
 			select {
 			case <-reached:
@@ -187,8 +187,13 @@ func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
 	const repeats = "so the backup reads the offsets again"
 
 	c.want(0, commit("nightly", "work", 10))
-	result, folder, _ := backUp(process(200)) // the worker's first commit
+	result, folder, _ := backUp(func() {
+		process(200)() // the worker's first commit
+		run(t, n, "stream create scratch")
+	})
 	result.Want(0)
+	same(t, "a note of the abandoned attempt", strings.Contains(result.Err, `no stream "scratch"`), false)
+	says(t, &result.Err, `"scratch" in "/" is left out`)
 	says(t, &result.Err, `"worker" has processed and deleted records of "work-0" in "/", `+repeats)
 	restored := emptySite(t).Node
 	restored.Run(t, "restore", folder).Want(0)

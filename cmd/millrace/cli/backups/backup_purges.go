@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -23,9 +24,17 @@ func (s *session) backUp(ctx context.Context, folder string, skip []string) (*cl
 	s.noted = map[string]bool{}
 	for attempt := 1; ; attempt++ {
 		s.repeatsAfterPurge = attempt < purgeAttempts
-		if report, err := s.backUpOnce(ctx, folder, skip); !errors.Is(err, errPurged) {
-			return report, err
+		var held []string
+		s.held = &held
+		report, err := s.backUpOnce(ctx, folder, skip)
+		s.held = nil
+		if errors.Is(err, errPurged) {
+			continue
 		}
+		for _, text := range held {
+			s.noteNow("%s", terminal.Paragraph(text))
+		}
+		return report, err
 	}
 }
 
@@ -48,7 +57,7 @@ func (s *session) purgedMeanwhile(ctx context.Context, stream *backup.Stream, ne
 		return "", err
 	}
 	if s.repeatsAfterPurge {
-		s.note("%q has processed and deleted records of %q in %q, so the backup reads the offsets again", consumers[0], stream.Name, stream.VHost)
+		s.noteNow("%q has processed and deleted records of %q in %q, so the backup reads the offsets again", consumers[0], stream.Name, stream.VHost)
 		return "", errPurged
 	}
 	return fmt.Sprintf("its leader without the records before offset %d, which %q has processed and deleted during the backup, so their results may be missing",

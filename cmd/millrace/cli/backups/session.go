@@ -39,8 +39,9 @@ type session struct {
 	moved                  *atomic.Uint64  // bytes sent and received
 	scanned                *atomic.Uint64  // bytes read from RabbitMQ's files
 	bodyBytesMax           *atomic.Int64   // of a batch; it falls when a proxy refuses one
-	notes                  *sync.Mutex     // guards standard error and noted
+	notes                  *sync.Mutex     // guards standard error, noted and held
 	noted                  map[string]bool // if set, no note is printed twice
+	held                   *[]string       // if set, the notes of a backup's present attempt
 	waits                  *nodeWaits
 	stale                  bool         // the metadata has no majority; see orStale
 	early                  earlyOffsets // set only by a backup
@@ -107,17 +108,29 @@ func (s *session) progress() string {
 	return text
 }
 
+// note says something about the result. A backup holds it back until its attempt counts.
 func (s *session) note(format string, args ...any) {
+	if s.held == nil {
+		s.noteNow(format, args...)
+		return
+	}
 	s.notes.Lock()
 	defer s.notes.Unlock()
+	*s.held = append(*s.held, terminal.Sprintf(format, args...))
+}
+
+// noteNow says what the command is doing or waiting for.
+func (s *session) noteNow(format string, args ...any) {
+	s.notes.Lock()
+	defer s.notes.Unlock()
+	text := terminal.Sprintf(format, args...)
+	if s.noted[text] {
+		return
+	}
 	if s.noted != nil {
-		text := fmt.Sprintf(format, args...)
-		if s.noted[text] {
-			return
-		}
 		s.noted[text] = true
 	}
-	_, _ = terminal.Fprintf(s.Terminal.Err, "note: "+format+"\n", args...)
+	fmt.Fprintln(s.Terminal.Err, "note:", text)
 }
 
 // retry repeats a call through elections and node failures, and tries the given nodes in turn.

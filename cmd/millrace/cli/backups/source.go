@@ -36,7 +36,7 @@ func (s *session) orStale(ctx context.Context, call func() error) error {
 	if call() != nil {
 		return err
 	}
-	s.note("the metadata has no quorum, so this is what %s knows of it", s.Addr)
+	s.noteNow("the metadata has no quorum, so this is what %s knows of it", s.Addr)
 	return nil
 }
 
@@ -148,7 +148,7 @@ func (s *session) keepsWaiting(away []string) (waits bool) {
 	for _, node := range away {
 		waited, first := s.waits.since(node)
 		if first {
-			s.note("waiting up to %v (--timeout) for the replicas on %s", s.Timeout, node)
+			s.noteNow("waiting up to %v (--timeout) for the replicas on %s", s.Timeout, node)
 		}
 		waits = waits || waited < s.Timeout
 	}
