@@ -64,13 +64,15 @@ func (r *restore) makesCopies() bool { return r.chosen.as != "" || r.chosen.into
 // adviseConsumers says what the operator must do so that no consumer skips a message.
 func (r *restore) adviseConsumers() {
 	jobs := unfinishedJobs(r.jobs)
+	r.noteRewinds(jobs)
 	if r.makesCopies() || len(jobs)+len(r.empties) == 0 {
 		return
 	}
-	r.noteRewinds(jobs)
 	r.note("stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group; start consumers before the publishers")
-	r.note("%s", output.StopStateful)
-	r.note("%s", output.RewindStateful)
+	if !r.ready.WithoutKafka || slices.ContainsFunc(jobs, func(j *importJob) bool { return j.need.compact }) {
+		r.note("%s", output.StopStateful)
+		r.note("%s", output.RewindStateful)
+	}
 	r.note("%s", output.ResendFirst)
 	var atStart []string
 	for _, job := range jobs {

@@ -28,3 +28,15 @@ func TestNoteRewinds_manyOvertaken(t *testing.T) {
 		t.Errorf("the report is %s, %v", report, err)
 	}
 }
+
+func TestAdviseConsumers_namesTheRewindsOfACopy(t *testing.T) {
+	var notes strings.Builder
+	r := &restore{session: &session{API: remote.API{Terminal: &terminal.Terminal{Err: &notes}}, notes: new(sync.Mutex)}}
+	r.chosen.as = "copy"
+	plan := &restoring.Plan{Offsets: restoring.Offsets{Rewound: []restoring.Rewind{{ConsumerName: "tally", From: 9, To: 2, Messages: 7}}}}
+	r.jobs = []*importJob{{vhost: "/", name: "copy", bucket: &bucketStream{Plan: plan}, report: &streamReport{Outcome: wouldImport}}}
+	r.adviseConsumers()
+	if text := notes.String(); !strings.Contains(text, `"tally" of "copy" in "/" goes back by 7 messages`) || strings.Contains(text, "stop running consumers") {
+		t.Errorf("the notes are:\n%s", text)
+	}
+}
