@@ -30,6 +30,19 @@ func KafkaSwitchFindings(view *catalog.State, source []Member) []Finding {
 		"they follow by themselves only if both sites advertise one Kafka address, and you move that address")}
 }
 
+// UsesKafka reports whether a cluster has a Kafka port, or a compact topic whose applications may return with one.
+func UsesKafka(view *catalog.State) bool {
+	if hasKafkaPort(view) {
+		return true
+	}
+	for stream := range view.Streams() {
+		if stream.IsCompact() {
+			return true
+		}
+	}
+	return false
+}
+
 func hasKafkaPort(view *catalog.State) bool {
 	for n := range view.Nodes() {
 		if n.Kafka != "" || n.KafkaTLS != "" {

@@ -101,6 +101,8 @@ type Ready struct {
 	KafkaConfigs bool `json:"kafka_configs,omitempty"`
 	// Packed is set if the cluster can keep packed entries.
 	Packed bool `json:"packed,omitempty"`
+	// WithoutKafka is set if the cluster has neither a Kafka port nor a compact topic.
+	WithoutKafka bool `json:"without_kafka,omitempty"`
 }
 
 // Begin asks for a stream to restore into.
@@ -189,7 +191,7 @@ func gated(next admin.Handler) admin.Handler {
 
 func ready(r *admin.Request) (any, error) {
 	upgraded := r.View.Agreed() >= catalog.Release010
-	return Ready{KafkaConfigs: upgraded, Packed: upgraded}, nil
+	return Ready{KafkaConfigs: upgraded, Packed: upgraded, WithoutKafka: !admin.UsesKafka(r.View)}, nil
 }
 
 // refresh brings the request's view up to date. A stale view would leave streams out of a backup.

@@ -182,5 +182,5 @@ func showRecovery(w io.Writer, r *clusterRecovery, tense string) error {
 	if len(r.GivenUp) > 0 {
 		fmt.Fprintln(w, output.NewerStreams)
 	}
-	return cmp.Or(err, showConsumerAdvice(w, r.Streams, r.Ahead))
+	return cmp.Or(err, showConsumerAdvice(w, r.Streams, r.Ahead, admin.UsesKafka(r.Catalog)))
 }

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -59,7 +60,7 @@ func (q *auditFlags) ask(cmd *cobra.Command, call string) (*mirror.Promotion, er
 }
 
 // print shows a report. Formats for programs list the streams, and the findings go to standard error.
-func (q *auditFlags) print(p *mirror.Promotion, done string) error {
+func (q *auditFlags) print(ctx context.Context, p *mirror.Promotion, done string) error {
 	if err := q.printFindings(p); err != nil {
 		return err
 	}
@@ -82,7 +83,7 @@ func (q *auditFlags) print(p *mirror.Promotion, done string) error {
 		// Offsets have no commas here, because they are copied into other commands and programs.
 		out.Add(row, o.Stream, o.VHost, strconv.FormatUint(o.Next, 10), strconv.FormatUint(max(o.Next, o.ContinuesAt), 10), done)
 	}
-	return cmp.Or(q.conclude(out, p.Streams, done), q.adviseConsumers(rows))
+	return cmp.Or(q.conclude(out, p.Streams, done), q.adviseConsumers(ctx, rows))
 }
 
 // promotedStream is one row of a promotion in JSON.
@@ -101,7 +102,7 @@ func (q *auditFlags) describePromoted(o mirror.Outcome) promotedStream {
 }
 
 // adviseConsumers says what a forced promotion means for consumers.
-func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
+func (q *auditFlags) adviseConsumers(ctx context.Context, rows []promotedStream) error {
 	if !q.request.Force || len(rows) == 0 {
 		return nil
 	}
@@ -123,8 +124,10 @@ func (q *auditFlags) adviseConsumers(rows []promotedStream) error {
 		fmt.Fprintln(q.prose(), output.StartAtFirst)
 	}
 	fmt.Fprintln(q.prose(), "when you point the applications here, "+output.StopConsumers+"; members of Kafka groups may keep running too")
-	fmt.Fprintln(q.prose(), output.StopStateful)
-	fmt.Fprintln(q.prose(), output.RewindStateful)
+	if q.MayServeKafka(ctx) {
+		fmt.Fprintln(q.prose(), output.StopStateful)
+		fmt.Fprintln(q.prose(), output.RewindStateful)
+	}
 	fmt.Fprintln(q.prose(), output.NewerConsumers)
 	fmt.Fprintln(q.prose(), output.NewerStreams)
 	fmt.Fprintln(q.prose(), output.ResendFirst)
@@ -218,7 +221,7 @@ Without FEED the command takes the mirrors in --vhost that have no feed, and nee
 		if err != nil {
 			return err
 		}
-		return q.print(p, q.verb())
+		return q.print(cmd.Context(), p, q.verb())
 	}
 	return cmd
 }
@@ -263,7 +266,7 @@ instead. At the end it prints the command that makes the old site follow this on
 		if err != nil {
 			return adviseSwitch(err, args[0])
 		}
-		if err := q.print(p, q.verb()); err != nil || q.request.DryRun || q.request.Undo {
+		if err := q.print(cmd.Context(), p, q.verb()); err != nil || q.request.DryRun || q.request.Undo {
 			return err
 		}
 		_, err = terminal.Fprintf(q.prose(), "The old site can follow this one. With an address of this cluster that it can reach, run there:\n  %s\n", reverseCommand(&before.Feeds[0], q.Addr))

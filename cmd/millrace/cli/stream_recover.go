@@ -82,12 +82,15 @@ moves its old replica to the folder quarantine in its data directory.`,
 type streamRecovery struct {
 	admin.Recovered
 	Ahead []output.ConsumerAhead `json:"consumers_ahead,omitempty"`
+
+	servesKafka bool
 }
 
 func (q *vhostCall) recoverStreams(ctx context.Context, request admin.Recover) (r streamRecovery, err error) {
 	err = q.Call(ctx, "POST", recoverPath, request, &r.Recovered)
 	if err == nil && slices.ContainsFunc(r.Streams, admin.RecoveredStream.IsShortened) {
 		r.Ahead = q.ConsumersAhead(ctx, admin.BesideShortened(r.Streams))
+		r.servesKafka = q.MayServeKafka(ctx)
 	}
 	return r, err
 }
@@ -131,7 +134,7 @@ func showRecovered(w io.Writer, r streamRecovery) error {
 			return err
 		}
 	}
-	return showConsumerAdvice(w, r.Streams, r.Ahead)
+	return showConsumerAdvice(w, r.Streams, r.Ahead, r.servesKafka)
 }
 
 func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) error {
@@ -143,11 +146,13 @@ func showRecoveredStream(w io.Writer, s *admin.RecoveredStream, dryRun bool) err
 	return err
 }
 
-func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead) error {
+func showConsumerAdvice(w io.Writer, streams []admin.RecoveredStream, ahead []output.ConsumerAhead, servesKafka bool) error {
 	if slices.ContainsFunc(streams, admin.RecoveredStream.IsShortened) {
 		fmt.Fprintln(w, output.StopConsumers+"; members of Kafka groups may keep running too")
-		fmt.Fprintln(w, output.StopStateful)
-		fmt.Fprintln(w, output.RewindStateful)
+		if servesKafka {
+			fmt.Fprintln(w, output.StopStateful)
+			fmt.Fprintln(w, output.RewindStateful)
+		}
 		fmt.Fprintln(w, output.NewerConsumers)
 		fmt.Fprintln(w, output.ResendFirst)
 	}

@@ -136,8 +136,6 @@ func TestRestore_namesConsumersAhead(t *testing.T) {
 		o.run("stream delete invoices --now --yes")
 		o.run("stream delete orders --now --yes")
 		o.expect(0, "stop running consumers", "restore --dry-run "+line)
-		o.expect(0, "stop Kafka Connect", "restore --dry-run "+line)
-		o.expect(0, "may never write the lost records again", "restore --dry-run "+line)
 		o.rewindWorker(o.report("restore " + line))
 	}
 }

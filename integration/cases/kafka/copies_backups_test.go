@@ -208,3 +208,21 @@ func TestBackup_besideAWorkerThatDeletesItsInput(t *testing.T) {
 	result.Want(8)
 	says(t, &result.Err, `which "worker" has processed and deleted during the backup`)
 }
+
+// Connect and Streams need the Kafka port, or have left compact topics.
+func TestRestore_advisesOnConnectOnlyWhereItMayRun(t *testing.T) {
+	a, c := startWithOrders(t)
+	folder := filepath.Join(t.TempDir(), "backup")
+	advises := func(target *harness.Node) bool {
+		o := target.Run(t, "restore", folder, "--dry-run")
+		o.Want(0)
+		return strings.Contains(o.Err, "stop Kafka Connect") && strings.Contains(o.Err, "may never write the lost records again")
+	}
+	withoutPort := harness.Start(t)
+	a.Run("backup", folder)
+	same(t, "advice without Kafka", advises(withoutPort), false)
+	same(t, "advice with the port", advises(emptySite(t).Node), true)
+	c.create("table", 1, compact)
+	a.Run("backup", folder)
+	same(t, "advice with a compact topic", advises(withoutPort), true)
+}

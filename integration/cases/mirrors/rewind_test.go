@@ -32,7 +32,7 @@ func awaitOffset(s rig.Site, reference string, want uint64) {
 // after the invoices were promoted alone, and after the death of the mirror's leader. So does a restore of the standby's backup.
 func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	t.Parallel()
-	cluster := harness.StartCluster(t, 3)
+	cluster := harness.StartCluster(t, 3, harness.WithKafka)
 	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: cluster.Nodes[0]}
 	addUser(a, "mover", rig.SourcePassword, "administrator")
 	a.Run("stream create orders")
