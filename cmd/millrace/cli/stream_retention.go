@@ -267,7 +267,7 @@ func sourcesText(sources map[string]catalog.Source, hasAge, hasSize bool) string
 		switch source, ok := sources[limit.key]; {
 		case !ok:
 		case source.Kafka && !limit.applies: // a compact topic's configs may list a limit that is only remembered
-			texts = append(texts, limit.flag+" lifted "+source.String())
+			texts = append(texts, "no "+limit.flag+" "+source.String())
 		default:
 			texts = append(texts, limit.flag+" "+source.String())
 		}

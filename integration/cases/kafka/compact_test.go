@@ -201,8 +201,8 @@ func TestCompact_showsNoRememberedLimitAsInForce(t *testing.T) {
 	c.create("table", 1, compact, "retention.ms=60000", "retention.bytes=1000")
 	c.create("windows", 1, compactDelete, "retention.ms=60000", "retention.bytes=1000")
 	for _, line := range []string{"stream describe ", "stream retention "} {
-		s.Expect(0, "max-age lifted by its Kafka configs, max-bytes lifted by its Kafka configs", line+"table-0")
-		s.Expect(0, "max-age by its Kafka configs, max-bytes lifted by its Kafka configs", line+"windows-0")
+		s.Expect(0, "no max-age by its Kafka configs, no max-bytes by its Kafka configs", line+"table-0")
+		s.Expect(0, "max-age by its Kafka configs, no max-bytes by its Kafka configs", line+"windows-0")
 	}
 }
 

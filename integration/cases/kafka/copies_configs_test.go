@@ -102,7 +102,7 @@ func TestCopiedConfigs_afterARestartAndAnUndelete(t *testing.T) {
 	for _, line := range []string{"stream describe orders-0", "super describe orders"} {
 		a.Expect(0, "\nKafka        "+strings.Join(alteredConfigs, " ")+"\n", line)
 	}
-	a.Expect(0, "(max-age by its Kafka configs, max-bytes lifted by its Kafka configs)", "stream describe orders-0")
+	a.Expect(0, "(max-age by its Kafka configs, no max-bytes by its Kafka configs)", "stream describe orders-0")
 
 	a.Run("super delete orders --yes")
 	a.Run("super undelete orders")
