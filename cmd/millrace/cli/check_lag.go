@@ -67,7 +67,7 @@ remembered start or subscription, all messages count as unread.`,
 			}
 			judgeLag(f, list, consumerName, limits)
 			for _, problem := range p.applicationProblems(cmd.Context(), func(s admin.Subject) bool {
-				inStream := stream == "" || slices.ContainsFunc(list, func(l readerLag) bool { return l.VHost == s.VHost && l.Stream == s.Stream })
+				inStream := stream == "" || slices.ContainsFunc(list, func(l readerLag) bool { return l.isConcerned(s) })
 				named := consumerName == "" || s.Consumer == consumerName
 				return named && (inStream || s.Stream == stream)
 			}) {
@@ -80,6 +80,15 @@ remembered start or subscription, all messages count as unread.`,
 			}
 			return nil
 		})
+}
+
+// isConcerned reports whether a problem is about the reader's stream. A problem of a whole group names no stream, and
+// concerns each one that the group reads.
+func (l readerLag) isConcerned(s admin.Subject) bool {
+	if s.Stream == "" {
+		return l.VHost == s.VHost && l.Name == s.Consumer
+	}
+	return l.VHost == s.VHost && l.Stream == s.Stream
 }
 
 func judgeLag(f *checkResult, list []readerLag, consumerName string, limits lagLimits) {

@@ -2,7 +2,9 @@ package cli
 
 import (
 	"cmp"
+	"context"
 	"fmt"
+	"sync"
 
 	"github.com/spf13/cobra"
 
@@ -34,7 +36,8 @@ lag. ACTIVITY is for single active consumers, and -o wide says why each is activ
 SOURCE is the node whose replica the consumer reads. With a FILTER, CONSUMED counts the
 matches and SKIPPED the other messages. OLDEST UNACKED is the first offset that an AMQP
 consumer has yet to acknowledge. A member of a Kafka group has its id as its CONNECTION,
-and its readers have no name. Kafka has no CREDIT. Exits with 8 if a node does not answer.`,
+and its OFFSET and LAG are those of the group's commits. Its readers have no name. Kafka has
+no CREDIT. Exits with 8 if a node does not answer.`,
 		Example: command.Examples(
 			"millrace consumer list --stream orders", "who reads it?",
 			"millrace consumer list --lag-over 100000 -o name", "for scripts"),
@@ -52,11 +55,17 @@ and its readers have no name. Kafka has no CREDIT. Exits with 8 if a node does n
 			output.Right("CONSUMED"), output.Right("CREDIT"), output.Left("ACTIVITY"), output.Left("SOURCE"),
 			output.Wide(output.Left("USER")), output.Wide(output.Left("VHOST")), output.Wide(output.Right("ID")), output.Wide(output.Left("WHY")),
 			output.Right("OLDEST UNACKED"), output.Right("SKIPPED"), output.Left("FILTER"))
+		commits := sync.OnceValue(func() groupCommits { return c.groupCommits(cmd.Context(), stream) })
 		listed := map[admin.Subject]bool{}
 		defer c.noteProblems(cmd.Context(), listed)
-		return printClients(cmd, &c, "consumers", out, func(k admin.Consumer) []any {
-			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || consumerName != "" && k.Reference != consumerName ||
-				over > 0 && (k.Lag == nil || *k.Lag <= over) {
+		return printClients(cmd, &c, "consumers", out, func(k *admin.Consumer) []any {
+			if c.excludes(cmd, k.VHost) || !selected(k.VHost, k.Stream) || consumerName != "" && k.Reference != consumerName {
+				return nil
+			}
+			if k.Protocol == "kafka" && k.Activity == "single_active" {
+				commits().fill(k)
+			}
+			if over > 0 && (k.Lag == nil || *k.Lag <= over) {
 				return nil
 			}
 			listed[admin.Subject{VHost: k.VHost, Stream: k.Stream, Consumer: k.Reference}] = true
@@ -78,6 +87,27 @@ and its readers have no name. Kafka has no CREDIT. Exits with 8 if a node does n
 		})
 	}
 	return cmd
+}
+
+// groupCommits has the stored offsets by stream and name. A Fetch names no group, so only they show how far a Kafka group is.
+type groupCommits map[admin.Subject]admin.TrackingEntry
+
+// groupCommits leaves out what it can't learn, because the list of members is of use without it.
+func (q *vhostCall) groupCommits(ctx context.Context, stream string) groupCommits {
+	commits := groupCommits{}
+	list, _, _ := q.readers(ctx, "", stream)
+	for _, l := range list {
+		commits[admin.Subject{VHost: l.VHost, Stream: l.Stream, Consumer: l.Name}] = l.TrackingEntry
+	}
+	return commits
+}
+
+func (commits groupCommits) fill(member *admin.Consumer) {
+	commit, found := commits[admin.Subject{VHost: member.VHost, Stream: member.Stream, Consumer: member.Reference}]
+	member.Lag = commit.Lag
+	if found && commit.State != admin.StateUnstored {
+		member.Offset = &commit.Value
+	}
 }
 
 func optionalCount(n *uint64) string {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/nettest"
@@ -160,4 +161,36 @@ func TestOperators_checkAdvertised(t *testing.T) {
 	n.Run(t, plain...).Want(2, "tells Kafka's clients to connect to "+ofOther, "calls itself "+other.Kafka, "see kafka.advertised")
 	n.Run(t, overTLS...).Want(2, "127.0.0.2:"+port, "see kafka.tls.advertised")
 	n.Run(t, "status").Want(0, "does not cover the host that it advertises to TLS clients: 127.0.0.2", "kafka.tls.advertised")
+}
+
+// A Fetch names no group, so a member's offset and lag are those of its commits.
+func TestOperators_consumerListShowsAGroupsLag(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "a", "b", "c", "d", "e")
+	m := c.member("app", "range", "orders")
+	m.wantJoin("orders/0")
+	m.want(0, m.commit("orders", 0, 2))
+	list := n.Run(t, "consumer", "list", "--group", "app", "--lag-over", "2").Want(0)
+	if !regexp.MustCompile(`(?m)^app +orders-0 .* 1 +3 +- +- +single_active`).MatchString(list) {
+		t.Errorf("want the offset 1 and the lag 3:\n%s", list)
+	}
+	n.Run(t, "consumer", "list", "--group", "app", "-o", "json").Want(0, `"lag_messages": 3`)
+}
+
+// The group has no partition while it is refused, but its offsets show which streams it reads.
+func TestOperators_checkLagFindsARefusedGroup(t *testing.T) {
+	n, owner := start(t)
+	for _, topic := range []string{"orders", "other"} {
+		owner.create(topic, 1)
+		owner.store(topic, "a", "b", "c")
+	}
+	addUser(t, n, "app")
+	permit(t, n, "/", "app", admin.Patterns{Read: mayLead.Read})
+	refused := login(t, n, "app").custom("mine")
+	owner.want(0, commit(refused.group, "orders", 2))
+	owner.want(0, commit("unrelated", "other", 2))
+	refused.want(30, refused.joinRequest())
+	n.Run(t, "check", "lag", "--stream", "orders").Want(1, "kept out of their groups")
+	n.Run(t, "check", "lag", "--stream", "other").Want(0)
 }
