@@ -23,7 +23,7 @@ func (h *handlers) metadata(q *kmsg.MetadataRequest, a *kmsg.MetadataResponse) {
 	a.Brokers = brokers.list
 	names, all := namedTopics(q)
 	if all {
-		names = h.topics.all()
+		names = h.topics.listed()
 	}
 	allowsCreation := q.AllowAutoTopicCreation || q.Version < 4 // older versions have no such field
 	catchUp := sync.OnceValue(h.client.CatchUp)

@@ -200,3 +200,16 @@ func TestMirror_ofRelease09(t *testing.T) {
 	c.wantStoredAt(4, 4, "e")
 	c.wantLog("orders", 0, "0:a 1:b 2:c 3:d 4:e")
 }
+
+// A consumer of the pattern orders.* would read the replaced records again.
+func TestStandby_listsNoReplacedStreamAsATopic(t *testing.T) {
+	a, _ := startWithOrders(t)
+	b := emptySite(t)
+	c := dial(t, b.Node)
+	c.createOrders()
+	a.Run("user add mover --tags administrator")
+	b.Run("mirror create dr --all --replace --accept publisher", sourceFlag(a))
+	b.Await("orders-0", mirror.CaughtUp, 4)
+	same(t, "the topics", strings.Contains(c.topics(), "before-failback"), false)
+	c.wantLog("orders-0.before-failback", 0, "0:a 1:b 2:c 3:d")
+}
