@@ -94,7 +94,7 @@ func (h *handlers) alterTopic(call kmsg.Key, x alteration, validateOnly bool, ca
 		}
 		changes, err := planConfigs(h.client.Directory().View(), t.streams, x.configEdits)
 		for _, c := range changes {
-			err = cmp.Or(err, h.checkBecomesCompact(c.From, c.To))
+			err = cmp.Or(err, h.checkNewCleanup(c.From, c.To))
 		}
 		if err != nil || validateOnly || changes == nil {
 			return err

@@ -15,6 +15,15 @@ var errCompactRefused = errors.New("topics are never compacted by key; with the 
 
 var errNeverDeletes = refuse(policyViolation, "the topic's cleanup.policy does not include delete")
 
+// checkNewCleanup refuses a cleanup.policy that the cluster or the node does not allow.
+func (h *handlers) checkNewCleanup(from, to catalog.KafkaConfigs) error {
+	// An older node would apply the remembered limits at the topic's next change.
+	if upgrading := h.client.Directory().View().Requires(catalog.Release011); upgrading != nil && to.HasEmptyCleanup() && !from.HasEmptyCleanup() {
+		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, "", upgrading))
+	}
+	return h.checkBecomesCompact(from, to)
+}
+
 // checkBecomesCompact applies kafka.compact_topics. A topic that is compact already stays usable whatever the setting is,
 // because a restore or a feed may have brought it.
 func (h *handlers) checkBecomesCompact(from, to catalog.KafkaConfigs) error {
@@ -69,6 +78,9 @@ func (list namedLimits) checkUncoversNoLimit(before, after *catalog.Stream) erro
 
 // isRemembered reports whether a partition's cleanup.policy leaves its own value of the limit without effect.
 func (l retentionLimit) isRemembered(s *catalog.Stream) bool {
+	if s.Kafka.HasEmptyCleanup() {
+		return true
+	}
 	if l.config == topicconfig.RetentionBytes {
 		return s.IsCompact()
 	}

@@ -83,7 +83,7 @@ func (h *handlers) createTopic(t *kmsg.CreateTopicsRequestTopic, validateOnly bo
 	if err != nil {
 		return nil, err
 	}
-	if err := h.checkBecomesCompact(catalog.KafkaConfigs{}, d.configs); err != nil {
+	if err := h.checkNewCleanup(catalog.KafkaConfigs{}, d.configs); err != nil {
 		c.Warn(err, "vhost", c.VHost(), "topic", x.Name)
 		return nil, err
 	}

@@ -28,7 +28,7 @@ func TestCompact_retention(t *testing.T) {
 			t.Errorf("%q has the limits %+v after an operator has set one", policy, r)
 		}
 	}
-	for _, policy := range []string{"delete", "compacted", "COMPACT", ""} {
+	for _, policy := range []string{"delete", "compacted", "COMPACT"} {
 		if k := kafkaConfigs("cleanup.policy="+policy, "retention.bytes=5"); k.Cleanup != "" || k.MaxLengthBytes != 5 {
 			t.Errorf("%q is read as %+v", policy, k)
 		}

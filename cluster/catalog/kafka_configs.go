@@ -65,7 +65,19 @@ func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
 			k.MaxAge = fmt.Sprint(max((n+999)/1000, 1), "s")
 		}
 	}
+	if hasEmptyCleanup(configs) {
+		k.MaxLengthBytes = 0
+		k.MaxAge = ""
+	}
 	return k.withCleanup(configs["cleanup.policy"]), nil
+}
+
+// HasEmptyCleanup reports whether cleanup.policy is an empty list. Both limits then count as -1, and their values are only remembered.
+func (k KafkaConfigs) HasEmptyCleanup() bool { return hasEmptyCleanup(k.Map()) }
+
+func hasEmptyCleanup(configs map[string]string) bool {
+	policy, given := configs["cleanup.policy"]
+	return given && strings.TrimSpace(policy) == ""
 }
 
 // foreverMillis, 292 years, is more than a node's nanoseconds can hold. Applications write the highest number for "no limit".

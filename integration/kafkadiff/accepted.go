@@ -135,10 +135,10 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): an empty `cleanup.policy`, `LogAppendTime`, limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
+		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): `LogAppendTime`, limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
 		reason: "It promises nothing that it doesn't do.",
 		matches: []match{{step: setsConfigs, path: code, kafka: "0", millrace: "40", diverges: true, when: sets(
-			`cleanup.policy(=|-=delete)|message.timestamp.type=LogAppendTime|(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
+			`message.timestamp.type=LogAppendTime|(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
 				`(message.timestamp.*.max.ms|max.compaction.lag.ms)=[ +]*\d{1,10} *|max.decompressed.message.bytes=[ +]*\d{1,9} *|min.insync.replicas=[ +0]*([2-9]|\d\d+) *`,
 		)}},
 	},

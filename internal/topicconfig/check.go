@@ -106,9 +106,8 @@ func throttledReplicas(value string) error {
 }
 
 func cleanupPolicies(value string) error {
-	policies := Items(value)
-	if len(policies) == 0 || slices.ContainsFunc(policies, func(p string) bool { return p != "compact" && p != "delete" }) {
-		return errors.New("use delete, compact, or both")
+	if slices.ContainsFunc(Items(value), func(p string) bool { return p != "compact" && p != "delete" }) {
+		return errors.New("use delete, compact, both, or an empty list")
 	}
 	return nil
 }

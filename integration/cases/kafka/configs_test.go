@@ -373,3 +373,21 @@ func TestAlterTag_changesNoMirror(t *testing.T) {
 	}
 	there.wantLog("orders", 0, "0:a 1:b")
 }
+
+// As on Kafka, an empty cleanup.policy deletes nothing, and the limits return with delete.
+func TestConfigs_emptyCleanupPolicyLiftsTheLimits(t *testing.T) {
+	n, c := start(t)
+	limits := func() string {
+		arguments := describe(t, n, "orders-0").Arguments
+		return arguments["max-age"] + " " + arguments["max-length-bytes"]
+	}
+	c.create("orders", 1, "cleanup.policy=", "retention.bytes=5000", "retention.ms=9000000")
+	same(t, "V1: the limits", limits(), " ")
+	c.store("orders", "without a key")
+	c.want(0, editConfigs("orders", "retention.ms=8000000"))
+	same(t, "the configs", c.declared("orders"), "cleanup.policy= retention.bytes=5000 retention.ms=8000000")
+	c.want(0, editConfigs("orders", "cleanup.policy=delete"))
+	same(t, "the limits with delete", limits(), "8000s 5000")
+	c.want(0, editConfigs("orders", "cleanup.policy= "))
+	same(t, "V1: the limits without it", limits(), " ")
+}
