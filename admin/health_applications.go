@@ -52,6 +52,9 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 		case broker.RefusedAlter:
 			h.addRefusedAlter(text, view)
 			continue
+		case broker.RefusedTopic:
+			h.addRefusedTopic(text, view)
+			continue
 		case broker.RefusedGroup:
 			h.addRefusedGroup(text, view)
 			continue
@@ -81,6 +84,20 @@ func (h *Health) addRefusedAlter(r broker.RefusedAlter, view *catalog.State) {
 	if user, local := view.User(r.User); !local || !slices.Contains(user.Tags, catalog.KafkaAlterTag) {
 		h.Notices = append(h.Notices, Notice{Kind: broker.AlterRefused.Code, Subject: Subject{VHost: r.VHost, Stream: r.Topic}})
 		h.RefusedAlters = appendNamed(h.RefusedAlters, r.String())
+	}
+}
+
+// addRefusedTopic adds a refused call, unless the topic has the partitions that it asked for.
+func (h *Health) addRefusedTopic(r broker.RefusedTopic, view *catalog.State) {
+	has := 0
+	if super, exists := view.SuperStream(r.VHost, r.Topic); exists {
+		has = len(super.Partitions)
+	} else if _, exists := view.Stream(r.VHost, r.Topic); exists {
+		has = 1
+	}
+	if r.Partitions == 0 || has < r.Partitions {
+		h.Notices = append(h.Notices, Notice{Kind: broker.TopicRefused.Code, Subject: Subject{VHost: r.VHost, Stream: r.Topic}})
+		h.RefusedTopics = appendNamed(h.RefusedTopics, r.String())
 	}
 }
 

@@ -74,6 +74,8 @@ type Health struct {
 	InvalidTopics []string `json:"invalid_topics,omitempty"`
 	// RefusedAlters has recent calls of Kafka clients whose users lack the tag kafka-alter.
 	RefusedAlters []string `json:"refused_alters,omitempty"`
+	// RefusedTopics has recent calls of Kafka clients that have failed to create or change a topic, each with its reason.
+	RefusedTopics []string `json:"refused_topics,omitempty"`
 	// RefusedGroups has the permissions that Kafka clients have recently lacked for groups that a client leads.
 	RefusedGroups []string `json:"refused_groups,omitempty"`
 	// CompactTopics has the largest compact topics, each with the size of the partitions that the node leads.
@@ -327,6 +329,12 @@ var nodeConditions = []condition[Health]{{
 		return because("within the last 15 minutes, calls of Kafka clients were refused, because their users lack the tag kafka-alter", strings.Join(h.RefusedAlters, ", "))
 	},
 	remedy: "if the user may change topics, and delete records and offsets, run millrace user tags USER kafka-alter, followed by its present tags; otherwise make the change yourself, or stop the client from sending it",
+}, {
+	kind: "kafka_topic_refused", level: LevelWarning, subjects: noticed("kafka_topic_refused"),
+	text: func(h *Health) string {
+		return because("within the last 15 minutes, Kafka clients could not create or change topics", strings.Join(h.RefusedTopics, "; "))
+	},
+	remedy: "remove the cause, correct the client's request, or create or change the topic yourself; MirrorMaker copies no other topic while it waits for one",
 }, {
 	kind: "kafka_group_refused", level: LevelWarning, subjects: noticed("kafka_group_refused"),
 	text: func(h *Health) string {

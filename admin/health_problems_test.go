@@ -83,7 +83,7 @@ func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
 	nodes := []Health{{
 		Node: "n1", GroupFilters: []broker.GroupFilter{mistaken, absent}, Resuming: []broker.Resuming{tool, tool},
 		StuckConsumers: 1, StuckMembers: []broker.StuckMember{{Group: "app"}}, OffsetsAhead: 1, Ahead: []string{"app"}, StartsAhead: []string{"app"}, StalledInGap: []string{"app"},
-		InvalidTopics: []string{"app"}, RefusedAlters: []string{"app"}, RefusedGroups: []string{"app"},
+		InvalidTopics: []string{"app"}, RefusedAlters: []string{"app"}, RefusedTopics: []string{"app"}, RefusedGroups: []string{"app"},
 		CrowdedStreams: 1, Crowded: []string{"s"}, MetadataFullStreams: 1, MetadataFull: []string{"s"}, LatePublishers: 1, Late: []string{"writer"},
 	}}
 	seen := &Seen{Nodes: nodes, Cluster: &Cluster{Seen: true, sharedOffsets: sharedOffsets(nodes), mixedFilters: mixedFilters(nodes), sharedNames: sharedNames(nodes)}}

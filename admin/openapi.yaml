@@ -1847,6 +1847,7 @@ components:
         stalled_in_gap: {type: array, items: {type: string}, description: Kafka clients that have recently fetched at rising offsets inside an offset gap}
         invalid_topics: {type: array, items: {type: string}, description: "Kafka groups and clients that use a name which is not a valid topic, with the reason"}
         refused_alters: {type: array, items: {type: string}, description: "recent calls of Kafka clients whose users lack the tag kafka-alter"}
+        refused_topics: {type: array, items: {type: string}, description: "recent calls of Kafka clients that have failed to create or change a topic, each with its reason"}
         refused_groups: {type: array, items: {type: string}, description: "permissions that Kafka clients have recently lacked for groups that a client leads"}
         compact_topics:
           type: array

@@ -75,6 +75,9 @@ func (h *handlers) alterAll(call kmsg.Key, list []alteration, validateOnly bool)
 			results[i] = errResource
 		default:
 			results[i] = h.alterTopic(call, x, validateOnly, catchUp)
+			if !validateOnly {
+				h.reportRefusal(call, x.name, 0, results[i])
+			}
 		}
 	}
 	return results

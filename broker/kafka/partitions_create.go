@@ -43,6 +43,9 @@ func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.Cre
 			err = refuse(invalidRequest, "the request names the topic more than once")
 			mentions[t.Topic] = 0
 		}
+		if !q.ValidateOnly {
+			h.reportRefusal(kmsg.CreatePartitions, t.Topic, int(t.Count), err)
+		}
 		a.Topics = append(a.Topics, kmsg.CreatePartitionsResponseTopic{Topic: t.Topic, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
 	}
 }

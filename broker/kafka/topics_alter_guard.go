@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -9,6 +11,8 @@ import (
 )
 
 // This file decides who may change an existing topic, or delete offsets.
+
+var errLacksTag = errors.New("needs the tag " + catalog.KafkaAlterTag + ", which an administrator grants with millrace user tags")
 
 // alterable is a topic that the user may change.
 type alterable struct {
@@ -26,7 +30,7 @@ func (h *handlers) checkAlterOf(call kmsg.Key, topic string, code int16) error {
 	c := h.client
 	view := c.Directory().View()
 	if tags, _ := c.Login().Identity().Tags(view); !slices.Contains(tags, catalog.KafkaAlterTag) {
-		err := refuse(code, "%s needs the tag %s, which an administrator grants with millrace user tags", call.Name(), catalog.KafkaAlterTag)
+		err := fmt.Errorf("%w %w", refuse(code, "%s", call.Name()), errLacksTag)
 		c.Warn(err, "vhost", c.VHost())
 		c.ReportRefusedAlter(call.Name(), topic)
 		return err

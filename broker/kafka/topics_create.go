@@ -27,6 +27,9 @@ func (h *handlers) createTopics(q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopic
 	listed := 0
 	for _, t := range q.Topics {
 		streams, err := h.createTopic(&t, q.ValidateOnly)
+		if !q.ValidateOnly {
+			h.reportRefusal(kmsg.CreateTopics, t.Topic, 1, err)
+		}
 		answer := kmsg.NewCreateTopicsResponseTopic()
 		answer.Topic = t.Topic
 		answer.ErrorCode = changeCode(err)
