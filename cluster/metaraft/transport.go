@@ -5,6 +5,7 @@ import (
 	"net"
 	"time"
 
+	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/cluster/identity"
@@ -26,9 +27,9 @@ const (
 	// reading the pipeline's answers, and its sender can block forever. The follower then gets
 	// heartbeats but no entries until the next election. Appends are still batched.
 	appendsInFlight = 1
-	// rpcTimeout bounds one call of raft to another node.
+	// rpcTimeout bounds one call of raft to another node, apart from the time for its bytes (scalingConn).
 	rpcTimeout = 3 * time.Second
-	// appendBytesMax takes a third of that time at 8 Mbit/s.
+	// appendBytesMax bounds what a follower holds of one request, and what a broken connection makes the leader resend.
 	appendBytesMax = 1 << 20
 	// linkTimeout bounds one wait for a link. The calls of a deposed leader linger that long.
 	linkTimeout = time.Minute
@@ -39,15 +40,18 @@ func (r *Raft) newTransport(quit <-chan struct{}) raft.Transport {
 		_, t := raft.NewInmemTransport(raft.ServerAddress(r.config.Node))
 		return t
 	}
-	t := raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
-		Stream: namedLayer{r.config.Network.Raft(), r.config.Node}, MaxPool: connectionsPerNode, Timeout: rpcTimeout, Logger: r.raftLogger(),
-		MaxRPCsInFlight: appendsInFlight,
-	})
+	t := newNetworkTransport(r.config.Network.Raft(), r.config.Node, r.raftLogger())
 	go func() { // raft itself would first wait for all calls, even those to dead machines
 		<-quit
 		_ = t.Close()
 	}()
 	return waitingTransport{t, r.config.Presence, quit}
+}
+
+func newNetworkTransport(layer raft.StreamLayer, node protocol.NodeID, log hclog.Logger) *raft.NetworkTransport {
+	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+		Stream: namedLayer{scalingLayer{layer}, node}, MaxPool: connectionsPerNode, Timeout: rpcTimeout, Logger: log, MaxRPCsInFlight: appendsInFlight,
+	})
 }
 
 // waitingTransport holds the leader's calls to a node until its link is back. After failed
@@ -68,7 +72,7 @@ func (t waitingTransport) AppendEntries(
 }
 
 // appendInParts sends entries in requests of at most appendBytesMax, or of one entry. Raft bounds a request only by the
-// count of its entries, and a returning follower on a slow link would never get a large one within rpcTimeout.
+// count of its entries, so a returning follower could get hundreds of megabytes in one.
 // resp is the answer to the last part that was sent.
 func appendInParts(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, send func(*raft.AppendEntriesRequest) error) error {
 	part := *args
@@ -91,6 +95,39 @@ func appendInParts(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResp
 		part.PrevLogTerm = last.Term
 		*resp = raft.AppendEntriesResponse{}
 	}
+}
+
+// scalingLayer dials scalingConns.
+type scalingLayer struct{ raft.StreamLayer }
+
+func (l scalingLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
+	c, err := l.StreamLayer.Dial(to, timeout)
+	if err != nil {
+		return nil, err
+	}
+	return &scalingConn{Conn: c}, nil
+}
+
+// scalingConn extends a call's deadline with each byte that it sends, at the rate that raft allows a snapshot. Raft gives
+// an append a fixed time, but one entry may have megabytes. A follower behind a slow link would never get that entry,
+// and would wait for the next snapshot. One goroutine uses a connection at a time.
+type scalingConn struct {
+	net.Conn
+	deadline time.Time
+}
+
+func (c *scalingConn) SetDeadline(t time.Time) error {
+	c.deadline = t
+	return c.Conn.SetDeadline(t)
+}
+
+func (c *scalingConn) Write(b []byte) (int, error) {
+	if !c.deadline.IsZero() {
+		if err := c.SetDeadline(c.deadline.Add(rpcTimeout * time.Duration(len(b)) / raft.DefaultTimeoutScale)); err != nil {
+			return 0, err
+		}
+	}
+	return c.Conn.Write(b)
 }
 
 // namedLayer reports the node's id as its local address.
