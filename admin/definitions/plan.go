@@ -146,6 +146,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	// retention, and be skipped.
 	existing, missing := p.queues(f)
 	existing = p.streams(existing)
+	existing = append(existing, p.omittedPartitions(f, existing)...)
 	later := p.hiddenKafkaConfigs(existing)
 	p.policies(f)
 	for _, s := range append(later, p.streams(missing)...) {

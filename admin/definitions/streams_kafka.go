@@ -3,6 +3,8 @@ package definitions
 import (
 	"cmp"
 	"fmt"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -21,6 +23,50 @@ func (p *Plan) checkKafka(e Entry, configs catalog.KafkaConfigs) error {
 		return nil
 	}
 	return topicconfig.Check(configs.Map())
+}
+
+// omittedPartitions returns the partitions that a topic has gained since the file was written, with the configs that the
+// file gives the others. Kafka's configs belong to the whole topic, and these partitions would otherwise keep less than
+// it shows. If the file's partitions differ in their configs, it has none for the topic.
+func (p *Plan) omittedPartitions(f *File, existing []plannedStream) (omitted []plannedStream) {
+	planned := map[Entry]catalog.KafkaConfigs{}
+	for _, s := range existing {
+		planned[p.entry("stream", s.entry.VHost, s.entry.Name)] = s.kafka
+	}
+	for _, x := range f.Exchanges {
+		vhost := p.entry("", x.VHost, x.Name).VHost
+		topic, exists := p.state.SuperStream(vhost, x.Name)
+		if !exists {
+			continue
+		}
+		var inFile []catalog.KafkaConfigs
+		var lacking []Entry
+		for _, name := range topic.Streams() {
+			e := p.entry("stream", vhost, name)
+			if configs, named := planned[e]; named {
+				inFile = append(inFile, configs)
+			} else if !p.seen[e] && p.leftToFeed(e) == nil {
+				lacking = append(lacking, e)
+			}
+		}
+		if inFile = slices.Compact(inFile); len(inFile) != 1 {
+			continue
+		}
+		for _, e := range lacking {
+			if s, exists := p.state.Stream(vhost, e.Name); exists && s.Kafka != inFile[0] && isNumbered(e.Name, x.Name) {
+				p.seen[e] = true
+				omitted = append(omitted, plannedStream{entry: e, kafka: inFile[0]})
+			}
+		}
+	}
+	return omitted
+}
+
+// isNumbered reports whether a stream has the name of one of a topic's partitions.
+func isNumbered(stream, topic string) bool {
+	number, hasPrefix := strings.CutPrefix(stream, topic+"-")
+	_, err := strconv.ParseUint(number, 10, 31)
+	return hasPrefix && err == nil
 }
 
 // hiddenKafkaConfigs plans the configs that change no limit in force, and returns the streams whose configs do.

@@ -21,17 +21,23 @@ func (f *File) KeepingKafkaConfigs(view *catalog.State) *File {
 	kept := *f
 	kept.Queues = slices.Clone(f.Queues)
 	for i, q := range kept.Queues {
-		inFile, err := q.Stream(nil)
-		if err != nil {
-			continue // the plan reports it
+		if _, _, err := q.Settings(); err != nil {
+			continue // the plan skips the entry, and reports it
 		}
+		inFile, _ := q.Stream(nil) // the plan imports an entry without the arguments that it can't keep
 		vhost := cmp.Or(q.VHost, f.Original, "/")
 		s, exists := view.Stream(vhost, q.Name)
 		if !exists {
 			s = lastPartitions[[2]string{vhost, q.Name}]
 		}
-		if s != nil && overrules(s, inFile, exists) {
-			kept.Queues[i].KafkaConfigs = valuesOf(keepingMore(s, inFile))
+		if s == nil || !overrules(s, inFile, exists) {
+			continue
+		}
+		entry := &kept.Queues[i]
+		entry.KafkaConfigs = valuesOf(keepingMore(s, inFile))
+		// The plan refuses a change that shortens the existing partitions, so an added one must not begin with it.
+		if _, merged, _ := entry.Settings(); !exists && shortens(merged, s) {
+			entry.KafkaConfigs = valuesOf(s.TopicConfigs())
 		}
 	}
 	return &kept
@@ -47,7 +53,11 @@ func overrules(s, inFile *catalog.Stream, isOwn bool) bool {
 		return true
 	}
 	// The existing partitions get the file's configs too, unless those would shorten their retention.
-	return inFile.Kafka != none && s.WithKafka(inFile.Kafka).Retention().LoweredLimits(s.Retention()) != ""
+	return inFile.Kafka != none && shortens(inFile.Kafka, s)
+}
+
+func shortens(configs catalog.KafkaConfigs, s *catalog.Stream) bool {
+	return s.WithKafka(configs).Retention().LoweredLimits(s.Retention()) != ""
 }
 
 // lastPartitions maps each numbered partition that the file binds to an existing topic to that topic's last partition.
@@ -57,8 +67,7 @@ func (f *File) lastPartitions(view *catalog.State) map[[2]string]*catalog.Stream
 	for _, b := range f.Bindings {
 		vhost := cmp.Or(b.VHost, f.Original, "/")
 		topic, exists := view.SuperStream(vhost, b.Source)
-		number, hasPrefix := strings.CutPrefix(b.Destination, b.Source+"-")
-		if _, err := strconv.ParseUint(number, 10, 31); !exists || !hasPrefix || err != nil {
+		if !exists || !isNumbered(b.Destination, b.Source) {
 			continue
 		}
 		if _, known := byTopic[topic]; !known {

@@ -79,3 +79,52 @@ func TestKeepingKafkaConfigs_ofAnAddedStream(t *testing.T) {
 		}
 	}
 }
+
+func TestKeepingKafkaConfigs_shortensNoPartition(t *testing.T) {
+	const hour, day = `, "millrace_kafka_configs": {"retention.ms": "3600000"`, `, "millrace_kafka_configs": {"retention.ms": "86400000"`
+	withPolicy := func(file []byte) []byte {
+		return append([]byte(`{"policies": [{"name": "p", "pattern": "^t-", "definition": {"max-age": "1D"}}], `), file[1:]...)
+	}
+	for name, row := range map[string]struct{ before, file []byte }{
+		"the file's cleanup would end a policy": {
+			withPolicy(fileOfTopic(1, hour+"}")), withPolicy(fileOfTopic(2, hour+`, "cleanup.policy": "compact,delete"}`)),
+		},
+		"the entry has an argument that is dropped": {
+			fileOfTopic(1, day+"}"), fileOfTopic(2, hour+fmt.Sprintf(`}, "arguments": {"x-note": %q}`, strings.Repeat("x", 1<<16))),
+		},
+	} {
+		first, _ := plan(t, row.before, newCluster("0.10.0"), asGuest)
+		f, err := Parse(row.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		after := NewPlan(f.KeepingKafkaConfigs(first.state), first.state, Options{AtStart: true}).state
+		for _, partition := range []string{"t-0", "t-1"} {
+			s, _ := after.Stream("/", partition)
+			if seconds, _ := s.InForce().MaxAgeSeconds(); seconds != 86_400 {
+				t.Errorf("%s: %s keeps %d s", name, partition, seconds)
+			}
+		}
+	}
+}
+
+// A file is often older than its topic's last growth.
+func TestPlan_configsReachAddedPartitions(t *testing.T) {
+	configs := func(millis string) string { return `, "millrace_kafka_configs": {"retention.ms": "` + millis + `"}` }
+	mixed := bytes.Replace(fileOfTopic(2, configs("9000")), []byte("9000"), []byte("8000"), 1)
+	for name, row := range map[string]struct {
+		file []byte
+		want string // of the added partition
+	}{
+		"a longer limit":               {fileOfTopic(2, configs("9000")), "9s"},
+		"a shorter one is not allowed": {fileOfTopic(2, configs("1000")), "5s"},
+		"a file without configs":       {fileOfTopic(2, ""), "5s"},
+		"the partitions differ":        {mixed, "5s"},
+	} {
+		grown, _ := plan(t, fileOfTopic(3, configs("5000")), newCluster("0.10.0"), asGuest)
+		after, _ := plan(t, row.file, grown.state, asGuest)
+		if s, _ := after.state.Stream("/", "t-2"); s.Retention().MaxAge != row.want {
+			t.Errorf("%s: the added partition has the max-age %q, want %q", name, s.Retention().MaxAge, row.want)
+		}
+	}
+}
