@@ -13,12 +13,14 @@ const maxNameBytes = 255
 // reservedPrefix begins the names of built-in exchanges. No client may create such a name.
 const reservedPrefix = "amq."
 
+var withoutLineBreaks = strings.NewReplacer("\r", "", "\n", "")
+
 // StreamName returns the name under which a create stores a stream: carriage
 // returns and line feeds are dropped, then it must be 1 to 255 bytes of UTF-8
 // without control characters and not begin with "amq.". Else it is an
 // ErrBadArgument. Only creates rewrite names; look-ups take them as they are.
 func StreamName(name string) (string, error) {
-	clean := strings.NewReplacer("\r", "", "\n", "").Replace(name)
+	clean := withoutLineBreaks.Replace(name)
 	if r := checkName("stream name", clean); r != nil {
 		return "", r
 	}
