@@ -131,7 +131,11 @@ func (h *heartbeats) expire(ctx context.Context) {
 		elapsed := time.Since(last)
 		last = time.Now()
 		for _, expired := range timers.tick(h.raft.View(), elapsed, h.received.take(), h.up) {
-			h.remove(ctx, expired)
+			if len(expired.members) > 0 {
+				h.remove(ctx, expired)
+			} else if expired.endsJoins {
+				h.endJoins(ctx, expired.group)
+			}
 		}
 	}
 }
@@ -148,5 +152,13 @@ func (h *heartbeats) remove(ctx context.Context, expired expiredMembers) {
 			h.log.Info("a Kafka consumer has timed out, and is removed from its group", "vhost", command.VHost, "group", command.Group,
 				"member", m.ID, "client", m.ClientID, "host", m.Host, "timeout", m.timeout)
 		}
+	}
+}
+
+// endJoins leaves a failure to the next check too.
+func (h *heartbeats) endJoins(ctx context.Context, g *catalog.KafkaGroup) {
+	result, err := h.raft.Propose(ctx, &catalog.EndLedJoins{VHost: g.VHost, Group: g.Name, Generation: g.Led.Generation})
+	if err == nil && result.Err() == nil {
+		h.log.Info("a Kafka group's rebalance goes on without the static members that are away", "vhost", g.VHost, "group", g.Name)
 	}
 }

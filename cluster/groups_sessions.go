@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -45,6 +46,8 @@ type sessionTimer struct {
 type expiredMembers struct {
 	group   *catalog.KafkaGroup
 	members []expiredMember
+	// endsJoins means that a led group's rebalance goes on without the static members that are away.
+	endsJoins bool
 }
 
 type expiredMember struct {
@@ -67,6 +70,8 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 	for g := range view.KafkaGroups() {
 		expired := expiredMembers{group: g}
 		isOverdue := s.timePhase(g, phasesBefore)
+		keepsStatic := view.Agreed() >= catalog.Release011
+		expired.endsJoins = isOverdue && keepsStatic && g.AwaitsOnlyStaticMembers()
 		for i := range g.Members {
 			m := &g.Members[i]
 			ref := catalog.KafkaMemberRef{VHost: g.VHost, Group: g.Name, ID: m.ID}
@@ -80,14 +85,14 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 			}
 			s.members[ref] = t
 			timeout := t.expired(g, m, s.now)
-			if timeout == "" && isOverdue && isAwaited(g, m) {
+			if timeout == "" && isOverdue && isRemovedWhenOverdue(g, m, keepsStatic) {
 				timeout = "rebalance"
 			}
 			if timeout != "" {
 				expired.members = append(expired.members, expiredMember{KafkaMember: m, timeout: timeout})
 			}
 		}
-		if len(expired.members) > 0 {
+		if len(expired.members) > 0 || expired.endsJoins {
 			all = append(all, expired)
 		}
 	}
@@ -97,13 +102,18 @@ func (s *sessionTimers) tick(view *catalog.State, elapsed time.Duration, beats [
 // timePhase reports whether a led group has waited for its joins, or for its assignment, beyond its members' longest
 // rebalance timeout. That runs whether or not they have heard of the rebalance. Otherwise a static member that is away
 // would stall all others for its session timeout, which may be half an hour.
+//
+// While all members are static and away, nobody waits. The time then runs from the first join, so that those which
+// return together share one rebalance.
 func (s *sessionTimers) timePhase(g *catalog.KafkaGroup, before map[ledPhase]time.Duration) (isOverdue bool) {
 	if !g.IsLed() || g.Led.Phase == catalog.LedStable {
 		return false
 	}
 	phase := ledPhase{vhost: g.VHost, group: g.Name, generation: g.Led.Generation, phase: g.Led.Phase}
 	began, known := before[phase]
-	if !known {
+	mustAct := func(m catalog.KafkaMember) bool { return m.Joining || !m.MayMissRebalance() }
+	allAreAway := g.Led.Phase == catalog.LedJoining && !slices.ContainsFunc(g.Members, mustAct)
+	if !known || allAreAway {
 		began = s.now
 	}
 	s.phases[phase] = began
@@ -114,12 +124,13 @@ func (s *sessionTimers) timePhase(g *catalog.KafkaGroup, before map[ledPhase]tim
 	return (s.now - began).Milliseconds() > int64(longest)
 }
 
-// isAwaited reports whether a led group's rebalance waits for a member.
-func isAwaited(g *catalog.KafkaGroup, m *catalog.KafkaMember) bool {
+// isRemovedWhenOverdue reports whether a led group's rebalance waits for a member, and can't end with it otherwise.
+func isRemovedWhenOverdue(g *catalog.KafkaGroup, m *catalog.KafkaMember, keepsStatic bool) bool {
 	if g.Led.Phase == catalog.LedSyncing {
 		return m.ID == g.Led.Leader
 	}
-	return !m.Joining
+	stays := keepsStatic && m.MayMissRebalance()
+	return !m.Joining && !stays
 }
 
 func (t *sessionTimer) hear(beat heartbeat, now time.Duration) {

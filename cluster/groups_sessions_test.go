@@ -116,3 +116,54 @@ func TestSessionTimers_ledGroup(t *testing.T) {
 		}
 	}
 }
+
+// The static members a and b have rebalance timeouts of 10 s, and sessions of 60 s. They send no heartbeats, and a
+// rebalance begins at 0.
+func TestSessionTimers_staticMembersOfALedGroup(t *testing.T) {
+	for name, row := range map[string]struct {
+		agreed, joinsAt int // b's second, or 0 for never
+		want            string
+	}{
+		"one is away":           {agreed: catalog.Version, joinsAt: 1, want: "the joins end at 11"},
+		"one returns late":      {agreed: catalog.Version, joinsAt: 30, want: "the joins end at 40"},
+		"both stay away":        {agreed: catalog.Version, want: "a is removed at 61"},
+		"beside a node of 0.10": {agreed: catalog.Release010, joinsAt: 1, want: "a is removed at 11"},
+	} {
+		view := catalog.New()
+		do := func(body catalog.Body) {
+			var result catalog.Result
+			if view, result, _ = view.Do(catalog.Command{Body: body}); result.Err() != nil {
+				t.Fatal(result.Err())
+			}
+		}
+		join := func(id string) {
+			consumer := catalog.KafkaConsumer{ID: id, InstanceID: id, SessionMS: 60_000, RebalanceMS: 10_000}
+			do(&catalog.JoinLedGroup{
+				Join: catalog.JoinKafkaGroup{VHost: "/", Group: "app", Consumer: consumer, New: true}, Type: "sr", Protocols: []catalog.LedProtocol{{Name: "v0"}},
+			})
+		}
+		do(&catalog.CreateVHost{Name: "/"})
+		do(&catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(row.agreed)})
+		do(view.Raise())
+		for _, id := range []string{"a", "b", "c", "a"} {
+			join(id)
+		}
+		c, _ := view.KafkaMember(catalog.KafkaMemberRef{VHost: "/", Group: "app", ID: "c"})
+		do(&catalog.LeaveKafkaGroup{VHost: "/", Group: "app", Members: []catalog.KafkaGeneration{{ID: "c", Generation: c.Generation}}})
+		var timers sessionTimers
+		got := ""
+		for s := 0; s < 100 && got == ""; s++ {
+			if s > 0 && s == row.joinsAt {
+				join("b")
+			}
+			for _, expired := range timers.tick(view, time.Second, nil, func(protocol.NodeID) bool { return true }) {
+				if got = fmt.Sprint("the joins end at ", s); len(expired.members) > 0 {
+					got = fmt.Sprint(expired.members[0].ID, " is removed at ", s)
+				}
+			}
+		}
+		if got != row.want {
+			t.Errorf("%s: %s, want %q", name, got, row.want)
+		}
+	}
+}

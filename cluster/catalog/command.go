@@ -203,6 +203,7 @@ func init() { // the registration table
 	enterSince[AssignLedGroup](Release010)
 	enterSince[SetKafkaConfigs](Release010)
 	enterSince[DeleteKafkaRecords](Release010)
+	enterSince[EndLedJoins](Release011)
 }
 
 // Encode writes the command as JSON.

@@ -199,6 +199,15 @@ func story() []Body {
 			Type: ConsumerType, Protocols: []LedProtocol{{"mine", []byte("metadata")}},
 		},
 		&AssignLedGroup{KafkaMemberRef{"/", "led", "a"}, 2, []LedAssignment{{"a", []byte("assignment")}}},
+		&JoinLedGroup{
+			Join: JoinKafkaGroup{VHost: "/", Group: "static", New: true, Consumer: KafkaConsumer{ID: "away", InstanceID: "pod"}},
+			Type: "connect", Protocols: []LedProtocol{{"default", []byte("metadata")}},
+		},
+		&JoinLedGroup{
+			Join: JoinKafkaGroup{VHost: "/", Group: "static", New: true, Consumer: KafkaConsumer{ID: "b"}},
+			Type: "connect", Protocols: []LedProtocol{{"default", []byte("metadata")}},
+		},
+		&EndLedJoins{VHost: "/", Group: "static", Generation: 3},
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 //	                                     a join or a removal
 //
 // So any node can answer any member, and a rebalance outlasts the loss of a node. A group stays led until it is empty.
+// At the rebalance timeout, the joins also end without the static members that are away; see EndLedJoins.
 
 // LedPhase is how far a led group's rebalance has come.
 type LedPhase string
@@ -101,9 +102,14 @@ func (e *edit) advance(g *KafkaGroup) {
 	if g.Led.Phase != LedJoining || len(g.Members) == 0 || slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return !m.Joining }) {
 		return
 	}
+	e.endJoins(g)
+}
+
+// endJoins begins the next generation with all members. At least one of them has joined, and only such a one can lead.
+func (e *edit) endJoins(g *KafkaGroup) {
 	leader := g.Led.Leader
-	if g.member(leader) < 0 {
-		leader = g.Members[0].ID
+	if at := g.member(leader); at < 0 || !g.Members[at].Joining {
+		leader = g.Members[slices.IndexFunc(g.Members, func(m KafkaMember) bool { return m.Joining })].ID
 	}
 	g.Led = Led{Type: g.Led.Type, Phase: LedSyncing, Generation: e.nextGeneration(g), Protocol: g.vote(), Leader: leader}
 	for i := range g.Members {
@@ -114,6 +120,10 @@ func (e *edit) advance(g *KafkaGroup) {
 		m.Assignment = nil
 	}
 }
+
+// MayMissRebalance reports whether a member stays in a led group although a rebalance ends without its join. A static
+// one does, unless it is from before a handover, because the leader needs its metadata.
+func (m *KafkaMember) MayMissRebalance() bool { return m.InstanceID != "" && len(m.Protocols) > 0 }
 
 // generationEpoch is the start of 2026, in seconds since 1970.
 const generationEpoch = 1_767_225_600

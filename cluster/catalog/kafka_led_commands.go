@@ -128,6 +128,34 @@ func (g *KafkaGroup) keepsGeneration(earlier, joined *KafkaMember) bool {
 	})
 }
 
+// EndLedJoins stops waiting for static members that are away. As on Kafka, they keep their places, and get an
+// assignment by their last metadata. So one that returns within its session timeout causes no further rebalance.
+type EndLedJoins struct {
+	VHost string `json:"vhost"`
+	Group string `json:"group"`
+	// Generation is the one that the rebalance replaces.
+	Generation int32 `json:"generation"`
+}
+
+func (*EndLedJoins) kind() string { return "kafka.led.end-joins" }
+
+func (c *EndLedJoins) apply(e *edit) []Outcome {
+	g := e.modifyKafkaGroup(c.VHost, c.Group)
+	if g.Led.Generation != c.Generation || !g.AwaitsOnlyStaticMembers() {
+		return singleResult(refuse(ErrStaleVersion, "the group's joins can't end now"))
+	}
+	e.endJoins(g)
+	e.putLedPhase(g)
+	return singleResult(nil)
+}
+
+// AwaitsOnlyStaticMembers reports whether a rebalance has a join, and may end without those that it lacks.
+func (g *KafkaGroup) AwaitsOnlyStaticMembers() bool {
+	hasJoined := func(m KafkaMember) bool { return m.Joining }
+	isNeeded := func(m KafkaMember) bool { return !m.Joining && !m.MayMissRebalance() }
+	return g.Led.Phase == LedJoining && slices.ContainsFunc(g.Members, hasJoined) && !slices.ContainsFunc(g.Members, isNeeded)
+}
+
 // AssignLedGroup stores the leader's assignment, and so ends a rebalance.
 type AssignLedGroup struct {
 	Leader     KafkaMemberRef `json:"leader"`

@@ -162,6 +162,28 @@ func TestLedGroup_generationsExceedThoseOfEarlierLives(t *testing.T) {
 	w.want("another cluster's, a day after the epoch", w.led().Generation, int32(86_401))
 }
 
+func TestLedGroup_endsItsJoinsWithoutStaticMembers(t *testing.T) {
+	w := newKafkaWorld(t)
+	static := worker("static")
+	static.Join.Consumer.InstanceID = "pod"
+	w.stabilize(static, worker("dynamic"))
+	end := &EndLedJoins{VHost: "/", Group: "app", Generation: w.led().Generation}
+	w.refuses("without a rebalance", end, ErrStaleVersion)
+	w.ok(worker("new"))
+	w.refuses("while a dynamic member is away", end, ErrStaleVersion)
+	w.leave("dynamic")
+	w.ok(end)
+	w.want("the leader", w.led().Leader, "new")
+	w.assignLed()
+	m, _ := w.state.KafkaMember(appMember("static"))
+	w.want("its assignment", string(m.Assignment), "static")
+
+	w.leave("new")
+	w.refuses("while nobody has joined", &EndLedJoins{VHost: "/", Group: "app", Generation: w.led().Generation}, ErrStaleVersion)
+	w.ok(worker("new"))
+	w.refuses("for an earlier rebalance", end, ErrStaleVersion)
+}
+
 func TestLedGroup_handover(t *testing.T) {
 	w := newKafkaWorld(t)
 	w.ok(w.createTopic("x", 2))
