@@ -38,6 +38,13 @@ func ledGroup(view *catalog.State, ref catalog.KafkaMemberRef) *catalog.KafkaGro
 	return nil
 }
 
+// hasOtherThanConsumers reports whether a group runs under another protocol type. Its members name no topics, so all of
+// its offsets count as in use.
+func hasOtherThanConsumers(view *catalog.State, vhost, group string) bool {
+	g := ledGroup(view, catalog.KafkaMemberRef{VHost: vhost, Group: group})
+	return g != nil && g.Led.Type != catalog.ConsumerType
+}
+
 // checkLed returns an error if a member may not stay in its group.
 func (h *handlers) checkLed(view *catalog.State, g *catalog.KafkaGroup) error {
 	if err := h.checkMayLead(g.Name); err != nil {

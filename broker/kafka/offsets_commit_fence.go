@@ -55,14 +55,14 @@ func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 		return c
 	}
 	view, m, err := c.findAfterJoin(q.Generation)
-	if err == nil && m.LedGeneration != 0 {
+	if err == nil && ledGeneration(view, c.ref) != 0 {
 		if ledGroup(view, c.ref).Led.Phase == catalog.LedSyncing { // the member may have its assignment from another node
 			view, m, err = c.findNow()
 		}
 		err = cmp.Or(err, h.checkMayLead(q.Group))
 	}
 	if err == nil {
-		err = c.checkLedCommit(view, m)
+		err = c.checkLedCommit(view)
 	}
 	c.err = err
 	if err == nil && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
@@ -76,17 +76,25 @@ func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 // commit its last work when it hears of that rebalance, and a member that has missed one can't overwrite its successor's.
 //
 // A fence by partitions would be wrong here, because a cooperative member commits a partition after the assignment that
-// has taken it away. A member from before a handover keeps the catalog's rule until its first generation.
-func (c committer) checkLedCommit(view *catalog.State, m *catalog.KafkaMember) error {
-	switch {
-	case m.LedGeneration == 0:
+// has taken it away. After a handover, the catalog's rule holds until the group's first generation.
+func (c committer) checkLedCommit(view *catalog.State) error {
+	switch generation := ledGeneration(view, c.ref); {
+	case generation == 0:
 		return nil
-	case m.LedGeneration != c.generation:
+	case generation != c.generation:
 		return errGeneration
 	case ledGroup(view, c.ref).Led.Phase == catalog.LedSyncing:
 		return errRebalancing
 	}
 	return nil
+}
+
+// ledGeneration returns the present generation of a member's group, or 0 if that is not led or has had none.
+func ledGeneration(view *catalog.State, ref catalog.KafkaMemberRef) int32 {
+	if g := ledGroup(view, ref); g != nil {
+		return g.Led.Generation
+	}
+	return 0
 }
 
 // mayStore applies the first table to one partition. False without an error means "dropped".
@@ -106,21 +114,24 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		view := c.client.Directory().View()
 		m, err := c.findIn(view)
 		if err == nil {
-			err = c.checkLedCommit(view, m)
+			err = c.checkLedCommit(view)
 		}
 		if err != nil {
 			return false, err
 		}
-		holds := m.Held.Has(at.topic, at.partition) || m.LedGeneration != 0 && isReadByLedGroup(view, stream, c.ref.Group)
+		holds := m.Held.Has(at.topic, at.partition) || ledGeneration(view, c.ref) != 0 && isReadByLedGroup(view, stream, c.ref.Group)
 		return holds || !hasMembers(), nil
 	}
-	if !hasMembers() {
+	isRunning := func() bool {
+		return hasMembers() || hasOtherThanConsumers(c.client.Directory().View(), c.ref.VHost, c.ref.Group)
+	}
+	if !isRunning() {
 		return true, nil
 	}
 	if err := c.catchUp(); err != nil { // its last member may just have left
 		return false, err
 	}
-	if hasMembers() {
+	if isRunning() {
 		return false, errUnknownMember
 	}
 	return true, nil

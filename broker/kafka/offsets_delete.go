@@ -54,6 +54,9 @@ func (h *handlers) deleteOffsets(q *kmsg.OffsetDeleteRequest) (refused map[topic
 	if err := checkGroupID(q.Group); err != nil {
 		return nil, err
 	}
+	if hasOtherThanConsumers(h.client.Directory().View(), h.client.VHost(), q.Group) {
+		return nil, errGroupInUse
+	}
 	asked, refused := h.partitionsToDelete(q)
 	busy, err := h.topicsInUse(q.Group, asked)
 	if err != nil {

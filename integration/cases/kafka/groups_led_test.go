@@ -77,6 +77,10 @@ func TestLedGroups_fenceCommitsByGeneration(t *testing.T) {
 	a.await(27, a.heartbeat())
 	a.want(0, a.commit("orders", 0, 2)) // its last work
 	old := a.commit("orders", 0, 9)
+	other := dial(t, n).custom("mine")
+	other.id = b.id
+	other.generation = a.generation - 1
+	other.want(22, other.commit("orders", 0, 9)) // the newcomer, while it waits
 	a.join()
 	b.endJoin()
 	a.want(22, old)
@@ -185,6 +189,45 @@ func TestLedGroups_staticMembers(t *testing.T) {
 	leader := static("pod-a")
 	joinAll(restarted, leader)
 	same(t, "a leader's restart", fmt.Sprint(leader.generation, leader.leads()), fmt.Sprint(a.generation+1, true))
+}
+
+func TestLedGroups_keepAStaticMemberThatIsAway(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 2)
+	static := func(instance string) *ledMember {
+		m := dial(t, n).custom("mine")
+		m.instanceID = &instance
+		m.rebalanceMS = 1000
+		return m
+	}
+	away := static("pod-a")
+	b := static("pod-b")
+	ledPair(away, b)
+	b.data = "changed"
+	b.join()
+	same(t, "the other leads both", fmt.Sprint(b.leads(), len(b.joined.Members)), "true 2")
+	same(t, "its own assignment", b.sync(), "orders/1")
+	away.want(22, away.commit("orders", 0, 1))
+
+	restarted := static("pod-a")
+	restarted.join()
+	same(t, "it returns without a rebalance", fmt.Sprint(restarted.generation, restarted.sync()), fmt.Sprint(b.generation, "orders/0"))
+	b.want(0, b.heartbeat())
+}
+
+func TestLedGroups_ofAnotherTypeKeepToolsFromTheirOffsets(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	w := dial(t, n).worker()
+	c.want(0, commit(w.group, "orders", 0))
+	w.join()
+	w.sync()
+	deletion := &kmsg.OffsetDeleteRequest{Group: w.group, Topics: []kmsg.OffsetDeleteRequestTopic{{Topic: "orders", Partitions: make([]kmsg.OffsetDeleteRequestTopicPartition, 1)}}}
+	c.want(25, commit(w.group, "orders", 1))
+	c.want(68, deletion)
+	c.wantPosition(w.group, "orders", 0)
+	w.want(0, &kmsg.LeaveGroupRequest{Group: w.group, MemberID: w.id})
+	c.want(0, deletion)
 }
 
 // The waiting members' sessions are shorter than their wait, so their node must renew them.
