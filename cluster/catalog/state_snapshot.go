@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
@@ -52,15 +51,6 @@ type request struct {
 	Result Result `json:"result"`
 }
 
-// Encode writes the state as JSON.
-func (s *State) Encode() []byte {
-	b, err := json.Marshal(s.snapshot())
-	if err != nil {
-		panic(fmt.Sprintf("catalog: encode snapshot: %v", err))
-	}
-	return b
-}
-
 func (s *State) snapshot() *snapshot {
 	shot := &snapshot{
 		Format:      max(s.agreed, 1),
@@ -104,26 +94,6 @@ func collect[K interface{ ~string | ~uint64 }, V any](t tree[K, V]) []V {
 		all = append(all, v)
 	}
 	return all
-}
-
-// Restore reads what Encode wrote. Its errors are ErrMalformed and
-// ErrNewerVersion.
-func Restore(b []byte) (*State, error) {
-	var head struct {
-		Format int `json:"format"`
-	}
-	if err := json.Unmarshal(b, &head); err != nil {
-		return nil, fmt.Errorf("%w: snapshot: %v", ErrMalformed, err)
-	}
-	if head.Format > Version {
-		return nil, fmt.Errorf("%w: snapshot of version %d, this program knows up to %d: upgrade this node",
-			ErrNewerVersion, head.Format, Version)
-	}
-	var shot snapshot
-	if err := strict(b, &shot); err != nil {
-		return nil, fmt.Errorf("%w: snapshot: %v", ErrMalformed, err)
-	}
-	return shot.state()
 }
 
 func (shot *snapshot) state() (*State, error) {

@@ -1,6 +1,7 @@
 package metaraft
 
 import (
+	"bufio"
 	"bytes"
 	"encoding/binary"
 	"fmt"
@@ -99,12 +100,13 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 // Restore replaces the state with a snapshot.
 func (m *machine) Restore(r io.ReadCloser) error {
 	defer r.Close()
-	b, err := io.ReadAll(r)
-	if err != nil {
-		return fmt.Errorf("read catalog snapshot: %w", err)
+	source := &snapshotSource{Reader: r}
+	body := bufio.NewReader(source)
+	index := unframe(body)
+	next, err := catalog.RestoreFrom(body)
+	if source.failure != nil { // the snapshot may be sound, so the machine goes on
+		return fmt.Errorf("read catalog snapshot: %w", source.failure)
 	}
-	index, body := unframe(b)
-	next, err := catalog.Restore(body)
 	if err != nil {
 		m.stop(err)
 		return err
@@ -125,13 +127,29 @@ func (m *machine) Restore(r io.ReadCloser) error {
 // pass that to Restore.
 const snapshotMagic = "MRCAT1\r\n"
 
-// unframe returns the index and the state of a snapshot. Old snapshots hold only the state.
-func unframe(b []byte) (uint64, []byte) {
-	rest, framed := bytes.CutPrefix(b, []byte(snapshotMagic))
-	if !framed || len(rest) < 8 {
-		return 0, b
+// unframe takes a snapshot's index, and leaves its state. Old snapshots hold only the state.
+func unframe(r *bufio.Reader) (index uint64) {
+	head, err := r.Peek(len(snapshotMagic) + 8)
+	if err != nil || !bytes.HasPrefix(head, []byte(snapshotMagic)) {
+		return 0
 	}
-	return binary.BigEndian.Uint64(rest), rest[8:]
+	index = binary.BigEndian.Uint64(head[len(snapshotMagic):])
+	_, _ = r.Discard(len(head)) // they are buffered
+	return index
+}
+
+// snapshotSource remembers a failed read, to tell it from a malformed snapshot.
+type snapshotSource struct {
+	io.Reader
+	failure error
+}
+
+func (s *snapshotSource) Read(p []byte) (int, error) {
+	n, err := s.Reader.Read(p)
+	if err != nil && err != io.EOF {
+		s.failure = err
+	}
+	return n, err
 }
 
 // snapshot is a state that waits to be written.
@@ -145,7 +163,7 @@ func (f *snapshot) Persist(sink raft.SnapshotSink) error {
 		sink.Cancel()
 		return fmt.Errorf("write catalog snapshot: %w", err)
 	}
-	if _, err := sink.Write(f.state.Encode()); err != nil {
+	if err := f.state.EncodeTo(sink); err != nil {
 		sink.Cancel()
 		return fmt.Errorf("write catalog snapshot: %w", err)
 	}

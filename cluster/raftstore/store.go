@@ -23,8 +23,6 @@ const (
 	File            = "raft.db"
 	SnapshotsFolder = "snapshots" // raft's name for it
 	snapshotsKept   = 2
-	// logCacheEntries spare reading back what was just written.
-	logCacheEntries = 512
 	// openTimeout bounds the wait for another process that has the store open;
 	// bbolt would wait for ever.
 	openTimeout = time.Second
@@ -101,7 +99,7 @@ func (s *Store) open(folder string, log hclog.Logger, failed func(error)) (err e
 	s.FailStop = newFailStop(s.recent, s.bolt, log, failed)
 	s.FailStop.found = s.file.Found
 	s.Snapshots = sound
-	s.Logs, err = raft.NewLogCache(logCacheEntries, s.FailStop)
+	s.Logs, err = newLogCache(s.FailStop)
 	return err
 }
 
