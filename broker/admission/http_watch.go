@@ -48,7 +48,7 @@ func ReserveForList(ctx context.Context, user string, bytes int) (*Claim, error)
 		return nil, nil
 	}
 	c.account.SetTenant(user, "")
-	claim := &Claim{pool: c.guard.memory.lists, account: c.account, granted: make(chan struct{}, 1)}
+	claim := c.account.ClaimForLists(make(chan struct{}, 1))
 	for !claim.Reserve(nil, max(bytes, int(claim.pool.size/lightPart))) {
 		select {
 		case <-claim.granted:

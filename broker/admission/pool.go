@@ -12,7 +12,7 @@ import (
 //
 // Closing connections afterwards is too late for those: 400 consumers can each copy a message of
 // 10 MB before the first one is closed. So a connection makes a Claim on a memory pool, and waits
-// if the pool is full. Requests, deliveries and the lists of the HTTP ports have a pool each. So
+// if the pool is full. Requests, deliveries and lists have a pool each. So
 // neither publishers that a memory or disk alarm blocks nor a busy dashboard can stop consumers.
 //
 // A tenant is a user in a virtual host. The tenant with the least memory goes first, and a quarter of the
@@ -35,7 +35,7 @@ const (
 	evictEvery = 250 * time.Millisecond
 )
 
-// memoryPool is the memory for one kind of large allocation: requests, their conversions, deliveries or HTTP lists.
+// memoryPool is the memory for one kind of large allocation: requests, their conversions, deliveries or lists.
 type memoryPool struct {
 	budget  *Budget
 	size    int64

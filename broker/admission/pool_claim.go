@@ -55,6 +55,11 @@ func (a *Account) ClaimForAnswers(granted chan struct{}) *Claim {
 	return &Claim{pool: a.budget.answers, account: a, granted: granted}
 }
 
+// ClaimForLists is like ClaimForRequests, for large answers other than deliveries.
+func (a *Account) ClaimForLists(granted chan struct{}) *Claim {
+	return &Claim{pool: a.budget.lists, account: a, granted: granted}
+}
+
 // Reserve replaces what the claim holds by the given number of bytes. If it returns false, the claim
 // holds nothing and waits for its turn, until the next Reserve succeeds or Release is called.
 //

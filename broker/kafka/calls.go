@@ -27,13 +27,13 @@ var calls = map[kmsg.Key]call{
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
 	kmsg.SyncGroup:        {oldest: 0, newest: 5},
 	kmsg.OffsetCommit:     {oldest: 1, newest: 8},
+	kmsg.OffsetFetch:      {oldest: 1, newest: 7},
 
 	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
 	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.DescribeLogDirs:  handled(0, 4, (*handlers).describeLogDirs),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
-	kmsg.OffsetFetch:      handled(1, 7, (*handlers).offsetFetch),
 	kmsg.OffsetDelete:     handled(0, 0, (*handlers).offsetDelete),
 	kmsg.DeleteGroups:     handled(0, 2, (*handlers).deleteGroups),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),

@@ -6,9 +6,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// configsFlushBytes is how much of an answer to DescribeConfigs is encoded at a time.
-const configsFlushBytes = 32 << 10
-
 // answerConfigs writes its answer in pieces. Tools describe all topics in one request, and each topic takes 2 KB, which is
 // a hundred times its share of the request.
 //
@@ -37,7 +34,7 @@ func (o *output) answerConfigs(correlation int32, a *kmsg.DescribeConfigsRespons
 	w := &o.socket
 	w.Buf = append(w.Buf, head.buf...)
 	for i := range a.Resources {
-		if w.Buf = append(w.Buf, encode(i)...); len(w.Buf) >= configsFlushBytes {
+		if w.Buf = append(w.Buf, encode(i)...); len(w.Buf) >= answerPieceBytes {
 			if err := w.Flush(); err != nil {
 				return err
 			}

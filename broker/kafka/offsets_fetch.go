@@ -10,8 +10,10 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -24,18 +26,50 @@ const fetchedMetadataBytesMax = 16 << 20
 
 var errFetchedMetadata = refuse(offsetMetadataTooLarge, "the offsets of one request may have %d bytes of metadata: ask for fewer partitions", fetchedMetadataBytesMax)
 
-func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchResponse) {
-	all := q.Topics == nil
+// offsetFetch writes the answer. How much metadata it has is known only once the leaders have answered. So the first
+// attempt keeps only a small amount, and counts the rest. If there is more, it reserves that, and asks again.
+func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, out *output, correlation int32) error {
+	granted := make(chan struct{}, 1)
+	claim := h.client.Account().ClaimForLists(granted)
+	defer claim.Release()
+	for room := admission.TightBytes; ; {
+		metadata := &fetchedMetadata{room: int64(room)}
+		a := h.fetchOffsets(q, metadata)
+		found := int(metadata.bytes.Load())
+		if found <= room || a.ErrorCode != 0 {
+			return cmp.Or(out.answerOffsets(correlation, a, claim), h.followSwitch(a))
+		}
+		room = min(2*found, fetchedMetadataBytesMax) // commits may add some meanwhile
+		for !claim.Reserve(nil, room) {
+			select {
+			case <-granted:
+			case <-h.client.Waiter().Closed:
+				return wait.ErrClosed
+			}
+		}
+		claim.Excuse()
+	}
+}
+
+// fetchedMetadata counts the metadata of one answer, which keeps those that fit its room.
+type fetchedMetadata struct {
+	bytes atomic.Int64
+	room  int64
+}
+
+func (h *handlers) fetchOffsets(q *kmsg.OffsetFetchRequest, metadata *fetchedMetadata) *kmsg.OffsetFetchResponse {
+	a := q.ResponseKind().(*kmsg.OffsetFetchResponse)
+	topics := q.Topics
+	all := topics == nil
 	if all {
-		q.Topics = h.allPartitions()
+		topics = h.allPartitions()
 	}
 	leaders := &leaders{client: h.client}
 	catchUp := sync.OnceValue(h.client.CatchUp)
 	invalid := checkGroupID(q.Group)
 	noMetadata := new("")
-	var metadataBytes atomic.Int64
 	var tasks []func()
-	for _, t := range q.Topics {
+	for _, t := range topics {
 		answers := make([]fetchedOffset, len(t.Partitions))
 		a.Topics = append(a.Topics, kmsg.OffsetFetchResponseTopic{Topic: t.Topic, Partitions: answers})
 		for i, partition := range t.Partitions {
@@ -44,7 +78,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: partition}, catchUp)
 			switch err = cmp.Or(invalid, err); {
 			case err == nil:
-				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p, &metadataBytes) })
+				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p, metadata) })
 			case !errors.Is(err, errUnknownTopic): // as on Kafka, an unknown partition just has no offset
 				p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 			}
@@ -52,7 +86,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 	}
 	runAll(tasks)
 	a.ErrorCode = codeOf(invalid, invalidGroupID)
-	if metadataBytes.Load() > fetchedMetadataBytesMax {
+	if metadata.bytes.Load() > fetchedMetadataBytesMax {
 		h.client.Warn(errFetchedMetadata, "group", q.Group)
 		failTogether(a, offsetMetadataTooLarge)
 	}
@@ -60,6 +94,7 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, a *kmsg.OffsetFetchRe
 	if all {
 		dropPartitionsWithoutOffset(a)
 	}
+	return a
 }
 
 func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
@@ -76,7 +111,7 @@ func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
 	return list
 }
 
-func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group string, p *fetchedOffset, metadataBytes *atomic.Int64) {
+func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group string, p *fetchedOffset, all *fetchedMetadata) {
 	var metadata string
 	err := leaders.ask(stream, func(leader *route.Target) (err error) {
 		p.Offset, metadata, err = h.position(leader, group)
@@ -85,7 +120,7 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 	p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 	switch {
 	case metadata == "" || h.config.PacedCommits: // paced commits don't replace it, so it may be outdated
-	case metadataBytes.Add(int64(len(metadata))) > fetchedMetadataBytesMax:
+	case all.bytes.Add(int64(len(metadata))) > all.room:
 		p.ErrorCode = offsetMetadataTooLarge
 	default:
 		p.Metadata = &metadata

@@ -102,6 +102,8 @@ func (s *session) accept(h header) (job, error) {
 		return s.ready(h, a), err
 	case *kmsg.OffsetCommitRequest:
 		return s.acceptCommit(h, q, weight), nil
+	case *kmsg.OffsetFetchRequest:
+		return job{bytes: weight, run: func() error { return s.handlers.offsetFetch(q, s.out, h.correlation) }}, nil
 	case *kmsg.JoinGroupRequest:
 		j := newJoining(q, h.clientID, s.client.Directory().View().Agreed() >= catalog.Release010)
 		a := q.ResponseKind().(*kmsg.JoinGroupResponse)

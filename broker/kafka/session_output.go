@@ -18,6 +18,8 @@ const (
 	jobsMax = 128
 	// jobBytes is the memory of a job with a small answer.
 	jobBytes = 512
+	// answerPieceBytes is how much of an answer is encoded at a time, if that may be far larger than its request.
+	answerPieceBytes = 32 << 10
 )
 
 // job answers one request, in the writer goroutine. An error ends the connection.

@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"math"
@@ -20,6 +21,7 @@ import (
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/scaletest"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 const memoryLimit = 256 << 20
@@ -186,4 +188,74 @@ func manyFetchers(t *testing.T, batches int, values []string) {
 			})
 		})
 	})
+}
+
+// Each of these requests has 16 KB, and its answer 16 MB.
+func TestMemory_withManyFetchesOfCommitMetadata(t *testing.T) {
+	scaletest.FullOnly(t)
+	underPressure(t, func(t *testing.T, n *harness.Node) {
+		dial(t, n).want(0, annotated("app", 0, fullMetadata))
+		q := offsetFetch("app", "orders", make([]int32, 4096)...)
+		together(t, 40, func(t *testing.T, _ int) {
+			partitions := dial(t, n).want(0, q).(*kmsg.OffsetFetchResponse).Topics[0].Partitions
+			same(t, "K4: the last partition's metadata", *partitions[4095].Metadata, fullMetadata)
+		})
+	})
+}
+
+// The groups rebalance until the node has written snapshots of all their bytes. It then starts from one.
+func TestMemory_withTheMostAssignments(t *testing.T) {
+	scaletest.FullOnly(t)
+	const groups, assignmentBytes = 32, 2<<20 - 1<<10
+	n, c := start(t, fmt.Sprint("--memory-limit=", memoryLimit))
+	var workers []*ledMember
+	for i := range groups {
+		w := c.worker()
+		w.group = fmt.Sprint("group-", i)
+		w.sessionMS = 600_000
+		workers = append(workers, w)
+	}
+	assign := func(w *ledMember) {
+		q := w.syncRequest()
+		q.GroupAssignment[0].MemberAssignment = make([]byte, assignmentBytes)
+		same(t, "the assignment", len(w.want(0, q).(*kmsg.SyncGroupResponse).MemberAssignment), assignmentBytes)
+	}
+	wantWithinLimit(t, n, "during rebalances", func() {
+		for _, w := range slices.Repeat(workers, 3) {
+			w.join()
+			assign(w)
+		}
+	})
+	n.Kill()
+	ready, err := n.Launch()
+	harness.Must(t, err)
+	wantWithinLimit(t, n, "during a start", func() {
+		harness.Must(t, ready())
+		workers[0].conn = dial(t, n)
+		assign(workers[0])
+	})
+}
+
+// wantWithinLimit leaves out the pages of files, because the metadata's log is mapped, and the kernel can take those back.
+func wantWithinLimit(t *testing.T, n *harness.Node, when string, work func()) {
+	pid := n.PID()
+	working, done := context.WithCancel(t.Context())
+	defer done()
+	peak := make(chan int64, 1)
+	go func() {
+		var most int64
+		for wait.Sleep(working, 10*time.Millisecond) {
+			bytes, _ := statusBytes(pid, "RssAnon:") // a node that has ended fails the work
+			most = max(most, bytes)
+		}
+		peak <- most
+	}()
+	work()
+	done()
+	most := <-peak
+	t.Logf("FIGURE with 64 MiB of assignments, the node had up to %d MiB %s; limit %d MiB", most>>20, when, memoryLimit>>20)
+	const overshoot = memoryLimit / 16 // garbage fills the memory up to the limit, which Go keeps only roughly
+	if most > memoryLimit+overshoot || strings.Contains(n.Log(), "memory alarm") {
+		t.Error("that is too much")
+	}
 }

@@ -100,12 +100,20 @@ func readChunkPrints(t *testing.T, n *harness.Node, count int) (prints []chunkPr
 }
 
 // peakResident includes the program's code.
-func peakResident(t *testing.T, n *harness.Node) (bytes int64) {
-	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", n.PID()))
+func peakResident(t *testing.T, n *harness.Node) int64 {
+	bytes, err := statusBytes(n.PID(), "VmHWM:")
 	harness.Must(t, err)
-	_, line, _ := strings.Cut(string(status), "VmHWM:")
+	return bytes
+}
+
+// statusBytes returns a size from a process's status in /proc.
+func statusBytes(pid int, label string) (int64, error) {
+	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
+	if err != nil {
+		return 0, err
+	}
+	_, line, _ := strings.Cut(string(status), label)
 	var kib int64
 	_, err = fmt.Sscan(line, &kib)
-	harness.Must(t, err)
-	return kib << 10
+	return kib << 10, err
 }
