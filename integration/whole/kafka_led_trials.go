@@ -12,7 +12,7 @@ import (
 
 var ledTrials = map[string]func(*trial){
 	"fenced": (*trial).fenceOfCommits, "revoking": (*trial).lastCooperativeCommit, "departed": (*trial).departedFollowers,
-	"absent": (*trial).absentStaticMember, "idle": (*trial).leaderThatNeverAssigns, "restarted": (*trial).restartedStaticMembers,
+	"absent": (*trial).absentMembers, "idle": (*trial).leaderThatNeverAssigns, "restarted": (*trial).restartedStaticMembers,
 	"reborn": (*trial).generationsOfTwoLives,
 }
 
@@ -109,26 +109,36 @@ func hurry(members ...*scriptedMember) {
 	}
 }
 
-// expectTimeout checks that a rebalance has waited for a hurried member, and has then removed it.
-func (t *trial) expectTimeout(who string, m *scriptedMember, began time.Time) {
+// expectTimeout checks that a rebalance has waited for a hurried member, and has then gone on without it.
+func (t *trial) expectTimeout(who string, m *scriptedMember, began time.Time, refusal *kerr.Error) {
 	if waited := time.Since(began); waited < m.rebalance-spreadTime || waited > m.rebalance+timerSlack {
 		t.fail("a rebalance with a timeout of %v waits %v for %s", m.rebalance, waited, who)
 	}
 	time.Sleep(spreadTime)
-	t.expect("the heartbeat of "+who, m.heartbeat(), kerr.UnknownMemberID)
-	t.expectIgnored(who, m, kafkaPartition(0).at(-1), kerr.UnknownMemberID)
+	t.expect("the heartbeat of "+who, m.heartbeat(), refusal)
+	t.expectIgnored(who, m, kafkaPartition(0).at(-1), refusal)
 }
 
-// absentStaticMember never hears of a rebalance.
-func (t *trial) absentStaticMember() {
+// absentMembers never hear of a rebalance. A dynamic one is removed, and a static one keeps its place.
+func (t *trial) absentMembers() {
 	leader := t.newMember(dealingAssignor, kafkaTopic)
-	absent := t.newMember(dealingAssignor, kafkaTopic)
-	absent.static = new("instance")
-	hurry(leader, absent)
-	t.admit(leader, absent)
-	began := time.Now()
-	t.expect("a join beside an absent member", leader.join(), nil)
-	t.expectTimeout("an absent static member", absent, began)
+	dynamic := t.newMember(dealingAssignor, kafkaTopic)
+	static := t.newMember(dealingAssignor, kafkaTopic)
+	static.static = new("instance")
+	hurry(leader, dynamic, static)
+	miss := func(who string, absent *scriptedMember, refusal *kerr.Error) {
+		t.admit(leader, absent)
+		began := time.Now()
+		t.expect("a join beside "+who, leader.join(), nil)
+		t.expectTimeout(who, absent, began, refusal)
+	}
+	miss("an absent dynamic member", dynamic, kerr.UnknownMemberID)
+	miss("an absent static member", static, kerr.IllegalGeneration)
+	if len(leader.listed) != 2 {
+		t.fail("the leader's list lacks the static member")
+	}
+	static.leave()
+	time.Sleep(spreadTime)
 	t.share(leader)
 	leader.leave()
 }
@@ -142,7 +152,7 @@ func (t *trial) leaderThatNeverAssigns() {
 	began := time.Now()
 	t.expect("the leader's join", leader.joinWithoutSync(), nil)
 	answered()
-	t.expectTimeout("a leader that does not assign", leader, began)
+	t.expectTimeout("a leader that does not assign", leader, began, kerr.UnknownMemberID)
 	t.share(follower)
 	follower.leave()
 }
