@@ -69,6 +69,8 @@ func (h *Health) SetNotices(list []notices.Notice, view *catalog.State) {
 			subject.Publisher = n.Subject.Name
 			h.LatePublishers++
 			h.Late = appendNamed(h.Late, fmt.Sprintf("%s (%s)", subject, n.Text))
+		case replication.OffsetEvicted:
+			subject.Consumer = n.Subject.Name
 		case broker.StartAhead:
 			subject.Consumer = n.Subject.Name
 			h.StartsAhead = appendNamed(h.StartsAhead, n.Text.String())

@@ -279,6 +279,17 @@ var nodeConditions = []condition[Health]{{
 	},
 	remedy: "raise tracking.stored_offsets on all nodes, or stop the application that keeps inventing names; millrace tracking list STREAM shows them",
 }, {
+	kind: "offset_evicted", level: LevelCritical, subjects: noticed("offset_evicted"),
+	text: func(h *Health) string {
+		evicted := noticed("offset_evicted")(h)
+		var named []string
+		for _, subject := range evicted {
+			named = appendNamed(named, subject.String())
+		}
+		return because("within the last hour, consumers that had run for over an hour have lost their offsets to new names", some(named, len(evicted)))
+	},
+	remedy: "raise tracking.stored_offsets on all nodes; millrace events has each offset, which millrace tracking set stores again before the consumer starts",
+}, {
 	kind: "commit_metadata_full", level: LevelWarning, subjects: noticed("commit_metadata_full"),
 	text: func(h *Health) string {
 		return because("Kafka commits whose metadata grows beyond 256 bytes are refused, because the stream's 1 MiB for such metadata is used up", some(h.MetadataFull, h.MetadataFullStreams))

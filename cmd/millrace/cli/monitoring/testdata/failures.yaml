@@ -46,6 +46,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillracePublishingIDsOutOfOrder"}', value: 1}
 
+  - name: a new name evicts the offset of a stopped consumer
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="offset_evicted"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="MillraceOffsetEvicted"}', value: 1}
+
   - name: a node founds a second cluster
     interval: 1m
     input_series:
