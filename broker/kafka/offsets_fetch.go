@@ -118,6 +118,7 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 		return err
 	})
 	p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
+	metadata = asJavaText(metadata)
 	switch {
 	case metadata == "" || h.config.PacedCommits: // paced commits don't replace it, so it may be outdated
 	case all.bytes.Add(int64(len(metadata))) > all.room:

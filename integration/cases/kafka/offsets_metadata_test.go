@@ -39,6 +39,7 @@ func TestCommitMetadata_staysWithItsOffset(t *testing.T) {
 		{offset: 0, want: "0:note"},
 		{offset: 1, want: "1:note"},
 		{offset: 2, then: func() { c.want(0, annotated("app", 2, ":other")) }, want: "2:other"},
+		{offset: 2, then: func() { c.want(0, annotated("app", 2, ":a\xff")) }, want: "2:a\ufffd"},
 		{offset: 2, then: func() { c.want(0, commit("app", "orders", 2)) }, want: "2"},
 		{offset: 2, then: func() { c.want(offsetMetadataTooLarge, annotated("app", 3, fullMetadata+"m")) }, want: "2:note"},
 		{offset: latest, want: "4"},
