@@ -88,7 +88,7 @@ func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
 	}}
 	seen := &Seen{Nodes: nodes, Cluster: &Cluster{Seen: true, sharedOffsets: sharedOffsets(nodes), mixedFilters: mixedFilters(nodes), sharedNames: sharedNames(nodes)}}
 	c := seen.withProblems()
-	if len(c.Problems)+len(c.ProblemDetails)+len(c.Advice) > 0 || len(c.Applications) != 15 {
+	if len(c.Problems)+len(c.ProblemDetails)+len(c.Advice) > 0 || len(c.Applications) != 16 {
 		t.Fatalf("got %+v", c)
 	}
 	metric := problemKinds(Faults(seen))
