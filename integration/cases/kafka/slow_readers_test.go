@@ -171,8 +171,9 @@ func (s *slowCrowd) run(t *testing.T, read func(t *testing.T, from, to int)) {
 
 func (s *slowCrowd) readPromptly(t *testing.T) {
 	conn := streamClient(t, s.node)
-	var longest time.Duration
+	var longest, busiest time.Duration // busiest tells a busy machine from a busy node
 	for until := time.Now().Add(scaletest.Pick(time.Second, 20*time.Second)); time.Now().Before(until); time.Sleep(50 * time.Millisecond) {
+		used := s.node.CPU()
 		began := time.Now()
 		delivered := make(chan struct{}, 1)
 		config := client.ConsumerConfig{Stream: "other-0", Offset: client.First(), Deliver: func(*client.Delivery) { delivered <- struct{}{} }}
@@ -183,10 +184,11 @@ func (s *slowCrowd) readPromptly(t *testing.T) {
 		case <-time.After(hangs):
 		}
 		longest = max(longest, time.Since(began))
+		busiest = max(busiest, s.node.CPU()-used)
 		harness.Must(t, consumer.Close(bounded(t)))
 	}
-	t.Logf("FIGURE %s: %d slow readers delayed another by up to %.2f s; the node peaked at %d MiB",
-		t.Name(), s.readers, longest.Seconds(), peakResident(t, s.node)>>20)
+	t.Logf("FIGURE %s: %d slow readers delayed another by up to %.2f s, and %.2f s of the node's CPU time; it peaked at %d MiB",
+		t.Name(), s.readers, longest.Seconds(), busiest.Seconds(), peakResident(t, s.node)>>20)
 	if longest > scaletest.Pick(3*time.Second, time.Second) {
 		t.Error("that is too long")
 	}
