@@ -87,6 +87,9 @@ type spread struct {
 	perSecond int
 	writesMax int // caps the nodes' disk writes a second, unless it is 0
 	span      time.Duration
+	// atOnce measures a node's first seconds under load, in which its heap grows and it finds the disk's cap. So there is no
+	// warm-up, and the span does not scale, because the p99 depends on those seconds' share of it.
+	atOnce bool
 }
 
 const (
@@ -104,6 +107,9 @@ func (s spread) load() load {
 	l.round = func(r *round) {
 		traffic := single
 		span := scaled(s.span)
+		if s.atOnce {
+			span = s.span
+		}
 		var streams []string
 		switch {
 		case r.subject == disk:
@@ -116,6 +122,9 @@ func (s spread) load() load {
 		}
 		traffic.Streams = len(streams)
 		warmUp, measured := paced(traffic, s.perSecond, r.span/warmUpShare), paced(traffic, r.rate(s.perSecond), span)
+		if s.atOnce {
+			warmUp.Messages = 0
+		}
 		unmeasured, due := int(warmUp.Messages), make([]atomic.Int64, measured.Messages)
 		confirms := newArrivals(len(due))
 		send, drain := streamDriver{}.sendersInTurn(r, streams, func(i int) {

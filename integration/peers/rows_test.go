@@ -2,6 +2,7 @@ package peers
 
 import (
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/bench"
 )
@@ -35,14 +36,16 @@ type load struct {
 	many bool
 	// needs, if set, says why this machine can't run the load. The row is then skipped with a note.
 	needs func() error
-	// oneRound suits a long load that the page does not show.
-	oneRound bool
+	// roundsMax, unless it is 0, suits a long load that the page does not show.
+	roundsMax int
 	// peersFrom names an earlier row whose rounds of the peers count for this one too.
 	peersFrom string
 }
 
-func once(l load) load {
-	l.oneRound = true
+func once(l load) load { return inRounds(1, l) }
+
+func inRounds(rounds int, l load) load {
+	l.roundsMax = rounds
 	return l
 }
 
@@ -117,6 +120,9 @@ var releaseRows = append([]row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
 	{"R3", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{{rate, released1, ratioAtLeast(0.95)}}},
+	{"R7", "10,000/s over 1,000 new streams, disk capped at 3,000 writes/s", millrace1,
+		inRounds(5, spread{perSecond: 10_000, writesMax: 3000, span: 25 * time.Second, atOnce: true}.load()),
+		[]line{{confirmP99, released1, ratioAtMost(1.25)}, {confirmP50, released1, ratioAtMost(1.15)}}},
 }, kafkaReleaseRows...)
 
 // 0.8 is the last release that runs into a disk's cap again and again.

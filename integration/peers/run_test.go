@@ -152,8 +152,8 @@ func (run *run) measureRow(t *testing.T, result *result) {
 		return
 	}
 	count := *rounds
-	if result.load.oneRound {
-		count = 1
+	if most := result.load.roundsMax; most > 0 {
+		count = min(count, most)
 	}
 	if result.load.peersFrom != "" {
 		run.copyPeers(result)
