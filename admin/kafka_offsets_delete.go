@@ -93,7 +93,7 @@ func (k *KafkaCalls) deleteOffset(ctx context.Context, leader string, d offsetDe
 	if unchanged := status < http.StatusInternalServerError || failure.Cause == HandingOver; !unchanged {
 		r.Record(catalog.AuditEntry{
 			Class: catalog.SettingEvent, Action: "may have deleted a stored offset of stream", VHost: d.stream.VHost, Name: d.stream.Name,
-			Details: "reference " + catalog.Quoted(d.name) + positionText(d.old),
+			Details: "reference " + catalog.Quoted(d.name) + d.old.AuditText(),
 		})
 	}
 	return fmt.Errorf("delete the offset in %q: %w", d.stream.Name, err)

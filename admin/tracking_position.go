@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"fmt"
 	"os"
 	"slices"
 
@@ -90,19 +89,4 @@ func queryPosition(r *Request, replica *replication.Replica, name string) (track
 		})
 		return p.Offset, p.Stored, err
 	}, name, false)
-}
-
-// positionText describes a deleted position in the audit log, so that an operator can put it back. `tracking set` takes
-// the first number, and Kafka's tools take the second.
-func positionText(p tracking.Position) string {
-	stored, known := p.WithStart()
-	switch {
-	case !known:
-		return ""
-	case stored == tracking.AtStart:
-		return " at the start, next offset 0"
-	case !p.Stored:
-		return fmt.Sprintf(" with a remembered start after %d, next offset %d", stored, tracking.After(stored))
-	}
-	return fmt.Sprintf(" at %d, next offset %d", stored, tracking.After(stored))
 }

@@ -20,11 +20,12 @@ func (s *storage) establishedEvicted(stream chunk.Incarnation, v tracking.Victim
 		if !ok {
 			return
 		}
-		consumerName, _ := tracking.ConsumerOf(v.Name)
+		consumerName, isStart := tracking.ConsumerOf(v.Name)
+		position := tracking.Position{Offset: v.Offset, Stored: !isStart, Start: v.Offset, Remembered: isStart}
 		s.log.Warn("the offset of a consumer that had run for long is evicted for a new name (tracking.stored_offsets)",
 			"stream", entry.Name, "vhost", entry.VHost, "reference", consumerName, "next_offset", tracking.After(v.Offset))
-		details := fmt.Sprintf("%s would go on at offset %d; last used at %s", catalog.Quoted(consumerName),
-			tracking.After(v.Offset), time.UnixMilli(int64(v.Use.Last)).UTC().Format(time.RFC3339))
+		details := fmt.Sprintf("reference %s%s; last used at %s", catalog.Quoted(consumerName),
+			position.AuditText(), time.UnixMilli(int64(v.Use.Last)).UTC().Format(time.RFC3339))
 		s.evictions.add(c, catalog.AuditEntry{Class: catalog.SettingEvent, Action: "evicted a stored offset of stream", VHost: entry.VHost, Name: entry.Name, Details: details})
 	})
 }

@@ -1,6 +1,10 @@
 package tracking
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"fmt"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // A Position is all that a stream holds for one consumer name: a stored offset and a remembered start. Either may
 // be missing. Only this type decides how they combine. The table shows the offset at which a consumer goes on.
@@ -81,4 +85,19 @@ func (p Position) Span() (earliest, latest chunk.Offset, known bool) {
 		other = one
 	}
 	return min(After(one), After(other)), max(After(one), After(other)), true
+}
+
+// AuditText describes a deleted position in the audit log, so that an operator can put it back. `tracking set` takes
+// the first number, and Kafka's tools take the second.
+func (p Position) AuditText() string {
+	stored, known := p.WithStart()
+	switch {
+	case !known:
+		return ""
+	case stored == AtStart:
+		return " at the start, next offset 0"
+	case !p.Stored:
+		return fmt.Sprintf(" with a remembered start after %d, next offset %d", stored, After(stored))
+	}
+	return fmt.Sprintf(" at %d, next offset %d", stored, After(stored))
 }

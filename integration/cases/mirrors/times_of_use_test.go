@@ -40,7 +40,7 @@ func TestTimesOfUse_surviveCopiesAndReportAVictim(t *testing.T) {
 	remedy := rig.AwaitProblem(t, b.Node, "offset_evicted")
 	b.Expect(0, `names: "billing" on "s" in "/"`, "status")
 	rig.Retry(t, time.Minute, func() error {
-		if events := b.Run("events"); !strings.Contains(events, "“billing” would go on at offset 0") {
+		if events := b.Run("events"); !strings.Contains(events, "“billing” at the start, next offset 0") {
 			return fmt.Errorf("the audit log has\n%s", events)
 		}
 		return nil
