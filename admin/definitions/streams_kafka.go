@@ -18,9 +18,15 @@ const kafkaConfigsKind = "Kafka setting"
 // checkKafka refuses the configs that the Kafka port would refuse, unless the stream has them already. A feed or a
 // restore may have copied those from a newer release.
 func (p *Plan) checkKafka(e Entry, configs catalog.KafkaConfigs) error {
-	old, exists := p.state.Stream(e.VHost, e.Name)
-	if configs == (catalog.KafkaConfigs{}) || exists && old.Kafka == configs {
+	var from catalog.KafkaConfigs
+	if old, exists := p.state.Stream(e.VHost, e.Name); exists {
+		from = old.Kafka
+	}
+	if configs == (catalog.KafkaConfigs{}) || configs == from {
 		return nil
+	}
+	if upgrading := p.state.CheckEmptyCleanup(from, configs); upgrading != nil {
+		return topicconfig.Refusal(topicconfig.CleanupPolicy, "", upgrading)
 	}
 	return topicconfig.Check(configs.Map())
 }

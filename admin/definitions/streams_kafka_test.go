@@ -97,6 +97,9 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 		"an old node, shorter":   {"0.9.0", month, topicFile(configsOfDays(7), ""), false, "30D" + set, "could delete its messages"},
 		"an old node and policy": {"0.9.0", nil, topicFile(configsOfDays(2), "s=60D"), false, "60D" + byPolicy, "only their retention is imported"},
 
+		"an empty cleanup.policy":   {"0.11.0", month, cleanup("", ""), false, "0D" + byConfigs, "updated Kafka setting"},
+		"empty, beside an old node": {"0.10.0", month, cleanup("", ""), false, "30D" + byConfigs, "cleanup.policy= is not supported"},
+
 		"an unknown config": {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.msec": "1"}`, ""), false, "no stream", "retention.msec"},
 		"a refused config":  {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"message.timestamp.type": "LogAppendTime"}`, ""), true, "30D" + byConfigs, "message.timestamp.type"},
 		"a bad number":      {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": "7d"}`, ""), false, "no stream", "retention.ms"},

@@ -17,8 +17,7 @@ var errNeverDeletes = refuse(policyViolation, "the topic's cleanup.policy does n
 
 // checkNewCleanup refuses a cleanup.policy that the cluster or the node does not allow.
 func (h *handlers) checkNewCleanup(from, to catalog.KafkaConfigs) error {
-	// An older node would apply the remembered limits at the topic's next change.
-	if upgrading := h.client.Directory().View().Requires(catalog.Release011); upgrading != nil && to.HasEmptyCleanup() && !from.HasEmptyCleanup() {
+	if upgrading := h.client.Directory().View().CheckEmptyCleanup(from, to); upgrading != nil {
 		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, "", upgrading))
 	}
 	return h.checkBecomesCompact(from, to)

@@ -75,6 +75,15 @@ func NewKafkaConfigs(configs map[string]string) (k KafkaConfigs, _ error) {
 // HasEmptyCleanup reports whether cleanup.policy is an empty list. Both limits then count as -1, and their values are only remembered.
 func (k KafkaConfigs) HasEmptyCleanup() bool { return hasEmptyCleanup(k.Map()) }
 
+// CheckEmptyCleanup refuses a new empty cleanup.policy while an older node runs, because that node would apply the
+// remembered limits at the topic's next change.
+func (s *State) CheckEmptyCleanup(from, to KafkaConfigs) error {
+	if !to.HasEmptyCleanup() || from.HasEmptyCleanup() {
+		return nil
+	}
+	return s.Requires(Release011)
+}
+
 func hasEmptyCleanup(configs map[string]string) bool {
 	policy, given := configs["cleanup.policy"]
 	return given && strings.TrimSpace(policy) == ""
