@@ -63,7 +63,7 @@ func (s *Service) loadOffsets(ctx context.Context, b *catalog.Bucket, stream *ca
 	if err := backup.CheckOffsets(s.parts.Cluster.View(), saved.Offsets); err != nil {
 		return err
 	}
-	if err := backup.Append(ctx, replica, &archive.Batch{Offsets: saved.Offsets, Sequences: saved.Sequences}); err != nil {
+	if err := backup.Append(ctx, replica, &archive.Batch{Offsets: archive.ResumeUse(saved.Offsets, time.Now()), Sequences: saved.Sequences}); err != nil {
 		return err
 	}
 	s.parts.Log.Info("a recovered stream has got the bucket's stored offsets", "stream", stream.Name, "vhost", stream.VHost, "offsets", len(saved.Offsets))

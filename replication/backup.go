@@ -190,24 +190,6 @@ func restoredOffset(o tracking.StoredOffset) TrackingChange {
 	return TrackingChange{Reference: o.Name, Offset: o.Offset, Metadata: o.Metadata, Use: o.Use}
 }
 
-// restoredOffsets moves all times of use forward until the latest is now. No consumer could run while the stream was
-// only a backup, so that time must not count as idle.
-func restoredOffsets(offsets []tracking.StoredOffset, now chunk.Timestamp) []TrackingChange {
-	var latest chunk.Timestamp
-	for _, o := range offsets {
-		latest = max(latest, o.Use.Last)
-	}
-	changes := make([]TrackingChange, len(offsets))
-	for i, o := range offsets {
-		if o.Use.Known() && latest < now {
-			o.Use.First += now - latest
-			o.Use.Last += now - latest
-		}
-		changes[i] = restoredOffset(o)
-	}
-	return changes
-}
-
 // restorer writes a RestoreBatch in the leader's event loop.
 type restorer struct{ copyWriter }
 
@@ -253,11 +235,12 @@ func (r restorer) appendChunk(content *chunk.Content) error {
 func (r restorer) appendTracking(batch *RestoreBatch) error {
 	c := r.core
 	c.stamp = max(c.stamp, c.node.time.Time(c.now))
-	changes := restoredOffsets(batch.Offsets, c.stamp)
-	if len(changes) > 0 && !r.pacing.beginTimes() {
+	if len(batch.Offsets) > 0 && !r.pacing.beginTimes() {
 		return ErrUnavailable
 	}
-	for i := range changes {
+	changes := make([]TrackingChange, len(batch.Offsets))
+	for i, o := range batch.Offsets {
+		changes[i] = restoredOffset(o)
 		r.pacing.change(&changes[i])
 	}
 	r.pacing.copyTimes(changes)

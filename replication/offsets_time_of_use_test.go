@@ -112,7 +112,6 @@ func TestTimeOfUse_isMirrored(t *testing.T) {
 	})
 }
 
-// The time for which a backup has been on the shelf does not make its names look abandoned.
 func TestTimeOfUse_isRestored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Restoring = true })
@@ -124,7 +123,7 @@ func TestTimeOfUse_isRestored(t *testing.T) {
 		f.must(AwaitDone(context.Background(), func(done func(error)) { f.replica.BeginRestore(batch, done) }))
 		now := chunk.Timestamp(time.Now().UnixMilli())
 		for name, want := range map[string]tracking.TimeOfUse{
-			"idle": {First: now - 8000, Last: now - 6000}, "busy": {First: now - 7000, Last: now}, "unknown": {First: now - 60_000, Last: now},
+			"idle": {First: 1000, Last: 3000}, "busy": {First: 2000, Last: 9000}, "unknown": {First: now - 60_000, Last: now},
 		} {
 			if got := f.timeOfUse(name); got != want {
 				t.Errorf("%s has the time %v, want %v", name, got, want)

@@ -3,7 +3,9 @@ package archive
 import (
 	"errors"
 	"slices"
+	"time"
 
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -40,4 +42,22 @@ func decodeTimes(offsets []Offset, encoded []byte) (err error) {
 		return errors.New("it has more times of use than stored offsets")
 	}
 	return nil
+}
+
+// ResumeUse returns all of a stream's offsets for a restore, with their times of use moved forward until the latest is
+// now. No consumer could run while the stream was only a backup, so that time must not count as idle.
+func ResumeUse(offsets []Offset, now time.Time) []Offset {
+	var latest chunk.Timestamp
+	for _, o := range offsets {
+		latest = max(latest, o.Use.Last)
+	}
+	shift := max(chunk.Timestamp(now.UnixMilli())-latest, 0)
+	resumed := slices.Clone(offsets)
+	for i := range resumed {
+		if use := &resumed[i].Use; use.Known() {
+			use.First += shift
+			use.Last += shift
+		}
+	}
+	return resumed
 }

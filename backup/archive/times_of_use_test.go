@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/tracking"
 )
@@ -49,5 +50,17 @@ func TestTimesOfUse_mustMatchTheOffsets(t *testing.T) {
 		if _, err := DecodeBatch(body.Bytes()); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
+	}
+}
+
+// The age of a backup does not make its names look abandoned.
+func TestResumeUse(t *testing.T) {
+	saved := []Offset{{Use: tracking.TimeOfUse{First: 1000, Last: 3000}}, {Use: tracking.TimeOfUse{First: 2000, Last: 9000}}, {}}
+	want := []Offset{{Use: tracking.TimeOfUse{First: 12_000, Last: 14_000}}, {Use: tracking.TimeOfUse{First: 13_000, Last: 20_000}}, {}}
+	if got := ResumeUse(saved, time.UnixMilli(20_000)); !slices.Equal(got, want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+	if got := ResumeUse(saved, time.UnixMilli(5000)); !slices.Equal(got, saved) {
+		t.Errorf("a clock that is behind gives %v", got)
 	}
 }
