@@ -1,11 +1,15 @@
 package lag
 
 import (
+	"cmp"
 	"context"
+	"errors"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
+
+var errNoTimestamp = errors.New("the record's time is unknown")
 
 // foundStart is the last result of kafkaStart.
 type foundStart struct {
@@ -20,20 +24,30 @@ func (m *measurement) kafkaStart() chunk.Offset {
 	if m.found.of == m.KafkaStart && m.found.end == end {
 		return max(m.first, m.found.start)
 	}
+	stream := catalog.Stream{KafkaStart: m.KafkaStart}
+	start, err := stream.SkipDeleted(m.first, func(at chunk.Timestamp) (chunk.Offset, error) { return m.storedSince(at, end) })
+	if err != nil {
+		return max(m.first, end) // the next round tries again
+	}
+	m.found = foundStart{of: m.KafkaStart, end: end, start: start}
+	return start
+}
+
+// storedSince returns the first offset below end that was stored at a time or later, or else end. Its binary search
+// begins at the last record, because that is usually the only one to read.
+func (m *measurement) storedSince(since chunk.Timestamp, end chunk.Offset) (chunk.Offset, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
 	defer cancel()
-	// A binary search, which begins at the last record because that is usually the only one to read.
-	low, start := m.first, end
-	for probe := end - 1; low < start; probe = low + (start-low)/2 {
+	low := m.first
+	for probe := end - 1; low < end; probe = low + (end-low)/2 {
 		switch at, _, known, err := m.Replica.AwaitTimestampAt(ctx, probe); {
 		case err != nil || !known || ctx.Err() != nil:
-			return max(m.first, end) // the next round tries again
-		case at > m.KafkaStart.Newest:
-			start = probe
+			return 0, cmp.Or(err, ctx.Err(), errNoTimestamp)
+		case at >= since:
+			end = probe
 		default:
 			low = probe + 1
 		}
 	}
-	m.found = foundStart{of: m.KafkaStart, end: end, start: start}
-	return max(m.first, start)
+	return end, nil
 }
