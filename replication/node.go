@@ -295,7 +295,7 @@ func (n *Node) sweep() {
 	n.config.Store.CloseUnused()
 	now := chunk.Timestamp(n.time.Monotonic(n.config.Clock.Now()).Milliseconds())
 	n.EachReplica(func(r *Replica) {
-		if r.retention.limited.Load() || r.usage.watched.Load() || r.pacing.censusIsDue(now) {
+		if r.retention.limited.Load() || r.usage.watched.Load() || r.pacing.usePollIsDue(now) {
 			r.inbox.post(event{kind: eventRetain})
 		}
 	})

@@ -21,13 +21,13 @@ func (r *Replica) CommitOffset(epoch chunk.Epoch, consumerName string, offset ch
 	r.CommitOffsetAfter(math.MaxUint64, epoch, consumerName, offset, metadata, done)
 }
 
-// Position returns the position of the replica's last change of a stored offset, or a later one. The replicas of a
+// StoreClock returns the position of the replica's last change of a stored offset, or a later one. The replicas of a
 // node share these positions, until it restarts.
-func (r *Replica) Position() uint64 {
+func (r *Replica) StoreClock() uint64 {
 	return r.stores.position(r.core.node.position(r.core.node.config.Clock.Now()))
 }
 
-// CommitOffsetAfter is CommitOffset for a commit that another node has sent after it has learned a Position. It fails
+// CommitOffsetAfter is CommitOffset for a commit that another node has sent after it has learned the StoreClock. It fails
 // with ErrOvertaken, and changes nothing, if the name has changed since. Such a commit may have been held up on the
 // link until its client gave up, and must not replace what was stored afterwards.
 func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {

@@ -278,10 +278,10 @@ func TestCommit_thatArrivesLateIsRefused(t *testing.T) {
 		"an operator's change":    func() { f.wantChanged([]string{"g"}, set("g", 10)) },
 		"a stream client's store": func() { f.must(f.replica.StoreOffset("g", 10)) },
 	} {
-		sent := f.replica.Position()
+		sent := f.replica.StoreClock()
 		f.commit("other", 1, "")
 		f.must(commitAfter(sent, 5))
-		sent = f.replica.Position()
+		sent = f.replica.StoreClock()
 		change()
 		if err := commitAfter(sent, 90); !errors.Is(err, ErrOvertaken) {
 			t.Errorf("after %s: %v", name, err)

@@ -22,7 +22,7 @@ type Usage struct {
 // Consumers connect to any node, so the leader has to poll. A poll at fixed intervals would not do: a
 // burst of new names could fill the cap between two polls, or before a new leader's first one. So
 // work that may evict a name waits for a poll that begins after it. Otherwise a stream polls only while it
-// has stale offsets, and for its census.
+// has stale offsets, and for the times of use.
 type usage struct {
 	core    *core
 	stores  *stores

@@ -37,7 +37,7 @@ type pacing struct {
 	evictionsReported time.Time
 	publisherMemory   int64 // at the last updateStats
 
-	census census
+	usePoll usePoll
 
 	// storesPoll is the last poll for which takeStores has held a store back.
 	storesPoll uint64
@@ -97,7 +97,7 @@ func (p *pacing) lead() bool {
 	}
 	updates, newNames := c.run.log.Tracking().Fitting(updates)
 	p.pending.Lead(c.epoch)
-	p.census.restart(c.monotonic)
+	p.usePoll.restart(c.monotonic)
 	p.ledSince = c.monotonic
 	p.lastUser = c.monotonic - trailerWait
 	p.pacer = tracking.NewPacer(c.stream.Settings.Pacing, p.pending, c.monotonic)
@@ -119,7 +119,7 @@ func (p *pacing) stepDown() {
 	p.pacer = nil
 	p.expiry = tracking.Expiry{}
 	p.usage.stepDown()
-	p.census.stop()
+	p.usePoll.stop()
 }
 
 // accepts reports whether stored offsets may change now.
@@ -376,7 +376,7 @@ const evictionsEvery = time.Minute
 func (p *pacing) updateStats() {
 	c := p.core
 	stats := c.run.log.Tracking().Stats()
-	p.scheduleCensus(&stats)
+	p.scheduleUsePoll(&stats)
 	stats.Offsets -= p.reservedOffsets()
 	c.counters.setTracking(stats, p.pending, p.pacer, p.stores)
 	if grown := stats.PublisherMemory - p.publisherMemory; grown > 0 {

@@ -13,11 +13,11 @@ import (
 // This file writes the times of use that the stored offsets themselves don't show (rule F10 in
 // replication/PROTOCOL.md). The cap chooses its victims by them.
 
-// census schedules the polls that find the consumers which run without storing a new offset, as on a quiet stream.
+// usePoll schedules the polls that find the consumers which run without storing a new offset, as on a quiet stream.
 //
 // The pause between two is the age of the youngest name. That measures each name's time of use to within a half, and
 // costs a stream with old names almost nothing.
-type census struct {
+type usePoll struct {
 	due atomic.Int64 // the monotonic time of the next one, or 0 for none; any goroutine may read it
 
 	last, lastNewName chunk.Timestamp // monotonic
@@ -25,28 +25,28 @@ type census struct {
 	polling           bool
 }
 
-// censusPauseMax is small beside the hour from which a name counts as established.
-const censusPauseMax = chunk.Timestamp(10 * time.Minute / time.Millisecond)
+// usePollPauseMax is small beside the hour from which a name counts as established.
+const usePollPauseMax = chunk.Timestamp(10 * time.Minute / time.Millisecond)
 
 // restart takes all names for new, because the last leader may not have written what it knew.
-func (c *census) restart(now chunk.Timestamp) {
+func (c *usePoll) restart(now chunk.Timestamp) {
 	c.last = now
 	c.lastNewName = now
 }
 
-func (c *census) stop() {
+func (c *usePoll) stop() {
 	c.due.Store(0)
 	c.polling = false
 }
 
-// censusIsDue may be called from any goroutine.
-func (p *pacing) censusIsDue(now chunk.Timestamp) bool {
-	due := chunk.Timestamp(p.census.due.Load())
+// usePollIsDue may be called from any goroutine.
+func (p *pacing) usePollIsDue(now chunk.Timestamp) bool {
+	due := chunk.Timestamp(p.usePoll.due.Load())
 	return due != 0 && due <= now && p.mayWriteTimes()
 }
 
-func (p *pacing) scheduleCensus(stats *tracking.Stats) {
-	c := &p.census
+func (p *pacing) scheduleUsePoll(stats *tracking.Stats) {
+	c := &p.usePoll
 	names := uint64(stats.Offsets) + stats.OffsetsEvicted
 	if names > c.names {
 		c.lastNewName = p.core.monotonic
@@ -56,33 +56,33 @@ func (p *pacing) scheduleCensus(stats *tracking.Stats) {
 		c.due.Store(0)
 		return
 	}
-	c.due.Store(int64(c.last + min(max(c.last-c.lastNewName, 1), censusPauseMax)))
+	c.due.Store(int64(c.last + min(max(c.last-c.lastNewName, 1), usePollPauseMax)))
 }
 
-func (p *pacing) beginCensus() {
-	if !p.accepts() || !p.censusIsDue(p.core.monotonic) {
+func (p *pacing) beginUsePoll() {
+	if !p.accepts() || !p.usePollIsDue(p.core.monotonic) {
 		return
 	}
-	p.census.last = p.core.monotonic
-	p.census.polling = true
+	p.usePoll.last = p.core.monotonic
+	p.usePoll.polling = true
 	if p.usage.polls() {
 		p.usage.poll()
 	} else {
-		p.finishCensus()
+		p.finishUsePoll()
 	}
 }
 
 // polled runs after each poll.
 func (p *pacing) polled() {
 	p.renewGrace()
-	if p.census.polling {
-		p.finishCensus()
+	if p.usePoll.polling {
+		p.finishUsePoll()
 	}
 }
 
-func (p *pacing) finishCensus() {
+func (p *pacing) finishUsePoll() {
 	c := p.core
-	p.census.polling = false
+	p.usePoll.polling = false
 	if !p.accepts() || c.ending() || !p.stores.open() || c.stream.Settings.Restoring || c.node.disk.slowsCommits() {
 		return
 	}

@@ -66,7 +66,7 @@ func (r *Replica) Turn() (again bool) {
 		r.pacing.observeStart()
 		r.pacing.storePastDeleted()
 		r.pacing.watchUsage()
-		r.pacing.beginCensus()
+		r.pacing.beginUsePoll()
 	}
 	r.lifecycle.checkClosing()
 	r.lifecycle.scheduleNextTurn()

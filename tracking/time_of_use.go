@@ -30,7 +30,8 @@ const (
 
 	// A leader writes a time of use when the log is wrong by a quarter of its length, within these bounds. So a
 	// consumer that stores nothing causes about 40 writes in its first two days, and then two a day.
-	useErrorMin, useErrorMax = 5_000, 12 * hour
+	useErrorMin = 5_000
+	useErrorMax = 12 * hour
 
 	timeOfUseLengthMax = 2 * binary.MaxVarintLen64
 )

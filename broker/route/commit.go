@@ -22,7 +22,7 @@ const commitsMax = 256
 type committer interface {
 	CommitOffset(epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
 	CommitOffsetAfter(known uint64, epoch chunk.Epoch, reference string, offset chunk.Offset, metadata string, done func(error))
-	Position() uint64
+	StoreClock() uint64
 	BeginQueryCommit(reference string, answer func(stored tracking.StoredOffset, known bool, err error))
 }
 
@@ -84,7 +84,7 @@ func (p *peer) commitInOrder(w *wait.Waiter, c offsetCommit) error {
 	return nil
 }
 
-// knownPosition is the highest replication.Replica.Position that a node has sent. Positions begin again when that node
+// knownPosition is the highest replication.Replica.StoreClock that a node has sent. Positions begin again when that node
 // restarts, so each link has its own, and a late answer can't raise the next link's.
 type knownPosition struct{ ofLink atomic.Pointer[atomic.Uint64] }
 
@@ -102,7 +102,7 @@ func (s *Server) commitInOrder(body []byte, reply replyFunc) {
 		return
 	}
 	leader.CommitOffsetAfter(known, c.epoch, c.consumerName, c.offset, c.metadata, func(err error) {
-		receipt := commitReceipt{stored: err == nil, position: leader.Position()}
+		receipt := commitReceipt{stored: err == nil, position: leader.StoreClock()}
 		if errors.Is(err, replication.ErrOvertaken) {
 			err = nil
 		}

@@ -109,7 +109,10 @@ func termsOf(c *Config, s *catalog.Stream) uint64 {
 }
 
 // A time of use alone causes an upload only when its length has doubled, or its last use is on a new day. These are milliseconds.
-const useUnit, lastUseUnit = 15_000, 24 * 60 * 60 * 1000
+const (
+	useUnit     = 15_000
+	lastUseUnit = 24 * 60 * 60 * 1000
+)
 
 // sumOf returns a hash of all that a restore point says, but for its time. It is never 0. Each leader may list
 // references in another order.

@@ -39,7 +39,7 @@ var (
 	Format8 = Format{8, [3]uint8{0, 9, 0}}
 	// Format9 may hold metadata, packed entries, Kafka producers' batches and the metadata of commits, which release 0.9 can't read.
 	Format9 = Format{9, [3]uint8{0, 10, 0}}
-	// Format10 may hold metadata that release 0.10 can't read.
+	// Format10 may hold metadata and the times of use of consumer names, which release 0.10 can't read.
 	Format10 = Format{10, [3]uint8{0, 11, 0}}
 
 	// Newest is the last format that this program reads.

@@ -181,7 +181,7 @@ func (o *issueFlags) write(name string, sign signer) (cert, key string, err erro
 	return cert, key, writePair(cert, key, pair.CertPEM, pair.KeyPEM)
 }
 
-// issue writes a server or client certificate. use is a format for the flags that take its files.
+// issue writes a server or client certificate. The flags that take its files begin with flagPrefix.
 func (o *issueFlags) issue(t *terminal.Terminal, name, kind, flagPrefix string, sign signer) error {
 	cert, key, err := o.write(name, sign)
 	if err != nil {
