@@ -100,7 +100,7 @@ func TestProblems_ofApplicationsLeaveTheClusterHealthy(t *testing.T) {
 		old.Problems = append(old.Problems, p.Text)
 		old.ProblemDetails = append(old.ProblemDetails, Problem{Kind: p.Kind, Text: p.Text})
 	}
-	if old.SeparateApplications(); len(old.Problems) != 1 || len(old.ProblemDetails) != 1 || len(old.Applications) != 15 {
+	if old.SeparateApplications(); len(old.Problems) != 1 || len(old.ProblemDetails) != 1 || len(old.Applications) != len(c.Applications) {
 		t.Errorf("an older node's answer becomes %+v", old)
 	}
 }
