@@ -161,10 +161,8 @@ type candidate struct {
 	rank int64
 }
 
-// candidates returns all names by rank: the abandoned ones, and then the others by the length of their use. Among equals
-// the least recently written comes first.
-//
-// The newest name comes last. Otherwise it would be its own victim, and a full stream would lock out new consumers.
+// candidates returns all names by rank: the abandoned ones, the others by the length of their use, and the youngest.
+// Among equals the least recently written comes first. The name that is being added comes last, or it could be its own victim.
 func (p *Pending) candidates(s *State, use func(string) Use, now chunk.Timestamp) []candidate {
 	all := make([]candidate, 0, s.offsets.len()+p.Len())
 	newest := -1
@@ -185,11 +183,31 @@ func (p *Pending) candidates(s *State, use func(string) Use, now chunk.Timestamp
 		}
 		all = append(all, c)
 	}
+	spareYoungest(all, p.most/youngPart, now)
 	if newest >= 0 {
 		all[newest].rank = math.MaxInt64
 	}
 	slices.SortStableFunc(all, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
 	return all
+}
+
+// youngPart is the part of the cap in which new names can prove themselves.
+const youngPart = 4
+
+// spareYoungest ranks the count names with the latest first use behind all others. Every name begins with a short use.
+// So in a full stream, a job that runs for seconds each hour would lose its offset to the next new name, and begin
+// again without any time of use.
+func spareYoungest(all []candidate, count int, now chunk.Timestamp) {
+	byAge := make([]*candidate, 0, len(all))
+	for i := range all {
+		if c := &all[i]; c.Use.Known() && !c.Use.abandoned(now) {
+			byAge = append(byAge, c)
+		}
+	}
+	slices.SortStableFunc(byAge, func(a, b *candidate) int { return cmp.Compare(a.Use.First, b.Use.First) })
+	for _, c := range byAge[max(len(byAge)-count, 0):] {
+		c.rank = math.MaxInt64 - 1
+	}
 }
 
 func rankOf(use TimeOfUse, now chunk.Timestamp) int64 {

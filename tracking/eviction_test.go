@@ -30,11 +30,11 @@ func TestEvict_order(t *testing.T) {
 	}{
 		{"abandoned first", day, 9 * day, Unused, false},
 		{"abandoned", 0, 7 * day, Unused, false},
-		{"once", 0, 0, Unused, false},
+		{"once", 0, 10, Unused, false},
 		{"a minute", minute, 6 * day, Unused, false},
 		{"an hour", hour, 0, Unused, false},
 		{"a day", day, 6 * day, Unused, true},
-		{"accessed", 0, 0, Accessed, false},
+		{"accessed", 0, 10, Accessed, false},
 		{"subscribed", 0, 8 * day, Subscribed, false},
 	}
 	l := newTimedLog(t, Caps{Offsets: len(names)})
@@ -57,7 +57,8 @@ func TestEvict_order(t *testing.T) {
 	}
 }
 
-// A stream that is full of established names still takes a new one, and a flood costs it only one of them.
+// A stream that is full of established names keeps its youngest ones, so that a job which has run once finds its offset
+// the second time. A flood costs it only a quarter of the others, however often those are written.
 func TestEvict_admitsANewName(t *testing.T) {
 	l := newTimedLog(t, Caps{Offsets: 100})
 	for offset := range chunk.Offset(2) {
@@ -74,11 +75,21 @@ func TestEvict_admitsANewName(t *testing.T) {
 			established++
 		}
 		l.delta()
-		if _, ok := l.state.Offset(fmt.Append(nil, "new", i)); !ok || len(l.records[len(l.records)-1].payload) > 30 {
-			t.Fatalf("new name %d is stored: %t, in %d bytes", i, ok, len(l.records[len(l.records)-1].payload))
+		if size := len(l.records[len(l.records)-1].payload); size > 30 {
+			t.Fatalf("new name %d takes %d bytes", i, size)
 		}
+		for young := max(i-24, 0); young <= i; young++ {
+			if _, ok := l.state.Offset(fmt.Append(nil, "new", young)); !ok {
+				t.Fatalf("new name %d has evicted new name %d", i, young)
+			}
+		}
+		l.now++
+		for busy := 50; busy < 100; busy++ {
+			l.store(fmt.Sprint("old", busy), chunk.Offset(2+i))
+		}
+		l.delta()
 	}
-	if established != 1 {
+	if established != 25 {
 		t.Errorf("%d established names are evicted", established)
 	}
 }
@@ -88,7 +99,7 @@ func TestEvict_admitsANewName(t *testing.T) {
 func TestEvict_keepsSubscribedAndStoppedConsumers(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		caps := Caps{Offsets: 8 + r.IntN(12)}
+		caps := Caps{Offsets: 16 + r.IntN(12)}
 		l := newTestLog(t, caps)
 		kept := map[string]chunk.Offset{"from 0.10": 5, "stopped": 2, "subscribed0": 0, "subscribed1": 0}
 		uses := Uses{"subscribed0": Subscribed, "subscribed1": Subscribed}
