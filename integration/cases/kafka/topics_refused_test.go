@@ -26,6 +26,9 @@ func TestRefusals_ofTopicCallsAreReported(t *testing.T) {
 	c.want(40, createTopic("audit", 1, "remote.storage.enable=true"))
 	n.Run(t, "status").Want(0, `CreateTopics by "guest" on "audit" in "/": remote.storage.enable=true is not supported`)
 	same(t, "check lag warns", strings.Contains(n.Run(t, "check", "lag").Out, "CreateTopics"), false)
+	c.want(40, createTopic("later", 1, "remote.storage.enable=true"))
+	c.create("later", 1)
+	n.Run(t, "status").Want(0, `CreateTopics by "guest" on "audit"`)
 	c.create("audit", 1)
 	rig.Eventually(t, "the report ends with the creation", func() bool { return !reported() })
 
