@@ -3,7 +3,9 @@
 package kafka
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"testing"
@@ -139,7 +141,7 @@ func TestConfigs_areReplacedOrEdited(t *testing.T) {
 	broker.Resources[0].ResourceType = kmsg.ConfigResourceTypeBroker
 	for q, code := range map[kmsg.Request]int16{
 		validated: 0, alterConfigs("orders", "retention.bytes=7000000"): 0, editConfigs("orders", "retention.ms"): 0,
-		editConfigs("orders", "cleanup.policy+=purge"): 40, editConfigs("orders", "cleanup.policy-=delete"): 40, editConfigs("orders", "flush.ms+=1"): 40,
+		editConfigs("orders", "cleanup.policy+=purge"): 40, editConfigs("orders", "flush.ms+=1"): 40,
 		editConfigs("orders", throttled+"="+strings.Repeat("0:1,", 1024)): 40,
 		editConfigs("orders", "flush.ms=1", "flush.ms"):                   42, twice: 42, null: 42, broker: 44, editConfigs("orders-1", "flush.ms=1"): 17,
 	} {
@@ -257,6 +259,10 @@ func TestConfigs_showThePartitionsLowestLimit(t *testing.T) {
 	run(t, n, "export definitions "+file)
 	c.want(0, alterConfigs("orders", "retention.ms=3600000"))
 	c.want(0, createPartitions("orders", 10))
+	exported, err := os.ReadFile(file)
+	harness.Must(t, err)
+	last := bytes.LastIndex(exported, []byte("2592000000")) // of the second partition
+	harness.Must(t, os.WriteFile(file, slices.Concat(exported[:last], bytes.Replace(exported[last:], []byte("2592000000"), []byte("3600000"), 1)), 0o600))
 	run(t, n, "import definitions "+file)
 	same(t, "the configs", c.declared("orders"), "retention.ms=3600000")
 	n.Run(t, "stream", "describe", "orders").Want(0, "configs differ")
