@@ -92,6 +92,17 @@ func TestSpacer_keepsStallsInSlicesOutOfTheP99(t *testing.T) {
 	}
 }
 
+// A client that creates streams awaits each answer, and so teaches the spacer not to wait. How much of that pause is left
+// when the load begins is chance.
+func TestSpacer_keepsStallsOutOfTheP99AfterAPause(t *testing.T) {
+	for left := 0; left <= pauseMax; left += pauseMax / 8 {
+		l := constantLoad{spacer: Spacer{pause: pauseMax, skip: left}}
+		if r := l.run(25*time.Second, slicedDisk(150, 100*time.Millisecond)); r.lateShare >= 0.01 {
+			t.Errorf("after a pause of %d chunks, %d syncs stalled, and %.1f %% of the requests were late", left, r.stalls, 100*r.lateShare)
+		}
+	}
+}
+
 func TestSpacer_renewsItsHoldAfterOneStall(t *testing.T) {
 	var l constantLoad
 	disk := slicedDisk(1000, time.Second)
