@@ -4,7 +4,7 @@
 #   node      publish, consume and end to end on one node, beside the disk's own speed
 #   peers     one and three nodes beside RabbitMQ and NATS; docs/internals/benchmarks.md has the options
 #   guard     fails if a path has lost a quarter of its speed; RECORD=1 writes new baselines
-#   tls       the node's CPU time for small and large batches over TLS, on each port and between nodes, in ROUNDS (5)
+#   tls       the node's CPU time for small and large batches over TLS, on each port and between nodes, in ROUNDS (21)
 #   tlsrate   stream clients' rates over TLS beside the plain port, ROUNDS (3) times in turn
 #   tracking  a publisher with and without 50,000 stored offsets a second
 #   start     the start of a node that holds 100 GB (in sparse files)
@@ -95,7 +95,7 @@ bench_guard() {
 }
 
 bench_tls() {
-  MILLRACE_BINARY=${MILLRACE_BINARY:-$PWD/bin/millrace} go test ./integration/speed -run '^TestTLS$' -count 1 -v -args -tls "${ROUNDS:-5}"
+  MILLRACE_BINARY=${MILLRACE_BINARY:-$PWD/bin/millrace} go test ./integration/speed -run '^TestTLS$' -count 1 -v -args -tls "${ROUNDS:-21}"
 }
 
 bench_tlsrate() {
