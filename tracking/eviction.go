@@ -183,7 +183,7 @@ func (p *Pending) candidates(s *State, use func(string) Use, now chunk.Timestamp
 		}
 		all = append(all, c)
 	}
-	spareYoungest(all, p.most/youngPart, now)
+	spareYoungest(all, p.most, now)
 	if newest >= 0 {
 		all[newest].rank = math.MaxInt64
 	}
@@ -191,21 +191,27 @@ func (p *Pending) candidates(s *State, use func(string) Use, now chunk.Timestamp
 	return all
 }
 
-// youngPart is the part of the cap in which new names can prove themselves.
+// youngPart is the part of the places without a subscription in which new names can prove themselves. Open connections may
+// take half of those places, so stopped consumers keep at least a quarter too.
 const youngPart = 4
 
-// spareYoungest ranks the count names with the latest first use behind all others. Every name begins with a short use.
+// spareYoungest ranks the names with the latest first use behind all others. Every name begins with a short use.
 // So in a full stream, a job that runs for seconds each hour would lose its offset to the next new name, and begin
 // again without any time of use.
-func spareYoungest(all []candidate, count int, now chunk.Timestamp) {
+func spareYoungest(all []candidate, offsetsMax int, now chunk.Timestamp) {
 	byAge := make([]*candidate, 0, len(all))
+	places := offsetsMax
 	for i := range all {
-		if c := &all[i]; c.Use.Known() && !c.Use.abandoned(now) {
+		switch c := &all[i]; {
+		case c.use == Subscribed:
+			places--
+		case c.Use.Known() && !c.Use.abandoned(now):
 			byAge = append(byAge, c)
 		}
 	}
+	count := min(max(places, 0)/youngPart, len(byAge))
 	slices.SortStableFunc(byAge, func(a, b *candidate) int { return cmp.Compare(a.Use.First, b.Use.First) })
-	for _, c := range byAge[max(len(byAge)-count, 0):] {
+	for _, c := range byAge[len(byAge)-count:] {
 		c.rank = math.MaxInt64 - 1
 	}
 }

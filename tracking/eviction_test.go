@@ -34,7 +34,7 @@ func TestEvict_order(t *testing.T) {
 		{"a minute", minute, 6 * day, Unused, false},
 		{"an hour", hour, 0, Unused, false},
 		{"a day", day, 6 * day, Unused, true},
-		{"accessed", 0, 10, Accessed, false},
+		{"accessed", 0, 0, Accessed, false}, // it has the one place for the youngest names too
 		{"subscribed", 0, 8 * day, Subscribed, false},
 	}
 	l := newTimedLog(t, Caps{Offsets: len(names)})
@@ -94,12 +94,43 @@ func TestEvict_admitsANewName(t *testing.T) {
 	}
 }
 
+// The youngest names must not take all the places that the names in use leave.
+func TestEvict_keepsAStoppedConsumerBesideManyInUse(t *testing.T) {
+	for _, c := range []struct{ subscribed, accessed int }{{75, 0}, {90, 0}, {50, 25}, {0, 99}} {
+		l := newTimedLog(t, Caps{Offsets: 100})
+		uses := Uses{}
+		for i := range c.subscribed {
+			uses[fmt.Sprint("busy", i)] = Subscribed
+		}
+		for i := range c.accessed {
+			uses[fmt.Sprint("open", i)] = Accessed
+		}
+		for name := range uses {
+			l.store(name, 1)
+		}
+		for offset := range chunk.Offset(2) {
+			l.store("stopped", offset)
+			l.delta()
+			l.now += minute
+		}
+		for i := range 300 {
+			l.now++
+			l.store(fmt.Sprint("throwaway", i), 1)
+			l.evict(uses)
+			l.delta()
+		}
+		if _, ok := l.state.Offset([]byte("stopped")); !ok {
+			t.Errorf("beside %+v, the stopped consumer is evicted", c)
+		}
+	}
+}
+
 // Bursts of new names reach the log in deltas, snapshots and the barrier of a follower that takes over, while their
 // connections may stay open. Every replica keeps the subscribed names, and those of the stopped consumers.
 func TestEvict_keepsSubscribedAndStoppedConsumers(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		caps := Caps{Offsets: 16 + r.IntN(12)}
+		caps := Caps{Offsets: 16 + r.IntN(12)} // the stopped consumers need two places beside the accessed and the youngest names
 		l := newTestLog(t, caps)
 		kept := map[string]chunk.Offset{"from 0.10": 5, "stopped": 2, "subscribed0": 0, "subscribed1": 0}
 		uses := Uses{"subscribed0": Subscribed, "subscribed1": Subscribed}
