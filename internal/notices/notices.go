@@ -46,14 +46,16 @@ type List struct {
 	notices []Notice
 }
 
-// Report adds or renews a notice, and reports whether it has added one. text gets the subject's previous text or nil, so
+// Report adds or renews a notice, and reports whether the list has grown. text gets the subject's previous text or nil, so
 // that it can count on. It runs under the list's lock.
+//
+// A full kind drops its least recently reported notice, because that one is the likeliest to be mended.
 func (l *List) Report(kind Kind, subject Subject, text func(previous fmt.Stringer) fmt.Stringer) (added bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	now := time.Now()
 	l.expire(now)
-	ofKind := 0
+	ofKind, oldest := 0, -1
 	for i := range l.notices {
 		switch n := &l.notices[i]; {
 		case n.Kind != kind:
@@ -63,13 +65,16 @@ func (l *List) Report(kind Kind, subject Subject, text func(previous fmt.Stringe
 			return false
 		default:
 			ofKind++
+			if oldest < 0 || n.at.Before(l.notices[oldest].at) {
+				oldest = i
+			}
 		}
 	}
 	if ofKind == ofKindMax {
-		return false
+		l.notices = slices.Delete(l.notices, oldest, oldest+1)
 	}
 	l.notices = append(l.notices, Notice{Kind: kind, Subject: subject, Text: text(nil), at: now})
-	return true
+	return ofKind < ofKindMax
 }
 
 // Current returns the notices that have not expired, in the order of their first reports.

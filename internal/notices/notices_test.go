@@ -19,6 +19,9 @@ func TestList(t *testing.T) {
 				t.Fatalf("notice %d: added is %v", stream, added)
 			}
 		}
+		if got := l.Current(); len(got) != ofKindMax || got[0].Subject.Stream != 1 || got[ofKindMax-1].Subject.Stream != ofKindMax {
+			t.Errorf("got %+v, want all but the oldest notice", got)
+		}
 		if !report(long, 0) {
 			t.Error("one kind has pushed out another")
 		}
