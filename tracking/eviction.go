@@ -55,7 +55,8 @@ func (r UnnamedStartOffsets) distance(stored chunk.Offset) chunk.Offset {
 }
 
 // Likeliest returns the names that the cap should spare besides the known ones: those nearest to a start. They
-// take at most half of the free places, or else departed names would push out every new one. It reorders all.
+// take at most half of the free places, or else departed names would push out every new one. They count as Subscribed,
+// because accessed names compete by their times of use, and the nearest could then be the first to go. It reorders all.
 //
 // Example: the cap is 6 names, and 2 are known to be in use. A subscription without a name has begun at 100, and the
 // other names hold 20, 95, 99 and 300. The 300 can't be its own, because it would have resumed after that. Half of the
@@ -65,7 +66,7 @@ func (r UnnamedStartOffsets) Likeliest(all []StoredOffset, known Uses, offsetsMa
 	slices.SortStableFunc(all, func(a, b StoredOffset) int { return cmp.Compare(r.distance(a.Offset), r.distance(b.Offset)) })
 	likely := Uses{}
 	for i := range min(len(all), (offsetsMax-len(known))/2) {
-		likely.Add(all[i].Name, Accessed)
+		likely.Add(all[i].Name, Subscribed)
 	}
 	return likely
 }
