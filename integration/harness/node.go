@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -257,8 +258,30 @@ func (n *Node) Stop() int {
 // ExitCode returns the exit code of the node's last process.
 func (n *Node) ExitCode() int { return n.process.ProcessState.ExitCode() }
 
-// Pause stops the process by SIGSTOP; Continue lets it go on.
-func (n *Node) Pause()    { n.signal(syscall.SIGSTOP) }
+// Pause stops the process by SIGSTOP. On a busy machine, its other threads can answer a request before one of them has taken
+// the signal, so Pause waits for all. That wait is bounded, because a thread in a hung disk does not stop.
+func (n *Node) Pause() {
+	n.signal(syscall.SIGSTOP)
+	for begin := time.Now(); n.hasRunningThread() && time.Since(begin) < time.Second; {
+		time.Sleep(time.Millisecond)
+	}
+}
+
+// hasRunningThread is false on systems without /proc.
+func (n *Node) hasRunningThread() bool {
+	if n.process == nil || n.process.Process == nil {
+		return false
+	}
+	threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/status", n.process.Process.Pid)) // the pattern is valid
+	return slices.ContainsFunc(threads, func(file string) bool {
+		status, _ := os.ReadFile(file) // the thread may have ended
+		return runningState.Match(status)
+	})
+}
+
+var runningState = regexp.MustCompile(`(?m)^State:\s+[RSD]`)
+
+// Continue ends a Pause.
 func (n *Node) Continue() { n.signal(syscall.SIGCONT) }
 
 func (n *Node) signal(s syscall.Signal) {
