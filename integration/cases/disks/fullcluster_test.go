@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 )
@@ -48,6 +49,9 @@ func TestFullDisk_threeNodesFreeThemselves(t *testing.T) {
 		rig.Eventually(t, "retention has freed the disk", func() bool { return level(d) == "ok" })
 	}
 	n.Connect()
+	rig.Retry(t, rig.UsableWithin, func() error { // the leader learns of the other nodes' disks a moment later
+		return harness.Publish(n.Context(), n.Conn, client.PublisherConfig{Stream: "kept"})
+	})
 	n.Publish("kept", 10)
 	if first := n.Read("kept", rig.FromFirst); first != 0 {
 		t.Errorf("V21: a stream without limits begins at %d", first)

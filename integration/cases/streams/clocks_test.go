@@ -5,6 +5,7 @@ package streams
 import (
 	"encoding/json"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -58,7 +59,8 @@ func (c *clockTest) retained(stream string) (r admin.Retention) {
 	var answer harness.Answer
 	rig.Retry(c.T, rig.UsableWithin, func() error {
 		answer = c.Cluster.Leader(stream).Request("POST", "/api/v1/streams/%2F/"+stream+"/retention/run", nil)
-		if strings.Contains(answer.Body, `"code":"elsewhere"`) || strings.Contains(answer.Body, `"code":"not_led"`) {
+		// A new leader is unavailable until its followers have connected.
+		if regexp.MustCompile(`"code":"(elsewhere|not_led|unavailable)"`).MatchString(answer.Body) {
 			return answer.Failure()
 		}
 		return nil
