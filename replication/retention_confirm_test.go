@@ -108,7 +108,12 @@ func TestRetention_followsTheMetadata(t *testing.T) {
 				if len(asked) > 0 {
 					t.Fatal("the leader asks although nothing is due")
 				}
-				answer := <-asked
+				var answer func(Settings, error)
+				select {
+				case answer = <-asked:
+				case <-time.After(briefAge):
+					t.Fatal("the leader does not ask although messages are due")
+				}
 				time.Sleep(c.delay)
 				f.wantFirst("before the answer", 0)
 				answer(c.current, c.err)
