@@ -23,7 +23,7 @@ var staleLimit = fmt.Sprint("retention.ms=", staleAge.Milliseconds())
 // lengthening is a topic whose records would expire after staleAge, and the change that keeps them.
 type lengthening struct {
 	topic    string
-	replicas int16
+	replicas int
 	configs  []string
 	change   func(c *trialConn, topic string) // nil if the records must expire
 }
@@ -110,11 +110,13 @@ func (t *staleTrial) fill() {
 	c := t.connect()
 	for _, l := range lengthenings {
 		topic := topicToCreate(l.topic, 1, append(l.configs, fmt.Sprint("segment.bytes=", segmentBytes))...)
-		topic.ReplicationFactor = l.replicas
 		c.expect("the creation of "+l.topic, c.createTopic(topic, false), nil)
 		t.logs = append(t.logs, &expectedLog{topicPartition: topicPartition{topic: l.topic}})
 	}
 	c.awaitLeaders(t.logs...)
+	for i, log := range t.logs {
+		t.setReplicas(log, lengthenings[i].replicas)
+	}
 	t.leader = t.streamOf(t.logs[0]).Leader.Node
 	t.moveLeaders()
 	t.written = time.Now()
@@ -127,6 +129,15 @@ func (t *staleTrial) fill() {
 
 func (t *staleTrial) streamOf(log *expectedLog) *catalog.Stream {
 	return t.stream(partitionName(log.topic, 0))
+}
+
+// setReplicas uses the command, because CreateTopics raises a replication factor below the cluster's default.
+func (t *staleTrial) setReplicas(log *expectedLog, count int) {
+	t.operate("replica count %s %d --vhost %s --yes", partitionName(log.topic, 0), count, t.vhost)
+	t.await(shareTimeout, func() string {
+		s := t.streamOf(log)
+		return unless(len(s.Replicas) == count, fmt.Sprintf("%s has %d replicas, want %d", s.Name, len(s.Replicas), count))
+	})
 }
 
 // moveLeaders lets t.leader lead every topic that it has a replica of.
