@@ -1,6 +1,6 @@
 module github.com/millrace/millrace/tools
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/polyfloyd/go-errorlint

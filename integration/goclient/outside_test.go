@@ -86,7 +86,7 @@ func TestOutsideModule(t *testing.T) {
 	run(repository, "git", "tag", "v0.0.0")
 
 	for name, text := range map[string]string{
-		"go.mod":        "module example.com/shop\n\ngo 1.26.0\n\nrequire github.com/millrace/millrace v0.0.0\nrequire " + official + "\n",
+		"go.mod":        "module example.com/shop\n\ngo 1.27.0\n\nrequire github.com/millrace/millrace v0.0.0\nrequire " + official + "\n",
 		"shop_test.go":  string(example[1]),
 		"ready_test.go": outsideTimer,
 	} {

@@ -1,7 +1,7 @@
 // Helm has a module of its own, because it brings most of Kubernetes with it.
 module github.com/millrace/millrace/tools/helm
 
-go 1.26.0
+go 1.27.0
 
 tool helm.sh/helm/v4/cmd/helm
 
