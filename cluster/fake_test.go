@@ -122,8 +122,7 @@ func within(t *testing.T) context.Context {
 func open(t *testing.T, dir string, f Fencer) *Cluster {
 	t.Helper()
 	c, err := Open(context.Background(), Config{
-		Format3: func() bool { return true },
-		Dir:     dir, Node: "n1", Endpoints: catalog.Endpoints{Stream: "localhost:5552"}, Fencer: f,
+		Dir: dir, Node: "n1", Endpoints: catalog.Endpoints{Stream: "localhost:5552"}, Fencer: f,
 		Users: []catalog.User{{Name: "guest", Hash: guestHash, Tags: []string{"administrator"}}},
 		Log:   hclog.New(&hclog.LoggerOptions{Level: hclog.Warn, Output: testLog{t}}),
 	})

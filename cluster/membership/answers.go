@@ -21,7 +21,8 @@ type answers struct {
 	twin      error            // another process has this node's name
 	strangers map[string]error // the members of other clusters, by address
 	failures  map[string]error // all other errors, by address
-	// books has the address book of each node that is part of a working quorum. Releases before 0.7 send none.
+	earlier   []answer         // those of releases up to 0.10; see floor_peers.go
+	// books has the address book of each node that is part of a working quorum.
 	books map[protocol.NodeID][]protocol.NodeID
 }
 
@@ -85,6 +86,9 @@ func (p *peers) hello(ctx context.Context, addr string) answer {
 }
 
 func (all *answers) add(a answer, self protocol.NodeID) {
+	if a.isOfEarlierRelease() {
+		all.earlier = append(all.earlier, a)
+	}
 	switch {
 	case errors.Is(a.err, metaraft.ErrTwin):
 		all.twin = a.err

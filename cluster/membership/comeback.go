@@ -110,11 +110,11 @@ func judge(id identity.Identity, records map[protocol.NodeID]record, others int)
 	doubt := false
 	for _, r := range records {
 		switch {
-		case r.Disk == "" || r.Disk == id.Disk: // an older release sends no record
+		case r.Disk == "" || r.Disk == id.Disk: // a node without a record has no other directory to show
 			agree++
 		case since > 0 && r.Version > 0:
 			later = later || r.Version > since // else that node is behind
-		case r.entered: // an older release stored no version
+		case r.entered: // an address book of 0.1 has no versions
 			later = true
 		default:
 			doubt = true
@@ -139,7 +139,7 @@ func silentNodes(nodes []protocol.NodeID, records map[protocol.NodeID]record) []
 }
 
 // replacedInCatalog tells whether the current catalog lists this node with another data
-// directory. FindCluster misses that if the others run an older release, which sends no records.
+// directory. FindCluster misses that if the others' address books don't show it.
 func (l *Local) replacedInCatalog(ctx context.Context) bool {
 	if l.Network == nil || l.Identity.Get().Joining || !l.listedWithOtherDisk() {
 		return false

@@ -37,6 +37,7 @@ type facts struct {
 	neighbours []introduction             // those that have lately answered or called
 	inClusters []introduction             // those whose latest word, however old, names a cluster
 	missedBy   *introduction              // the last node that has called this one as its missing member
+	oldCluster error                      // they are of a cluster below catalog.Floor, and run an earlier release
 
 	listened      time.Duration // since the start
 	waitedForTurn time.Duration // see decision.waitsForTurn
@@ -73,6 +74,8 @@ func stopWith(err error) decision                 { return decision{step: stepSt
 // complaint is the log message of a node that has been waiting for a while.
 func (decision) complaint(f facts) string {
 	switch {
+	case f.oldCluster != nil:
+		return "the node is not ready"
 	case f.id.Joining:
 		return "no cluster yet"
 	case f.oldCopy:
@@ -92,6 +95,8 @@ func decide(f facts) decision {
 		return decision{step: stepOpen}
 	case f.answers.twin != nil:
 		return stopWith(f.answers.twin)
+	case f.oldCluster != nil:
+		return waitFor("%v", f.oldCluster)
 	case f.id.Joining:
 		d := f.search()
 		if d.step == stepWait {

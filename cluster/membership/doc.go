@@ -5,6 +5,8 @@
 //	FindCluster   before raft opens: each round, decide (decide.go) chooses to join, found, return, wait or stop
 //	Enter         after raft opens: the leader admits the node, which then catches up (enter.go)
 //
+// Neither step ends below catalog.Floor, the previous release's version of the metadata (floor.go).
+//
 // Members is the leader's side. It admits nodes (admit.go), keeps raft's servers equal to the
 // catalog's nodes (voters.go) and serves the operator's calls (members.go, remove.go).
 //

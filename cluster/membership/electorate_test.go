@@ -14,28 +14,27 @@ import (
 
 // Nodes are numbered from 1, and node 1 leads. racks has a letter for each node, or - for none.
 func TestNextVoterChange_racksAndLostNodes(t *testing.T) {
-	for _, row := range []struct{ name, release, racks, voters, down, lost, want string }{
-		{"grows to five", "0.3.0", "------", "1", "", "", "12345"},
-		{"a node is only down", "0.3.0", "------", "12345", "2", "", "12345"},
-		{"a lost vote moves", "0.3.0", "------", "12345", "", "2", "13456"},
-		{"a lost vote is dropped", "0.3.0", "----", "1234", "", "4", "123"},
-		{"two are dropped", "0.3.0", "-----", "12345", "", "24", "135"},
-		{"three voters remain", "0.3.0", "---", "123", "", "3", "123"},
-		{"the third vote moves", "0.3.0", "----", "123", "", "3", "124"},
-		{"the lost node returns", "0.3.0", "----", "123", "", "", "1234"},
-		{"three racks", "0.3.0", "aaabbbccc", "12345", "", "", "12457"},
-		{"spread voters stay", "0.3.0", "aaabbbccc", "15689", "", "", "15689"},
-		{"a lost rack", "0.3.0", "aaabbbccc", "12478", "", "78", "12459"},
-		{"two racks", "0.3.0", "aaaaab", "12345", "", "", "12346"},
-		{"fewer voters survive a rack", "0.3.0", "aaabc", "12345", "", "", "145"},
-		{"not while one of them is down", "0.3.0", "aaabc", "12345", "5", "", "12345"},
-		{"beside an older node", "0.2.0", "aaabbbccc", "12345", "", "2", "12345"},
+	for _, row := range []struct{ name, racks, voters, down, lost, want string }{
+		{"grows to five", "------", "1", "", "", "12345"},
+		{"a node is only down", "------", "12345", "2", "", "12345"},
+		{"a lost vote moves", "------", "12345", "", "2", "13456"},
+		{"a lost vote is dropped", "----", "1234", "", "4", "123"},
+		{"two are dropped", "-----", "12345", "", "24", "135"},
+		{"three voters remain", "---", "123", "", "3", "123"},
+		{"the third vote moves", "----", "123", "", "3", "124"},
+		{"the lost node returns", "----", "123", "", "", "1234"},
+		{"three racks", "aaabbbccc", "12345", "", "", "12457"},
+		{"spread voters stay", "aaabbbccc", "15689", "", "", "15689"},
+		{"a lost rack", "aaabbbccc", "12478", "", "78", "12459"},
+		{"two racks", "aaaaab", "12345", "", "", "12346"},
+		{"fewer voters survive a rack", "aaabc", "12345", "", "", "145"},
+		{"not while one of them is down", "aaabc", "12345", "5", "", "12345"},
 	} {
 		view := catalog.New()
 		var servers []raft.Server
 		for i, rack := range row.racks {
 			id := fmt.Sprint(i + 1)
-			view, _, _ = view.Do(catalog.Command{Body: &catalog.PutNode{ID: protocol.NodeID(id), Rack: strings.Trim(string(rack), "-"), Version: row.release}})
+			view, _, _ = view.Do(catalog.Command{Body: &catalog.PutNode{ID: protocol.NodeID(id), Rack: strings.Trim(string(rack), "-"), Version: catalog.Announce("")}})
 			servers = append(servers, raft.Server{ID: raft.ServerID(id), Suffrage: raft.Nonvoter})
 			if strings.Contains(row.voters, id) {
 				servers[i].Suffrage = raft.Voter

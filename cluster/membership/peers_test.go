@@ -36,28 +36,3 @@ func TestCheckCaller_namesake(t *testing.T) {
 		}
 	}
 }
-
-// Releases before 0.9 answer ErrTwin to every namesake, and nobody upgrades a forgotten host.
-func TestHello_namesakeOfAnEarlierRelease(t *testing.T) {
-	for _, c := range []struct {
-		name   string
-		id     identity.Identity
-		callee introduction
-		want   error
-	}{
-		{name: "a starting host with another disk", id: usedDisk, callee: introduction{Node: "m", Disk: "older"}, want: metaraft.ErrUnavailable},
-		{name: "a running member", id: usedDisk, callee: introduction{Node: "m", Disk: "newer", Member: true}, want: metaraft.ErrTwin},
-		{name: "a clone", id: usedDisk, callee: introduction{Node: "m", Disk: "mine"}, want: metaraft.ErrTwin},
-		{name: "a third node that is linked to a namesake", id: usedDisk, callee: introduction{Node: "a", Disk: "a"}, want: metaraft.ErrTwin},
-		{name: "the caller is empty", id: emptyDisk, callee: introduction{Node: "m", Disk: "older"}, want: metaraft.ErrTwin},
-	} {
-		callee := fakeNode{response: response{Me: c.callee}}
-		callee.Me.Address = "there"
-		callee.Me.Cluster = "c"
-		fails(metaraft.ErrTwin)(&callee)
-		l := startCase{id: c.id, neighbours: []fakeNode{callee}}.prepare(t)
-		if err := l.peers.hello(t.Context(), "there").err; !errors.Is(err, c.want) {
-			t.Errorf("%s: got %v, want %v", c.name, err, c.want)
-		}
-	}
-}

@@ -19,12 +19,11 @@ func TestForgottenBy(t *testing.T) {
 		view = next
 		return next
 	}
-	apply(&catalog.RaiseVersion{To: catalog.Release06})
+	apply(&catalog.RaiseVersion{To: catalog.Version})
 	release := catalog.ReleaseOf(catalog.Version)
 	apply(&catalog.PutNode{ID: "n2", Disk: "d", Version: release})
 	staying := apply(&catalog.PutNode{ID: "n1", Disk: "d", Version: release})
-	leavingOld := apply(&catalog.MarkNode{ID: "n1", Leaving: true})
-	leaving := apply(&catalog.RaiseVersion{To: catalog.Version})
+	leaving := apply(&catalog.MarkNode{ID: "n1", Leaving: true})
 	quorum := func(version uint64, nodes ...protocol.NodeID) record {
 		return record{entered: true, roster: roster{Nodes: nodes, Version: version}}
 	}
@@ -36,8 +35,7 @@ func TestForgottenBy(t *testing.T) {
 		want  bool
 	}{
 		{"all know the node", leaving, known, false},
-		{"a starting node does not know it", leavingOld, record{}, false},
-		{"an older release does not know a leaving node", leavingOld, record{entered: true}, true},
+		{"a starting node does not know it", leaving, record{}, false},
 		{"a member without a quorum does not know a leaving node", leaving, record{entered: true}, false},
 		{"an earlier catalog lacks a leaving node", leaving, quorum(1, "n3"), false},
 		{"a later catalog lacks a leaving node", leaving, quorum(99, "n3"), true},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -33,6 +34,7 @@ type startCase struct {
 	accepts    bool // the operator has created AcceptFile
 	joins      Joins
 	offline    bool // it has no Network
+	oldFormat  bool // its data directory is below the floor
 
 	neighbours []fakeNode
 	calls      []question // arrive after a second
@@ -48,6 +50,7 @@ type fakeNode struct {
 	pledges   bool
 	refusal   error // of a join or a mark
 	goesAfter time.Duration
+	uses      string // see ofEarlierRelease
 }
 
 var (
@@ -58,7 +61,7 @@ var (
 )
 
 func emptyNeighbour(name string) fakeNode {
-	return fakeNode{response: response{Me: introduction{Node: protocol.NodeID(name), Disk: name, Boot: name, Address: name, Outdated: true}}, pledges: true}
+	return fakeNode{response: response{Me: introduction{Node: protocol.NodeID(name), Disk: name, Boot: name, Address: name, Outdated: true, Agreed: catalog.New().Agreed()}}, pledges: true}
 }
 
 // startingMember knows node m by its present disk.
@@ -72,7 +75,18 @@ func startingMember(name string) fakeNode {
 }
 
 func member(name string) fakeNode {
-	return startingMember(name).with(func(n *fakeNode) { n.Me.Member = true })
+	return startingMember(name).with(func(n *fakeNode) {
+		n.Me.Member = true
+		n.Me.Agreed = catalog.Version
+	})
+}
+
+// ofEarlierRelease makes a node one of 0.10 or earlier, whose cluster uses the version of a release.
+func ofEarlierRelease(release string) func(*fakeNode) {
+	return func(n *fakeNode) {
+		n.Me.Agreed = 0
+		n.uses = release
+	}
 }
 
 func (n fakeNode) with(change func(*fakeNode)) fakeNode {
@@ -121,6 +135,23 @@ var startCases = []startCase{
 		neighbours: []fakeNode{member("a").with(fails(metaraft.ErrOtherCluster))}},
 	{name: "a joining node beside new nodes", id: identity.Identity{Joining: true, Cluster: "c"}, joins: joinList(3, "x", "y"), want: "waits",
 		neighbours: []fakeNode{emptyNeighbour("x"), emptyNeighbour("y")}},
+
+	{name: "a new node beside 0.10", id: emptyDisk, joins: joinList(1, "a"), want: "joins", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.10.0"))}},
+	{name: "a new node beside 0.9", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "node by node", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.9.0"))}},
+	{name: "a new node beside 0.1", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "node by node", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.1.0"))}},
+	{name: "a new node beside an earlier release without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "lost quorum",
+		neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.10.0")).with(func(n *fakeNode) { n.refusal = metaraft.ErrUnavailable })}},
+	{name: "three new nodes beside a starting member of an earlier release", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a",
+		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.10.0")), emptyNeighbour("x"), emptyNeighbour("y")}},
+	{name: "old data beside 0.9", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "waits", text: "node by node",
+		neighbours: []fakeNode{startingMember("a"), member("b").with(ofEarlierRelease("0.9.0"))}},
+	{name: "old data beside a starting node of an earlier release", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "waits", text: "node by node",
+		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.9.0"))}},
+	{name: "old data after a full stop", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "returns", neighbours: []fakeNode{startingMember("a")}},
+	{name: "a lost journal beside 0.10", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "returns",
+		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.10.0")), member("b").with(ofEarlierRelease("0.10.0"))}},
+	{name: "data of 0.10 beside a starting node of 0.10", id: usedDisk, book: []string{"a", "b"}, want: "returns",
+		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.10.0"))}},
 
 	{name: "a new node that a member's join list names", id: emptyDisk, joins: joinList(2, "x"), want: "waits", text: "add a to join",
 		calls: []question{{Ask: askHello, Me: member("a").Me}}, neighbours: []fakeNode{member("a")}},
@@ -240,8 +271,8 @@ func (c startCase) prepare(t *testing.T) *Local {
 		book.Put(protocol.NodeID(node), identity.Peer{Address: node, Disk: node, Version: 1})
 	}
 	config := Config{
-		Dir: dir, Node: "m", Streams: c.streams, Endpoints: catalog.Endpoints{Node: "m"}, Joins: c.joins, Log: hclog.NewNullLogger(),
-		Identity: identity.NewStore(dir, id, always), Addresses: book, Generations: generations, Presence: identity.NewPresence(nil),
+		Dir: dir, Node: "m", Streams: c.streams, Endpoints: catalog.Endpoints{Node: "m"}, Version: catalog.Announce(""), Joins: c.joins, Log: hclog.NewNullLogger(),
+		Format: fakeFormat{atFloor: !c.oldFormat}, Identity: identity.NewStore(dir, id, always), Addresses: book, Generations: generations, Presence: identity.NewPresence(nil),
 		Raft: metaraft.New(t.Context(), metaraft.Config{Node: "m", Dir: dir, Log: hclog.NewNullLogger()}),
 	}
 	if !c.offline {
@@ -293,6 +324,13 @@ func (c startCase) run(t *testing.T, l *Local) (outcome, text string) {
 	return "returns", ""
 }
 
+type fakeFormat struct {
+	DataFormat
+	atFloor bool
+}
+
+func (f fakeFormat) AtFloor() bool { return f.atFloor }
+
 type fakeNetwork struct {
 	Network
 	nodes []fakeNode
@@ -310,6 +348,12 @@ func (f fakeNetwork) OneShotRPC(_ context.Context, addr string, text []byte) ([]
 	for _, n := range f.nodes {
 		if gone := n.goesAfter > 0 && time.Since(f.began) > n.goesAfter; n.Me.Address != addr || gone {
 			continue
+		}
+		if n.uses == "0.1.0" {
+			return nil, ErrLinkVersion
+		}
+		if n.uses != "" && q.Ask == askJoin && catalog.KnownBy(q.Join.Version) < catalog.KnownBy(n.uses) {
+			fails(fmt.Errorf("%w: this cluster uses version %s, and so on", metaraft.ErrRemoved, n.uses))(&n)
 		}
 		n.Pledged = q.Ask == askPledge && n.pledges
 		if n.refusal != nil && q.Ask != askHello {

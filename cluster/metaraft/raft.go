@@ -51,8 +51,9 @@ type Config struct {
 	Addresses *identity.AddressBook
 	Time      func() time.Time               // for the timestamps of commands
 	Timed     func(write func() error) error // see raftstore.FailStop
-	// Format3, if set, tells whether earlier releases refuse the data directory.
-	Format3 func() bool
+	// AtFloor, if set, tells whether releases below catalog.Floor refuse the data directory. Only then may raft keep
+	// new entries in raftstore.RecentFile, which some of them would overlook.
+	AtFloor func() bool
 	Log     hclog.Logger
 	// LogEvent gets users' changes, except those that the store had at the start. It runs on raft's goroutine.
 	LogEvent func(*catalog.Event)
@@ -121,8 +122,8 @@ func (r *Raft) Open(id identity.Identity, connect func(protocol.NodeID)) (err er
 		return err
 	}
 	r.store.Timed = r.config.Timed
-	if r.config.Format3 != nil {
-		r.store.AllowRecent(r.config.Format3)
+	if r.config.AtFloor != nil {
+		r.store.AllowRecent(r.config.AtFloor)
 	}
 	for _, node := range r.config.Addresses.Others(id.Node) {
 		connect(node)

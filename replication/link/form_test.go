@@ -275,7 +275,7 @@ func TestForm_proofsOfAnotherConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTown(t)
 		b := w.host(t, "b", withSecret(1), elsewhere)
-		first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
+		first := (&hello{purpose: PurposeRaft, min: versionMin, max: versionMax, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
 		good := func(second, binding []byte) []byte {
 			p := proof(secretOf(1), labelDialer, first, second, binding)
 			return p[:]
@@ -354,7 +354,7 @@ func TestForm_rogueAcceptor(t *testing.T) {
 				if err != nil {
 					return
 				}
-				challenge := answer{version: 1}
+				challenge := answer{version: versionMax}
 				copy(challenge.value[:], first[18:]) // the dialer's own, sent back
 				_, _ = c.Write(challenge.append(nil))
 				third := make([]byte, proofBytes)
@@ -365,7 +365,7 @@ func TestForm_rogueAcceptor(t *testing.T) {
 				if value == nil {
 					return
 				}
-				welcome := answer{version: 1}
+				welcome := answer{version: versionMax}
 				copy(welcome.value[:], value)
 				_, _ = c.Write(welcome.append(nil))
 			}()
@@ -385,7 +385,7 @@ func TestForm_truncated(t *testing.T) {
 		w := newTown(t)
 		b := w.host(t, "b", withSecret(1), elsewhere)
 		layer := b.mux.Raft()
-		first := (&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
+		first := (&hello{purpose: PurposeRaft, min: versionMin, max: versionMax, slots: 1, cluster: "c1", from: "a", to: "b"}).append(nil)
 		all := len(first) + proofBytes
 		for n := range all {
 			c, binding := over(t, b, PurposeRaft)
@@ -457,7 +457,7 @@ func TestForm_flippedBit(t *testing.T) {
 // handshake answers.
 func FuzzAccept(f *testing.F) {
 	for _, purpose := range []Purpose{PurposeLink, PurposeRaft, PurposeOneShot} {
-		h := hello{purpose: purpose, min: 1, max: 1, slots: 1, cluster: "c1", from: "a", to: "b"}
+		h := hello{purpose: purpose, min: versionMin, max: versionMax, slots: 1, cluster: "c1", from: "a", to: "b"}
 		if purpose == PurposeOneShot {
 			h.to = ""
 		}

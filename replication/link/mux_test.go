@@ -316,7 +316,7 @@ func TestMux_proofsHaveDirections(t *testing.T) {
 // an answer, and goes on.
 func TestMux_badInput(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		good := (&hello{purpose: PurposeLink, min: 1, max: 1, slots: 3, cluster: "c1", from: "a", to: "b"}).append(nil)
+		good := (&hello{purpose: PurposeLink, min: versionMin, max: versionMax, slots: 3, cluster: "c1", from: "a", to: "b"}).append(nil)
 		with := func(at int, b byte) []byte {
 			p := bytes.Clone(good)
 			p[at] = b
@@ -394,7 +394,7 @@ func TestMux_rogueDialer(t *testing.T) {
 				config.Certificates = []tls.Certificate{*r.shows.cert}
 			}
 			over := tls.Client(b.raw(), config)
-			_, _ = over.Write((&hello{purpose: PurposeRaft, min: 1, max: 1, slots: 1, cluster: r.cluster, from: r.from, to: "b"}).append(nil))
+			_, _ = over.Write((&hello{purpose: PurposeRaft, min: versionMin, max: versionMax, slots: 1, cluster: r.cluster, from: r.from, to: "b"}).append(nil))
 			_ = over.SetReadDeadline(time.Now().Add(waitTimeout))
 			_, _, err := readAnswer(over)
 			if (err == nil) != (r.want == nil) {
@@ -423,7 +423,7 @@ func TestMux_protocolNames(t *testing.T) {
 			over := tls.Client(b.raw(), &tls.Config{
 				MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*a.cert}, NextProtos: names, InsecureSkipVerify: true,
 			})
-			_, _ = over.Write((&hello{purpose: PurposeLink, min: 1, max: 1, slots: 3, cluster: "c1", from: "a", to: "b"}).append(nil))
+			_, _ = over.Write((&hello{purpose: PurposeLink, min: versionMin, max: versionMax, slots: 3, cluster: "c1", from: "a", to: "b"}).append(nil))
 			_, _ = io.ReadAll(over)
 		}
 		b.wait("three refusals", func() bool { return len(b.refused) == 3 })
@@ -445,7 +445,7 @@ func TestMux_dripIsDisconnected(t *testing.T) {
 		defer drip.Stop()
 		done := make(chan struct{})
 		go func() { defer close(done); closed(t, c) }()
-		for _, x := range (&hello{purpose: PurposeLink, min: 1, max: 1, slots: 3, cluster: strings.Repeat("c", 200), from: "a", to: "b"}).append(nil) {
+		for _, x := range (&hello{purpose: PurposeLink, min: versionMin, max: versionMax, slots: 3, cluster: strings.Repeat("c", 200), from: "a", to: "b"}).append(nil) {
 			select {
 			case <-done:
 				return

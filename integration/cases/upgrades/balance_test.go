@@ -30,8 +30,8 @@ func TestUpgrade_balancesOnlyOnOrder(t *testing.T) {
 	n1.Run(t, "node", "undrain", "n4").Want(0)
 	for _, n := range c.Nodes {
 		n.Stop()
-		harness.Must(t, n.TryUpgrade())
 	}
+	upgradeAll(c)
 	held := func() (replicas []int) {
 		for _, m := range rig.GetJSON[admin.Cluster](t, n1, "/api/v1/cluster").Members {
 			replicas = append(replicas, m.Replicas)

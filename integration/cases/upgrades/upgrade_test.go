@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cmd/millrace/cli"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -23,18 +22,12 @@ import (
 // as long fails.
 const upgradeWaitMax = 3 * time.Second
 
-// Three nodes of each release are upgraded one by one under load, and the first one is downgraded
+// Three nodes of the last release are upgraded one by one under load, and the first one is downgraded
 // once in between. At the end the nodes use the new features. Then they all roll back if the old release knows
 // today's format, and otherwise refuse a node of it.
 func TestUpgrade_rolling(t *testing.T) {
 	t.Parallel()
-	harness.EachRelease(t, upgradeUnderLoad)
-}
-
-func upgradeUnderLoad(t *testing.T, release *harness.Release) {
-	if release != harness.LastRelease && !knowsTodaysFormat(release) {
-		harness.LongCase(t)
-	}
+	release := harness.LastRelease
 	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
 	worst := time.Duration(0)
 	restart := func(n *harness.Node, as string, start func() error) {
@@ -59,21 +52,8 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	restart(first, "upgraded", first.TryUpgrade)
 	createShort(c.LoadedCluster, last, "meanwhile")
 	const policy = "policy set week ^(before|meanwhile)$ --max-age 7d --yes"
-	before03 := catalog.KnownBy(release.Name+".0") < catalog.Release03
-	if before03 {
-		rig.WantCommand(t, first, policy, 4, "needs version 0.3.0 on all nodes")
-	}
 	rig.WantCommand(t, last, "stream retention before --set max-age=30d", 0, "")
-	if release == harness.Release01 {
-		first.Run(t, "stream", "create", "early").Want(0)
-		first.Run(t, "stream", "delete", "early", "--yes").Want(0)
-		rig.RefusesUndelete(t, first, "early", "needs version 0.2.0 on all nodes")
-	}
-	if catalog.KnownBy(release.Name+".0") < catalog.Release04 {
-		changeUnrecorded(t, first, last)
-	} else {
-		rig.WantCommand(t, first, "events meanwhile", 0, "created stream")
-	}
+	rig.WantCommand(t, first, "events meanwhile", 0, "created stream")
 	restart(first, "taken back", func() error { return first.TryDowngrade(release) })
 	for _, n := range c.Cluster.Nodes {
 		restart(n, "upgraded", n.TryUpgrade)
@@ -92,9 +72,6 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 	rig.WantCommand(t, first, "stream describe before", 0, "max-age=30D (max-age set on the stream)")
 	rig.WantCommand(t, first, "events week", 0, "set policy “week”")
 	wantNoCopying(c.LoadedCluster, "before", "meanwhile")
-	if before03 {
-		followAdviceOnReplicas(c.LoadedCluster, "before")
-	}
 	if knowsTodaysFormat(release) {
 		for _, n := range c.Cluster.Nodes {
 			restart(n, "rolled back", func() error { return n.TryDowngrade(release) })
@@ -104,20 +81,6 @@ func upgradeUnderLoad(t *testing.T, release *harness.Release) {
 		refusesTheOldRelease(c.LoadedCluster, first, release)
 	}
 	c.Judge()
-}
-
-// changeUnrecorded makes changes through an upgraded node beside older ones. It only logs them.
-func changeUnrecorded(t *testing.T, upgraded, old *harness.Node) {
-	t.Helper()
-	rig.WantCommand(t, upgraded, "stream create unrecorded", 0, "")
-	rig.WantCommand(t, upgraded, "stream delete unrecorded --yes", 0, "")
-	rig.WantCommand(t, upgraded, "events", 0, "changes are recorded once all nodes run 0.4")
-	line := regexp.MustCompile(`(created|deleted) stream: stream=unrecorded .*by=guest address=`)
-	rig.Eventually(t, "the log has the deletion", func() bool { return strings.Contains(upgraded.Log(), "deleted stream: stream=unrecorded") })
-	if lines := line.FindAllString(upgraded.Log(), -1); len(lines) != 2 {
-		t.Errorf("the log has %q", lines)
-	}
-	rig.WantCommand(t, old, "stream list", 0, "")
 }
 
 // wantCommonVersion waits until a node names the release that all members know.
