@@ -196,7 +196,7 @@ func TestAdoption_takesTheFeedFromItsView(t *testing.T) {
 }
 
 func TestIsNews(t *testing.T) {
-	if !isNews(errDiskAlarm, nil) || !isNews(errDiskAlarm, replication.ErrFormat) || isNews(errDiskAlarm, errDiskAlarm) || isNews(replication.ErrBacklog, nil) {
+	if !isNews(errDiskAlarm, nil) || !isNews(errDiskAlarm, replication.ErrUnavailable) || isNews(errDiskAlarm, errDiskAlarm) || isNews(replication.ErrBacklog, nil) {
 		t.Error("the log must have each lasting error once")
 	}
 }

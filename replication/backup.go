@@ -145,7 +145,7 @@ type RestoreBatch struct {
 // BeginRestore appends a batch to a stream that is being restored from a backup, and answers when
 // it is committed. It skips what the log holds already, so a batch may be repeated.
 //
-// Errors: ErrRestoreBatch, ErrFormat, ErrNotLeader, ErrBacklog, ErrStarved, ErrUnavailable,
+// Errors: ErrRestoreBatch, ErrNotLeader, ErrBacklog, ErrStarved, ErrUnavailable,
 // ErrClosed, a *RefusedError.
 func (r *Replica) BeginRestore(batch *RestoreBatch, done func(error)) {
 	if err := batch.check(); err != nil {

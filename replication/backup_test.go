@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -15,7 +14,7 @@ func (f *fixture) restore(chunks ...chunk.Content) error {
 	return <-done
 }
 
-func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
+func TestRestore_holesAndSharedChunks(t *testing.T) {
 	one := func(base, gap chunk.Offset) chunk.Content {
 		return chunk.Content{BaseOffset: base, Hole: gap, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte(base.String()))}
 	}
@@ -29,12 +28,6 @@ func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data", func(f *fixture) { f.stream.Settings.Restoring = true })
 	f.lead(1)
 	f.must(f.restore(one(0, 0)))
-	for _, c := range []chunk.Content{one(5, 4), shared(1)} {
-		if err := f.restore(c); !errors.Is(err, ErrFormat) || f.store.Journal().InForce(journal.Format3) {
-			t.Fatalf("before the raise: %v", err)
-		}
-	}
-	f.must(f.store.Journal().Raise(journal.Format3))
 	for _, c := range []chunk.Content{one(5, 0), one(5, 3), one(5, 5), one(5, 6)} {
 		if err := f.restore(c); !errors.Is(err, ErrRestoreBatch) {
 			t.Fatalf("a hole of %d where 4 offsets are missing: %v", c.Hole, err)
@@ -49,15 +42,11 @@ func TestRestore_holesAndSharedChunksWaitForFormat3(t *testing.T) {
 	}
 }
 
-func TestPublish_subBatchesShareChunksFromFormat3On(t *testing.T) {
+func TestPublish_subBatchesShareChunks(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data")
 	f.lead(1)
-	p := f.declare("")
-	for _, want := range []uint64{3, 4} {
-		f.publish(p, message{body: "zip", batch: 2}, message{body: "x"}, message{body: "zip", batch: 1})
-		if got := f.replica.Stats().Chunks; got != want {
-			t.Fatalf("%d chunks, want %d", got, want)
-		}
-		f.must(f.store.Journal().Raise(journal.Format3))
+	f.publish(f.declare(""), message{body: "zip", batch: 2}, message{body: "x"}, message{body: "zip", batch: 1})
+	if got := f.replica.Stats().Chunks; got != 1 {
+		t.Fatalf("%d chunks, want 1", got)
 	}
 }

@@ -33,9 +33,6 @@ func (w copyWriter) checkCapacity() error {
 func (w copyWriter) appendContent(content *chunk.Content, errBatch error, build func(chunk.Meta) *segstore.Chunk) error {
 	c := w.core
 	log := c.run.log
-	if !c.node.extended() && content.Extended() {
-		return ErrFormat
-	}
 	if content.Start() != log.Next() || content.Timestamp < log.LastTimestamp() {
 		return fmt.Errorf("%w: offset %d with timestamp %d can't follow a log that ends at %d with %d",
 			errBatch, content.Start(), content.Timestamp, log.Next(), log.LastTimestamp())

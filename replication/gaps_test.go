@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -54,7 +53,6 @@ func TestHoles_learnedLateAreNotExpired(t *testing.T) {
 			f.stream.Settings.Mirror = true
 			f.stream.Settings.Log.FirstOffset = 1003
 		})
-		f.must(f.store.Journal().Raise(journal.Format3))
 		f.lead(1)
 		f.must(f.mirror(MirrorBatch{Epoch: 1, Next: 1003, Offsets: []TrackingChange{{Reference: "c", Offset: 4}}}))
 		f.tracked()

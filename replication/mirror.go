@@ -120,7 +120,7 @@ func (r *Replica) SetSourceFirst(first chunk.Offset) {
 // sequences are committed. Stored offsets are written as those of clients are. The replica takes
 // the chunks over, so the caller must not use them again, even after an error.
 //
-// After ErrBacklog and ErrStarved the mirror is unchanged. Other errors: ErrMirrorBatch, ErrFormat,
+// After ErrBacklog and ErrStarved the mirror is unchanged. Other errors: ErrMirrorBatch,
 // ErrNotLeader, ErrUnavailable, ErrClosed, a *RefusedError.
 func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 	if err := batch.check(); err != nil {

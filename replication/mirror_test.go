@@ -9,14 +9,12 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
 
 func newMirror(t *testing.T, m *vfstest.Mem) *fixture {
 	f := newFixture(t, m, "/data", func(f *fixture) { f.stream.Settings.Mirror = true })
-	f.must(f.store.Journal().Raise(journal.Format3))
 	f.lead(1)
 	return f
 }

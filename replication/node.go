@@ -16,7 +16,6 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
@@ -156,9 +155,6 @@ func NewNode(c Config) *Node {
 	}
 	return n
 }
-
-// extended reports whether leaders may make chunks of chunk.ExtendedVersion.
-func (n *Node) extended() bool { return n.config.Store.Journal().InForce(journal.Format3) }
 
 // firstEpoch is the epoch of a stream's first election. A new replica promises at once to
 // refuse lower ones, which saves that election a sync. The promise excludes no leader, because

@@ -10,7 +10,6 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -225,7 +224,6 @@ func TestCommit_refusals(t *testing.T) {
 // newHangingFixture returns a leader whose sync of a commit of "other" hangs, so that later commits are not written.
 func newHangingFixture(t *testing.T, before func(*fixture)) (f *fixture, release func()) {
 	f = newFixture(t, vfstest.NewFaulty(vfstest.NewMem()), "data")
-	f.must(f.store.Journal().Raise(journal.Format9))
 	f.lead(1)
 	before(f)
 	release = f.hangSyncs()

@@ -74,8 +74,8 @@ func TestDraft_runs(t *testing.T) {
 		{"one copy for all", nameless, nil, []message{simple(1), simple(2), simple(3)}, []int{3}},
 		{"ids need not rise without a reference", nameless, nil, []message{simple(3), simple(1), simple(1)}, []int{3}},
 		{"with one they do", named, nil, []message{simple(1), simple(3), simple(2)}, []int{2, 3}},
-		{"a sub-batch is alone", nameless, nil, []message{simple(1), sub(2), simple(3)}, []int{1, 0, 2, 0, 3}},
-		{"also behind another's", nameless, []message{simple(9)}, []message{sub(2)}, []int{0, 1}},
+		{"a sub-batch shares its chunk", nameless, nil, []message{simple(1), sub(2), simple(3)}, []int{3}},
+		{"also behind another's", nameless, []message{simple(9)}, []message{sub(2)}, []int{1}},
 		{"a full chunk ends a run", nameless, nil, []message{big(1), big(2), big(3), big(4)}, []int{2, 0, 4}},
 		{"a single big entry always goes", nameless, []message{simple(1)},
 			[]message{{id: 2, body: string(make([]byte, 2<<20))}}, []int{0, 1}},
@@ -121,7 +121,7 @@ func TestDraft_sharedChunksAreBoundedByRecords(t *testing.T) {
 	for range 12 {
 		messages = append(messages, message{body: "zip", batch: 10})
 	}
-	a, b := draft{mixesSubBatches: true}, batchOf(&Publisher{}, nil, append(messages, message{body: "y"})...)
+	a, b := draft{}, batchOf(&Publisher{}, nil, append(messages, message{body: "y"})...)
 	got := ""
 	for i, j := 0, 0; i < len(b.IDs); i = j {
 		a.begin(nil, nil)

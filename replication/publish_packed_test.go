@@ -9,7 +9,6 @@ import (
 	"github.com/millrace/millrace/internal/packed/packedtest"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -110,7 +109,6 @@ func TestPacked_refusesAWrongEntry(t *testing.T) {
 func TestPacked_sharesChunksByWeight(t *testing.T) {
 	f := newFixture(t, vfstest.NewFaulty(vfstest.NewMem()), "data")
 	f.lead(1)
-	f.must(f.store.Journal().Raise(journal.Format9))
 	p := f.declare("")
 	release := f.hangSyncs()
 	f.sendPacked(p, 0, 1) // the following batches gather during its sync

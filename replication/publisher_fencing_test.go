@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -32,8 +31,6 @@ func TestClaim_survivesAPowerLoss(t *testing.T) {
 	disk := vfstest.NewMem()
 	f := newFixture(t, disk, "/data")
 	f.lead(1)
-	f.wantOwner(7, 0, tracking.NoInstance) // an older release may still open this log
-	f.must(f.store.Journal().Raise(journal.Format6))
 	f.wantOwner(tracking.OtherClient, 0, tracking.NoInstance)
 	f.wantOwner(7, 0, 7)
 	f.wantOwner(8, 0, 7)
@@ -52,7 +49,6 @@ func TestClaim_survivesAPowerLoss(t *testing.T) {
 
 func TestClaim_refusedNewcomerFencesNobody(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.Duplicates = Refuse })
-	f.must(f.store.Journal().Raise(journal.Format6))
 	f.lead(1)
 	f.wantOwner(7, 0, 7)
 	f.declare("p")
@@ -65,7 +61,6 @@ func TestClaim_refusedNewcomerFencesNobody(t *testing.T) {
 // newOwnedName returns a leader whose disk can hang, and on which instance 7 owns the name "p".
 func newOwnedName(t *testing.T) *fixture {
 	f := newFixture(t, vfstest.NewMem(), "/data", faulty)
-	f.must(f.store.Journal().Raise(journal.Format6))
 	f.lead(1)
 	f.wantOwner(7, 0, 7)
 	return f

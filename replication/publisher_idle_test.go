@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -48,7 +47,6 @@ func TestPublisherCap_keepsConnectedNames(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.stream.Settings.Log.Caps.Publishers = 16 })
 			f.lead(1)
-			f.must(f.store.Journal().Raise(journal.Format6))
 			passBy := func(prefix string, count int) {
 				for i := range count {
 					name := fmt.Sprint(prefix, i)

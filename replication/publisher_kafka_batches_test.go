@@ -8,7 +8,6 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 	"github.com/millrace/millrace/tracking"
 )
@@ -100,7 +99,6 @@ func TestKafkaBatches_verdicts(t *testing.T) {
 func TestKafkaBatches_resentWhileTheChunkIsOpen(t *testing.T) {
 	f := newFixture(t, vfstest.NewFaulty(vfstest.NewMem()), "data")
 	f.lead(1)
-	f.must(f.store.Journal().Raise(journal.Format9))
 	p := f.declare(kafkaName(1))
 	release := f.hangSyncs()
 	sent := []sentBatch{f.send(p, 0, 3, "m"), f.send(p, 3, 2, "m"), f.send(p, 3, 2, "m")}

@@ -63,14 +63,14 @@ func TestPublish_splitsIntoChunks(t *testing.T) {
 		{id: 1, body: strings.Repeat("a", 700<<10)},
 		{id: 2, body: strings.Repeat("b", 700<<10)}, // not with the first in one chunk
 		{id: 3, body: "small"},
-		{id: 4, body: "sub-batch", batch: 7}, // alone
+		{id: 4, body: "sub-batch", batch: 7},
 		{id: 5, body: strings.Repeat("c", 3<<20)},
 		{id: 6, body: "last"},
 	}
 	f.publish(p, messages...)
 	f.wantRecords(bodies(messages)...)
-	if st := f.replica.Stats(); st.Chunks != 5 {
-		t.Fatalf("%d chunks, want 5", st.Chunks)
+	if st := f.replica.Stats(); st.Chunks != 4 {
+		t.Fatalf("%d chunks, want 4", st.Chunks)
 	}
 	if _, next := f.replica.Committed(); next != 12 {
 		t.Fatalf("next offset %d, want 12", next)

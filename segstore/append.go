@@ -107,19 +107,10 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 // get such a chunk before it learns that all nodes know the format. The chunk proves that they
 // do, because its leader knew that first.
 func (w *writer) raiseFor(h *chunk.Header, payload []byte) error {
-	switch j := w.progress.journal; {
-	case !j.InForce(journal.Format10) && tracking.NeedsFormat10(h, payload):
+	if j := w.progress.journal; !j.InForce(journal.Format10) && tracking.NeedsFormat10(h, payload) {
 		return j.Raise(journal.Format10)
-	case !j.InForce(journal.Format9) && needsFormat9(h, payload):
-		return j.Raise(journal.Format9)
-	case h.Extended() && !j.InForce(journal.Format3):
-		return j.Raise(journal.Format3)
 	}
 	return nil
-}
-
-func needsFormat9(h *chunk.Header, payload []byte) bool {
-	return h.Has(chunk.FlagPacked) || tracking.NeedsFormat9(h, payload)
 }
 
 // continues returns ErrNotContiguous unless h can follow the given end of a log.

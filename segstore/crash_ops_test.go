@@ -110,7 +110,8 @@ var ops = []op{
 var rareOps = []op{
 	{'h', "leave holes from now on", func(w *world) (bool, error) {
 		w.gaps = true
-		return true, nil
+		_, err := w.raise() // as a node does before it appends such chunks
+		return true, err
 	}},
 	{'K', "hear of a commit that is ahead of the disk, and save it", func(w *world) (bool, error) {
 		tail := w.ghost.now().tail().LSN
@@ -200,6 +201,9 @@ var grown = map[byte]func(*world) error{
 func withGaps(grow func(*world) error) func(*world) error {
 	return func(w *world) error {
 		w.gaps = true
+		if _, err := w.raise(); err != nil {
+			return err
+		}
 		return grow(w)
 	}
 }

@@ -129,7 +129,7 @@ func TestCrash_everyState(t *testing.T) {
 	}
 }
 
-// gapScripts are scripts whose logs have holes. The first raises the directory's format too.
+// gapScripts are scripts whose logs have holes.
 var gapScripts = []string{"eash:bs", "ehasc:rbs", "ehbrbs:t", "ehbrbs:m", "ehbrbrasc:R", "ehbs:bk", "O:C", "O:CrR", "O:BaqI", "Q:C", "Q:HkC"}
 
 func TestCrash_everyStateWithHoles(t *testing.T) {

@@ -42,28 +42,18 @@ func TestFormat_raiseSurvivesCrashes(t *testing.T) {
 // A follower may get a chunk of a new format before its node has raised the directory's.
 func TestFormat_aChunkRaisesIt(t *testing.T) {
 	OnlyComputes(t)
-	chunkRaises(t, journal.Format3, func(f *fixture) { f.shared(10) })
-	chunkRaises(t, journal.Format9, func(f *fixture) { f.packed(chunk.CompressionZstd, 3, 10) })
-	chunkRaises(t, journal.Format9, func(f *fixture) {
-		commit := tracking.Update{Ref: "g", Version: 1000, HasMetadata: true, Metadata: "m"}
-		f.append(f.control(chunk.Delta, 0, tracking.EncodeDelta(nil, []tracking.Update{commit})))
-	})
-	chunkRaises(t, journal.Format10, func(f *fixture) { f.append(f.control(chunk.Delta, 0, tracking.AppendTimesStart(nil, 1))) })
-}
-
-func chunkRaises(t *testing.T, format journal.Format, write func(*fixture)) {
 	f, _ := closedFixture(t)
 	f.openLog()
 	tail, kept := f.log.Tail(), 0
 	f.afterEachCrash(func() error {
-		write(f)
+		f.append(f.control(chunk.Delta, 0, tracking.AppendTimesStart(nil, 1)))
 		return f.log.syncNow()
 	}, func(after *fixture) {
 		after.openLog()
 		if after.log.Tail() != tail {
 			kept++
-			if !after.store.Journal().InForce(format) {
-				t.Errorf("an older release would open a directory with a chunk of format %d", format.Version)
+			if !after.store.Journal().InForce(journal.Format10) {
+				t.Error("the previous release would open a directory with a chunk that it can't read")
 			}
 		}
 	})

@@ -7,7 +7,6 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/offline"
 	"github.com/millrace/millrace/segstore/segfile"
 )
@@ -182,9 +181,6 @@ func TestHoles_mustHaveTheStatedSize(t *testing.T) {
 		if err := f.log.Append(built(&m, chunk.AppendSimple(nil, nil), 1, 1)); !errors.Is(err, ErrNotContiguous) {
 			t.Errorf("%+v: %v", row, err)
 		}
-	}
-	if f.store.Journal().InForce(journal.Format3) {
-		t.Error("a refused chunk has raised the format")
 	}
 }
 

@@ -66,18 +66,16 @@ func (s *Store) create(name string, inc chunk.Incarnation, promise chunk.Epoch) 
 		return false, err
 	}
 	s.made.Add(1)
-	if s.journal.InForce(journal.Format3) {
-		err := s.syncer.Await(func(done func(error)) {
-			if !s.shared.Append(&wal.Record{Kind: wal.Create, Stream: inc, Last: uint64(promise), Data: []byte(name)}, done) {
-				done(errRefused)
-			}
-		})
-		if err == nil {
-			if err = s.createUnsynced(dir, inc, promise); err != nil {
-				err = errors.Join(err, s.shared.Abandon(inc, func() error { return vfs.RemoveAll(s.fs, dir) }))
-			}
-			return true, err
+	err = s.syncer.Await(func(done func(error)) {
+		if !s.shared.Append(&wal.Record{Kind: wal.Create, Stream: inc, Last: uint64(promise), Data: []byte(name)}, done) {
+			done(errRefused)
 		}
+	})
+	if err == nil {
+		if err = s.createUnsynced(dir, inc, promise); err != nil {
+			err = errors.Join(err, s.shared.Abandon(inc, func() error { return vfs.RemoveAll(s.fs, dir) }))
+		}
+		return true, err
 	}
 	records := manifestFile{fs: s.fs, dir: dir, inc: inc}
 	// The journal need not wait for MANIFEST: a folder without one opens as an empty log.

@@ -4,7 +4,6 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/wal"
 )
 
@@ -83,7 +82,7 @@ func (w *writer) syncShared(r *syncRequest) bool {
 	at := r.segment.synced.Load()
 	data := w.forLog.between(r.segment, at, r.end)
 	// A file that was removed or renamed goes to the syncer, which reports that.
-	if data == nil || !w.progress.journal.InForce(journal.Format3) || r.handle.Found() != nil {
+	if data == nil || r.handle.Found() != nil {
 		return false
 	}
 	record := wal.Record{Kind: wal.Bytes, Stream: w.folder.inc, Segment: r.segment.name.FirstLSN, Position: at, Last: uint64(r.tail.LSN), Data: data}

@@ -203,11 +203,6 @@ func TestGolden_kafka(t *testing.T) {
 			t.Errorf("%s: encoded\n%x, the file has\n%x", name, got, want)
 		}
 	}
-	for i, r := range l.records {
-		if got := NeedsFormat9(&r.h, r.payload); got != (i > 0) {
-			t.Errorf("chunk %d needs format 9: %t", r.h.LSN, got)
-		}
-	}
 	if got := SequenceBytes(&l.records[1].h, l.records[1].payload); got != 46 {
 		t.Errorf("the sequence and its batches have %d bytes", got)
 	}

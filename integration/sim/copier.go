@@ -6,7 +6,6 @@ import (
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
@@ -91,11 +90,4 @@ func (c *copier) act() {
 	r.SetSettings(restoring)
 	r.BeginRestore(&replication.RestoreBatch{Chunks: []chunk.Content{content}}, func(error) {}) // the ghost sees what is committed
 	r.SetSettings(c.stream.settings.Settings)
-}
-
-// checkExtended looks at a chunk of version 2 in a node's log.
-func (ck *checker) checkExtended(n *node, h *chunk.Header) {
-	if h.Extended() && !n.store.Journal().InForce(journal.Format3) && ck.w.opts.journalEvery == 0 {
-		ck.w.violate("I4", "%s holds chunk %v of version 2 in a directory that release 0.2 would open", n.id, h.Tail())
-	}
 }

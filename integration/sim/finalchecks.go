@@ -136,7 +136,6 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 				w.violate("I4", "%s lacks offset %d of %s", n.id, next, s)
 			}
 			next = v.Header.BaseOffset
-			ck.checkExtended(n, &v.Header)
 			ck.entries(&v, func(uid uint64, _ []byte) {
 				if int(next) >= len(g.uids) || g.uids[next] != uid {
 					w.violate("I4", "%s holds message %d of %s at offset %d", n.id, uid, s, next)

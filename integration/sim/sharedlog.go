@@ -5,8 +5,8 @@ import "github.com/millrace/millrace/segstore/journal"
 // sharedLogBytes lets the shared log fill many times in a run, at a size that depends on the seed.
 func (w *World) sharedLogBytes() int64 { return 8 << 10 << (w.seed % 7) }
 
-// sharesLog reports whether this seed's nodes raise their format as soon as they start. The other
-// seeds stand for a cluster that still has an older member.
+// sharesLog reports whether this seed's nodes start their shared log, by raising their format. In the other
+// seeds each stream syncs its own files, as when that log has failed.
 func (w *World) sharesLog() bool { return w.seed%4 != 1 }
 
 // checkpoint does what a node's own goroutines do: it raises the format, takes steps of the shared

@@ -18,8 +18,8 @@ type Format struct {
 	Release [3]uint8
 }
 
-// The formats. A new journal has Format1, so that the node can be downgraded to an older release
-// until Raise upgrades the directory.
+// The formats. A new journal has Format1, because the node does not know yet which releases its cluster runs. The node
+// raises it to the previous release's format before it appends a chunk.
 var (
 	Format1 = Format{Version: 1}
 	// Format2 adds Release. Its directory may hold the folders of deleted streams, and
