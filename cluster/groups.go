@@ -101,7 +101,6 @@ func (g *groups) propose(ctx context.Context, batch []groupChange) bool {
 	case ctx.Err() != nil || g.raft.Err() != nil:
 		return false
 	}
-	// For example, the leader runs an older release that does not know groups.
 	g.log.Warn("changes of consumer groups were not taken", "changes", len(batch), "error", err)
 	var retry []groupChange
 	for _, change := range batch {

@@ -107,7 +107,7 @@ func (a adminNetwork) Ask(ctx context.Context, node protocol.NodeID, r *admin.Pe
 	method, body := encodeAdmin(*r)
 	answer, err := a.network.request(ctx, node, method, body)
 	if err == nil && (answer.Status >= link.StatusReserved || answer.Status == statusUnknown) {
-		err = errors.New("it is starting, or runs an older version")
+		err = errors.New("it is starting")
 	}
 	return admin.PeerResponse{Status: int(answer.Status), Body: answer.Body}, err
 }

@@ -18,8 +18,8 @@ const (
 	groupAdmin   = 3                   // operators' HTTP requests
 	groupRepair  = hosting.RepairGroup // replicas' requests to each other
 	groupReplica = hosting.Group       // the coordinator's requests to replicas
-	groupClocks  = 6                   // nodes up to 0.1 lack it; gossip's pings carry their clocks
-	groupDelays  = 7                   // which followers are behind; nodes up to 0.2 lack it
+	groupClocks  = 6                   // the nodes' clocks
+	groupDelays  = 7                   // which followers are behind
 )
 
 // Statuses that every group may answer.

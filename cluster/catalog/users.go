@@ -6,6 +6,14 @@ import (
 	"slices"
 )
 
+// The tags of a user that the catalog's rules or the ports depend on.
+const (
+	// AdministratorTag lets a user do everything on the HTTP APIs.
+	AdministratorTag = "administrator"
+	// ResumeTag has the node store the offsets of a user's AMQP consumers that send no arguments.
+	ResumeTag = "resume"
+)
+
 // CreateVHost makes a name space for streams.
 type CreateVHost struct {
 	Name string `json:"name"`

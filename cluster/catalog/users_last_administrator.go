@@ -5,9 +5,6 @@ import (
 	"strings"
 )
 
-// AdministratorTag lets a user do everything on the HTTP APIs.
-const AdministratorTag = "administrator"
-
 // CanAdminister reports whether the user is an administrator who can log in. The HTTP APIs
 // take no certificate, and basic authentication can't carry a name with a colon.
 func (u *User) CanAdminister() bool {
@@ -42,8 +39,12 @@ func (c *ChangeUser) user(s *State) (_ string, after User) {
 
 func (c *DeleteUser) user(*State) (string, User) { return c.Name, User{} }
 
-// lockout refuses a change that would leave no administrator who can log in.
-func (s *State) lockout(c userChange) *Refusal {
+// refuseLockout refuses a change that would leave no administrator who can log in. It runs when the
+// command is applied, so two concurrent changes can't both pass. Logs from before 0.3 were applied without it.
+func (s *State) refuseLockout(c userChange) *Refusal {
+	if s.Agreed() < Release03 {
+		return nil
+	}
 	name, after := c.user(s)
 	if before, ok := s.User(name); !ok || !before.CanAdminister() || after.CanAdminister() {
 		return nil
@@ -54,15 +55,4 @@ func (s *State) lockout(c userChange) *Refusal {
 		}
 	}
 	return refuse(ErrUnsafe, "%q is the last administrator who can log in; give another user a password and the tag %s first", name, AdministratorTag)
-}
-
-// refuseLockout refuses a change that would leave no administrator who can log in. It runs when the
-// command is applied, so two concurrent changes can't both pass. All nodes must apply a command
-// alike, so it does nothing while a member may be older than release 0.3. Only the proposer checks
-// the rule then.
-func (e *edit) refuseLockout(c userChange) *Refusal {
-	if e.Agreed() < Release03 {
-		return nil
-	}
-	return e.lockout(c)
 }

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"errors"
 	"testing"
 )
 
@@ -34,9 +33,6 @@ func TestAdministrators_oneCanAlwaysLogIn(t *testing.T) {
 
 		old := cluster(Release02)
 		old.ok(change("ada"))
-		if err := old.state.Permits(Command{Body: change("bob")}); !errors.Is(err, ErrUnsafe) {
-			t.Errorf("%+v may be proposed beside older nodes: %v", change("bob"), err)
-		}
 		old.ok(change("bob")) // their logs mean what they meant
 	}
 }

@@ -22,7 +22,7 @@ type nodeMeta struct {
 	Address string `json:"a"` // for raft and links
 	Disk    string `json:"d"`
 	Low     bool   `json:"l,omitempty"` // the node has stopped its publishers
-	// Troubles is the rest of the disk's state. Releases before 0.3 neither send nor read it.
+	// Troubles is the rest of the disk's state.
 	Troubles disks.State `json:"t,omitempty"`
 }
 
@@ -131,7 +131,7 @@ func (d delegate) AckPayload() []byte {
 
 func (d delegate) NotifyPingComplete(other *memberlist.Node, rtt time.Duration, payload []byte) {
 	if len(payload) != 8 {
-		return // an older node sends no clock
+		return
 	}
 	wall := time.UnixMilli(int64(binary.BigEndian.Uint64(payload))).Add(rtt / 2)
 	d.g.mu.Lock()

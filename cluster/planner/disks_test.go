@@ -10,23 +10,22 @@ import (
 )
 
 // fullLeader has a stream that n1 leads on a full disk.
-func fullLeader(t *testing.T, version int) *stage {
+func fullLeader(t *testing.T) *stage {
 	g := newStage(t, "n1", "n2", "n3")
-	g.agree(version)
+	g.agree(catalog.Version)
 	g.settle("s", "n1", "n2", "n3")
 	g.elections.SeeDisk("n1", disks.Full)
 	return g
 }
 
 func TestNextSteps_fullLeaderStays(t *testing.T) {
-	fullLeader(t, catalog.Release02).expect("s", "")
 	for name, change := range map[string]func(*stage){
 		"another disk is full":    func(g *stage) { g.elections.SeeDisk("n2", disks.Full) },
 		"another disk is stalled": func(g *stage) { g.elections.SeeDisk("n2", disks.Stalled) },
 		"another node is gone":    func(g *stage) { g.elections.See("n3", Gone) },
 		"its disk is only slow":   func(g *stage) { g.elections.SeeDisk("n1", disks.Slow|disks.Late) },
 	} {
-		g := fullLeader(t, catalog.Release03)
+		g := fullLeader(t)
 		change(g)
 		if got := g.next("s"); got != "" {
 			t.Errorf("%s: %s", name, got)
@@ -36,7 +35,7 @@ func TestNextSteps_fullLeaderStays(t *testing.T) {
 
 // A pin does not hold the leader, and a successor that fails is not asked for ever.
 func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
-	g := fullLeader(t, catalog.Release03)
+	g := fullLeader(t)
 	s := g.get("s")
 	g.ok(&catalog.PinLeader{Stream: s.Incarnation, Node: "n1"})
 	g.elections.SeeDisk("n3", disks.Slow)
@@ -49,7 +48,7 @@ func TestNextSteps_fullLeaderHandsOver(t *testing.T) {
 }
 
 func TestNextSteps_tiesGoToSoundDisks(t *testing.T) {
-	g := fullLeader(t, catalog.Release03)
+	g := fullLeader(t)
 	s := g.get("s")
 	g.elections.SeeDisk("n2", disks.Recovering)
 	g.ok(&catalog.GrantEpochs{Streams: []catalog.Grant{{Stream: s.Incarnation, Epoch: 2, Prefer: "n1"}}})

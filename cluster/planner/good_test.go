@@ -19,13 +19,6 @@ func finds(found catalog.Findings) catalog.Lookup {
 
 func pending(*catalog.Stream) (catalog.Findings, bool) { return nil, false }
 
-// newestEstate is an estate whose members all know Release04.
-func newestEstate(t *testing.T, nodes string) *estate {
-	e := newEstate(t, nodes)
-	e.agree(catalog.Release04)
-	return e
-}
-
 // A copy can go bad after the command. The leader's own check then keeps the leaving voter.
 func TestNextChange_keepsAGoodMajority(t *testing.T) {
 	for _, row := range []struct {
@@ -77,7 +70,7 @@ func TestReconcile_keepsTheGoodCopies(t *testing.T) {
 
 // A demoted voter keeps its files until a leader says that the remaining voters hold the commit.
 func TestRemovals_waitForTheOthers(t *testing.T) {
-	e := newestEstate(t, "n1 n2 n3")
+	e := newEstate(t, "n1 n2 n3")
 	e.led("s", "n1", "n2", "n3")
 	e.retire("n2")
 	settled := func() []Proposal {

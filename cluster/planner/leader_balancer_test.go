@@ -147,13 +147,11 @@ func TestBalance_afterAChangeOfNodes(t *testing.T) {
 	}
 }
 
-func TestBalance_leavesAlone(t *testing.T) {
-	for _, row := range [][2]string{{"0.2.0", "client-local"}, {"0.1.0", ""}} {
-		c := newTrio(t, row[0])
-		c.create(6, row[1])
-		c.pass(5 * testDelay)
-		c.want("6 0 0", 0)
-	}
+func TestBalance_leavesClientLocalLeadersAlone(t *testing.T) {
+	c := newTrio(t, "0.2.0")
+	c.create(6, "client-local")
+	c.pass(5 * testDelay)
+	c.want("6 0 0", 0)
 }
 
 func TestBalance_pausesAfterAFailure(t *testing.T) {

@@ -546,7 +546,7 @@ func TestUneven_sparesWhatAnOperatorHasMoved(t *testing.T) {
 	for i := range 10 {
 		w.led(fmt.Sprint("s", i), "n1", "n2", "n3")
 	}
-	w.agree(catalog.Release04)
+	w.agree(catalog.Version)
 	f := newFleet(t, racks(5, "")...)
 	f.state = w.state
 	if !Uneven(f.state, nil, f.measure(), true) {

@@ -20,7 +20,7 @@ type estate struct {
 func newEstate(t *testing.T, nodes string) *estate {
 	w, _ := cluster(t, strings.Fields(nodes)...)
 	e := &estate{w, map[protocol.NodeID]Eligibility{}}
-	e.agree(catalog.Release03)
+	e.agree(catalog.Version)
 	return e
 }
 
@@ -323,14 +323,12 @@ func TestCopies_anUpgradeCopiesNothing(t *testing.T) {
 	e.ok(&catalog.PutNode{ID: "n1", Disk: "d", Rack: "a", Version: "0.3.0"})
 	e.led("meanwhile", "n2")
 	if strings.Contains(string(e.state.Encode()), "copies") {
-		t.Error("an older node can't read the snapshot")
+		t.Error("the old release can't read the snapshot")
 	}
-	copies := e.settle()
-	e.agree(catalog.Release03)
+	e.agree(catalog.Version)
 	e.ok(&catalog.UndeleteStreams{Streams: []catalog.Deletion{{Stream: gone.Incarnation, Epoch: gone.Epoch}}})
 	e.elect(e.get("deleted"), "n1")
-	copies += e.settle()
-	if copies > 0 {
+	if copies := e.settle(); copies > 0 {
 		t.Errorf("%d copies", copies)
 	}
 	if s := e.get("meanwhile"); s.WantedCopies() != 1 || s.ChosenCopies() != 3 {

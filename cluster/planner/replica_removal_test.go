@@ -32,7 +32,7 @@ func TestNextSteps_leavingNode(t *testing.T) {
 		t.Fatalf("change %+v", c)
 	}
 	g.ok(&catalog.ChangeVoters{Changes: []catalog.VoterChange{*c}})
-	g.expect("s", "remove n1")
+	g.expect("s", "") // its leader removes n1
 	g.ok(g.remove("s", "n1"))
 	g.expect("s", "")
 	g.shape("s", "e1 v5 *n2 n3 n4")

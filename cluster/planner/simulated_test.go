@@ -100,8 +100,8 @@ func (c *simulatedCluster) install(i Installation) {
 	}
 }
 
-// leaders lets each leader make one change: clear a replica, promote a learner or demote a
-// leaving voter.
+// leaders lets each leader make one change: clear a replica, promote a learner, demote a
+// leaving voter or remove a demoted one.
 func (c *simulatedCluster) leaders() (changed bool) {
 	for s := range c.state.Streams() {
 		i, ok := c.lead[s.Incarnation]
@@ -111,6 +111,8 @@ func (c *simulatedCluster) leaders() (changed bool) {
 		var body catalog.Body
 		for _, r := range s.Replicas {
 			switch {
+			case r.Demoted() && r.Node != s.Leader.Node:
+				body = &catalog.RemoveReplicas{Replicas: []catalog.Removed{{Stream: s.Incarnation, Node: r.Node, Registration: r.Registration}}}
 			case c.elections.Present(r.Node) == Gone || r.Leaving:
 			case !r.Voter:
 				body = &catalog.ChangeVoters{Changes: []catalog.VoterChange{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, Node: r.Node, Registration: r.Registration, Voter: true}}}

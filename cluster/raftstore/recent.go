@@ -50,7 +50,7 @@ type recentLog struct {
 	db   database
 	fs   vfs.FS
 	path string
-	// allowed tells whether the file may be used. Releases before 0.3 would not read it.
+	// allowed tells whether the file may be used. A release before 0.3, which the node may go back to, would not read it.
 	allowed func() bool
 
 	writing    sync.Mutex // held during a write; guards the next four fields
