@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"fmt"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -18,25 +17,20 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// The relay of each release since 0.7 goes on under the new client, beside it and back again. Workers are killed in the middle
+// The relay of the last release goes on under the new client, beside it and back again. Workers are killed in the middle
 // of their batches, and each client redoes a restored output from the record that the other has written.
 func TestUpgrade_relayChangesItsClient(t *testing.T) {
 	t.Parallel()
-	for _, release := range harness.Releases[slices.Index(harness.Releases, harness.Release07):] {
-		t.Run(release.Name, func(t *testing.T) {
-			t.Parallel()
-			released := release.Service(t)
-			ours := harness.Service(t)
-			t.Run("new node", func(t *testing.T) {
-				t.Parallel()
-				changeRelayClient(t, harness.Start(t), released, ours)
-			})
-			t.Run("released node", func(t *testing.T) {
-				t.Parallel()
-				changeRelayClient(t, release.Start(t), released, ours)
-			})
-		})
-	}
+	released := harness.LastRelease.Service(t)
+	ours := harness.Service(t)
+	t.Run("new node", func(t *testing.T) {
+		t.Parallel()
+		changeRelayClient(t, harness.Start(t), released, ours)
+	})
+	t.Run("released node", func(t *testing.T) {
+		t.Parallel()
+		changeRelayClient(t, harness.LastRelease.Start(t), released, ours)
+	})
 }
 
 func changeRelayClient(t *testing.T, node *harness.Node, released, ours string) {

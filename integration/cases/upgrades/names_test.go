@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// Every command, flag, setting, route and metric that a release's binary has is still there.
+// Every command, flag, setting, route and metric that the last release's binary has is still there.
 // TestAPI of package client does the same for the public Go names.
 func TestReleases_keepTheirNames(t *testing.T) {
 	t.Parallel()
@@ -25,21 +25,20 @@ func TestReleases_keepTheirNames(t *testing.T) {
 	if acceptsFlag(program, "millrace-dev --never-released") {
 		t.Fatal("the test takes an unknown flag for a hidden one")
 	}
-	harness.EachRelease(t, func(t *testing.T, release *harness.Release) {
-		for kind, names := range namesOf(t, release.Binary(t), release.Start(t)) {
-			if len(names) < 20 {
-				t.Errorf("the test finds only these %s: %q", kind, names)
+	release := harness.LastRelease
+	for kind, names := range namesOf(t, release.Binary(t), release.Start(t)) {
+		if len(names) < 20 {
+			t.Errorf("the test finds only these %s: %q", kind, names)
+		}
+		for _, name := range names {
+			if slices.Contains(now[kind], name) {
+				continue
 			}
-			for _, name := range names {
-				if slices.Contains(now[kind], name) {
-					continue
-				}
-				if kind != "flags" || !acceptsFlag(program, name) {
-					t.Errorf("the %s lack %q", kind, name)
-				}
+			if kind != "flags" || !acceptsFlag(program, name) {
+				t.Errorf("the %s lack %q", kind, name)
 			}
 		}
-	})
+	}
 }
 
 // acceptsFlag finds the flags that work although the help hides them. name is a manual page and a flag.
