@@ -37,3 +37,15 @@ func FuzzVersionNamedIn(f *testing.F) {
 		}
 	})
 }
+
+// A node at the floor registers all endpoints before it has seen the catalog. It then needs no second commit, so a
+// quorum that is lost after its admission does not delay its start.
+func TestSelf_withholdsKafkaOnlyBelowTheFloor(t *testing.T) {
+	for _, oldFormat := range []bool{false, true} {
+		l := startCase{id: usedDisk, oldFormat: oldFormat}.prepare(t)
+		l.Endpoints.Kafka = "m:9092"
+		if withheld := l.self().Endpoints.Kafka == ""; withheld != oldFormat {
+			t.Errorf("old format %t: withheld %t", oldFormat, withheld)
+		}
+	}
+}
