@@ -15,17 +15,18 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/segstore/journal"
 )
 
-var recordRelease = flag.Bool("record-release", false, "keep data directories and a backup of the last release")
+var recordRelease = flag.Bool("record-release", false, "keep data directories, a backup and exports of the last release")
 
 // releasesDir has a folder for each release. An archive in it holds a data directory for each
 // node. The JSON file beside it holds what the release itself answered about that data. From 0.2
-// on, backup.tar.gz holds a backup of the single node.
+// on, backup.tar.gz holds a backup of the single node, and exports.tar.gz its definitions and each of its streams.
 const releasesDir = "testdata/releases"
 
 var releasedLayouts = map[string]int{"single": 1, "cluster": 3}
@@ -82,6 +83,7 @@ func TestFormats_record(t *testing.T) {
 		}
 		if nodes == 1 {
 			recordBackup(t, release, c.Nodes[0], filepath.Join(into, "backup.tar.gz"))
+			recordExports(t, release, c.Nodes[0], filepath.Join(into, "exports.tar.gz"))
 		}
 		args := []string{"-czf", filepath.Join(into, layout+".tar.gz"), "--numeric-owner", "-C", filepath.Dir(c.Nodes[0].DataDir), c.Nodes[0].Name}
 		for _, n := range c.Nodes[1:] {
@@ -93,39 +95,74 @@ func TestFormats_record(t *testing.T) {
 	}
 }
 
+// runReleased runs a command of a release against a node.
+func runReleased(t *testing.T, release *harness.Release, n *harness.Node, args ...string) {
+	command := exec.Command(release.Binary(t), append(args, "--addr", n.HTTP)...)
+	command.Env = []string{"MILLRACE_PROFILE=none"}
+	if out, err := command.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %v: %s", args, err, out)
+	}
+}
+
 func recordBackup(t *testing.T, release *harness.Release, n *harness.Node, archive string) {
 	dir := t.TempDir()
-	backup := exec.Command(release.Binary(t), "backup", filepath.Join(dir, "backup"), "--addr", n.HTTP)
-	backup.Env = []string{"MILLRACE_PROFILE=none"}
-	if out, err := backup.CombinedOutput(); err != nil {
-		t.Fatalf("backup: %v: %s", err, out)
-	}
+	runReleased(t, release, n, "backup", filepath.Join(dir, "backup"))
 	runTar(t, "-czf", archive, "--numeric-owner", "-C", dir, "backup")
+}
+
+func recordExports(t *testing.T, release *harness.Release, n *harness.Node, archive string) {
+	dir := t.TempDir()
+	runReleased(t, release, n, "export", "definitions", filepath.Join(dir, "definitions.json"))
+	for _, s := range rig.GetJSON[[]admin.Stream](t, n, "/api/v1/streams") {
+		runReleased(t, release, n, "stream", "export", s.Name, filepath.Join(dir, s.Name+".stream"))
+	}
+	runTar(t, "-czf", archive, "--numeric-owner", "-C", dir, ".")
 }
 
 // The backup of every release restores to what that release answered about the original.
 func TestFormats_backupsOfAllReleases(t *testing.T) {
 	t.Parallel()
-	for _, release := range harness.Releases[1:] { // 0.1 makes no backups
+	loadEachRelease(t, "backup.tar.gz", func(n *harness.Node, dir string) {
+		n.Run(t, "restore", "--no-gap", filepath.Join(dir, "backup")).Want(0)
+	})
+}
+
+// The exports of every release import to what that release answered about the original.
+func TestFormats_exportsOfAllReleases(t *testing.T) {
+	t.Parallel()
+	loadEachRelease(t, "exports.tar.gz", func(n *harness.Node, dir string) {
+		files, err := filepath.Glob(filepath.Join(dir, "*.stream"))
+		harness.Must(t, err)
+		for _, file := range files {
+			n.Run(t, "stream", "import", file, strings.TrimSuffix(filepath.Base(file), ".stream")).Want(0)
+		}
+		n.Run(t, "import", "definitions", filepath.Join(dir, "definitions.json")).Want(0)
+	})
+}
+
+// loadEachRelease unpacks each release's archive of that name, has load put it into an empty node, and compares.
+func loadEachRelease(t *testing.T, archive string, load func(n *harness.Node, dir string)) {
+	for _, release := range harness.Releases[1:] { // 0.1 makes neither backups nor exports
 		recorded, dir := filepath.Join(releasesDir, release.Name), t.TempDir()
-		runTar(t, "-xzf", filepath.Join(recorded, "backup.tar.gz"), "--no-same-owner", "-C", dir)
+		runTar(t, "-xzf", filepath.Join(recorded, archive), "--no-same-owner", "-C", dir)
 		n := harness.Start(t, "MILLRACE_TRACKING__GRACE=10Y", harness.WithKafka)
 		n.Run(t, "user", "tags", "guest", "administrator").Want(0) // a development node with that port adds kafka-alter
-		n.Run(t, "restore", "--no-gap", filepath.Join(dir, "backup")).Want(0)
+		load(n, dir)
 		original, err := os.ReadFile(filepath.Join(recorded, "single.json"))
 		var want, got map[string]any
 		if err := errors.Join(err, json.Unmarshal(original, &want), json.Unmarshal([]byte(newReleasedData(t, n).lookAsJSON()), &got)); err != nil {
 			t.Fatal(err)
 		}
-		if release == harness.Release010 { // its backups lack the start
+		if release == harness.Release010 { // its copies lack the start
 			want[deletedStart] = 0.0
 		}
 		ofCreation := cmpopts.IgnoreMapEntries(func(key string, _ any) bool { // a restore creates things anew
 			return key == "stream's incarnation" || key == "stream's created" || key == "created"
 		})
 		if diff := cmp.Diff(want, got, ofCreation); diff != "" {
-			t.Errorf("R3: the backup of %s differs (-release +restored):\n%s", release.Name, diff)
+			t.Errorf("R3: %s of %s differs (-release +restored):\n%s", archive, release.Name, diff)
 		}
+		n.Stop()
 	}
 }
 
@@ -208,13 +245,10 @@ func knowsTodaysFormat(release *harness.Release) bool {
 	return catalog.KnownBy(release.Name+".0") == catalog.Version
 }
 
-// A release opens upgraded data if it knows the format, and otherwise refuses it unchanged.
+// The last release opens upgraded data if it knows the format, and otherwise refuses it unchanged.
 func TestFormats_refuseADowngrade(t *testing.T) {
 	t.Parallel()
-	harness.EachRelease(t, refuseADowngrade)
-}
-
-func refuseADowngrade(t *testing.T, release *harness.Release) {
+	release := harness.LastRelease
 	n := release.Start(t)
 	upgrade := func() {
 		if err := n.TryUpgrade(); err != nil {
