@@ -133,6 +133,28 @@ func (c *LoadedCluster) Kill(nodes ...*harness.Node) {
 	for _, s := range c.Streams {
 		s.Traffic.Killed(now)
 	}
+	killAtOnce(nodes)
+}
+
+// KillMajority is Kill for so many nodes that stored offsets may fall back by their stream's announced window.
+func (c *LoadedCluster) KillMajority(nodes ...*harness.Node) {
+	c.T.Helper()
+	var widest time.Duration
+	for _, s := range c.Streams {
+		stats := c.Stats(c.Cluster.Leader(s.Name), s)
+		if stats.WindowMS <= 0 {
+			c.T.Errorf("%s announces a window of %d ms", s.Name, stats.WindowMS)
+		}
+		widest = max(widest, time.Duration(stats.WindowMS)*time.Millisecond)
+	}
+	now := time.Now()
+	for _, s := range c.Streams {
+		s.Traffic.KilledAll(now, widest)
+	}
+	killAtOnce(nodes)
+}
+
+func killAtOnce(nodes []*harness.Node) {
 	var dying sync.WaitGroup
 	for _, n := range nodes {
 		dying.Go(n.Kill)

@@ -15,19 +15,6 @@ import (
 // Three real processes. After every test here the replicas must be the same on
 // all nodes (harness.Cluster.SameReplicas).
 
-// offsetWindow is how far stored offsets may fall back when all nodes die.
-func offsetWindow(c *rig.LoadedCluster) (widest time.Duration) {
-	c.T.Helper()
-	for _, s := range c.Streams {
-		stats := c.Stats(c.Cluster.Leader(s.Name), s)
-		if stats.WindowMS <= 0 {
-			c.T.Errorf("%s announces a window of %d ms", s.Name, stats.WindowMS)
-		}
-		widest = max(widest, time.Duration(stats.WindowMS)*time.Millisecond)
-	}
-	return widest
-}
-
 // overtakeFollower kills a follower of a new stream, and waits until retention has deleted all
 // the offsets that it had.
 func overtakeFollower(c *rig.LoadedCluster) (s *rig.LoadedStream, away *harness.Node, had uint64) {

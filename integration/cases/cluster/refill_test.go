@@ -66,13 +66,7 @@ func TestRefill_isNoMajority(t *testing.T) {
 	victim := c.Cluster.Nodes[1]
 	others := c.Cluster.Others(victim)
 	away, third := others[0], others[1]
-	window := offsetWindow(c)
-	now := time.Now()
-	for _, s := range c.Streams {
-		s.Traffic.KilledAll(now, window)
-	}
-	victim.Kill()
-	away.Kill()
+	c.KillMajority(victim, away)
 	if err := os.RemoveAll(victim.DataDir); err != nil {
 		t.Fatal(err)
 	}

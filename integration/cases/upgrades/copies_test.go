@@ -3,6 +3,7 @@
 package upgrades
 
 import (
+	"net/http"
 	"strings"
 
 	"github.com/millrace/millrace/admin"
@@ -10,11 +11,13 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// createShort creates a stream through a node, and takes one of its three replicas away.
+// createShort creates a stream through a node, and takes one of its three replicas away. The node may be of any release.
 func createShort(c *rig.LoadedCluster, n *harness.Node, name string) {
 	c.T.Helper()
-	rig.WantCommand(c.T, n, "stream create "+name, 0, "")
-	rig.WantCommand(c.T, n, "replica remove "+name+" n2 --yes --wait", 0, "")
+	harness.Must(c.T, c.Dial(n).Create(c.T.Context(), name, nil))
+	path := "/api/v1/streams/%2F/" + name
+	rig.Retry(c.T, rig.UsableWithin, func() error { return n.Request(http.MethodDelete, path+"/replicas/n2", nil).Failure() })
+	rig.Eventually(c.T, name+" has two replicas", func() bool { return len(rig.GetJSON[admin.Stream](c.T, n, path).Replicas) == 2 })
 }
 
 // wantNoCopying checks that streams from createShort keep two replicas after an upgrade. A later

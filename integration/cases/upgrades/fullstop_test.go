@@ -13,13 +13,14 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// stopAll kills two nodes under load, and then stops the third.
+// stopAll stops one node under load, and then kills the other two.
 func stopAll(c *rig.LoadedCluster) {
 	for _, s := range c.Streams {
 		c.Level(s)
 	}
-	c.Kill(c.Cluster.Nodes[1:]...)
 	c.Cluster.Nodes[0].Stop()
+	c.Flows()
+	c.KillMajority(c.Cluster.Nodes[1:]...)
 }
 
 func upgradeAll(c *harness.Cluster) {
@@ -36,9 +37,11 @@ func TestFullStop_eachRelease(t *testing.T) {
 	harness.EachRelease(t, func(t *testing.T, release *harness.Release) {
 		c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
 		createShort(c.LoadedCluster, c.Cluster.Nodes[0], "short")
+		orders := writeOrders(t, c.Cluster)
 		stopAll(c.LoadedCluster)
 		upgradeAll(c.Cluster)
 		c.Flows()
+		wantOrders(t, c.Cluster.Leader("orders"), orders)
 		wantNoCopying(c.LoadedCluster, "short")
 		if !release.Since(harness.Release03) {
 			followAdviceOnReplicas(c.LoadedCluster, "short")
@@ -122,29 +125,41 @@ func TestFullStop_withClusterRecover(t *testing.T) {
 		t.Run(release.Name, func(t *testing.T) {
 			t.Parallel()
 			c := release.StartCluster(t, 3)
-			d := newReleasedData(t, c.Nodes[0])
-			harness.Must(t, d.Conn.Create(t.Context(), "orders", nil))
-			ledger := harness.NewLedger()
-			rig.PublishOrders(t, d.Conn, ledger, 1, 1000)
-			harness.Must(t, d.Conn.StoreOffset("app", "orders", 700))
-			d.Until("the offset is written", offsetIsWritten)
-			harness.Must(t, c.AwaitLevel("orders"))
+			orders := writeOrders(t, c)
 			for _, n := range c.Nodes {
 				n.Kill()
 			}
 
 			survivor := c.Nodes[1]
 			survivor.UseTested()
-			harness.Run(t, "cluster", "recover", "--data-dir", survivor.DataDir, "--no-gap", "--yes")
+			harness.Run(t, "cluster", "recover", "--data-dir", survivor.DataDir, "--no-gap", "--i-understand-data-loss")
 			survivor.Restart()
-			rig.CheckOrders(t, survivor, ledger, "after the recovery")
-			if offset, err := rig.Dial(t, survivor).QueryOffset(t.Context(), "app", "orders"); offset != 700 || err != nil {
-				t.Errorf("M3: the stored offset is %d, want 700: %v", offset, err)
-			}
+			wantOrders(t, survivor, orders)
 		})
 	}
 }
 
-func offsetIsWritten(s *admin.Stream) bool {
-	return s.StoredOffsets == 1 && s.StoredOffsetsPending == 0
+const (
+	orderMessages = 1000
+	orderOffset   = 700
+)
+
+// writeOrders fills a stream that then stays quiet. Its stored offset is on all disks, so no kill may change it.
+func writeOrders(t *testing.T, c *harness.Cluster) *harness.Ledger {
+	harness.Must(t, rig.Dial(t, c.Nodes[0]).Create(t.Context(), "orders", nil))
+	d := newReleasedData(t, c.Leader("orders"))
+	ledger := harness.NewLedger()
+	rig.PublishOrders(t, d.Conn, ledger, 1, orderMessages)
+	harness.Must(t, d.Conn.StoreOffset("app", "orders", orderOffset))
+	d.Until("the offset is written", func(s *admin.Stream) bool { return s.StoredOffsets == 1 && s.StoredOffsetsPending == 0 })
+	harness.Must(t, c.AwaitLevel("orders"))
+	return ledger
+}
+
+func wantOrders(t *testing.T, n *harness.Node, ledger *harness.Ledger) {
+	t.Helper()
+	rig.CheckOrders(t, n, ledger, "after the full stop")
+	if offset, err := rig.Dial(t, n).QueryOffset(t.Context(), "app", "orders"); offset != orderOffset || err != nil {
+		t.Errorf("M3: the stored offset is %d, want %d: %v", offset, orderOffset, err)
+	}
 }
