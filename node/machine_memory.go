@@ -47,6 +47,7 @@ func physicalMemory(root fs.FS) int64 {
 }
 
 // cgroupLimits returns the limits of the process's control groups and their ancestors.
+// The library automemlimit can't replace it, because that reads memory.max but not memory.high.
 func cgroupLimits(root fs.FS) []memoryLimit {
 	file, err := root.Open("proc/self/cgroup")
 	if err != nil {
