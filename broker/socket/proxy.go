@@ -21,6 +21,9 @@ import (
 //
 //	0           12        13       14       16
 //	| signature | command | family | length | source, destination, their ports, extensions |
+//
+// The library go-proxyproto does not fit: its wrapper hides the descriptor that sendfile and Reader
+// need, and its parser reads beyond the header and refuses a line that arrives in two pieces.
 const (
 	proxyText      = "PROXY "
 	proxyTextMax   = 107

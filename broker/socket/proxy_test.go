@@ -5,6 +5,7 @@ import (
 	"io"
 	"strings"
 	"testing"
+	"testing/iotest"
 )
 
 const (
@@ -42,7 +43,7 @@ var proxyHeaders = []struct {
 func TestProxyHeader(t *testing.T) {
 	for _, row := range proxyHeaders {
 		in := strings.NewReader(row.header + "next")
-		client, err := readProxyHeader(in)
+		client, err := readProxyHeader(iotest.OneByteReader(in))
 		if !errors.Is(err, row.err) || client.IsValid() != (row.client != "") || client.IsValid() && client.String() != row.client {
 			t.Errorf("%q gives %v and %v", row.header, client, err)
 		}
