@@ -1,11 +1,11 @@
 package cli
 
 import (
-	"cmp"
 	"io"
 	"os"
 	"path/filepath"
 
+	"github.com/google/renameio/v2"
 	"github.com/spf13/cobra"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -26,13 +26,13 @@ func (o *outFile) write(path string, fill func(io.Writer) error) error {
 	case err == nil && !o.overwrite:
 		return terminal.Fail(terminal.Conflict, "%s exists", path).Suggest("choose another file, or add --overwrite")
 	}
-	file, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".partial-")
+	file, err := renameio.NewPendingFile(path, renameio.WithTempDir(filepath.Dir(path)), renameio.WithPermissions(0o600))
 	if err != nil {
 		return err
 	}
-	defer os.Remove(file.Name()) // fails after the rename
-	if err := cmp.Or(fill(file), file.Sync(), file.Close()); err != nil {
+	defer func() { _ = file.Cleanup() }() // it does nothing after the file is in place
+	if err := fill(file); err != nil {
 		return err
 	}
-	return os.Rename(file.Name(), path)
+	return file.CloseAtomicallyReplace()
 }
