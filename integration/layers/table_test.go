@@ -16,7 +16,7 @@ type layer struct {
 // layers are ordered: a row may import pure packages and the rows above it. docs/internals/packages.md is
 // written from this table.
 var layers = []layer{
-	{path: "internal/usertext", reason: "settings and commands share it, so it knows neither"},
+	{path: "internal/usertext", libraries: []string{"internal/usertext"}, reason: "settings and commands share it, so it knows neither"},
 	{path: "internal/wait", reason: "every part of the broker waits, so it knows none of them"},
 	{path: "internal/disks", reason: "the node and the simulator share these decisions"},
 	{path: "internal/ring", reason: "it holds items of any type"},
