@@ -2,7 +2,6 @@ package objects
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"net/http"
@@ -105,8 +104,7 @@ func (r *renewingCredentials) RetrieveWithCredContext(c *credentials.CredContext
 
 // roleCredentials asks the service that the environment names, as Amazon's tools do: that of EKS, of ECS, or else of EC2.
 func roleCredentials(region string) credentials.Provider {
-	authorities, _ := usertext.Authorities("") // only a file can fail
-	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: authorities}, DisableKeepAlives: true}
+	transport := &http.Transport{DisableKeepAlives: true}
 	transport.Proxy = func(r *http.Request) (*url.URL, error) {
 		if r.URL.Scheme == "http" { // a proxy would get its own host's role
 			return nil, nil

@@ -7,6 +7,8 @@ package main
 import (
 	"os"
 
+	_ "golang.org/x/crypto/x509roots/fallback" // public CAs for the container image, which has no CA file
+
 	"github.com/millrace/millrace/cmd/millrace/cli"
 )
 
