@@ -3,6 +3,7 @@ package usertext
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -38,14 +39,16 @@ func Read(path string, bytesMax int64) ([]byte, error) {
 // Decode converts UTF-8 or UTF-16 to UTF-8 with \n line endings and no byte-order mark. For any
 // other encoding, the error names the first bad line.
 func Decode(path string, raw []byte) ([]byte, error) {
-	if err := OtherFormat(raw); err != nil {
-		return nil, fmt.Errorf("%s, %w", path, err)
-	}
-	text := unixLines(toUTF8(raw))
-	if err := check(text); err != nil {
+	text, err := convert(raw)
+	if err = cmp.Or(err, check(text)); err != nil {
 		return nil, fmt.Errorf("%s, %w", path, err)
 	}
 	return text, nil
+}
+
+// convert is Decode without the check for UTF-8.
+func convert(raw []byte) ([]byte, error) {
+	return unixLines(toUTF8(raw)), OtherFormat(raw)
 }
 
 // ReadLine returns the first line of r without its line ending. It does not wait for EOF, because r
@@ -150,15 +153,22 @@ func unixLines(text []byte) []byte {
 // check rejects invalid UTF-8 and zero bytes. Its error does not quote the text, which may be
 // secret.
 func check(text []byte) error {
-	for at := 0; at < len(text); {
-		r, size := utf8.DecodeRune(text[at:])
-		if r == utf8.RuneError && size == 1 {
-			return fmt.Errorf("line %d: %w: save it as UTF-8 (a file of Windows: iconv -f WINDOWS-1252 -t UTF-8)", Line(text, at), ErrEncoding)
+	if err := checkZeros(text); err != nil {
+		return err
+	}
+	number := 0
+	for line := range bytes.Lines(text) {
+		number++
+		if !utf8.Valid(line) {
+			return fmt.Errorf("line %d: %w: save it as UTF-8 (a file of Windows: iconv -f WINDOWS-1252 -t UTF-8)", number, ErrEncoding)
 		}
-		if r == 0 {
-			return fmt.Errorf("line %d: %w: it has a zero byte", Line(text, at), ErrEncoding)
-		}
-		at += size
+	}
+	return nil
+}
+
+func checkZeros(text []byte) error {
+	if at := bytes.IndexByte(text, 0); at >= 0 {
+		return fmt.Errorf("line %d: %w: it has a zero byte, as UTF-16 does: save it as UTF-8", Line(text, at), ErrEncoding)
 	}
 	return nil
 }

@@ -75,10 +75,6 @@ func TestReadPEM(t *testing.T) {
 			t.Errorf("%s: %q, %v", name, got, err)
 		}
 	}
-	indented := "name: M\xfcller\n" + strings.ReplaceAll(block, "\n", " \n  ")
-	if got, err := ReadPEM(write(t, indented)); err != nil || !strings.Contains(string(got), block) {
-		t.Errorf("indented, below text in another encoding: %q, %v", got, err)
-	}
 }
 
 // Each form is one line in a pipe that stays open.

@@ -11,13 +11,8 @@ import (
 	"strings"
 )
 
-var (
-	pemMarker = regexp.MustCompile(`-----(BEGIN|END) ([A-Z0-9 #.]+)-----`)
-	// withoutPadding drops what UTF-16, byte-order marks and no-break spaces add to ASCII. A joined
-	// file can have them anywhere.
-	withoutPadding = strings.NewReplacer("\x00", "", "\xFF", "", "\xFE", "", ByteOrderMark, "", "\xC2", "", "\xA0", "")
-	unescaped      = strings.NewReplacer(`\r`, "", `\n`, "\n")
-)
+// beginLine matches a line that starts a block, unless it is commented out.
+var beginLine = regexp.MustCompile(`(?m)^[^#\n]*-----BEGIN`)
 
 // ReadPEM reads a file of certificates and keys; see CleanPEM.
 func ReadPEM(path string) ([]byte, error) {
@@ -32,70 +27,47 @@ func ReadPEM(path string) ([]byte, error) {
 	return text, nil
 }
 
-// CleanPEM returns the blocks of a file in the form that package pem reads. That package skips a
-// block with any flaw in silence, so a bundle would lose an authority.
-//
-// It takes DER, PEM in base64, and blocks that are indented, joined, or put on one line. It ignores
-// text between blocks, and blocks that are commented out. A damaged block is an error.
+// CleanPEM returns the blocks of a file in PEM, in DER, or in PEM that is encoded in base64. It ignores
+// text between blocks, in any code page, and blocks that are commented out.
 func CleanPEM(raw []byte) ([]byte, error) {
-	if err := OtherFormat(raw); err != nil {
-		return nil, err
-	}
 	if kind := kindOfDER(raw); kind != "" {
 		return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: raw}), nil
 	}
-	text := string(unixLines([]byte(withoutPadding.Replace(string(raw)))))
-	if inner, err := fromBase64(text); err == nil { // as kubectl shows a secret
-		text = string(unixLines(inner))
+	text, err := convert(raw)
+	if err != nil {
+		return nil, err
 	}
-	if line := strings.Trim(text, "\"' \n"); strings.HasPrefix(line, "-----BEGIN") && !strings.Contains(line, "\n") {
-		text = unescaped.Replace(line)
+	if err := checkZeros(text); err != nil {
+		if raw[0] == '\x30' && raw[1] >= 0x80 { // a long sequence of ASN.1
+			err = errors.New("it is binary, and neither a certificate nor a plain key: convert a .p12 or .pfx with openssl pkcs12 -nodes, and a .p7b with openssl pkcs7 -print_certs")
+		}
+		return nil, err
 	}
-	clean, err := blocksOf(text)
-	if err == nil && clean == nil && len(raw) > 1 && raw[0] == '\x30' && raw[1] >= 0x80 { // a long sequence of ASN.1
-		err = errors.New("it is binary, and neither a certificate nor a plain key: convert a .p12 or .pfx with openssl pkcs12 -nodes, and a .p7b with openssl pkcs7 -print_certs")
+	if inner, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), "")); err == nil { // as kubectl shows a secret
+		text = unixLines(inner)
 	}
-	return clean, err
+	return blocksOf(bytes.ReplaceAll(text, []byte(ByteOrderMark), nil)) // cat joins files with their marks
 }
 
-func blocksOf(text string) (clean []byte, _ error) {
-	markers := pemMarker.FindAllStringSubmatchIndex(text, -1)
-	done := 0
-	for i, begin := range markers {
-		kind := text[begin[4]:begin[5]]
-		if text[begin[2]:begin[3]] != "BEGIN" || !endsInIndent(text[done:begin[0]]) {
-			continue
+// blocksOf fails unless each BEGIN line gives a block. Package pem skips a block with any flaw in
+// silence, so a bundle would lose an authority.
+func blocksOf(text []byte) (clean []byte, _ error) {
+	begins := beginLine.FindAllIndex(text, -1)
+	for i, begin := range begins {
+		end := len(text)
+		if i+1 < len(begins) {
+			end = begins[i+1][0]
 		}
-		refuse := func(why string) error {
-			return fmt.Errorf("line %d: the %s %s", Line([]byte(text), begin[0]), kind, why)
+		block, _ := pem.Decode(text[begin[0]:end])
+		switch {
+		case block != nil && block.Headers["Proc-Type"] != "": // the older form of an encrypted key, which nothing here reads
+			block = &pem.Block{Type: encryptedKey}
+		case block == nil || len(block.Headers) > 0:
+			return nil, fmt.Errorf("line %d: the PEM block is damaged: copy all of it again, without indentation, and with BEGIN and END on lines of their own", Line(text, begin[0]))
 		}
-		if i+1 == len(markers) || !strings.HasPrefix(text[markers[i+1][0]:], "-----END "+kind+"-----") {
-			return nil, refuse("has no end: copy all of it again")
-		}
-		end := markers[i+1]
-		body := text[begin[1]:end[0]]
-		block := pem.Block{Type: kind}
-		if strings.Contains(body, "Proc-Type:") { // the older form of an encrypted key, which nothing here reads
-			block.Type = encryptedKey
-		} else if der, err := fromBase64(body); err == nil {
-			block.Bytes = der
-		} else {
-			return nil, refuse("is damaged: copy it again")
-		}
-		clean = append(clean, pem.EncodeToMemory(&block)...)
-		done = end[1]
+		clean = append(clean, pem.EncodeToMemory(block)...)
 	}
 	return clean, nil
-}
-
-// endsInIndent reports whether the last line of text is blank.
-func endsInIndent(text string) bool {
-	text = strings.TrimRight(text, " \t")
-	return text == "" || strings.HasSuffix(text, "\n")
-}
-
-func fromBase64(text string) ([]byte, error) {
-	return base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), ""))
 }
 
 // kindOfDER returns the type of the PEM block that would hold der, or "".

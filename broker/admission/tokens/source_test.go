@@ -64,7 +64,7 @@ func TestKeysFile(t *testing.T) {
 		{"a broken key", rsaWith("?", `, "kid": "k"`), `key "k" is malformed`},
 		{"the token's key is skipped", `{"keys": [` + rsaWith(n[:100], `, "kid": "k"`) + "," + rsaWith(n, `, "kid": "other"`) + `]}`, `key "k" has 600 bits`},
 		{"PEM", inPEM("PUBLIC KEY", der), ""},
-		{"PEM out of YAML", "  " + strings.ReplaceAll(inPEM("PUBLIC KEY", der), "\n", "\r\n  "), ""},
+		{"PEM out of YAML", "  " + strings.ReplaceAll(inPEM("PUBLIC KEY", der), "\n", "\r\n  "), "without indentation"},
 		{"PKCS 1", inPEM("RSA PUBLIC KEY", x509.MarshalPKCS1PublicKey(&key.PublicKey)), ""},
 		{"a certificate", inPEM("CERTIFICATE", certificate), ""},
 		{"a private key", inPEM("RSA PRIVATE KEY", x509.MarshalPKCS1PrivateKey(key)), none},
