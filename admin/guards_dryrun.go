@@ -31,6 +31,7 @@ var errNoDryRun = errors.New("this call has no dry run, and has changed nothing"
 var (
 	errDryRunSpelling = errors.New("a dry run needs exactly the name " + dryRunKey + ", and & between parameters")
 	dryRunLikeKey     = regexp.MustCompile(`(?i)^[-? ]*dry[-_]?run *$`)
+	objectWithDryRun  = regexp.MustCompile(`(?is)^\s*\{.*dry[-_]?run *"\s*:`)
 )
 
 // misspellsDryRun reports whether a query or a form asks for a dry run under another name, after a second "?", or inside accept.
@@ -159,8 +160,9 @@ func mentionsDryRun(body []byte) bool {
 	switch {
 	case lenient.DryRun:
 		return true
-	case bytes.IndexByte(body, 0) >= 0: // chunks of a backup, whose messages may hold any text
-		return false
+	case bytes.IndexByte(body, 0) >= 0:
+		// Chunks of a backup may hold any text, but don't begin as an object does. JSON in UTF-16 does.
+		return objectWithDryRun.Match(bytes.ToValidUTF8(bytes.ReplaceAll(body, []byte{0}, nil), nil))
 	case bytes.HasPrefix(body, []byte("--")): // a form, whose file may hold any name
 		return bytes.Contains(body, []byte(`name="`+dryRunKey+`"`))
 	}

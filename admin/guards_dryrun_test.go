@@ -58,6 +58,22 @@ func TestDryRun_randomSpellingsNeverAct(t *testing.T) {
 	}
 }
 
+// The server can't read UTF-16, and a handler that reads no body would act on such a request.
+func TestDryRun_inUTF16IsRefused(t *testing.T) {
+	wide := func(text string) string { return strings.Join(strings.Split(text, ""), "\x00") }
+	for body, refused := range map[string]bool{
+		"\xFF\xFE" + wide(`{"dry_run": true}`) + "\x00":   true,
+		"\xFE\xFF\x00" + wide(`{"a":1,"Dry-Run":true}`):   true,
+		wide("\r\n{\r\n\"dry_run\" : true}") + "\x00":     true,
+		"\xFF\xFE" + wide(`{"name": "dry_run"}`) + "\x00": false,
+		"\x02\x00\x00\x00\x10" + `{"dry_run":true}`:       false, // a message in a backup
+	} {
+		if _, _, err := moveDryRun([]byte(body), false, false); (err != nil) != refused {
+			t.Errorf("%q: got %v", body, err)
+		}
+	}
+}
+
 // FuzzMoveDryRun: a handler that decodes the moved body agrees with the server, and a dry run stays one.
 func FuzzMoveDryRun(f *testing.F) {
 	for _, body := range []string{"", "null", `{"all":true}`, `{"DRY_RUN":true,"dry_run":false}`, `{"dry_run":null}`, `{"dry_run":1}`, `{"dry\u005frun":true}`, "dry_run=true", "\x00dry_run"} {

@@ -52,23 +52,21 @@ var (
 		original_cluster_name original_vhost_name explanation description metadata tags limits default_queue_type protected_from_deletion tracing`)
 )
 
-// Parse reads a file in UTF-8. Its error begins with the line that is wrong.
+// Parse reads a file in UTF-8. Its error begins with the line that is wrong, unless the file is empty.
 func Parse(text []byte) (*File, error) {
+	if err := usertext.CheckJSON(text); err != nil {
+		return nil, err
+	}
 	var f File
 	var top Values
 	if err := cmp.Or(json.Unmarshal(text, &f), json.Unmarshal(text, &top)); err != nil {
 		var offset int64
-		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
-			offset = syntax.Offset
-		} else if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
+		if kind, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
 			offset = kind.Offset
 		} else if value, ok := errors.AsType[notAnObject](err); ok {
 			offset = value.offsetIn(text)
 		}
-		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), usertext.ExplainJSON(text, err))
-	}
-	if at := usertext.HalfCharacter(text); at >= 0 {
-		return nil, fmt.Errorf("line %d: %w: %.6s is half of a character", usertext.Line(text, at), usertext.ErrEncoding, text[at:])
+		return nil, fmt.Errorf("line %d: this is not a definitions file: %w", usertext.Line(text, max(int(offset)-1, 0)), usertext.ExplainJSON(err))
 	}
 	for _, key := range top.Keys() {
 		empty := slices.Contains([]string{"", "[]", "{}"}, top.Text(key))

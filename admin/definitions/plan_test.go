@@ -115,7 +115,7 @@ func TestPlan_lastPermissionCounts(t *testing.T) {
 }
 
 func TestParse_namesTheLine(t *testing.T) {
-	for text, line := range map[string]int{"": 1, "[]": 1, "{\n\"users\": 1}": 2, "{\n\n,}": 3, "{\"queues\": [\n{\"arguments\": 5}]}": 2} {
+	for text, line := range map[string]int{"[]": 1, "{\n\"users\": 1}": 2, "{\n\n,}": 3, "{\"queues\": [\n{\"arguments\": 5}]}": 2} {
 		if _, err := Parse([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), fmt.Sprint("line ", line, ":")) {
 			t.Errorf("%q: %v, want line %d", text, err, line)
 		}

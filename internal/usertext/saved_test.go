@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/binary"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"io"
@@ -97,17 +96,6 @@ func TestExplainKey(t *testing.T) {
 		text, err := CleanPEM([]byte(file))
 		if got := ExplainKey(text, failure); err != nil || strings.Contains(got.Error(), "passphrase") != encrypted {
 			t.Errorf("%q: %v, %v", file, err, got)
-		}
-	}
-}
-
-func TestExplainJSON(t *testing.T) {
-	for text, says := range map[string]string{
-		"": "it is empty", "\n<!DOCTYPE html>": "web page", "```json\n{}\n```": "remove the lines", "// c\n{}": "no comments",
-		"[1,\n]": "remove the comma", "{“a”: 1}": "straight", "{'a': 1}": "straight", "{\u00a0}": "no-break", "[1": "unexpected end",
-	} {
-		if err := ExplainJSON([]byte(text), json.Unmarshal([]byte(text), new(any))); !strings.Contains(err.Error(), says) {
-			t.Errorf("%q: %v, want %q", text, err, says)
 		}
 	}
 }

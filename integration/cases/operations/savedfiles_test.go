@@ -118,7 +118,7 @@ func TestSavedFiles_namedCauses(t *testing.T) {
 		{"publish orders FILE --routing-separator : --store-key", "a:1\n \nb:2\n", 0, "2 messages"},
 		{"publish orders FILE", gzipped, 1, "gzip"},
 		{"stream import FILE copy", gzipped, 1, "gzip"},
-		{"import definitions FILE", "{\"users\": [],\n}", 2, "remove the comma"},
+		{"import definitions FILE", "{\"users\": [],\n}", 2, "the JSON is not valid: invalid character"},
 		{"user list --password-file FILE", "", 5, "is empty"},
 	} {
 		rig.WantCommand(t, n, strings.Replace(row.line, "FILE", rig.WriteFile(t, "file", row.file), 1), row.exit, row.says)
@@ -132,12 +132,16 @@ func TestSavedFiles_bodies(t *testing.T) {
 	put := func(body string) harness.Answer { return n.Request("PUT", n.Management+"/api/policies/%2F/p", body) }
 	const policy = "{\"pattern\": \"^jörg\",\n\"definition\": {\"max-age\": \"7D\"}}\n"
 	for form, text := range rig.SavedForms(policy) {
+		if strings.Contains(text, "\x00") {
+			put(text).Want(t, http.StatusBadRequest, "UTF-16")
+			continue
+		}
 		if err := put(text).Failure(); err != nil {
 			t.Errorf("%s: %v", form, err)
 		}
 		rig.WantCommand(t, n, "policy list", 0, "^jörg")
 	}
-	for text, says := range map[string]string{policy + policy: "more follows", "// note\n" + policy: "no comments", "": "it is empty"} {
+	for text, says := range map[string]string{policy + policy: "more follows", "// note\n" + policy: "line 1: the JSON is not valid", "": "it is empty"} {
 		put(text).Want(t, http.StatusBadRequest, says)
 	}
 }

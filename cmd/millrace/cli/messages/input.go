@@ -3,6 +3,7 @@ package messages
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"strings"
@@ -105,7 +106,7 @@ func decodeLine(line []byte, into any) error {
 		return errors.New("it is empty")
 	case line[0] != '{' || !json.Valid(line):
 		return errors.New("it is not one JSON object; jq -c puts each object on one line")
-	case !utf8.Valid(line) || usertext.HalfCharacter(line) >= 0:
+	case !jsontext.Value(line).IsValid(jsontext.AllowDuplicateNames(true)):
 		return errors.New("it has text that is not UTF-8")
 	}
 	d := json.NewDecoder(bytes.NewReader(line))
