@@ -171,23 +171,16 @@ func (s *peerSecurity) load() error {
 	return nil
 }
 
-// readSecrets reads the cluster's secrets. Older nodes treat a byte-order mark as part of
-// the first secret. So a node whose file has the mark signs with it too, and every node
-// accepts both forms.
+// readSecrets reads the cluster's secrets, and accepts each also with a byte-order mark before it,
+// because a node of 0.10 signs that way if its file has the mark. This node signs without the mark,
+// which 0.10 accepts too.
 func readSecrets(path string) ([][]byte, error) {
-	marked := false
-	secrets, err := link.ReadSecrets(path, func(path string, raw []byte) ([]byte, error) {
-		marked = bytes.HasPrefix(raw, []byte(usertext.ByteOrderMark))
-		return usertext.Decode(path, raw)
-	})
+	secrets, err := link.ReadSecrets(path, usertext.Decode)
 	if err != nil {
 		return nil, err
 	}
 	for _, s := range slices.Clone(secrets) {
 		secrets = append(secrets, append([]byte(usertext.ByteOrderMark), s...))
-	}
-	if marked {
-		secrets[0], secrets[len(secrets)/2] = secrets[len(secrets)/2], secrets[0]
 	}
 	return secrets, nil
 }

@@ -95,22 +95,24 @@ func TestSecurity_missingFileIsNamed(t *testing.T) {
 	}
 }
 
-// Older nodes take a byte-order mark for a part of the secret. A node whose file has
-// one proves itself as they do, and is believed by nodes whose files have none.
+// A node of 0.10 whose file has a UTF-8 byte-order mark signs with the mark before its first secret.
+// It accepts each secret with and without the mark.
 func TestReadSecrets_marks(t *testing.T) {
 	newer, older := strings.Repeat("a", 64), strings.Repeat("b", 64)
-	clean := newer + "\n" + older + "\n"
-	for _, row := range []struct{ name, text, first string }{
-		{"clean", clean, newer},
-		{"marked", usertext.ByteOrderMark + clean, usertext.ByteOrderMark + newer},
+	windows := newer + "\r\n" + older + "\r\n"
+	for _, row := range []struct{ name, text string }{
+		{"clean", newer + "\n" + older + "\n"},
+		{"CRLF", windows},
+		{"marked", usertext.ByteOrderMark + windows},
+		{"UTF-16", "\xFF\xFE" + strings.Join(strings.Split(windows, ""), "\x00") + "\x00"},
 	} {
 		path := filepath.Join(t.TempDir(), "secret")
 		if err := os.WriteFile(path, []byte(row.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		secrets, err := readSecrets(path)
-		if err != nil || len(secrets) != 4 || string(secrets[0]) != row.first {
-			t.Errorf("%s: %q, %v, want %q first", row.name, secrets, err, row.first)
+		if err != nil || len(secrets) != 4 || string(secrets[0]) != newer {
+			t.Errorf("%s: %q, %v, want %q first", row.name, secrets, err, newer)
 		}
 		for _, want := range []string{newer, older, usertext.ByteOrderMark + newer, usertext.ByteOrderMark + older} {
 			if !slices.ContainsFunc(secrets, func(s []byte) bool { return string(s) == want }) {
