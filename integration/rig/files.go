@@ -53,7 +53,7 @@ func SavedForms(text string) map[string]string {
 	windows := strings.ReplaceAll(text, "\n", "\r\n")
 	return map[string]string{
 		"clean": text, "mark": "\uFEFF" + windows, "old-mac": strings.ReplaceAll(text, "\n", "\r"),
-		"powershell": in16("\uFEFF"+windows, binary.LittleEndian), "utf16be": in16("\uFEFF"+windows, binary.BigEndian), "utf16-unmarked": in16(text, binary.LittleEndian),
+		"powershell": in16("\uFEFF"+windows, binary.LittleEndian), "utf16be": in16("\uFEFF"+windows, binary.BigEndian),
 	}
 }
 

@@ -4,17 +4,15 @@ import (
 	"bufio"
 	"bytes"
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
 	"os"
-	"unicode/utf16"
 	"unicode/utf8"
 )
 
-// ErrEncoding means that a file is neither UTF-8 nor UTF-16.
+// ErrEncoding means that a file is neither UTF-8, nor UTF-16 with a byte-order mark.
 var ErrEncoding = errors.New("the text is not in UTF-8")
 
 // ErrTooLarge means that a file exceeds the size limit for its kind.
@@ -36,8 +34,8 @@ func Read(path string, bytesMax int64) ([]byte, error) {
 	return Decode(path, raw)
 }
 
-// Decode converts UTF-8 or UTF-16 to UTF-8 with \n line endings and no byte-order mark. For any
-// other encoding, the error names the first bad line.
+// Decode converts UTF-8, or UTF-16 with a byte-order mark, to UTF-8 with \n line endings and no mark.
+// For any other encoding, the error names the first bad line.
 func Decode(path string, raw []byte) ([]byte, error) {
 	text, err := convert(raw)
 	if err = cmp.Or(err, check(text)); err != nil {
@@ -48,34 +46,24 @@ func Decode(path string, raw []byte) ([]byte, error) {
 
 // convert is Decode without the check for UTF-8.
 func convert(raw []byte) ([]byte, error) {
-	return unixLines(toUTF8(raw)), OtherFormat(raw)
+	text, err := io.ReadAll(NewReader(bytes.NewReader(raw)))
+	text = unixLines(text)
+	return text, cmp.Or(err, checkReplaced(raw, text))
 }
 
 // ReadLine returns the first line of r without its line ending. It does not wait for EOF, because r
 // may be a pipe that stays open.
 func ReadLine(r io.Reader) (string, error) {
-	in := bufio.NewReader(io.LimitReader(r, SecretBytesMax+1))
-	var raw []byte
-	for {
-		part, err := in.ReadBytes('\n')
-		if err != nil && !errors.Is(err, io.EOF) {
-			return "", err
-		}
-		raw = append(raw, part...)
-		if len(raw) > SecretBytesMax {
-			return "", ErrTooLarge
-		}
-		if err == nil && len(raw)%2 == 1 && order(raw) == binary.LittleEndian {
-			if half, err := in.ReadByte(); err == nil { // the second byte of a UTF-16 newline
-				raw = append(raw, half)
-			}
-		}
-		text := unixLines(toUTF8(raw))
-		line, _, whole := bytes.Cut(text, []byte("\n"))
-		if whole || err != nil {
-			return string(line), check(text)
-		}
+	var raw bytes.Buffer
+	text, err := bufio.NewReader(NewReader(io.TeeReader(io.LimitReader(r, SecretBytesMax+1), &raw))).ReadBytes('\n')
+	if err != nil && !errors.Is(err, io.EOF) {
+		return "", err
 	}
+	if raw.Len() > SecretBytesMax {
+		return "", ErrTooLarge
+	}
+	line, _, _ := bytes.Cut(unixLines(text), []byte("\n"))
+	return string(line), cmp.Or(check(text), checkReplaced(raw.Bytes(), text))
 }
 
 // Line returns the 1-based number of the line that contains offset.
@@ -99,49 +87,6 @@ func read(path string, bytesMax int64) ([]byte, error) {
 // ByteOrderMark is the prefix that some Windows programs add to UTF-8 files.
 const ByteOrderMark = "\uFEFF"
 
-// noCharacter never occurs in UTF-8. toUTF8 writes it for invalid UTF-16, so that check rejects
-// that too.
-const noCharacter = 0xFF
-
-// toUTF8 decodes UTF-16 and takes byte-order marks away. Anything else stays as
-// it is.
-func toUTF8(raw []byte) []byte {
-	order := order(raw)
-	if order == nil {
-		return bytes.TrimPrefix(raw, []byte(ByteOrderMark))
-	}
-	units := make([]uint16, len(raw)/2)
-	for i := range units {
-		units[i] = order.Uint16(raw[2*i:])
-	}
-	text := bytes.ReplaceAll([]byte(string(utf16.Decode(units))), []byte(string(utf8.RuneError)), []byte{noCharacter})
-	if len(raw)%2 == 1 {
-		text = append(text, noCharacter)
-	}
-	return bytes.TrimPrefix(text, []byte(ByteOrderMark))
-}
-
-// order returns the byte order of UTF-16 text, or nil for other encodings. Without a byte-order
-// mark it looks for zeros: in mostly Latin text, every second byte is zero.
-func order(raw []byte) binary.ByteOrder {
-	switch {
-	case bytes.HasPrefix(raw, []byte{0xFF, 0xFE}):
-		return binary.LittleEndian
-	case bytes.HasPrefix(raw, []byte{0xFE, 0xFF}):
-		return binary.BigEndian
-	case len(raw) < 2 || (raw[0] == 0) == (raw[1] == 0):
-		return nil
-	}
-	zeros := bytes.Count(raw, []byte{0})
-	switch {
-	case zeros*4 <= len(raw):
-		return nil
-	case raw[0] == 0:
-		return binary.BigEndian
-	}
-	return binary.LittleEndian
-}
-
 // unixLines replaces \r\n and a lone \r with \n.
 func unixLines(text []byte) []byte {
 	if bytes.IndexByte(text, '\r') < 0 {
@@ -162,6 +107,16 @@ func check(text []byte) error {
 		if !utf8.Valid(line) {
 			return fmt.Errorf("line %d: %w: save it as UTF-8 (a file of Windows: iconv -f WINDOWS-1252 -t UTF-8)", number, ErrEncoding)
 		}
+	}
+	return nil
+}
+
+// checkReplaced rejects a U+FFFD that the conversion of raw has put into text. It would change a name
+// or a password in silence.
+func checkReplaced(raw, text []byte) error {
+	replacement := []byte(string(utf8.RuneError))
+	if at := bytes.Index(text, replacement); at >= 0 && !bytes.Contains(raw, replacement) {
+		return fmt.Errorf("line %d: %w: its UTF-16 has a damaged character: correct it, and save it as UTF-8", Line(text, at), ErrEncoding)
 	}
 	return nil
 }

@@ -28,7 +28,6 @@ func forms(text string) map[string]string {
 		"as it is": text, "mark": "\uFEFF" + text, "windows": windows, "mark, windows": "\uFEFF" + windows,
 		"old mac": strings.ReplaceAll(text, "\n", "\r"), "mixed": strings.Replace(text, "\n", "\r\n", 1),
 		"utf-16 le": utf16Of("\uFEFF"+windows, binary.LittleEndian), "utf-16 be": utf16Of("\uFEFF"+windows, binary.BigEndian),
-		"utf-16 le without a mark": utf16Of(text, binary.LittleEndian), "utf-16 be without a mark": utf16Of(text, binary.BigEndian),
 	}
 }
 
@@ -51,8 +50,11 @@ func TestRead(t *testing.T) {
 		{"cp1252", "a = 1\nname = \"j\xf6rg\"\n", "file.txt, line 2: the text is not in UTF-8"},
 		{"cp1252, old mac", "a = 1\rname = \"j\xf6rg\"\r", "line 2"},
 		{"a zero byte", "a = 1\nb = \"\x00\"\n", "line 2: the text is not in UTF-8: it has a zero byte"},
-		{"half of a character in UTF-16", utf16Of("a = 1\nb", binary.LittleEndian) + "\x00", "line 2"},
-		{"half of a pair in UTF-16", utf16Of("a = 1\nb", binary.LittleEndian) + "\x3d\xd8", "line 2"},
+		{"UTF-16 LE without a mark", utf16Of(sample, binary.LittleEndian), "line 1: the text is not in UTF-8: it has a zero byte, as UTF-16"},
+		{"UTF-16 BE without a mark", utf16Of(sample, binary.BigEndian), "line 1: the text is not in UTF-8: it has a zero byte, as UTF-16"},
+		{"half of a character in UTF-16", utf16Of("\uFEFFa = 1\nb", binary.LittleEndian) + "c", "line 2: the text is not in UTF-8: its UTF-16 has a damaged"},
+		{"half of a pair in UTF-16", utf16Of("\uFEFFa = 1\nb", binary.LittleEndian) + "\x3d\xd8", "line 2: the text is not in UTF-8: its UTF-16 has a damaged"},
+		{"cp1252 after a mark", "\uFEFFa = 1\nname = \"j\xf6rg\"\n", "line 2: the text is not in UTF-8"},
 		{"too large", strings.Repeat("a", 1001), "it has more than 1kB"},
 	} {
 		got, err := Read(write(t, row.text), 1000)
@@ -93,13 +95,20 @@ func TestReadLine(t *testing.T) {
 		}
 		_ = r.Close()
 	}
-	for text, want := range map[string]string{"": "", "a": "a", "a\nb\n": "a", "a \n": "a ", "\n": ""} {
+	for text, want := range map[string]string{"": "", "a": "a", "a\nb\n": "a", "a \n": "a ", "\n": "", "a\uFFFD\n": "a\uFFFD"} {
 		if got, err := ReadLine(strings.NewReader(text)); err != nil || got != want {
 			t.Errorf("%q: %q, %v", text, got, err)
 		}
 	}
-	if _, err := ReadLine(strings.NewReader("s\xe9cret\n")); !errors.Is(err, ErrEncoding) {
-		t.Errorf("cp1252: %v", err)
+	for name, text := range map[string]string{
+		"cp1252":                   "s\xe9cret\n",
+		"UTF-16 LE without a mark": utf16Of("secret\r\n", binary.LittleEndian),
+		"UTF-16 BE without a mark": utf16Of("secret\r\n", binary.BigEndian),
+		"truncated UTF-16":         utf16Of("\uFEFFsecre", binary.LittleEndian) + "t",
+	} {
+		if got, err := ReadLine(strings.NewReader(text)); !errors.Is(err, ErrEncoding) {
+			t.Errorf("%s: %q, %v", name, got, err)
+		}
 	}
 	if _, err := ReadLine(strings.NewReader(strings.Repeat("a", SecretBytesMax+2))); !errors.Is(err, ErrTooLarge) {
 		t.Errorf("too long: %v", err)

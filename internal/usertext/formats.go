@@ -7,6 +7,9 @@ import (
 
 var errUTF32 = errors.New("the text is in UTF-32: save it as UTF-8")
 
+// signatureBytesMax is the longest start in otherFormats.
+const signatureBytesMax = 5
+
 // otherFormats are files that people take for text, by their first bytes.
 var otherFormats = []struct {
 	start string

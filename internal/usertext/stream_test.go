@@ -7,17 +7,8 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"unicode/utf16"
 	"unicode/utf8"
 )
-
-func inUTF16(text string, order binary.AppendByteOrder) string {
-	var b []byte
-	for _, unit := range utf16.Encode([]rune(text)) {
-		b = order.AppendUint16(b, unit)
-	}
-	return string(b)
-}
 
 func TestNewReader(t *testing.T) {
 	const text = "one\r\nzwölf 𝄞 \uFFFD \u0a0a\n"
@@ -31,18 +22,14 @@ func TestNewReader(t *testing.T) {
 		{"UTF-8 with a mark", ByteOrderMark + text, text, nil},
 		{"only a mark", ByteOrderMark, "", nil},
 		{"only a mark of UTF-16", "\xFF\xFE", "", nil},
-		{"little end first", inUTF16(ByteOrderMark+text, little), text, nil},
-		{"big end first", inUTF16(ByteOrderMark+text, big), text, nil},
-		{"little end first, no mark", inUTF16(text, little), text, nil},
-		{"big end first, no mark", inUTF16(text, big), text, nil},
-		{"longer than a buffer", inUTF16(strings.Repeat(text, 3000), little), strings.Repeat(text, 3000), nil},
+		{"little end first", utf16Of(ByteOrderMark+text, little), text, nil},
+		{"big end first", utf16Of(ByteOrderMark+text, big), text, nil},
+		{"UTF-16 without a mark", utf16Of(text, little), utf16Of(text, little), nil},
+		{"longer than a buffer", utf16Of(ByteOrderMark+strings.Repeat(text, 3000), little), strings.Repeat(text, 3000), nil},
 		{"a code page", "zw\xF6lf\n", "zw\xF6lf\n", nil},
-		{"binary numbers", "\x05\x00\x00\x00\n", "\x05\x00\x00\x00\n", nil},
-		{"a short line with a zero", "a\x00\n", "a\x00\n", nil},
 		{"UTF-32", "\xFF\xFE\x00\x00a\x00\x00\x00", "", errUTF32},
-		{"truncated within a unit", "\xFF\xFEa\x00b", "a", errBadUTF16},
-		{"truncated within a pair", "\xFF\xFEa\x00\x34\xD8", "a", errBadUTF16},
-		{"half a pair", "\xFF\xFEa\x00\x34\xD8b\x00c\x00", "a", errBadUTF16},
+		{"truncated within a unit", "\xFF\xFEa\x00b", "a\uFFFD", nil},
+		{"half a pair", "\xFF\xFEa\x00\x34\xD8b\x00c\x00", "a\uFFFDbc", nil},
 	} {
 		for _, pieces := range []func(io.Reader) io.Reader{iotest.DataErrReader, iotest.OneByteReader, iotest.HalfReader} {
 			if got, err := io.ReadAll(NewReader(pieces(strings.NewReader(row.in)))); string(got) != row.want || !errors.Is(err, row.err) {
@@ -61,7 +48,7 @@ func (r readsTooFar) Read([]byte) (int, error) {
 }
 
 func TestNewReader_holdsNoLineBack(t *testing.T) {
-	for in, want := range map[string]string{"\n": "\n", "a\n": "a\n", "\xFF\xFE\n\x00": "\n", "\x00a\x00\n": "a\n"} {
+	for in, want := range map[string]string{"\n": "\n", "a\n": "a\n", "\xFF\xFE\n\x00": "\n", "\xFE\xFF\x00a\x00\n": "a\n"} {
 		got := make([]byte, len(want))
 		if _, err := io.ReadFull(NewReader(io.MultiReader(strings.NewReader(in), readsTooFar{t})), got); string(got) != want {
 			t.Errorf("%q: got %q and %v", in, got, err)
@@ -82,7 +69,7 @@ func FuzzNewReader(f *testing.F) {
 		if !utf8.ValidString(in) {
 			return
 		}
-		got, err = io.ReadAll(NewReader(iotest.OneByteReader(strings.NewReader(inUTF16(ByteOrderMark+in, binary.BigEndian)))))
+		got, err = io.ReadAll(NewReader(iotest.OneByteReader(strings.NewReader(utf16Of(ByteOrderMark+in, binary.BigEndian)))))
 		if err != nil || string(got) != in {
 			t.Fatalf("%q came back as %q: %v", in, got, err)
 		}

@@ -58,7 +58,8 @@ func TestPipes_savedFiles(t *testing.T) {
 	rows := map[string]row{
 		"joined":    {in: "\uFEFFa\r\n\uFEFFb\r\n", want: "a\nb\n"},
 		"code-page": {in: "a\nzw\xF6lf\n", want: "a\nzw\xF6lf\n", says: "line 2 is not UTF-8"},
-		"cut":       {in: "\xFF\xFEa\x00\n\x00b", want: "a\n", exit: 1, says: "line 2: .*UTF-16.*lines 1 to 1 are confirmed"},
+		"cut":       {in: "\xFF\xFEa\x00\n\x00b", want: "a\n\uFFFD\n", says: "line 2 has U.FFFD"},
+		"zero":      {in: "a\nb\x00\n\x00", want: "a\n", exit: 1, says: "line 2: .*UTF-16.*lines 1 to 1 are confirmed"},
 		"raw":       {in: "\uFEFFa\r\n\xFF\n", flag: "--raw", want: "\uFEFFa\r\n\xFF\n"},
 		"raw-utf16": {in: "\xFE\xFF\x00a\x00\n", flag: "--raw", want: "\xFE\xFF\x00a\x00\n"},
 	}

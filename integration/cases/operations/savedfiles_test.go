@@ -117,6 +117,7 @@ func TestSavedFiles_namedCauses(t *testing.T) {
 		{"publish orders FILE --json", record + "  \n" + record + "{\n", 1, "lines 1 to 3 are confirmed"},
 		{"publish orders FILE --routing-separator : --store-key", "a:1\n \nb:2\n", 0, "2 messages"},
 		{"publish orders FILE", gzipped, 1, "gzip"},
+		{"user list --password-file FILE", "a\x00b\x00\n\x00", 2, "UTF-16"},
 		{"stream import FILE copy", gzipped, 1, "gzip"},
 		{"import definitions FILE", "{\"users\": [],\n}", 2, "the JSON is not valid: invalid character"},
 		{"user list --password-file FILE", "", 5, "is empty"},

@@ -11,6 +11,11 @@ import (
 	"github.com/millrace/millrace/internal/usertext"
 )
 
+const inputBufferBytes = 64 << 10
+
+// errZeroByte stops UTF-16 without a mark, whose lines would be cut in the middle of a character.
+var errZeroByte = errors.New("it has a zero byte, as UTF-16 does: save the input as UTF-8; for binary data, use --raw, or --json with body_base64")
+
 // A lineReader splits the input of publish into the bodies of messages.
 type lineReader struct {
 	in     *bufio.Reader
@@ -22,9 +27,9 @@ type lineReader struct {
 
 func newLineReader(in io.Reader, raw bool, notes io.Writer) *lineReader {
 	if !raw {
-		in = usertext.NewReader(in)
+		in = usertext.NewReader(bufio.NewReaderSize(in, inputBufferBytes))
 	}
-	return &lineReader{in: bufio.NewReaderSize(in, 64<<10), raw: raw, notes: notes}
+	return &lineReader{in: bufio.NewReaderSize(in, inputBufferBytes), raw: raw, notes: notes}
 }
 
 // drained reports whether the next line needs a read, which may wait.
@@ -42,6 +47,9 @@ func (r *lineReader) next() ([]byte, error) {
 	line := bytes.TrimSuffix(r.line, []byte{'\n'})
 	if r.raw {
 		return line, nil
+	}
+	if bytes.IndexByte(line, 0) >= 0 {
+		return nil, errZeroByte
 	}
 	line = bytes.TrimSuffix(line, []byte{'\r'})
 	line = bytes.TrimPrefix(line, []byte(usertext.ByteOrderMark)) // cat joins files with their marks
@@ -74,6 +82,8 @@ func (r *lineReader) noteOdd(line []byte) {
 		return
 	case !utf8.Valid(line):
 		odd = "is not UTF-8, and is sent as it is; iconv -f WINDOWS-1252 -t UTF-8 converts a file from Windows"
+	case bytes.Contains(line, []byte(string(utf8.RuneError))):
+		odd = "has U+FFFD, which replaces a damaged character, such as half of one in UTF-16"
 	case bytes.IndexByte(line, '\r') >= 0:
 		odd = `has a CR without LF, which ends no line; tr '\r' '\n' converts such a file`
 	default:

@@ -50,9 +50,10 @@ confirmed, which means that they are on the disks of a quorum of replicas. Each 
 the data section of an AMQP 1.0 message, as with the public clients. A line must fit into a
 frame.
 
-The input may be UTF-8 or UTF-16, with LF or CRLF at the ends of lines. The messages are UTF-8,
-without byte-order marks. A line in another encoding is sent as it is, with a note. --raw
-converts nothing: every byte but the LF goes into a message.
+The input may be UTF-8, or UTF-16 with a byte-order mark, with LF or CRLF at the ends of lines.
+The messages are UTF-8, without byte-order marks. A line with a zero byte is refused. A line in
+another encoding is sent as it is, with a note. --raw converts and refuses nothing: every byte
+but the LF goes into a message.
 
 --properties sets the standard properties message_id, correlation_id, subject, to, reply_to,
 group_id, reply_to_group_id, content_type and content_encoding. Any other key becomes an
