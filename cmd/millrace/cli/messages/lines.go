@@ -20,6 +20,7 @@ var errZeroByte = errors.New("it has a zero byte, as UTF-16 does: save the input
 type lineReader struct {
 	in     *bufio.Reader
 	raw    bool      // no byte is converted
+	json   bool      // the caller refuses a line that is not UTF-8, so it needs no note
 	notes  io.Writer // gets one note, on the first odd line; nil after that
 	number uint64    // of the last line
 	line   []byte
@@ -80,7 +81,7 @@ func (r *lineReader) noteOdd(line []byte) {
 	switch {
 	case r.notes == nil:
 		return
-	case !utf8.Valid(line):
+	case !r.json && !utf8.Valid(line):
 		odd = "is not UTF-8, and is sent as it is; iconv -f WINDOWS-1252 -t UTF-8 converts a file from Windows"
 	case bytes.Contains(line, []byte(string(utf8.RuneError))):
 		odd = "has U+FFFD, which replaces a damaged character, such as half of one in UTF-16"

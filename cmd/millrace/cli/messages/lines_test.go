@@ -12,6 +12,7 @@ func TestLineReader(t *testing.T) {
 	for _, row := range []struct {
 		name, in string
 		raw      bool
+		json     bool
 		want     []string
 		err      error
 		note     string
@@ -23,11 +24,15 @@ func TestLineReader(t *testing.T) {
 		{name: "UTF-16 appended to UTF-8", in: "a\n\xFF\xFEb\x00\n\x00", want: []string{"a"}, err: errZeroByte},
 		{name: "truncated UTF-16", in: "\xFF\xFEa\x00\n\x00b", want: []string{"a", "\uFFFD"}, err: io.EOF, note: "line 2 has U+FFFD"},
 		{name: "a code page", in: "zw\xF6lf\n", want: []string{"zw\xF6lf"}, err: io.EOF, note: "line 1 is not UTF-8"},
+		{name: "JSON in a code page", in: "\"\xF6\"", json: true, want: []string{"\"\xF6\""}, err: io.EOF},
+		{name: "JSON with half of a pair", in: "\xFF\xFE\"\x00\x34\xD8\"\x00", json: true, want: []string{"\"\uFFFD\""}, err: io.EOF, note: "line 1 has U+FFFD"},
+		{name: "JSON with CR alone", in: "{}\r{}\r", json: true, want: []string{"{}\r{}"}, err: io.EOF, note: "line 1 has a CR without LF"},
 		{name: "raw", in: "a\x00\r\n", raw: true, want: []string{"a\x00\r"}, err: io.EOF},
 	} {
 		var notes strings.Builder
 		var got []string
 		r := newLineReader(strings.NewReader(row.in), row.raw, &notes)
+		r.json = row.json
 		line, err := r.next()
 		for ; err == nil; line, err = r.next() {
 			got = append(got, string(line))

@@ -205,9 +205,7 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	}
 	p.notes = t.Err
 	lines := newLineReader(in, o.raw && !o.json, t.Err)
-	if o.json || o.routingField != "" {
-		lines.notes = nil // such a line is refused, not sent
-	}
+	lines.json = o.json || o.routingField != ""
 	watch := terminal.Watchdog{Terminal: t, Limit: o.access.Timeout, Poll: p.waitingFor}
 	ctx, end := watch.Start(ctx)
 	defer end()
