@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 	"github.com/millrace/millrace/wire/amqp091"
 	"github.com/millrace/millrace/wire/compress"
@@ -186,17 +187,17 @@ func TestAMQP_acksAreStored(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
 		p := filled(t, h)
-		wantStored := func(want int) {
+		wantStored := func(want chunk.Offset) {
 			t.Helper()
 			synctest.Wait()
-			if offset, known, _ := h.replica(t, "s").QueryOffset("app"); known != (want >= 0) || known && int(offset) != want {
+			if offset, known, _ := h.replica(t, "s").QueryOffset("app"); !known || offset != want {
 				t.Fatalf("the stored offset is %d (known: %v), want %d", offset, known, want)
 			}
 		}
 		p.consume("s", "app", 9, "x-stream-offset", "first", automaticTracking, true)
 		p.wantDeliveries("0:a", "1:b", "2:c", "3:d", "4:e")
 		p.send(1, &amqp091.BasicAck{DeliveryTag: 2})
-		wantStored(-1)
+		wantStored(tracking.AtStart)
 		p.send(1, &amqp091.BasicReject{DeliveryTag: 1})
 		wantStored(1)
 		// A library shuts down: it requeues what it has prefetched, and finishes the message in hand.
@@ -283,7 +284,6 @@ func TestAMQP_requeuedMessagesAreNotPassed(t *testing.T) {
 func TestAMQP_closeWaitsForAcksAfterACancel(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.agree(t)
 		p := filled(t, h)
 		p.consume("s", "app", 1, "x-stream-offset", "first", automaticTracking, true)
 		p.wantDeliveries("0:a")
@@ -309,8 +309,8 @@ func TestAMQP_acksWithoutTheReadRightStoreNothing(t *testing.T) {
 		want[*amqp091.BasicCancel](p)
 		p.send(1, &amqp091.BasicAck{DeliveryTag: 1})
 		p.wantSilence()
-		if _, known, _ := h.replica(t, "s").QueryOffset("app"); known {
-			t.Error("the offset is stored")
+		if offset, _, _ := h.replica(t, "s").QueryOffset("app"); offset != tracking.AtStart {
+			t.Errorf("the offset %d is stored", offset)
 		}
 	})
 }

@@ -57,7 +57,6 @@ func TestAMQP_adjacentMessagesShareABatchAndAnAck(t *testing.T) {
 func TestAMQP_confirmWaitsForEveryStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.upgrade(t)
 		p := h.openAMQP(t).confirming()
 		for _, name := range []string{"s", "t"} {
 			p.declare(name)
@@ -167,10 +166,6 @@ func TestAMQP_brokenLinkFailsOnlyWhatWasSent(t *testing.T) {
 		n.wire.mend()
 		wantAck(p, 4, false)
 		n.leader.wantStored(t, "s", "0:a", "1:unknown", "2:held", "3:unsent")
-
-		p.send(1, &amqp091.BasicQos{PrefetchCount: 1}, &amqp091.BasicConsume{Queue: "s"})
-		want[*amqp091.BasicQosOK](p)
-		p.wantException(406, "no replica on this node")
 	})
 }
 
@@ -216,7 +211,6 @@ func TestAMQP_closeWaitsForHeldMessages(t *testing.T) {
 func TestAMQP_mirrorRefusesMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.upgrade(t)
 		p := h.openAMQP(t).confirming()
 		p.declare("s")
 		h.depose(t, "s")

@@ -26,7 +26,6 @@ func TestAMQP_resumesAtItsStart(t *testing.T) {
 			for _, requeues := range []bool{false, true} {
 				inTime(t, fmt.Sprintf("%s after %d messages, requeues %v", start, before, requeues), func(t *testing.T) {
 					h := serveReal(t, vfstest.NewMem(), "data", nil)
-					h.agree(t)
 					p := h.openAMQP(t).confirming()
 					p.declare("s")
 					var wanted []string
@@ -71,7 +70,6 @@ func TestAMQP_resumesAtItsStart(t *testing.T) {
 func TestAMQP_startAtZeroIsNoOffsetForStreamClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := serveTwo(t, nil)
-		n.agree(t)
 		n.created(t, "s")
 		n.leader.openAMQP(t).consume("s", "app", 9, automaticTracking, true)
 		for _, p := range []*peer{n.open(t), n.leader.open(t)} {
@@ -79,23 +77,6 @@ func TestAMQP_startAtZeroIsNoOffsetForStreamClients(t *testing.T) {
 		}
 		if offset, _, _ := n.leader.replica(t, "s").QueryOffset("app"); offset != tracking.AtStart {
 			t.Errorf("the leader has %d", offset)
-		}
-	})
-}
-
-// Nodes of release 0.3 would take the mark for an offset.
-func TestAMQP_startAtZeroWaitsForTheUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := serve(t, nil)
-		p := filled(t, h)
-		p.declare("empty")
-		p.consume("empty", "app", 9, automaticTracking, true)
-		p.consume("s", "other", 9, automaticTracking, true)
-		if offset, known, _ := h.replica(t, "empty").QueryOffset("app"); known {
-			t.Errorf("%d is stored", offset)
-		}
-		if offset, known, _ := h.replica(t, "s").QueryOffset("other"); !known || offset != 4 {
-			t.Errorf("the stored offset is %d (known: %v), want 4", offset, known)
 		}
 	})
 }

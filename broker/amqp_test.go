@@ -166,7 +166,6 @@ func TestAMQP_exceptions(t *testing.T) {
 func TestAMQP_declaresAndDeletes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.upgrade(t)
 		p := h.openAMQP(t).confirming()
 		p.declare("s", "x-max-length-bytes", 1_000_000)
 		p.publish("s", "a", "b")
@@ -484,7 +483,6 @@ func TestAMQP_connectionsShareCatchingUp(t *testing.T) {
 func TestAMQP_repeatedDeclarationCostsNoRaftEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.agree(t)
 		p := h.openAMQP(t)
 		declare := func() {
 			p.send(1, streamQueue("q"))
@@ -515,7 +513,6 @@ func FuzzAMQP(f *testing.F) {
 		synctest.Test(t, func(t *testing.T) {
 			memory := admission.NewBudget(64 << 20)
 			h := serve(t, func(c *broker.Config) { c.Memory = memory })
-			h.upgrade(t)
 			p := h.openAMQP(t)
 			p.declare("s")
 			go io.Copy(io.Discard, p)

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/amqp"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
@@ -299,12 +298,6 @@ func (p *amqpPeer) wantDeliveries(messages ...string) {
 		}
 	}
 	p.wantSilence()
-}
-
-// upgrade lets the catalog keep exchanges.
-func (n *fakeNode) upgrade(t testing.TB) {
-	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: catalog.ReleaseOf(catalog.Version)})
-	n.do(t, n.View().Raise())
 }
 
 // inTime runs a test in virtual time.

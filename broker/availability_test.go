@@ -57,7 +57,6 @@ func TestService(t *testing.T) {
 // serveShared is serve with the stream s, which has a second voter.
 func serveShared(t *testing.T, change func(*broker.Config)) (*server, chunk.Incarnation) {
 	h := serve(t, change)
-	h.upgrade(t)
 	p := h.openNamed(t, "peer")
 	p.create("s")
 	h.addReplica(t, "s", "other", "other:5552")

@@ -66,7 +66,7 @@ func TestSubscribe_answerHasItsOwnWrite(t *testing.T) {
 	}
 }
 
-// Real replicas take references of 1 to 255 bytes, as do the nodes of earlier releases.
+// Real replicas take references of 1 to 255 bytes.
 func TestReferences_emptyAndTooLong(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := forwardTo(t, serveReal(t, vfstest.NewMem(), "data", nil), nil)

@@ -23,21 +23,20 @@ const (
 	inFlightTime = 100 * time.Millisecond
 	// coalescedChunkBytesMax is the size of the largest chunk that is merged. Larger ones leave without a copy.
 	coalescedChunkBytesMax = 8 << 10
-	// propertyChunkSelector comes from programs that copy a stream chunk by chunk, such as a mirror of release 0.4.
+	// propertyChunkSelector comes from programs that copy a stream chunk by chunk.
 	propertyChunkSelector = "chunk_selector"
 )
 
-// coalesces reports whether a subscription may get several chunks in one frame. By default it must ask or
-// come from Millrace's own client, because several of RabbitMQ's clients drop the rest of a frame after an exception or
+// coalesces reports whether a subscription may get several chunks in one frame. By default it must ask,
+// as Millrace's own client does, because several of RabbitMQ's clients drop the rest of a frame after an exception or
 // at a rebalance.
-func coalesces(setting string, view *catalog.State, properties wire.Properties, ownClient bool) bool {
+func coalesces(setting string, view *catalog.State, properties wire.Properties) bool {
 	wanted, _ := properties.Get(wire.PropertyCoalesce)
 	if _, copies := properties.Get(propertyChunkSelector); copies || wanted == "false" {
 		return false
 	}
 	if setting == "auto" {
-		asks := wanted == "true" || ownClient // the client of release 0.5 sends no property
-		return asks && view.Founded() >= catalog.Release05
+		return wanted == "true" && view.Founded() >= catalog.Release05
 	}
 	return setting == "on"
 }

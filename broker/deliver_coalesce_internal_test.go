@@ -15,12 +15,9 @@ func TestCoalesce_autoNeedsARequest(t *testing.T) {
 	for _, request := range []string{"", "false", "true"} {
 		properties := wire.PropertiesFrom(map[string]string{wire.PropertyCoalesce: request})
 		for setting, want := range map[string]bool{"auto": request == "true", "on": request != "false", "off": false} {
-			if got := coalesces(setting, view, properties, false); got != want {
+			if got := coalesces(setting, view, properties); got != want {
 				t.Errorf("%s with the request %q: got %v", setting, request, got)
 			}
-		}
-		if got := coalesces("auto", view, properties, true); got != (request != "false") {
-			t.Errorf("Millrace's client with the request %q: got %v", request, got)
 		}
 	}
 }

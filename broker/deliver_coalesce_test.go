@@ -126,7 +126,7 @@ func TestCoalesce_sizeOfFrames(t *testing.T) {
 		"a small frame_max":   {setting: "on", frameMax: 8192, most: 8},
 		"off":                 {setting: "off", most: 1},
 		"an upgraded cluster": {properties: []string{wire.PropertyCoalesce, "true"}, most: 1},
-		"an older mirror":     {setting: "on", properties: []string{"chunk_selector", "all"}, most: 1},
+		"a copier":            {setting: "on", properties: []string{"chunk_selector", "all"}, most: 1},
 	} {
 		inTime(t, name, func(t *testing.T) {
 			h, replica := serveStream(t, func(c *broker.Config) {

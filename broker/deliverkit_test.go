@@ -57,10 +57,9 @@ func (r *fakeReplica) store(chunks ...chunk.Content) {
 	}
 }
 
-// serveStream starts an upgraded node with the stream "s".
+// serveStream starts a node with the stream "s".
 func serveStream(t testing.TB, change func(*broker.Config)) (*server, *fakeReplica) {
 	h := serve(t, change)
-	h.upgrade(t)
 	h.open(t).create("s")
 	s, _ := h.View().Stream("/", "s")
 	replica, _ := h.Replica(s.Incarnation)

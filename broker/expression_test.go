@@ -72,8 +72,6 @@ func TestExpression_isRefused(t *testing.T) {
 			want[*amqp091.BasicQosOK](c)
 			c.wantException(amqp091.PreconditionFailed, reason)
 		}
-		wantRefused(inEurope, "0.5.0 on all nodes")
-		h.upgrade(t)
 		wantRefused("x-sql:region = ", "the filter is refused")
 		for _, mistyped := range []string{"x-sql:", "x-sql:order-id = 'a'", "X-SQL:paid", " x-sql:paid", "x-sql :paid"} {
 			wantRefused(mistyped, "the filter is refused")
@@ -167,7 +165,6 @@ func (endlessReplica) Attach(segstore.Spec) (*segstore.Reader, error) {
 func TestExpression_aScanHoldsUpNoConfirmOrHeartbeat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		node := newFakeNode(t, vfstest.NewMem(), "data")
-		node.upgrade(t)
 		h := startBroker(t, node, endlessReplicas{node}, nil)
 		p, c := h.openAs(t, "guest", "guest", &wire.Tune{Heartbeat: 1}), h.openAMQP(t).confirming()
 		p.create("s")

@@ -62,8 +62,9 @@ func newFakeNode(t testing.TB, fs vfs.FS, dir string) *fakeNode {
 			n.releaseGroups()
 		}
 	}()
-	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d"})
+	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: catalog.Announce("")})
 	n.do(t, &catalog.CreateVHost{Name: "/"})
+	n.do(t, &catalog.RaiseVersion{To: catalog.Version})
 	n.addUser(t, "guest", "guest")
 	n.permit(t, "guest", "/", ".*", ".*", ".*")
 	return n

@@ -491,8 +491,6 @@ func TestGroup_missesAnotherTurn(t *testing.T) {
 	for _, absence := range []catalog.Reach{catalog.Disconnected, catalog.PresumedDown} {
 		synctest.Test(t, func(t *testing.T) {
 			h, publisher := serveGroup(t, nil)
-			h.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: "0.3.0"})
-			h.do(t, &catalog.RaiseVersion{To: catalog.Release03})
 			a := h.open(t)
 			a.join(1, "s")
 			a.becomes(1, true, fromNone)
@@ -570,7 +568,6 @@ func memberProperties(id, joins string) []string {
 func TestGroup_memberReplacesItself(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := serveGroup(t, nil)
-		h.upgrade(t)
 		old, other, back := h.open(t), h.open(t), h.open(t)
 		old.join(1, "s", memberProperties("a", "1")...)
 		old.becomes(1, true, wire.OffsetSpec{Type: wire.OffsetNext})

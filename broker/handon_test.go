@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -17,15 +16,8 @@ type storer struct {
 	t *testing.T
 }
 
-// agree lets the nodes use all that this release knows.
-func (n *fakeNode) agree(t *testing.T) {
-	n.do(t, &catalog.PutNode{ID: nodeName, Disk: "d", Version: catalog.Announce("")})
-	n.do(t, &catalog.RaiseVersion{To: catalog.Version})
-}
-
 func storing(t *testing.T) *storer {
 	n := serveTwo(t, nil)
-	n.agree(t)
 	n.created(t, "s")
 	s := &storer{n, n.open(t), t}
 	s.store(5)
@@ -63,7 +55,7 @@ func (s *storer) mended() {
 	eventually(s.t, "what was kept is sent", func() bool { return s.wire.asked(methodStoreLate) > before })
 }
 
-const methodStore, methodStoreLate broker.Method = 6, 11
+const methodStoreLate broker.Method = 11
 
 // What a client stores while the link to the leader's node is broken gets there
 // once it is back: the last of it, though the client stores nothing more.
@@ -172,7 +164,6 @@ func TestHandOn_successorWaits(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				h := serve(t, nil)
-				h.agree(t)
 				a, b := h.open(t), h.open(t)
 				a.create("s")
 				a.join(1, "s")
@@ -205,51 +196,6 @@ func TestHandOn_stopWaits(t *testing.T) {
 		s.replica(t, "s").pause(false)
 		if err := <-closed; err != nil || s.stored() != 6 {
 			t.Errorf("after the stop (%v) the offset is %d, want 6", err, s.stored())
-		}
-	})
-}
-
-// No node gets a late batch while one of them may not know it.
-func TestHandOn_besideAnOldNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		n := serveTwo(t, nil)
-		n.created(t, "s")
-		s := &storer{n, n.open(t), t}
-		s.store(5)
-		s.wantOffset(5)
-		s.replica(t, "s").pause(true)
-		s.store(6)
-		wantSettled(t, "the store is dropped", func() bool { return s.broker.Stats().OffsetsDropped == 1 })
-		if n := s.wire.asked(methodStoreLate); n != 0 {
-			t.Errorf("%d late batches were sent", n)
-		}
-	})
-}
-
-// Beside an old node, a store is resent after a broken link, unless another node has stored since.
-func TestHandOn_resentBesideAnOldNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		for _, overtaken := range []bool{false, true} {
-			n := serveTwo(t, nil)
-			n.created(t, "s")
-			s := &storer{n, n.open(t), t}
-			settled := func() bool { return s.broker.Stats().OffsetsHeld == 0 }
-			s.store(5)
-			wantSettled(t, "the entry node has a receipt", settled)
-			s.wire.cut()
-			s.store(7)
-			wantSettled(t, "the store meets the break", func() bool { return s.wire.lastMissed() == methodStore })
-			want := chunk.Offset(7)
-			if overtaken {
-				want = 3
-				s.leader.open(t).send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 3})
-				s.wantOffset(3)
-			}
-			s.wire.mend()
-			eventually(t, "the store is taken or dropped", settled)
-			if got := s.stored(); got != want || n.wire.asked(methodStoreLate) != 0 {
-				t.Errorf("stored is %d, want %d; %d late batches were sent", got, want, n.wire.asked(methodStoreLate))
-			}
 		}
 	})
 }

@@ -120,7 +120,6 @@ func TestSpool_stalledReadersDelayNobody(t *testing.T) {
 		inTime(t, name, func(t *testing.T) {
 			s := newSpooling(t)
 			h := serveTLS(t, s.configure, tls.NoClientCert)
-			h.upgrade(t)
 			h.open(t).create("s")
 			storePacked(h.replica(t, "s"))
 			s.stall(t, reader(t, h))()

@@ -228,7 +228,6 @@ func TestMemory_quietPublisherPassesBusyOnes(t *testing.T) {
 
 // fanOut binds new streams to amq.fanout.
 func (h *server) fanOut(t *testing.T, streams int) {
-	h.upgrade(t)
 	p := h.openAMQP(t)
 	for i := range streams {
 		name := fmt.Sprint("s", i)

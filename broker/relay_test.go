@@ -322,33 +322,6 @@ func TestRelay_sendsConsumersAway(t *testing.T) {
 	}
 }
 
-// Nodes of release 0.3 don't know the relay. The node asks the next replica, and finally refuses.
-func TestRelay_besideOldNodes(t *testing.T) {
-	inMesh(t, nil, func(t *testing.T, m *mesh) {
-		m.append(3, 8)
-		n := m.nodes["n4"]
-		m.locked(func() {
-			for _, node := range []string{"n1", "n2", "n3"} {
-				m.nodes[node].old = true
-			}
-		})
-		began := time.Now()
-		if code := n.open(t).subscribe(0, "s", first, 1); code != wire.CodeStreamNotAvailable {
-			t.Errorf("subscribe: %s", code)
-		}
-		p := n.openAMQP(t)
-		p.send(1, &amqp091.BasicQos{PrefetchCount: 1}, &amqp091.BasicConsume{Queue: "s"})
-		want[*amqp091.BasicQosOK](p)
-		p.wantException(amqp091.PreconditionFailed, "connect to a node that holds")
-		if took := time.Since(began); took > time.Second {
-			t.Errorf("the refusals took %s", took)
-		}
-		m.locked(func() { m.nodes["n1"].old = false })
-		n.consume().wantAll()
-		n.wantSource("n1")
-	})
-}
-
 func TestRelay_retentionAndDeletion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

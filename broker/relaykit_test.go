@@ -44,7 +44,6 @@ type meshNode struct {
 	cold  *vfstest.Cold // lies above files
 
 	silent  bool // it answers no request
-	old     bool // it knows no method of the relay
 	garbles bool // its chunks arrive damaged
 	sent    int  // bytes of chunks
 }
@@ -93,7 +92,6 @@ func meshOver(t *testing.T, first *fakeNode, leader broker.Replicas, change func
 		})
 		n.fakeNode = first
 	}
-	first.do(t, first.View().Raise())
 	return m
 }
 
@@ -213,7 +211,7 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 		return errLinkCut
 	}
 	m.waiting[q] = struct{}{}
-	silent, old := other.silent || n.silent, other.old
+	silent := other.silent || n.silent
 	m.mu.Unlock()
 	expiry := time.AfterFunc(time.Until(deadline), func() { m.end(q, 0, nil, errors.New("no answer in time")) })
 	answer := func(status broker.Status, body []byte) {
@@ -228,8 +226,6 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 	}
 	switch {
 	case silent:
-	case old && method >= broker.MethodRead:
-		other.broker.ServePeer(n.name, 99, body, answer)
 	case method == broker.MethodRead:
 		other.broker.ServeRead(n.name, body, func(status broker.Status, block *segstore.Chunk) {
 			got := append(buffer[:0], block.Data...)

@@ -26,7 +26,6 @@ func withHeaders(exchange, key, body string, pairs ...any) []byte {
 // serveRoutes returns a node with the streams a, b and c. Each is bound to amq.topic by its name.
 func serveRoutes(t *testing.T) (*server, *amqpPeer) {
 	h := serve(t, nil)
-	h.upgrade(t)
 	p := h.openAMQP(t).confirming()
 	for _, name := range []string{"a", "b", "c"} {
 		p.declare(name)

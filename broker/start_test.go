@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -177,7 +176,6 @@ func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
 		for member, other := range map[string]string{"n1": "n2", "n2": "n1"} {
 			t.Run(name+" on "+member, func(t *testing.T) {
 				inMesh(t, nil, func(t *testing.T, m *mesh) {
-					m.catalog.do(t, &catalog.RaiseVersion{To: catalog.Version})
 					activate := func() *peer {
 						p := m.nodes[member].open(t)
 						p.join(0, "s")
@@ -206,7 +204,6 @@ func TestSubscribe_aGroupResumesInsteadOfNext(t *testing.T) {
 func TestSubscribe_aGroupResumesInsideAChunk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := serve(t, nil)
-		h.agree(t)
 		p := h.open(t)
 		p.create("s")
 		h.fill(t, "s", 5)

@@ -142,7 +142,7 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 // openSubscription creates a subscription and registers it.
 func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subscription, error) {
 	view := s.broker.directory.View()
-	filter, err := filterOf(q.Properties, view)
+	filter, err := filterOf(q.Properties)
 	if err != nil {
 		return nil, err
 	}
@@ -153,7 +153,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 	sub := &subscription{
 		id: q.SubscriptionID, use: use, relay: relay, properties: shownProperties(q.Properties),
 		slot: slot{s.access.quota, &s.broker.stats.consumers}, log: &s.log, staysUntil: s.StaysUntil(use.stream.Incarnation),
-		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties, s.handshake.extended), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
+		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
 	}
 	sub.bytes = subscriptionBytes + propertiesBytes(sub.properties, q.Properties.Len()) + filter.Bytes()
 	sub.last.Store(-1)
@@ -226,7 +226,7 @@ func specOf(spec wire.OffsetSpec) segstore.Spec {
 }
 
 // filterOf reads a subscription's filter.
-func filterOf(properties wire.Properties, view *catalog.State) (cursor.Filter, error) {
+func filterOf(properties wire.Properties) (cursor.Filter, error) {
 	var values []string
 	unfiltered := false
 	for key, value := range properties.All() {
@@ -237,7 +237,7 @@ func filterOf(properties wire.Properties, view *catalog.State) (cursor.Filter, e
 			unfiltered = value == "true"
 		}
 	}
-	return cursor.NewFilter(values, unfiltered, view)
+	return cursor.NewFilter(values, unfiltered)
 }
 
 // credit allows more chunks. It is answered only with an error. As in RabbitMQ, the number is

@@ -3,8 +3,6 @@ package amqp
 import (
 	"cmp"
 	"crypto/rand"
-	"errors"
-	"fmt"
 	"math"
 	"slices"
 	"time"
@@ -146,7 +144,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 	if err != nil {
 		return err
 	}
-	if c.cursor.Filter, err = filterOf(arguments, s.client.Directory().View()); err != nil {
+	if c.cursor.Filter, err = filterOf(arguments); err != nil {
 		return err
 	}
 	if resumes {
@@ -160,9 +158,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 		return err
 	}
 	name := c.stream.Name
-	if c.relay, err = s.client.OpenRelay(name); errors.Is(err, route.ErrNoReplica) {
-		return fmt.Errorf("%w: connect to a node that holds %q, or upgrade one of those", err, name)
-	} else if err != nil {
+	if c.relay, err = s.client.OpenRelay(name); err != nil {
 		return err
 	}
 	if err = s.openCursor(c, spec); err != nil {
@@ -285,7 +281,7 @@ func specOf(arguments amqp091.Table, now time.Time) (segstore.Spec, error) {
 }
 
 // filterOf reads a consumer's filter.
-func filterOf(arguments amqp091.Table, view *catalog.State) (f cursor.Filter, _ error) {
+func filterOf(arguments amqp091.Table) (f cursor.Filter, _ error) {
 	unfiltered, err := flagOf(arguments, argumentUnfiltered)
 	filter, given := arguments.Get(argumentFilter)
 	if err != nil || !given {
@@ -303,7 +299,7 @@ func filterOf(arguments amqp091.Table, view *catalog.State) (f cursor.Filter, _ 
 		}
 		values = append(values, text)
 	}
-	if f, err = cursor.NewFilter(values, unfiltered, view); err != nil {
+	if f, err = cursor.NewFilter(values, unfiltered); err != nil {
 		return f, raise(amqp091.PreconditionFailed, "%v", err)
 	}
 	return f, nil

@@ -16,11 +16,11 @@ import (
 // "read-only" and "write-only".
 type client struct{ Rules }
 
-func newClient(t *testing.T, release string) *client {
+func newClient(t *testing.T) *client {
 	c := &client{Rules{View: catalog.New(), VHost: "/", User: "ada", StreamsPerNode: 6, May: func(a catalog.Action, name string) bool {
 		return !strings.Contains(name, "secret") && (!strings.HasSuffix(name, "-only") || name == a.String()+"-only")
 	}}}
-	err := cmp.Or(c.do(&catalog.CreateVHost{Name: "/"}, nil), c.do(&catalog.PutNode{ID: "n1", Disk: "d", Version: release}, nil))
+	err := cmp.Or(c.do(&catalog.CreateVHost{Name: "/"}, nil), c.do(&catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(catalog.Floor)}, nil))
 	if err = cmp.Or(err, c.do(c.View.Raise(), nil), c.create("read-only", catalog.Arguments{}), c.create("write-only", catalog.Arguments{})); err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func (c *client) play(t *testing.T, steps []step) {
 const stream = ` {"x-queue-type": "stream"}`
 
 func TestRules_queues(t *testing.T) {
-	newClient(t, "0.3.0").play(t, []step{
+	newClient(t).play(t, []step{
 		{"queue a", 406, "only streams"},
 		{`queue a {"x-queue-type": "quorum"}`, 406, "only streams"},
 		{"queue -" + stream, 406, "only streams"},
@@ -125,7 +125,7 @@ func TestRules_queues(t *testing.T) {
 
 // Each row is a client's call about an exchange, with its answer.
 func TestRules_exchanges(t *testing.T) {
-	newClient(t, "0.3.0").play(t, []step{
+	newClient(t).play(t, []step{
 		{"exchange? x", 404, ""},
 		{"exchange? -", 0, ""},
 		{"exchange? amq.topic", 0, ""},
@@ -174,26 +174,23 @@ func TestRules_exchanges(t *testing.T) {
 	})
 }
 
-// A super stream arrives in pieces, also while a node of the release before is a member.
+// A super stream arrives in pieces.
 func TestRules_superStream(t *testing.T) {
-	for _, release := range []string{"0.2.0", "0.3.0"} {
-		for _, declaration := range []string{`exchange s direct {"x-super-stream": true}`, "exchange s direct transient"} {
-			c := newClient(t, release)
-			c.play(t, []step{
-				{declaration, 0, ""}, {declaration, 0, ""},
-				{"queue s-0" + stream, 0, ""}, {"queue s-1" + stream, 0, ""}, {"queue s-2" + stream, 0, ""},
-				{`bind s s-1 1 {"x-stream-partition-order": "last"}`, 406, "whole number"},
-				{`bind s s-1 1 {"x-stream-partition-order": 1}`, 0, ""},
-				{`bind s s-0 0 {"x-stream-partition-order": 0}`, 0, ""},
-				{"bind s s-2 2", 0, ""}, {"unbind s s-2 2", 0, ""},
-			})
-			if super, ok := c.View.SuperStream("/", "s"); !ok || !slices.Equal(super.Streams(), []string{"s-0", "s-1"}) {
-				t.Errorf("%s on %s: %+v", declaration, release, super)
-			}
-			c.play(t, []step{{"delete s", 0, ""}, {"queue? s-0", 0, ""}})
+	for _, declaration := range []string{`exchange s direct {"x-super-stream": true}`, "exchange s direct transient"} {
+		c := newClient(t)
+		c.play(t, []step{
+			{declaration, 0, ""}, {declaration, 0, ""},
+			{"queue s-0" + stream, 0, ""}, {"queue s-1" + stream, 0, ""}, {"queue s-2" + stream, 0, ""},
+			{`bind s s-1 1 {"x-stream-partition-order": "last"}`, 406, "whole number"},
+			{`bind s s-1 1 {"x-stream-partition-order": 1}`, 0, ""},
+			{`bind s s-0 0 {"x-stream-partition-order": 0}`, 0, ""},
+			{"bind s s-2 2", 0, ""}, {"unbind s s-2 2", 0, ""},
+		})
+		if super, ok := c.View.SuperStream("/", "s"); !ok || !slices.Equal(super.Streams(), []string{"s-0", "s-1"}) {
+			t.Errorf("%s: %+v", declaration, super)
 		}
+		c.play(t, []step{{"delete s", 0, ""}, {"queue? s-0", 0, ""}})
 	}
-	newClient(t, "0.2.0").play(t, []step{{"exchange x topic", 406, "0.3.0"}, {"bind amq.topic write-only k", 406, "0.3.0"}})
 }
 
 func TestExchangeOf_declaresTheSame(t *testing.T) {

@@ -59,7 +59,7 @@ func canShareSync(q *kmsg.OffsetCommitRequest) bool {
 func (c *queuedCommits) answer(h *handlers, q *kmsg.OffsetCommitRequest) *kmsg.OffsetCommitResponse {
 	if c.codes == nil {
 		requests := c.begin()
-		c.codes = h.offsetCommit(q, lastOffsets(requests, h.keepsMetadata()))
+		c.codes = h.offsetCommit(q, lastOffsets(requests, !h.config.PacedCommits))
 		c.requestCount = len(requests)
 	}
 	own := c.storeAlone(h, q)
@@ -87,7 +87,7 @@ func (c *queuedCommits) storeAlone(h *handlers, q *kmsg.OffsetCommitRequest) map
 	if c.requestCount == 1 {
 		return nil
 	}
-	offsets := lastOffsets([]*kmsg.OffsetCommitRequest{q}, h.keepsMetadata())
+	offsets := lastOffsets([]*kmsg.OffsetCommitRequest{q}, !h.config.PacedCommits)
 	offsets = slices.DeleteFunc(offsets, func(o sentOffset) bool { return c.codes[o.topicPartition] != offsetMetadataTooLarge })
 	if len(offsets) == 0 {
 		return nil

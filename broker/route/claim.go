@@ -25,8 +25,7 @@ func decodeClaim(body []byte) (claimRequest, error) {
 	return q, endOf(&r)
 }
 
-// Claim passes a claim of a publisher name to the leader, and returns the name's owner. All nodes must
-// support metadata version 7 (release 0.6).
+// Claim passes a claim of a publisher name to the leader, and returns the name's owner.
 func (t *Target) Claim(name string, claim tracking.Claim) (tracking.Instance, error) {
 	if t.peer != nil {
 		q := claimRequest{nameQuery{t.Stream.Incarnation, t.Stream.Epoch, name}, claim}

@@ -22,8 +22,7 @@ func goldenRequests() map[string][]byte {
 	q := nameQuery{stream: 0x0102030405060708, epoch: 9, reference: "reader"}
 	at := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtOffset, Offset: 14}}
 	since := resolution{stream: 0x0102030405060708, spec: segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: 15}}
-	s := offsetUpdate{stream: 0x0102030405060708, epoch: 9, since: 20, offset: 11, consumerName: "reader"}
-	taken := storeReceipt{stream: 0x0102030405060708, epoch: 9, position: 21}
+	s := offsetUpdate{stream: 0x0102030405060708, epoch: 9, offset: 11, consumerName: "reader"}
 	late := tracking.Batch{Stream: 0x0102030405060708, To: tracking.Leader{Epoch: 9}, Stores: []tracking.Held{
 		{Ref: "reader", Offset: 11, Since: 25, Age: 26, Cleared: 8},
 	}}
@@ -51,7 +50,6 @@ func goldenRequests() map[string][]byte {
 		"close":    appendU64(nil, 10, 12),
 		"question": q.append(nil),
 		"store":    s.append(s.append(nil)),
-		"stored":   taken.append(nil),
 		"known":    appendKnown(nil, 13, true),
 		"unknown":  appendKnown(nil, 13, false),
 		"extent":   appendU64(nil, 0x0102030405060708),

@@ -108,8 +108,7 @@ func (s *Server) offset(body []byte, reply replyFunc) {
 	})
 }
 
-// StoreIfAbsent stores an offset under a consumer name unless that name already has one, and waits for the commit. All
-// nodes must support metadata version 5 (release 0.4).
+// StoreIfAbsent stores an offset under a consumer name unless that name already has one, and waits for the commit.
 func (t *Target) StoreIfAbsent(consumerName string, value chunk.Offset) error {
 	one := offsetUpdate{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: value, consumerName: consumerName}
 	if t.peer != nil {

@@ -64,7 +64,7 @@ var errRecovered = fmt.Errorf("%w: it was recovered, and may have lost messages"
 // OpenRelay returns the Relay of a stream, once that has a source. It waits at most for the timeout. The
 // caller must release it.
 //
-// Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica if no node with a replica can relay.
+// Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica on a node that has neither a replica nor peers.
 func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, timeout time.Duration) (*Relay, error) {
 	stream, ok := r.config.Catalog.View().Stream(vhost, name)
 	switch {

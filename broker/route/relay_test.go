@@ -93,9 +93,9 @@ func TestPick(t *testing.T) {
 		{"back to the own rack", "far", ago{"rack": shunFor}, "rack"},
 		{"away from a poor one", "here", nil, "rack"},
 	} {
-		now, failures := time.Now(), map[string]failure{}
+		now, failures := time.Now(), map[string]time.Time{}
 		for node, since := range row.failed {
-			failures[node] = failure{at: now.Add(-since)}
+			failures[node] = now.Add(-since)
 		}
 		if got := pick(list, failures, row.current, now); got != row.want {
 			t.Errorf("%s: %q, want %q", row.name, got, row.want)

@@ -131,7 +131,7 @@ func (rs *relays) peerGone(node string) {
 	rs.mu.Lock()
 	defer rs.unlock()
 	for _, r := range rs.byStream {
-		r.fail(node, ErrUnavailable)
+		r.fail(node)
 	}
 }
 
@@ -148,7 +148,7 @@ func (rs *relays) advanced(node string, body []byte) error {
 		case r == nil || !r.follows(node):
 			rs.upstream(node).watch(p.stream, false) // the last such request may have been lost
 		case !p.readable:
-			r.fail(node, ErrUnavailable)
+			r.fail(node)
 		default:
 			r.heard(node, p)
 		}

@@ -22,8 +22,7 @@ import (
 const AtEnd chunk.Offset = math.MaxUint64
 
 // Resume is QueryOffset for a group that has answered "next". If a query has found no offset since the member was
-// asked, the leader first stores start as the group's position. All nodes must run release 0.6, or 0.7 for a start
-// other than AtEnd.
+// asked, the leader first stores start as the group's position.
 func (t *Target) Resume(group string, asked time.Time, start chunk.Offset) (offset chunk.Offset, known bool, err error) {
 	if err := t.awaitOwnStore(group); err != nil {
 		return 0, false, err
