@@ -29,8 +29,8 @@ func (c *Conn) QueryPosition(ctx context.Context, reference, stream string) (nex
 	}
 }
 
-// StorePosition is StoreOffset for the offset at which the consumer goes on. RabbitMQ, and Millrace
-// before 0.5, can't store the position 0, so it sends them nothing in that case.
+// StorePosition is StoreOffset for the offset at which the consumer goes on. RabbitMQ can't store the
+// position 0, so it gets nothing in that case.
 func (c *Conn) StorePosition(reference, stream string, next uint64) error {
 	switch {
 	case next > 0:

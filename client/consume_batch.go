@@ -39,7 +39,7 @@ type BatchOptions struct {
 	HandlerTimeout time.Duration
 
 	// Filter is an SQL expression, such as "region = 'eu' AND total > 100". The broker delivers only the
-	// messages that match. A broker other than Millrace 0.5 or later gives ErrExpression.
+	// messages that match. A broker other than Millrace gives ErrExpression.
 	Filter string
 	// FilterValues lets any broker skip the chunks in which no message has one of these as its
 	// Message.FilterValue. The remaining chunks may hold other messages too.

@@ -76,11 +76,11 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 		return nil, err
 	}
 	cfg.Properties = cfg.properties(&c.Server)
-	expression, err := c.Server.checkExpression(cfg.Properties)
+	hasExpression, err := c.Server.checkExpression(cfg.Properties)
 	switch {
 	case err != nil:
 		return nil, err
-	case cfg.Credit == 0 && expression != nil:
+	case cfg.Credit == 0 && hasExpression:
 		cfg.Credit = expressionCredit
 	case cfg.Credit == 0:
 		cfg.Credit = 10
@@ -109,7 +109,7 @@ func (c *Conn) Subscribe(ctx context.Context, cfg ConsumerConfig) (*Consumer, er
 	default:
 		c.consumers[s.id].CompareAndSwap(s, nil)
 	}
-	return nil, explainRefusal(err, expression)
+	return nil, err
 }
 
 // abandon unsubscribes in the background, because the broker may still have the subscription. Until it

@@ -27,30 +27,23 @@ func (cfg *ConsumerConfig) properties(server *Server) map[string]string {
 	return all
 }
 
-// checkExpression returns a subscription's expression or nil, and refuses one that would not work. A broker's
+// checkExpression reports whether a subscription has an expression, and refuses one that would not work. A broker's
 // own refusal has no reason. Worse, other brokers would take the expression for a filter value, and skip its matches.
-func (s *Server) checkExpression(properties map[string]string) (found *sqlfilter.Expression, err error) {
+func (s *Server) checkExpression(properties map[string]string) (found bool, _ error) {
 	for key, value := range properties {
 		if !sqlfilter.IsExpression(value) || !strings.HasPrefix(key, "filter.") {
 			continue
 		}
-		if found != nil {
-			return nil, fmt.Errorf("%w: there are two expressions; join them with AND or OR", ErrExpression)
+		if found {
+			return false, fmt.Errorf("%w: there are two expressions; join them with AND or OR", ErrExpression)
 		}
-		if found, err = sqlfilter.ParseValue(value); err != nil {
-			return nil, fmt.Errorf("%w: %w", ErrExpression, err)
+		if _, err := sqlfilter.ParseValue(value); err != nil {
+			return false, fmt.Errorf("%w: %w", ErrExpression, err)
 		}
+		found = true
 	}
-	if found != nil && s.Properties[wire.PropertyExpressions] != "true" {
-		return nil, fmt.Errorf("%w: an expression needs Millrace 0.5 or later on all nodes", ErrExpression)
+	if found && s.Properties[wire.PropertyExpressions] != "true" {
+		return false, fmt.Errorf("%w: an expression needs a Millrace broker", ErrExpression)
 	}
 	return found, nil
-}
-
-// explainRefusal adds the likely reason why a broker has refused an expression that is valid here.
-func explainRefusal(err error, expression *sqlfilter.Expression) error {
-	if Code(err) == wire.CodePreconditionFailed && expression != nil && expression.ReadsKey() {
-		return fmt.Errorf("%w; note that m.routing_key needs Millrace 0.9 or later on all nodes", err)
-	}
-	return err
 }

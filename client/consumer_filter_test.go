@@ -13,10 +13,10 @@ func TestSubscribe_refusesAnExpressionThatWouldNotWork(t *testing.T) {
 	c := filled(t).dial(func(*Config) {})
 	asValue := map[string]string{"filter.0": "x-sql:total > 1"}
 	for reason, cfg := range map[string]ConsumerConfig{
-		"needs Millrace 0.5": {Expression: "total > 1"},
-		"on all nodes":       {Properties: asValue},
-		"two expressions":    {Expression: "total > 1", Properties: asValue},
-		"invalid":            {Expression: "total >"},
+		"needs a Millrace": {Expression: "total > 1"},
+		"Millrace broker":  {Properties: asValue},
+		"two expressions":  {Expression: "total > 1", Properties: asValue},
+		"invalid":          {Expression: "total >"},
 	} {
 		cfg.Stream = "s"
 		cfg.Offset = wire.FromOffset(0)

@@ -74,7 +74,7 @@ func (c *Client) declare(ctx context.Context, name string, written map[string]st
 		if !renamed || Code(err) != wire.CodePreconditionFailed || !exists(ctx, conn, name) {
 			return err
 		}
-		// An earlier release may have created the stream without the limit.
+		// An earlier release of this client may have created the stream without the limit.
 		if err = create(conn, given); Code(err) == wire.CodeStreamAlreadyExists {
 			c.options.Log.Warn("the stream exists without max-bytes; millrace stream retention sets it", "stream", name)
 		}

@@ -38,7 +38,7 @@ var (
 	// ErrExpression: a filter expression is invalid, or the broker does not know expressions.
 	ErrExpression = errors.New("the filter is refused")
 	// ErrAlarm: a disk or memory alarm refuses new publishers. A Client or ReliablePublisher waits for its end, and
-	// returns this only after its timeout. Brokers other than Millrace 0.6 or later give only the code.
+	// returns this only after its timeout. Brokers other than Millrace give only the code.
 	ErrAlarm = errors.New("publishers are stopped")
 	// ErrOrder: a publishing id that is not above the one before.
 	ErrOrder = errors.New("publishing ids must increase")

@@ -13,7 +13,7 @@ import (
 
 // CommitOffset stores an offset and its metadata for a client that waits (rule F11 in replication/PROTOCOL.md). It calls
 // done once, from any goroutine: with nil when a committed chunk holds this value or a later one. Only the leader of
-// the epoch takes it. Metadata may be given only if all nodes run release 0.10.
+// the epoch takes it.
 //
 // After ErrReferenceLength, ErrMetadataLength, ErrMetadataFull and ErrStuck, nothing has changed. After ErrNotLeader,
 // ErrUnavailable, ErrClosed or a *RefusedError, the value may or may not persist.

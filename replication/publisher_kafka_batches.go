@@ -37,7 +37,8 @@ type batchOutcome struct {
 //	overlaps one, or precedes all five      ErrSequenceReused
 //	is older, and fewer are remembered      none: the leader drops the records that it has, and stores the rest
 //
-// The last row is for a log that has lost the batches, as in a restore, or has only the first half of a very large one.
+// The last row is for a log that has lost the batches, as in a restore, or was written before 0.10, or has only the
+// first half of a very large one.
 func judgeBatch(stored tracking.Sequence, first uint64, count int) batchOutcome {
 	switch {
 	case stored.Last == 0:

@@ -112,7 +112,7 @@ func TestKafkaBatches_resentWhileTheChunkIsOpen(t *testing.T) {
 	}
 }
 
-// A log without batches, as after a restore, goes by the sequences alone.
+// A log without batches, as after a restore or from release 0.9, goes by the sequences alone.
 func TestKafkaBatches_thatTheLogDoesNotRemember(t *testing.T) {
 	f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
 	p := f.declare(kafkaName(1))

@@ -52,7 +52,7 @@ func (b *KafkaBatches) Records() (sum uint64) {
 
 // BatchesAfter returns the publisher's batches after a trailer's item, which lists those of its own chunk.
 //
-// Not every writer of a sequence knows batches: a restore does not, nor does a mirror of an older cluster. The earlier
+// Not every writer of a sequence knows batches: a restore does not, nor did the releases before 0.10. The earlier
 // batches would then no longer end at the sequence, so they stay only if the listed ones continue them. An item that
 // repeats the sequence and lists nothing does that too.
 func (s Sequence) BatchesAfter(sequence uint64, listed KafkaBatches) KafkaBatches {

@@ -11,7 +11,7 @@ import (
 //
 // The value takes the place of an offset in the log, so it is replicated like one, and the first store
 // replaces it. It is no offset: only clients that know wire.StoredAtStart may see it. It is not the highest
-// number, because operators store that one. Nodes of release 0.3 don't know it, so it needs metadata version 5.
+// number, because operators store that one.
 const AtStart chunk.Offset = 0xFFFF_FFFF_5A45_524F // ends in "ZERO"
 
 // Before returns what a reference must hold for its consumer to go on at next.

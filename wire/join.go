@@ -5,7 +5,7 @@ import "encoding/binary"
 // JoinPublishes extends a Publish with the entries of the frames that are buffered behind it.
 // payload must be the last result of Next, and p its decoded form. JoinPublishes updates p, and
 // returns the payload that a client would have sent for all those entries in one frame. Its count
-// is right even if the client's was not, because a leader of release 0.2 checks it.
+// is right even if the client's was not.
 //
 // It takes only valid Publish frames of the same publisher and version whose entries are all
 // accepted, and lets the payload grow to at most bytesMax. Next returns the first other frame.

@@ -51,8 +51,7 @@ const (
 	StatLastChunkID      = "last_chunk_id"
 	StatCommittedChunkID = "committed_chunk_id"
 	StatCommittedOffset  = "committed_offset"
-	// StatIncarnation tells a stream from an earlier one of the same name. RabbitMQ and
-	// older versions of Millrace don't send it.
+	// StatIncarnation tells a stream from an earlier one of the same name. RabbitMQ does not send it.
 	StatIncarnation = "incarnation"
 	// StatMirror is 1 for a mirror, which takes no publishers. Other streams lack it.
 	StatMirror = "mirror"

@@ -56,10 +56,7 @@ func (p *Position) Store(nowMS int64) (offset uint64, ok bool) {
 }
 
 // ReadTo returns the offset below which a connection's subscription has had all its matches, given the stream's statistics
-// on that connection. It returns 0 for nodes before 0.5, which have no timelines and may report too much.
+// on that connection. It returns 0 for other brokers, which don't say.
 func ReadTo(stats map[string]int64) uint64 {
-	if _, exact := stats[wire.StatTimeline]; !exact {
-		return 0
-	}
 	return uint64(max(min(stats[wire.StatReadTo], stats[wire.StatCommittedOffset]+1), 0))
 }

@@ -13,9 +13,6 @@ const (
 	fewFields = 6
 )
 
-// ReadsKey reports whether the expression names m.routing_key, which releases before 0.9 refuse.
-func (e *Expression) ReadsKey() bool { return e.fields.key != nil }
-
 // Match reports whether the expression is TRUE for an encoded message. nowMillis is the value of
 // UTC(). Fields that can't be read are NULL.
 func (e *Expression) Match(message []byte, nowMillis int64) bool {
