@@ -288,7 +288,7 @@ func TestCompose(t *testing.T) {
 	contains(t, machines[2].consume(), "after")
 }
 
-// The .env of release 0.2 has no ADMIN_PASSWORD.
+// A cluster that has its users needs no ADMIN_PASSWORD in .env.
 func TestCompose_withoutAnAdministrator(t *testing.T) {
 	project, err := loader.LoadWithContext(t.Context(), types.ConfigDetails{
 		ConfigFiles: []types.ConfigFile{{Filename: "compose.yaml"}}, Environment: types.Mapping{"CLUSTER_SECRET": clusterSecret},

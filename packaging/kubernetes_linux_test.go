@@ -146,9 +146,8 @@ func TestKubernetes_upgrade(t *testing.T) {
 	n.run(`$TEST_KUBE_LOAD "$PREVIOUS_DIST"/*_` + host.arch + ".image.tar")
 	n.install("./millrace-"+versionOf(t)+".tgz", `"$PREVIOUS_DIST"/millrace-*.tgz`)
 	before := n.members(3)
-	// A Kafka port that waits for the last old node must not hold up the roll.
 	n.survive("the upgrade", upgrade+"--set kafka.enabled=true")
-	n.await("kubectl logs millrace-2 | grep -E 'the Kafka port is open|· Kafka [^·]*· try'")
+	n.await("kubectl logs millrace-2 | grep -E '· Kafka [^·]*· try'")
 	for i, m := range n.members(3) {
 		if m.Version != versionOf(t) || m.Version == before[i].Version {
 			t.Errorf("%v has become %v", before[i], m)
