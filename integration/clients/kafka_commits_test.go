@@ -20,19 +20,19 @@ const (
 	commitsPerStage = 50
 )
 
-// Java and franz-go commit all the time through each node, while three nodes are upgraded from 0.9. Each node leads a
-// partition, so each commit in the mixed cluster reaches leaders of both releases.
+// Java and franz-go commit all the time through each node, while three nodes are upgraded from the last release.
+// Each node leads a partition, so each commit in the mixed cluster reaches leaders of both releases.
 //
-// A clean stop writes even the offsets that 0.9 has only acknowledged. So all nodes are also killed in each mixed stage.
+// A clean stop writes even the offsets that are only acknowledged. So all nodes are also killed in each mixed stage.
 func TestKafkaCommits_upgrade(t *testing.T) {
 	needKafkaApplications(t)
 	java := countingClientNamed("kafka-java").install(t)
-	c := startRuleClusterOf(t, harness.Release09, false)
+	c := startRuleClusterOf(t, harness.LastRelease, false)
 	first := c.Nodes[0]
 	second := c.Nodes[1]
 	last := c.Nodes[2]
 	createBothTopics(t, first, topicPartitions)
-	r := &commitRun{t: t, cluster: c, upgraded: map[string]time.Time{}}
+	r := &commitRun{t: t, cluster: c}
 	for _, n := range c.Nodes {
 		r.add("java-"+n.Name, n, startJavaCommitClient(t, java, c.addrs, "java-"+n.Name))
 		r.add("franz-"+n.Name, n, newFranzCommitClient(t, c, "franz-"+n.Name))
@@ -46,20 +46,17 @@ func TestKafkaCommits_upgrade(t *testing.T) {
 		r.spread()
 	}
 
-	// This producer's connection stays open while the leaders begin to remember batches.
+	// This producer's connection stays open while the upgrade ends.
 	const purged = secondTopic + "-0"
 	moveLeaders(t, first, purged)
 	producer := newPurgingProducer(t, c.addrs, secondTopic, 0, c.dialer("purging"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	producer.send(1, 15)
 	lastUpgrade := time.Now()
 	r.upgrade(last)
-	for _, n := range c.Nodes {
-		rig.Eventually(t, n.Name+" knows that all nodes are upgraded", func() bool { return askTopicIDs(t, n)[0] != [16]byte{} })
-	}
-	r.locked(func() { r.keepsMetadata = true })
+	upgraded := time.Now()
 	r.awaitCommits(func(*committer, ruleCall) bool { return true })
 	halt()
-	r.report(lastUpgrade)
+	r.report(lastUpgrade, upgraded)
 
 	producer.send(1, 15)
 	if call := c.lastCall("purging", kmsg.Produce); call.node != first.Name || call.connected.After(lastUpgrade) {
@@ -76,9 +73,7 @@ type commitRun struct {
 	// gate is held for reading from the read-back of one commit to the answer of the next.
 	gate sync.RWMutex
 
-	mu            sync.Mutex           // guards the fields below, and the committers' counts
-	upgraded      map[string]time.Time // by node: when its process of 0.9 had ended
-	keepsMetadata bool
+	mu sync.Mutex // guards the committers' counts
 }
 
 type committer struct {
@@ -87,26 +82,16 @@ type committer struct {
 	client commitClient
 
 	acknowledged []acknowledgedCommit
-	failed       int
-	// The lost commits are counted by the release of the node that has acknowledged them.
-	lostByOld, lostByUpgraded int
+	failed, lost int
 }
 
 type acknowledgedCommit struct {
-	position      groupPosition
-	call          ruleCall
-	byUpgraded    bool
-	keepsMetadata bool // all nodes were upgraded when it began
+	position groupPosition
+	call     ruleCall
 }
 
 func (r *commitRun) add(name string, home *harness.Node, client commitClient) {
 	r.committers = append(r.committers, &committer{name: name, home: home, client: client})
-}
-
-func (r *commitRun) locked(do func()) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	do()
 }
 
 func (r *commitRun) start() (halt func()) {
@@ -137,7 +122,6 @@ func (r *commitRun) start() (halt func()) {
 // commit returns nil if the commit fails.
 func (r *commitRun) commit(c *committer, offset int64) *acknowledgedCommit {
 	commit := acknowledgedCommit{position: groupPosition{offset: offset, metadata: fmt.Sprint("note-", offset)}}
-	r.locked(func() { commit.keepsMetadata = r.keepsMetadata })
 	err := c.client.commit(commit.position)
 	commit.call = r.cluster.lastCall(c.name, kmsg.OffsetCommit)
 	r.mu.Lock()
@@ -148,8 +132,6 @@ func (r *commitRun) commit(c *committer, offset int64) *acknowledgedCommit {
 		}
 		return nil
 	}
-	since, upgraded := r.upgraded[commit.call.node]
-	commit.byUpgraded = upgraded && commit.call.answered.After(since)
 	c.acknowledged = append(c.acknowledged, commit)
 	return &commit
 }
@@ -163,20 +145,13 @@ func (r *commitRun) readBack(c *committer, commit *acknowledgedCommit) {
 		r.t.Errorf("K5: %s can't fetch its offsets: %v, %v", c.name, positions, err)
 		return
 	}
-	isWrong := func(got groupPosition) bool {
-		dropsMetadata := !commit.keepsMetadata && got == groupPosition{offset: commit.position.offset}
-		return got != commit.position && !dropsMetadata
+	if !slices.ContainsFunc(positions, func(got groupPosition) bool { return got != commit.position }) {
+		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	switch {
-	case !slices.ContainsFunc(positions, isWrong):
-	case commit.byUpgraded:
-		if c.lostByUpgraded++; c.lostByUpgraded == 1 {
-			r.t.Errorf("K4: %s has committed %v through the upgraded %s, and then got %v", c.name, commit.position, commit.call.node, positions)
-		}
-	default:
-		c.lostByOld++
+	if c.lost++; c.lost == 1 {
+		r.t.Errorf("K4: %s has committed %v through %s, and then got %v", c.name, commit.position, commit.call.node, positions)
 	}
 }
 
@@ -219,7 +194,6 @@ func (r *commitRun) upgrade(n *harness.Node) {
 	r.t.Log("upgrading", n.Name)
 	n.Stop()
 	r.awaitCommits(func(_ *committer, call ruleCall) bool { return call.node != n.Name })
-	r.locked(func() { r.upgraded[n.Name] = time.Now() })
 	harness.Must(r.t, n.TryUpgrade())
 	awaitHealthyCluster(r.t, r.cluster.Cluster)
 }
@@ -237,28 +211,20 @@ func (r *commitRun) killAll() {
 	awaitHealthyCluster(r.t, r.cluster.Cluster)
 }
 
-// report needs halted clients.
-func (r *commitRun) report(lastUpgrade time.Time) {
+// report needs halted clients. It gets the times at which the last node's upgrade began and ended.
+func (r *commitRun) report(began, ended time.Time) {
 	r.t.Helper()
 	onOldConnections := 0
 	for _, c := range r.committers {
-		var byUpgraded, withMetadata int
 		for _, commit := range c.acknowledged {
-			if commit.byUpgraded {
-				byUpgraded++
-			}
-			if commit.keepsMetadata {
-				withMetadata++
-			}
-			if commit.keepsMetadata && commit.call.connected.Before(lastUpgrade) {
+			if commit.call.connected.Before(began) && commit.call.sent.After(ended) {
 				onOldConnections++
 			}
 		}
-		r.t.Logf("FIGURE %s, %s: %d commits failed; %d through 0.9, %d of them lost; %d through upgraded nodes, %d of them lost; %d had to keep their metadata",
-			r.t.Name(), c.name, c.failed, len(c.acknowledged)-byUpgraded, c.lostByOld, byUpgraded, c.lostByUpgraded, withMetadata)
+		r.t.Logf("FIGURE %s, %s: %d commits failed; %d were acknowledged, and %d of those lost", r.t.Name(), c.name, c.failed, len(c.acknowledged), c.lost)
 	}
 	retried := r.cluster.callsThat(func(call ruleCall) bool { return call.key == kmsg.OffsetCommit && call.code != 0 })
-	r.t.Logf("FIGURE %s: the libraries got %d errors for commits; %d commits had to keep their metadata on a connection from before the last upgrade",
+	r.t.Logf("FIGURE %s: the libraries got %d errors for commits; %d later commits used a connection from before the last upgrade",
 		r.t.Name(), len(retried), onOldConnections)
 	if onOldConnections == 0 {
 		r.t.Error("no client has kept its connection through the last upgrade")

@@ -115,13 +115,13 @@ func wantLeader(t *testing.T, c *harness.Cluster, want *harness.Node, streams ..
 	}
 }
 
-// The topics get their ids at the end of a rolling upgrade from 0.9. Leaders move before and after that.
+// The topics keep their ids through a rolling upgrade from the last release. Leaders move during and after it.
 //
 // A node also serves the partitions that it does not lead, so a client that ignores a new leader shows that only
 // when the former one is down. That is why the clients must catch up while each node is away.
 func TestKafkaRunning_upgrade(t *testing.T) {
 	programs := installRunningPrograms(t)
-	c := harness.Release09.StartCluster(t, 3, harness.WithKafka)
+	c := harness.LastRelease.StartCluster(t, 3, harness.WithKafka)
 	r := newTopicsRun(t, c.Nodes[0], c.KafkaAddrs()...)
 	halt := programs.start(r)
 	leadAllAt := func(n *harness.Node) {
@@ -137,17 +137,14 @@ func TestKafkaRunning_upgrade(t *testing.T) {
 
 	awaitHealthyCluster(t, c)
 	last := c.Nodes[2]
+	ids := askTopicIDs(t, last)
 	for _, n := range c.Others(last) {
 		restartUpgraded(n)
 		leadAllAt(n)
 		leadAllAt(last)
-		wantTopicIDs(t, topicIDs{}, c.Nodes...)
+		wantTopicIDs(t, ids, c.Nodes...)
 	}
 	restartUpgraded(last)
-	for _, n := range c.Nodes {
-		rig.Eventually(t, n.Name+" gives ids", func() bool { return askTopicIDs(t, n)[0] != [16]byte{} })
-	}
-	ids := askTopicIDs(t, last)
 	for _, n := range c.Nodes {
 		leadAllAt(n)
 		restartUpgraded(n)
@@ -220,8 +217,8 @@ func TestKafkaRunning_switch(t *testing.T) {
 		}
 		s.finish()
 	})
-	t.Run("from-0.9", func(t *testing.T) {
-		s := startSwitchedSites(t, programs, harness.Release09.StartCluster, harness.StartCluster)
+	t.Run("from-the-last-release", func(t *testing.T) {
+		s := startSwitchedSites(t, programs, harness.LastRelease.StartCluster, harness.StartCluster)
 		s.switchOver("dr")
 		s.finish()
 	})

@@ -1,9 +1,6 @@
 package goclient
 
 import (
-	"errors"
-	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -93,28 +90,5 @@ func TestAMQP_startSurvives(t *testing.T) {
 		check(t, b)
 		b.Run("mirror promote dr --force")
 		check(t, b)
-	})
-	t.Run("release 0.3", func(t *testing.T) {
-		old := rig.Site{T: t, Node: harness.Release03.Start(t)}
-		old.Expect(1, "upgrade all nodes", "restore", backup)
-		byOld := func(args ...string) (string, error) {
-			command := exec.Command(harness.Release03.Binary(t), args...)
-			command.Env = []string{"MILLRACE_PROFILE=none", "MILLRACE_FROM_PASSWORD=" + rig.SourcePassword}
-			out, err := command.CombinedOutput()
-			return string(out), err
-		}
-		if out, err := byOld("restore", backup, "--addr", old.HTTP); err == nil || !strings.Contains(out, "version 3") {
-			t.Errorf("its restore says %v: %s", err, out)
-		}
-		if out, err := byOld(append(strings.Fields(from), "--addr", old.HTTP)...); err != nil {
-			t.Fatalf("%v: %s", err, out)
-		}
-		rig.Retry(t, time.Minute, func() error {
-			var list []admin.TrackingEntry
-			if err := old.Call("GET", "/api/v1/streams/%2F/orders/tracking", nil, &list); err != nil || len(list) != 1 || list[0].Name != "late" {
-				return errors.Join(err, fmt.Errorf("its mirror has %+v", list))
-			}
-			return nil
-		})
 	})
 }

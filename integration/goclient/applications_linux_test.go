@@ -9,7 +9,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -130,33 +129,22 @@ func wantOnlyAStuckConsumersAlert(t *testing.T, n *harness.Node, stream string) 
 	}
 }
 
-// The recorded results are still what RabbitMQ and the releases deliver. -record rewrites them.
+// The recorded results are still what RabbitMQ delivers. -record rewrites them, and keeps those of the releases.
 func TestApplications_onOtherBrokers(t *testing.T) {
-	addresses := map[string]string{"rabbitmq": "127.0.0.1:" + freePort()}
-	startRabbit(t, "stream.listeners.tcp.1 = "+addresses["rabbitmq"], "stream.advertised_host = 127.0.0.1", "log.console.level = critical")
-	for _, release := range []*harness.Release{harness.Release05, harness.Release06} {
-		addresses[release.Name] = release.Start(t, "--log-level=warn").Stream
+	address := "127.0.0.1:" + freePort()
+	startRabbit(t, "stream.listeners.tcp.1 = "+address, "stream.advertised_host = 127.0.0.1", "log.console.level = critical")
+	results := applications.Recorded("rabbitmq")
+	for name, program := range installApplications(t) {
+		got := playApplications(t, &applications.Play{Client: name, Program: program, Address: address})
+		if differences := applications.Differences(name, got, results); len(differences) > 0 && !*record {
+			t.Error(strings.Join(differences, "\n"))
+		}
+		maps.Copy(results, got)
+		t.Logf("FIGURE %s applications on RabbitMQ: %d of %d miss a message that was published after their subscription",
+			name, len(applications.MissedEarly(name, got)), len(got))
 	}
-	programs := installApplications(t)
-	byBroker := map[string]applications.Results{}
-	var brokers sync.WaitGroup
-	for broker, address := range addresses {
-		results := applications.Recorded(broker)
-		byBroker[broker] = results
-		brokers.Go(func() {
-			for name, program := range programs {
-				got := playApplications(t, &applications.Play{Client: name, Program: program, Address: address})
-				if differences := applications.Differences(name, got, results); len(differences) > 0 && !*record {
-					t.Errorf("on %s:\n%s", broker, strings.Join(differences, "\n"))
-				}
-				maps.Copy(results, got)
-				t.Logf("FIGURE %s applications on %s: %d of %d miss a message that was published after their subscription",
-					name, broker, len(applications.MissedEarly(name, got)), len(got))
-			}
-		})
-	}
-	brokers.Wait()
 	if *record {
+		byBroker := map[string]applications.Results{"rabbitmq": results, "0.5": applications.Recorded("0.5"), "0.6": applications.Recorded("0.6")}
 		harness.Must(t, os.WriteFile("differential/applications/testdata/received.txt", []byte(applications.Record(byBroker)), 0o644))
 	}
 }

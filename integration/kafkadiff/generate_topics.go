@@ -78,7 +78,7 @@ func (g *generator) createTopic(t *topicModel) {
 		t.partitions = append(t.partitions, &partitionModel{topic: t.name, number: number})
 	}
 	q := g.newTopic(t.name, count)
-	q.Version = min(q.Version, plainCreationMax) // so that release 0.9 can run most of the program too
+	q.Version = min(q.Version, plainCreationMax)
 	g.add(q)
 	g.readTopicBack(t.name)
 }

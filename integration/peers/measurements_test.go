@@ -26,7 +26,7 @@ var (
 	confirmP999  = metric{"confirm p99.9", " ms"}
 	confirmMax   = metric{"slowest confirm", " ms"}
 	steadyP999   = metric{"the same without the machine's stalls", " ms"}
-	goalP999     = metric{"confirm p99.9, between checkpoints for 0.5", " ms"}
+	goalP999     = metric{"confirm p99.9, between checkpoints for the release", " ms"}
 	lessSyncs    = metric{"confirm p50, less 1.5 syncs for Millrace", " ms"}
 	slowdown     = metric{"confirm p50 against no consumers", " ×"}
 	readersP50   = metric{"delivery p50", " ms"}

@@ -125,10 +125,9 @@ var releaseRows = append([]row{
 		[]line{{confirmP99, released1, ratioAtMost(1.25)}, {confirmP50, released1, ratioAtMost(1.15)}}},
 }, kafkaReleaseRows...)
 
-// 0.8 is the last release that runs into a disk's cap again and again.
 var (
-	shortTail  = []line{{confirmP50, stalling1, noGoal}, {confirmP99, stalling1, ratioAtMost(0.25)}}
-	sameMedian = []line{{confirmP50, stalling1, ratioAtMost(1.15)}, {confirmP99, stalling1, noGoal}}
+	sameTail   = []line{{confirmP50, released1, noGoal}, {confirmP99, released1, ratioAtMost(1.25)}}
+	sameMedian = []line{{confirmP50, released1, ratioAtMost(1.15)}, {confirmP99, released1, noGoal}}
 )
 
 var sameRate = []line{{rate, released1, ratioAtLeast(0.9)}, {cpu, released1, noGoal}}
@@ -140,11 +139,11 @@ var extraRows = []row{
 		{rate, oneStream1, ratioAtLeast(0.98)}, {confirmP50, oneStream1, ratioAtMost(3)}, {confirmP99, oneStream1, ratioAtMost(10)},
 		{deviceWrites, oneStream1, noGoal}, {deviceFlushes, oneStream1, noGoal}, {sharedSyncs, oneStream1, noGoal}, {ownSyncs, nil, noGoal}}},
 	{"R3", "10,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1,
-		once(spread{perSecond: 10_000, writesMax: 3000, span: holdsSpan}.load()), shortTail},
+		once(spread{perSecond: 10_000, writesMax: 3000, span: holdsSpan}.load()), sameTail},
 	{"R4", "10,000/s over 1,000 streams", millrace1, once(spread{perSecond: 10_000, span: holdsSpan}.load()), sameMedian},
 	// R3 and R4 can saturate two slow cores, and their tails then measure the CPU.
 	{"R5", "5,000/s over 1,000 streams, disk capped at 3,000 writes/s", millrace1,
-		once(spread{perSecond: 5000, writesMax: 3000, span: holdsSpan}.load()), shortTail},
+		once(spread{perSecond: 5000, writesMax: 3000, span: holdsSpan}.load()), sameTail},
 	{"R6", "5,000/s over 1,000 streams", millrace1, once(spread{perSecond: 5000, span: holdsSpan}.load()), sameMedian},
 	{"F1", "one message a frame, with RabbitMQ's Go client", millrace1, load{round: publishOfficial}, sameRate},
 	{"F2", "one message a frame, a window of 1", millrace1, publish(traffic(1, 100, 1, 1)), sameRate},

@@ -50,9 +50,8 @@ var (
 	oneStream1  = &subject{name: "one stream", nodes: 1, start: startMillrace, oneStream: true}
 	released1   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startRelease(harness.LastRelease)}
 	released3   = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startRelease(harness.LastRelease)}
-	stalling1   = &subject{name: "Millrace " + harness.Release08.Name, nodes: 1, start: startRelease(harness.Release08)}
-	calm1       = &subject{name: "Millrace " + harness.Release05.Name, nodes: 1, start: startRelease(harness.Release05), isTailBaseline: true}
-	calm3       = &subject{name: "Millrace " + harness.Release05.Name, nodes: 3, start: startRelease(harness.Release05), isTailBaseline: true}
+	calm1       = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startRelease(harness.LastRelease), isTailBaseline: true}
+	calm3       = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 3, start: startRelease(harness.LastRelease), isTailBaseline: true}
 	rabbit1     = &subject{name: "RabbitMQ", nodes: 1, start: startRabbit}
 	rabbit3     = &subject{name: "RabbitMQ", nodes: 3, start: startRabbit}
 	nats1       = &subject{name: "NATS", nodes: 1, start: natsSyncing("2m")} // its default

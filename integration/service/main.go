@@ -1,5 +1,5 @@
 // Service is a Go application for tests and benchmarks that compare the client with that of a release. It is built
-// against both, so it may use only what the client of release 0.7 exports.
+// against both, so it may use only what the last release's client exports.
 //
 // Its argument is publish, consume or relay. It ends after -messages, after -time or at SIGTERM, and prints its figures as JSON.
 package main

@@ -261,7 +261,7 @@ func TestCompact_anOperatorMustAcceptALoss(t *testing.T) {
 	for _, line := range changes[1:3] {
 		s.Expect(0, "--accept compact", line+" --dry-run")
 	}
-	// A script of an earlier release sends no accept.
+	// A script may send no accept.
 	for _, err := range []error{
 		s.Call("POST", streamPath("table-0")+"/trim", admin.TrimRequest{All: true}, nil),
 		s.Call("POST", streamPath("table")+"/trim?partitions=all", admin.TrimRequest{All: true}, nil),

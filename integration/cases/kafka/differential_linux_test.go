@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 
@@ -51,12 +50,6 @@ func TestDifferential_againstRecordedAnswers(t *testing.T) {
 	wantAllCalls(t, n, result)
 }
 
-// The comparison can fail: it finds that 0.9 moves a new group to the end at a commit of -1, and forgets configs.
-func TestDifferential_findsFaultsOf09(t *testing.T) {
-	t.Parallel()
-	wantFaultsOf09(t, compare(t, harness.Release09.StartCluster(t, 1, comparedNode...).Nodes[0], 1, recordedSeeds, recorded))
-}
-
 // KAFKA_PROGRAMS is a range of seeds, such as 1..300. With RECORD=1, it renews the recordings in that range.
 func TestDifferential_againstKafka(t *testing.T) {
 	var first, last uint64
@@ -64,7 +57,6 @@ func TestDifferential_againstKafka(t *testing.T) {
 		t.Skip("it needs Java, Maven and KAFKA_PROGRAMS=1..300")
 	}
 	addrs := map[string]string{harness.Kafka4: startKafka(t, harness.Kafka4), harness.Kafka3: startKafka(t, harness.Kafka3)}
-	dir := t.TempDir()
 	onKafka := func(p kafkadiff.Program) ([]kafkadiff.Answer, error) {
 		version := harness.Kafka4
 		if p.NeedsKafka3 {
@@ -77,7 +69,7 @@ func TestDifferential_againstKafka(t *testing.T) {
 		if err != nil {
 			return nil, fmt.Errorf("on Kafka %s: %w", version, err)
 		}
-		return answers, kafkadiff.Record(dir, p, version, answers)
+		return answers, nil
 	}
 	n := startCompared(t)
 	result := compare(t, n, first, last, onKafka)
@@ -95,10 +87,6 @@ func TestDifferential_againstKafka(t *testing.T) {
 			t.Errorf("no program meets the accepted difference %q any more", title)
 		}
 	}
-	t.Run("0.9", func(t *testing.T) {
-		again := func(p kafkadiff.Program) ([]kafkadiff.Answer, error) { return kafkadiff.Recorded(dir, p) }
-		wantFaultsOf09(t, compare(t, harness.Release09.StartCluster(t, 1, comparedNode...).Nodes[0], first, last, again))
-	})
 }
 
 func startCompared(t *testing.T) *harness.Node {
@@ -187,22 +175,5 @@ func wantAllCalls(t *testing.T, n *harness.Node, result *kafkadiff.Result) {
 		if result.Calls[name] == 0 {
 			t.Errorf("no program compares %s: see integration/kafkadiff/calls.go", name)
 		}
-	}
-}
-
-func wantFaultsOf09(t *testing.T, result *kafkadiff.Result) {
-	skips := 0
-	unset := 0
-	for _, fault := range result.Faults {
-		if strings.HasSuffix(fault.Path, " Offset") && fault.Kafka == "-1" && strings.HasPrefix(fault.Step.String(), "OffsetFetch") {
-			skips++
-		}
-		if strings.HasSuffix(fault.Path, " Source") && fault.Kafka == "1" && fault.Millrace == "5" {
-			unset++
-		}
-	}
-	t.Logf("FIGURE 0.9: %d faults; %d are offsets after a commit of -1, and %d fields show a config as unset", len(result.Faults), skips, unset)
-	if skips == 0 || unset == 0 {
-		t.Error("the programs have missed a known fault")
 	}
 }

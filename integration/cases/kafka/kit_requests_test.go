@@ -46,7 +46,7 @@ func (c *conn) topics() string {
 	return strings.Join(names, " ")
 }
 
-// createTopic takes configs as name=value. Its version is the newest one of release 0.9.
+// createTopic takes configs as name=value. Release 0.9 knows its version too, and so can write data for a test.
 func createTopic(topic string, partitions int32, configs ...string) *kmsg.CreateTopicsRequest {
 	t := kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: partitions, ReplicationFactor: 1}
 	for _, config := range configs {

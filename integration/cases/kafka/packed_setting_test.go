@@ -124,7 +124,7 @@ func TestPackingSetting_asAnArgument(t *testing.T) {
 		harness.Must(t, n.Call("PUT", n.Management+"/api/queues/%2F/management-"+stream, queue, nil))
 	}
 	declare("packed", "producer")
-	declare("odd", "brotli") // release 0.9 takes any value
+	declare("odd", "brotli") // any value is kept
 	declareOverAMQP(t, n, "amqp-packed", "uncompressed")
 	declareOverAMQP(t, n, "amqp-odd", "producer")
 	wantPacking(t, n, true, "stream-packed", "amqp-packed", "management-packed")

@@ -129,15 +129,6 @@ func makePlan(ctx context.Context) (plan faults.Plan, err error) {
 	if !plan.Root {
 		fmt.Println("Faults of disks and packets are not possible here:", why)
 	}
-	if *old != "" && *saved {
-		return plan, errors.New("older releases have no bucket, so OLD can't be used with BUCKET")
-	}
-	if *old != "" && *piped {
-		return plan, errors.New("older releases don't keep the pipeline's rule, so OLD can't be used with PIPELINE")
-	}
-	if *old != "" && *kafka {
-		return plan, errors.New("older releases have no Kafka port, so OLD can't be used with KAFKA")
-	}
 	if *piped {
 		plan.Latency = pipeline.Latency
 	}

@@ -80,7 +80,7 @@ func TestStartAfterPowerLoss(t *testing.T) {
 	}
 	for range rounds {
 		measure("this build", harness.StartIn)
-		measure(harness.Release04.Name, harness.Release04.StartIn)
+		measure(harness.LastRelease.Name, harness.LastRelease.StartIn)
 	}
 }
 
