@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -117,29 +116,10 @@ func (in *Injector) equip(n *harness.Node) {
 	}
 	n.SetClock(0)
 	n.AddArgs(in.keys.flags(n)...)
-	if host, _, _ := net.SplitHostPort(n.Stream); in.speaksAMQP(in.plan.Program) {
-		n.AMQP = net.JoinHostPort(host, strconv.Itoa(nettest.FreePort(in.t)))
-	}
-	in.use(n, cmp.Or(in.plan.Old, in.plan.Program))
-}
-
-// use sets a node's program. An earlier release would refuse the flag for the AMQP port.
-func (in *Injector) use(n *harness.Node, program string) {
-	n.Use(program)
-	n.DropFlag(amqpFlag)
-	if n.AMQP != "" && in.speaksAMQP(program) {
-		n.AddArgs(amqpFlag, n.AMQP)
-	}
-}
-
-const amqpFlag = "--amqp-addr"
-
-func (in *Injector) speaksAMQP(program string) bool {
-	text, err := exec.Command(program, "server", amqpFlag, "", "--help").CombinedOutput()
-	if err != nil && !strings.Contains(string(text), amqpFlag) {
-		in.must(fmt.Errorf("%s server --help: %w\n%s", program, err, text))
-	}
-	return err == nil
+	host, _, _ := net.SplitHostPort(n.Stream)
+	n.AMQP = net.JoinHostPort(host, strconv.Itoa(nettest.FreePort(in.t)))
+	n.AddArgs("--amqp-addr", n.AMQP)
+	n.Use(cmp.Or(in.plan.Old, in.plan.Program))
 }
 
 // Run carries the plan out, and leaves the cluster healthy. It aims at streams that have a replica on

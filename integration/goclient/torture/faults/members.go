@@ -109,7 +109,7 @@ func (f *fault) admit() (leaving *harness.Node) {
 // join starts the spare node.
 func (f *fault) join() {
 	f.hit(history.Impaired, []*harness.Node{f.spare})
-	f.use(f.spare, f.plan.Program)
+	f.spare.Use(f.plan.Program)
 	f.launch(f.spare)
 	f.Cluster.Nodes = append(f.Cluster.Nodes, f.spare)
 	f.announce(f.Cluster.Nodes)

@@ -118,7 +118,7 @@ func stepClock(f *fault) repair {
 // rollingRestart restarts the nodes one by one with the build under test.
 func rollingRestart(f *fault) repair {
 	for _, n := range everyone(f) {
-		f.use(n, f.plan.Program)
+		n.Use(f.plan.Program)
 		f.restart(n)
 		f.sleep(calm / 2)
 	}

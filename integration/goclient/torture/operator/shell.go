@@ -1,7 +1,6 @@
 package operator
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -34,16 +33,10 @@ type shell struct {
 	program  string
 	recorder *history.Recorder
 	nodes    *roster
-	// retentionAsks is set if `stream retention` has --yes. Release 0.3 lacks it.
-	retentionAsks bool
 }
 
 func newShell(t testing.TB, program string, recorder *history.Recorder) *shell {
-	help, err := exec.Command(program, "stream", "retention", "--help").CombinedOutput()
-	if err != nil {
-		t.Fatalf("%s has no command for retention: %v\n%s", program, err, help)
-	}
-	return &shell{t: t, program: program, recorder: recorder, nodes: &roster{}, retentionAsks: bytes.Contains(help, []byte("--yes"))}
+	return &shell{t: t, program: program, recorder: recorder, nodes: &roster{}}
 }
 
 // command is a history.Command in progress. Its result is Fail until it has run.

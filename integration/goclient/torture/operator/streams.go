@@ -120,10 +120,7 @@ func (s *stream) setLimits(settings ...string) bool {
 		named += plan.DeletesLater.Messages
 	}
 	c.Preview = &history.Preview{Keeps: plan.FirstOffset + named, Limits: limitsOf(plan.MaxBytes, plan.MaxAgeMS)}
-	if s.retentionAsks {
-		return s.change(c, limits, "--yes")
-	}
-	return s.change(c, limits)
+	return s.change(c, limits, "--yes")
 }
 
 func limitsOf(bytes, ageMS int64) *history.Limits {
