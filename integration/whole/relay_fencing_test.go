@@ -42,7 +42,7 @@ func TestRelay_declaresWithoutWriting(t *testing.T) {
 	})
 }
 
-// A worker that returns from a freeze declares its names once more. One of release 0.8 does that with a claim.
+// A worker that returns from a freeze declares its names once more. Another program may take a name with a claim.
 func TestRelay_takesItsNameBackAtOnce(t *testing.T) {
 	ctx := context.Background()
 	publisher := client.PublisherConfig{Stream: "out-0", Reference: "app::in-0"}

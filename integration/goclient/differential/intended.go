@@ -28,7 +28,7 @@ var intended = []row{
 	},
 	{
 		topic: "the default exchange", rabbitmq: "lists it with a binding for each queue, and refuses a passive declaration", millrace: "leaves it out of the lists, and answers that it exists",
-		reason: "Nobody can change it, and programs for release 0.3 may check for it.",
+		reason: "Nobody can change it, and existing programs may check for it.",
 		matches: []match{
 			{step: "http list", field: `exchanges ""$|bindings "" "queue" [^/]*$`, millrace: none},
 			{step: `amqp find-exchange ""$`, field: "code", rabbitmq: "403 .*default exchange", millrace: "ok"},
@@ -67,7 +67,7 @@ var intended = []row{
 	},
 	{
 		topic: "arguments that streams lack", rabbitmq: "refuses a stream with `x-message-ttl`, `x-max-length` or `x-expires`", millrace: "keeps them without effect, and logs a warning",
-		reason: "Programs for release 0.3 may send them.",
+		reason: "Existing programs may send them.",
 		matches: []match{
 			{step: "(amqp|http) declare-stream", field: "code", rabbitmq: "40[06] .*invalid arg 'x-(message-ttl|max-length|expires)'", millrace: "ok|201", parts: true},
 		},
@@ -100,12 +100,12 @@ var intended = []row{
 	},
 	{
 		topic: "an `expiration` that is not a number", rabbitmq: "refuses the message", millrace: "stores it",
-		reason:  "No message expires by it, and release 0.3 took any text.",
+		reason:  "No message expires by it, and existing programs may send any text.",
 		matches: []match{{step: "(amqp|http) publish", field: "code", rabbitmq: "40[06] .*invalid expiration", millrace: "ok|200", parts: true}},
 	},
 	{
 		topic: "an AMQP message without properties", rabbitmq: "stores no properties section", millrace: "stores an empty one",
-		reason:  "Stream consumers of release 0.3 could rely on that section.",
+		reason:  "Existing stream consumers may rely on that section.",
 		matches: []match{{step: "stream consume", field: `message m\d+ / properties$`, rabbitmq: "null", millrace: `"empty"`}},
 	},
 	{
@@ -166,7 +166,7 @@ var intended = []row{
 	},
 	{
 		topic: "other HTTP statuses", rabbitmq: "gives 201 for a new permission, 404 for deleting an absent one, and 204 for a new super stream", millrace: "gives 204, 204 and 201",
-		reason: "Scripts for earlier releases may check these.",
+		reason: "Existing scripts may check these.",
 		matches: []match{
 			{step: "http set-permission", field: "code", rabbitmq: "201", millrace: "204"},
 			{step: "http delete-permission", field: "code", rabbitmq: "404", millrace: "204"},
