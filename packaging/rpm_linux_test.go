@@ -26,14 +26,14 @@ func TestRPM_files(t *testing.T) {
 	type entry struct{ mode, flags int }
 	plain, folder := entry{mode: 0o100644}, entry{mode: 0o40755}
 	wanted := map[string]entry{
-		"/usr/bin/millrace":                        {mode: 0o100755},
-		unitPath:                                   plain,
-		"/etc/millrace":                            folder,
-		settingsPath:                               {plain.mode, rpmutils.RPMFILE_CONFIG | rpmutils.RPMFILE_NOREPLACE},
-		needrestartPath:                            {plain.mode, rpmutils.RPMFILE_CONFIG | rpmutils.RPMFILE_NOREPLACE},
-		"/usr/share/doc/millrace":                  folder,
-		"/usr/share/doc/millrace/" + noticesName:   plain,
-		"/usr/share/man/man1/millrace-server.1.gz": plain,
+		"/usr/bin/millrace":                      {mode: 0o100755},
+		unitPath:                                 plain,
+		"/etc/millrace":                          folder,
+		settingsPath:                             {plain.mode, rpmutils.RPMFILE_CONFIG | rpmutils.RPMFILE_NOREPLACE},
+		needrestartPath:                          {plain.mode, rpmutils.RPMFILE_CONFIG | rpmutils.RPMFILE_NOREPLACE},
+		"/usr/share/doc/millrace":                folder,
+		"/usr/share/doc/millrace/" + noticesName: plain,
+		"/usr/share/man/man1/millrace-server.1.gz":        plain,
 		"/usr/share/bash-completion/completions/millrace": plain,
 		"/usr/share/zsh/site-functions/_millrace":         plain,
 	}
