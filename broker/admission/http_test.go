@@ -36,6 +36,7 @@ func serve(t *testing.T, connections int, timeout time.Duration, handler http.Ha
 	t.Cleanup(func() {
 		_ = server.Close()
 		<-ended
+		time.Sleep(time.Second) // net/http lingers for 500 ms on a connection whose request it has not read
 		if held := g.memory.Held(); held != 0 {
 			t.Errorf("%d bytes are held after the end", held)
 		}
