@@ -32,7 +32,7 @@ func TestCall_silence(t *testing.T) {
 	}
 }
 
-// Scripts rely on the exit codes of release 0.1.
+// Scripts rely on these exit codes.
 func TestCall_exitCodesBehindAProxy(t *testing.T) {
 	for name, c := range map[string]struct {
 		status       int

@@ -28,7 +28,7 @@ func (a *API) Accepts(kind admin.FindingKind) bool {
 	return a.accepted[kind] != nil && *a.accepted[kind]
 }
 
-// withAccept asks the node to refuse a change for any finding that is not accepted. Older nodes ignore that.
+// withAccept asks the node to refuse a change for any finding that is not accepted.
 func (a *API) withAccept(method, address string) string {
 	if method == http.MethodGet || !strings.HasPrefix(address, "/api/v1/") {
 		return address
@@ -72,7 +72,7 @@ func notAccepted(findings []admin.Finding) *terminal.Problem {
 	var texts []string
 	for _, f := range findings {
 		if f.Kind == admin.FindingConnected {
-			p.Code = terminal.Conflict // scripts know this code from release 0.6
+			p.Code = terminal.Conflict // scripts rely on this code
 		}
 		texts = append(texts, terminal.Sprintf("%s", f.Text))
 		p.Suggest(terminal.Sprintf("%s", f.Remedy), terminal.Sprintf("%s    go on anyway", f.Accept))

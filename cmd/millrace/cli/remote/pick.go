@@ -82,6 +82,11 @@ func (a *API) send(ctx context.Context, method, path string, body any) (*http.Re
 		if err := a.pick(ctx); err != nil {
 			return nil, err
 		}
+		if method != http.MethodGet {
+			if err := a.refuseOldNode(ctx); err != nil {
+				return nil, err
+			}
+		}
 		var written atomic.Bool
 		traced := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { written.Store(true) }})
 		req, err := a.request(traced, method, path, body)

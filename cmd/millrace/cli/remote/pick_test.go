@@ -28,6 +28,10 @@ func newFakeNode(t *testing.T, name string, ready int, call http.HandlerFunc) *f
 			w.WriteHeader(ready)
 			return
 		}
+		if r.URL.Path == descriptionPath {
+			_, _ = w.Write([]byte(floorField))
+			return
+		}
 		n.mu.Lock()
 		n.calls = append(n.calls, r.Method)
 		n.mu.Unlock()
