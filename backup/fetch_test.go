@@ -53,7 +53,7 @@ func FuzzMirrorCalls(f *testing.F) {
 		if list, err := DecodeFetchResults(body, 1); err == nil && !bytes.Equal(encodeFetchResults(list), body) {
 			t.Errorf("the results %+v encode differently", list)
 		}
-		_ = ReadChunks(aheadType, bytes.NewReader(body), func(c archive.Chunk) error {
+		_ = ReadChunks(bytes.NewReader(body), func(c archive.Chunk) error {
 			if err := c.Check(); err != nil {
 				t.Errorf("a malformed chunk is passed on: %v", err)
 			}

@@ -197,9 +197,7 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		s.Incarnation = known[there].Incarnation
 		s.LaterTimeline = known[there].Timeline
 		s.replicas = len(known[there].Nodes)
-		if before := known[there].TrimmedBefore; before != nil {
-			s.Trim.Before = *before
-		}
+		s.Trim.Before = known[there].TrimmedBefore
 		s.mirrored = known[there].Mirror
 		s.adopted = known[there].Adopted
 		s.home = cmp.Or(known[there].Home, all.Site)

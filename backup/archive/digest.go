@@ -25,7 +25,7 @@ type Extent struct {
 // Messages returns the number of messages.
 func (e *Extent) Messages() uint64 { return uint64(e.Next-e.First) - e.GapOffsets }
 
-// Extended reports whether only release 0.3 or later can store the messages.
+// Extended reports whether the messages need Version2.
 func (e *Extent) Extended() bool { return e.GapOffsets > 0 || e.Shared > 0 }
 
 // A Digester computes the Extent of consecutive chunks.

@@ -33,7 +33,7 @@ func TestImport_checksPackedEntries(t *testing.T) {
 			t.Fatal(err)
 		}
 		switch err := job.check(t.Context(), new(session), nil); {
-		case want == "" && (err != nil || !job.begin.HasPacked()):
+		case want == "" && (err != nil || job.begin.Packed == 0):
 			t.Errorf("a sound file gives %+v, %v", job.begin, err)
 		case want != "" && (!isDamage(err) || !strings.Contains(err.Error(), want)):
 			t.Errorf("a damaged batch gives %v", err)

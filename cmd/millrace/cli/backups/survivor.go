@@ -59,9 +59,9 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 	end := point.Description.Next
 	var last chunk.LSN
 	for w.Next() < end {
-		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&packed=true", v.path("chunks", stream), w.Next(), end))
+		batch, err := s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&%s", v.path("chunks", stream), w.Next(), end, backup.RecordsQuery))
 		if bucketFails := isRetriable(err) && w.Next() < v.Best.First; bucketFails { // the newest messages have no other backup
-			batch, err = s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&packed=true", v.path("chunks", stream), v.Best.First, end))
+			batch, err = s.fetch(ctx, fmt.Sprintf("%s&from=%d&to=%d&%s", v.path("chunks", stream), v.Best.First, end, backup.RecordsQuery))
 		}
 		if err != nil {
 			return nil, err
