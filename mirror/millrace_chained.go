@@ -46,7 +46,7 @@ func (s *source) askUpstream() {
 	defer u.mu.Unlock()
 	u.asking = false
 	u.askAt = time.Now().Add(min(max(upstreamEvery, upstreamShare*time.Since(began)), readEvery))
-	if err != nil { // release 0.2 has no mirrors, and the workers notice a source that is down
+	if err != nil { // the workers notice a source that is down
 		return
 	}
 	u.troubled = map[qualifiedName]Mirror{}

@@ -11,8 +11,8 @@ import (
 
 // A consumer may publish its results to a stream that has no mirror: it is newer than the feed's last reading, or
 // its name is taken. The checkpoints must not pass such a consumer's offsets as safe. So each node that leads
-// mirrors keeps an inventory of the source's streams. Millrace announces a new stream with each fetch. RabbitMQ and
-// releases before 0.6 don't, so theirs stay unnoticed for up to readEvery.
+// mirrors keeps an inventory of the source's streams. Millrace announces a new stream with each fetch. RabbitMQ
+// does not, so its streams stay unnoticed for up to readEvery.
 
 const (
 	// listEveryMin spares a source whose applications create streams all the time.

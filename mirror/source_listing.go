@@ -87,7 +87,10 @@ func (s *source) read(ctx context.Context, f *catalog.Feed, rabbitPath, millrace
 	all := &backup.Catalog{}
 	var inForce map[qualifiedName]definitions.Values
 	if s.rabbit == nil {
-		if err = s.getList(ctx, millracePath, all); errors.Is(err, errNotFound) {
+		if err = s.refuseOldSource(ctx); err == nil {
+			err = s.getList(ctx, millracePath, all)
+		}
+		if errors.Is(err, errNotFound) {
 			err = fmt.Errorf("%w; if it is RabbitMQ, give the address of its stream port too", err)
 		}
 	} else if err = s.getList(ctx, rabbitPath, &all.Definitions); err == nil {

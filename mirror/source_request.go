@@ -44,7 +44,8 @@ type statusError int
 func (e statusError) Error() string { return strconv.Itoa(int(e)) }
 
 const (
-	errNotFound = statusError(http.StatusNotFound)
+	errNotFound  = statusError(http.StatusNotFound)
+	errNoContent = statusError(http.StatusNoContent)
 	// failureBytesMax bounds what is read of an answer with such a status.
 	failureBytesMax = 64 << 10
 )
@@ -94,7 +95,7 @@ func (s *source) do(ctx context.Context, q request, read func(*http.Response) er
 			s.detour.Store(at + 1)
 		case err == nil && q.detour:
 			s.current.Store(at)
-		case errors.Is(err, errNotFound) && win(): // the other nodes would say the same
+		case isFinal(err) && win():
 			s.current.Store(at)
 		}
 		return nil, err
@@ -104,6 +105,9 @@ func (s *source) do(ctx context.Context, q request, read func(*http.Response) er
 	}
 	return nil
 }
+
+// isFinal reports whether the source's other nodes would answer with the same status.
+func isFinal(err error) bool { return errors.Is(err, errNotFound) || errors.Is(err, errNoContent) }
 
 // call makes one request to one node, and passes an answer with the status 200 to read. If another node may do
 // better, it closes the connection, because a load balancer would lead it to the same node for ever.

@@ -3,12 +3,12 @@
 package management
 
 import (
-	"os/exec"
 	"strings"
 	"testing"
 
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // addPolicymaker adds a user who may change policies, but may not read the node's status. It returns the user's login.
@@ -53,8 +53,6 @@ func TestCommand_besideTheLastRelease(t *testing.T) {
 		"check stream orders", "replica balance", "status", "events", "user delete maker --yes", "stream delete orders --yes",
 	} {
 		old.Run(t, strings.Fields(line)...).Want(0)
-		if out, err := exec.Command(harness.LastRelease.Binary(t), append(strings.Fields(line), "--addr", n.HTTP)...).CombinedOutput(); err != nil {
-			t.Errorf("%s of the last release: %v: %s", line, err, out)
-		}
+		rig.Site{T: t, Node: n}.RunRelease(harness.LastRelease, line)
 	}
 }
