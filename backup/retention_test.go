@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -27,8 +28,8 @@ func TestDescriptionOf_kafkaConfigs(t *testing.T) {
 		kafka, _ := catalog.NewKafkaConfigs(row.configs)
 		stream := row.stream.WithKafka(kafka)
 		description := DescriptionOf(stream)
-		if description.Version() != DescriptionOf(row.stream).Version() {
-			t.Errorf("%s: the configs need version %d", name, description.Version())
+		if (description.Version() == archive.Version4) != (row.configs != nil) {
+			t.Errorf("%s: the file has version %d", name, description.Version())
 		}
 		text, _ := json.Marshal(description)
 		var b Begin
@@ -39,15 +40,19 @@ func TestDescriptionOf_kafkaConfigs(t *testing.T) {
 		if err != nil || restored.Kafka != kafka || fmt.Sprint(restored.Setting().Map()) != fmt.Sprint(stream.Setting().Map()) {
 			t.Errorf("%s: %s is restored as %+v: %v", name, text, restored, err)
 		}
+	}
+}
 
-		// Release 0.9 ignores both fields.
-		b.KafkaConfigs = nil
-		b.FromKafka = nil
-		older, had, err := b.Stream()
-		older.Policy = stream.Policy
-		if r := older.Retention(); err != nil || r.MaxAge != stream.Retention().MaxAge || r.MaxLengthBytes != stream.Retention().MaxLengthBytes || r.LoweredLimits(had) != "" {
-			t.Errorf("%s: release 0.9 restores %s with %+v: %v", name, text, r, err)
-		}
+func TestBegin_readsTheMarkedLimitsOfRelease010(t *testing.T) {
+	const text = `{"arguments": {"max-age": "2592000s"}, "declared": {"max-age": "1D"},
+		"kafka_configs": {"retention.ms": "2592000000"}, "set_from_kafka": {"max-age": "2592000s"}}`
+	var b Begin
+	if err := json.Unmarshal([]byte(text), &b); err != nil {
+		t.Fatal(err)
+	}
+	restored, _, err := b.Stream()
+	if r := restored.Retention(); err != nil || r.MaxAge != "2592000s" || !r.AgeFrom.Kafka {
+		t.Errorf("the restored stream has %+v: %v", r, err)
 	}
 }
 

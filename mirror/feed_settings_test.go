@@ -15,31 +15,29 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 		return day.WithKafka(k)
 	}
 	month := configured(map[string]string{"retention.ms": "2592000000"})
+	onlyLimits := day.With(month.KafkaLimits()) // what release 0.9 kept of it
 	lifted := configured(map[string]string{})
 	governed := *day
 	governed.Policy = catalog.Rule{Name: "week", MaxAge: "7D"}
 	year := catalog.RetentionChange{MaxAge: new("1Y")}
 	for name, row := range map[string]struct {
-		release        string
 		mirror, source *catalog.Stream
 		kafka          catalog.KafkaConfigs
 		want           string
 	}{
-		"a new mirror":                {"0.10.0", day, month, month.Kafka, `"2592000s" by its Kafka configs`},
-		"a later change":              {"0.10.0", month, lifted, lifted.Kafka, `"" by its Kafka configs`},
-		"a set limit":                 {"0.10.0", day, month.With(year), month.Kafka, `"1Y" set on the stream`},
-		"a policy of the standby":     {"0.10.0", &governed, month, month.Kafka, `"2592000s" set on the stream`},
-		"an old node":                 {"0.9.0", day, month, day.Kafka, `"2592000s" set on the stream`},
-		"an old node, lifted":         {"0.9.0", day, lifted, day.Kafka, `"" set on the stream`},
-		"after the upgrade":           {"0.10.0", month.WithoutKafka(), month, month.Kafka, `"2592000s" by its Kafka configs`},
-		"a fail-back from 0.9":        {"0.10.0", month, month.WithoutKafka(), month.Kafka, `"2592000s" by its Kafka configs`},
-		"with a limit that it set":    {"0.10.0", month, day.With(year), month.Kafka, `"1Y" set on the stream`},
-		"with one that was set first": {"0.10.0", month.With(month.KafkaLimits()), month.WithoutKafka(), month.Kafka, `"2592000s" set on the stream`},
-		"without a limit":             {"0.10.0", month, &catalog.Stream{}, month.Kafka, `"" set on the stream`},
+		"a new mirror":                {day, month, month.Kafka, `"2592000s" by its Kafka configs`},
+		"a later change":              {month, lifted, lifted.Kafka, `"" by its Kafka configs`},
+		"a set limit":                 {day, month.With(year), month.Kafka, `"1Y" set on the stream`},
+		"a policy of the standby":     {&governed, month, month.Kafka, `"2592000s" set on the stream`},
+		"after the upgrade":           {onlyLimits, month, month.Kafka, `"2592000s" by its Kafka configs`},
+		"a fail-back from 0.9":        {month, onlyLimits, month.Kafka, `"2592000s" by its Kafka configs`},
+		"with a limit that it set":    {month, day.With(year), month.Kafka, `"1Y" set on the stream`},
+		"with one that was set first": {month.With(month.KafkaLimits()), onlyLimits, month.Kafka, `"2592000s" set on the stream`},
+		"without a limit":             {month, &catalog.Stream{}, month.Kafka, `"" set on the stream`},
 	} {
-		view := clusterOfRelease(row.release)
+		view := clusterOfRelease("0.10.0")
 		listed := streamOf(new(definitions.QueueOf(row.source)), sourcePolicies{})
-		command, after := settingsFor(view, row.mirror, &listed.Stream)
+		command, after := settingsFor(row.mirror, &listed.Stream)
 		r := after.Retention()
 		if got := fmt.Sprintf("%q %s", r.MaxAge, r.AgeFrom); got != row.want || after.Kafka != row.kafka || listed.err != nil {
 			t.Errorf("%s: the mirror gets %s and %v: %v", name, got, after.Kafka.Map(), listed.err)
@@ -47,7 +45,7 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 		if err := view.Permits(catalog.Command{Body: command}); err != nil || (command.Kafka != nil) != (after.Kafka != row.mirror.Kafka) {
 			t.Errorf("%s: the command is %+v: %v", name, command, err)
 		}
-		if _, again := settingsFor(view, after, &listed.Stream); again.Arguments != after.Arguments || again.Set != after.Set {
+		if _, again := settingsFor(after, &listed.Stream); again.Arguments != after.Arguments || again.Set != after.Set {
 			t.Errorf("%s: the next reading changes the mirror again", name)
 		}
 	}
@@ -101,24 +99,23 @@ func TestSettingsFor_compression(t *testing.T) {
 		packs                    bool
 		findings                 []string
 	}{
-		"a policy of the source":     {"0.10.0", packing, "", plain, "producer", true, nil},
-		"the same policy here":       {"0.10.0", packing, "", governed("producer"), "", true, nil},
-		"a policy without effect":    {"0.10.0", fmt.Sprintf(key, "producer", ""), "", plain, "", false, nil},
-		"a policy that stops it":     {"0.10.0", fmt.Sprintf(key, "uncompressed", counts), declared, own, "uncompressed", false, nil},
-		"a policy that is gone":      {"0.10.0", "", "", plain.PackingLike("producer"), "", false, nil},
-		"an argument that was idle":  {"0.10.0", "", declared, plain, "producer", true, nil},
-		"a source that is a copy":    {"0.10.0", "", `, "millrace_copied_compression": "lz4"`, plain, "lz4", true, nil},
-		"a fail-back from 0.9":       {"0.10.0", "", "", own, "", true, nil},
-		"a local policy":             {"0.10.0", packing, "", governed("uncompressed"), "producer", false, []string{`refuses left-out: policy "local"`}},
-		"one without the size limit": {"0.10.0", "", declared, governed("uncompressed"), "producer", false, []string{"note left-out: more space"}},
-		"an old node":                {"0.9.0", packing, "", plain, "", false, []string{"refuses left-out: needs version 0.10.0"}},
+		"a policy of the source":     {packing, "", plain, "producer", true, nil},
+		"the same policy here":       {packing, "", governed("producer"), "", true, nil},
+		"a policy without effect":    {fmt.Sprintf(key, "producer", ""), "", plain, "", false, nil},
+		"a policy that stops it":     {fmt.Sprintf(key, "uncompressed", counts), declared, own, "uncompressed", false, nil},
+		"a policy that is gone":      {"", "", plain.PackingLike("producer"), "", false, nil},
+		"an argument that was idle":  {"", declared, plain, "producer", true, nil},
+		"a source that is a copy":    {"", `, "millrace_copied_compression": "lz4"`, plain, "lz4", true, nil},
+		"a fail-back from 0.9":       {"", "", own, "", true, nil},
+		"a local policy":             {packing, "", governed("uncompressed"), "producer", false, []string{`refuses left-out: policy "local"`}},
+		"one without the size limit": {"", declared, governed("uncompressed"), "producer", false, []string{"note left-out: more space"}},
 	} {
 		o, err := choose(catalogOf(t, row.policies+`"queues": [{"name": "s", "type": "stream"`+row.queue+`}]`), &catalog.Feed{}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		view := clusterOfRelease(row.release)
-		command, after := settingsFor(view, row.mirror, &o.streams[0].Stream)
+		view := clusterOfRelease("0.10.0")
+		command, after := settingsFor(row.mirror, &o.streams[0].Stream)
 		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.CopiedCompression != row.copied || view.PacksBatches(after) != row.packs {
 			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.CopiedCompression, view.PacksBatches(after), err)
 		}

@@ -148,7 +148,7 @@ type Queue struct {
 	Retention Values `json:"millrace_retention,omitempty"`
 	// KafkaConfigs are the configs of the topic to which the stream belongs. An empty object differs from none.
 	KafkaConfigs Values `json:"millrace_kafka_configs,omitzero"`
-	// FromKafka repeats the limits that Retention holds only for the releases that ignore KafkaConfigs.
+	// FromKafka is only in the exports of release 0.10. It marks the limits that Retention repeats from KafkaConfigs.
 	FromKafka Values `json:"millrace_retention_from_kafka,omitempty"`
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
 	// has none. Exports since 0.10 have the field for each stream with that argument.

@@ -33,9 +33,8 @@ func ageOf(view *catalog.State) string {
 
 func TestExport_kafkaConfigs(t *testing.T) {
 	for configs, want := range map[string]string{
-		`{"retention.ms": 2592000000, "compression.type": "lz4"}`: `"millrace_retention":{"max-age":"2592000s"},` +
-			`"millrace_kafka_configs":{"compression.type":"lz4","retention.ms":"2592000000"},"millrace_retention_from_kafka":{"max-age":"2592000s"}}`,
-		`{}`:                           `"millrace_retention":{"max-age":null},"millrace_kafka_configs":{},"millrace_retention_from_kafka":{"max-age":null}}`,
+		`{"retention.ms": 2592000000, "compression.type": "lz4"}`: `"stream"},"millrace_kafka_configs":{"compression.type":"lz4","retention.ms":"2592000000"}}`,
+		`{}`:                           `"stream"},"millrace_kafka_configs":{}}`,
 		`{"retention.ms": "86400000"}`: `"stream"},"millrace_kafka_configs":{"retention.ms":"86400000"}}`,
 		`null`:                         `"x-queue-type":"stream"}}`,
 	} {
@@ -49,10 +48,6 @@ func TestExport_kafkaConfigs(t *testing.T) {
 		}
 		if copied, _ := plan(t, exported, newCluster("0.10.0"), asGuest); string(encode(Export(copied.state))) != string(exported) || ageOf(copied.state) != ageOf(first.state) {
 			t.Errorf("%s: the copy has %s", configs, ageOf(copied.state))
-		}
-		older, _ := plan(t, exported, newCluster("0.9.0"), asGuest)
-		if got := ageOf(older.state); strings.Fields(got)[0] != strings.Fields(ageOf(first.state))[0] {
-			t.Errorf("%s: a cluster with a node of 0.9 has %s", configs, got)
 		}
 	}
 }

@@ -20,10 +20,6 @@ func TestCompact_retention(t *testing.T) {
 		if r := s.Retention(); !s.IsCompact() || s.Kafka.Cleanup != want.cleanup || r.MaxLengthBytes != 0 || r.MaxAge != want.age {
 			t.Errorf("%q is read as %q, with the limits %+v", policy, s.Kafka.Cleanup, r)
 		}
-		older := s.WithoutKafka()
-		if r := older.Retention(); older.IsCompact() || r.MaxLengthBytes != 0 || r.MaxAge != want.age {
-			t.Errorf("%q has the limits %+v in an export for release 0.9", policy, r)
-		}
 		if r := s.With(RetentionChange{MaxAge: new("2D")}).Retention(); r.MaxLengthBytes != 0 || r.MaxAge != "2D" || r.AgeFrom.Kind != BySetting {
 			t.Errorf("%q has the limits %+v after an operator has set one", policy, r)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestWithoutKafka_keepsTheRetention(t *testing.T) {
+func TestParseExported_dropsTheMarkedLimits(t *testing.T) {
 	day := Stream{Arguments: Arguments{MaxAge: "1D", MaxLengthBytes: Given(500)}}
 	governed := day
 	governed.Policy = Rule{Name: "week", MaxAge: "7D"}
@@ -31,15 +31,11 @@ func TestWithoutKafka_keepsTheRetention(t *testing.T) {
 		"a set limit": {day.With(RetentionChange{MaxAge: new("2D")}).WithKafka(longer), "map[max-age:2D max-length-bytes:700]",
 			"map[max-age:set on the stream max-length-bytes:by its Kafka configs]"},
 	} {
-		older := row.stream.WithoutKafka()
-		had := row.stream.Retention()
-		if has := older.Retention(); has.LoweredLimits(had)+had.LoweredLimits(has) != "" || older.Kafka != (KafkaConfigs{}) || older.AsDeclared() != day.Arguments {
-			t.Errorf("%s: %+v has become %+v", name, row.stream, older)
-		}
-		if set, sources := fmt.Sprint(older.Setting().Map()), fmt.Sprint(had.Sources()); set != row.set || sources != row.sources {
+		written := row.stream.With(row.stream.KafkaLimits()) // as in an export of release 0.10
+		if set, sources := fmt.Sprint(written.Setting().Map()), fmt.Sprint(row.stream.Retention().Sources()); set != row.set || sources != row.sources {
 			t.Errorf("%s: the set limits are %s, and the sources %s", name, set, sources)
 		}
-		change, kafka, err := ParseExported(older.Setting().Map(), row.stream.KafkaLimits().Map(), row.stream.Kafka.Map())
+		change, kafka, err := ParseExported(written.Setting().Map(), row.stream.KafkaLimits().Map(), row.stream.Kafka.Map())
 		if err != nil || kafka != row.stream.Kafka || fmt.Sprint(change.Map()) != fmt.Sprint(row.stream.Setting().Map()) {
 			t.Errorf("%s: its export reads back as %v with %v: %v", name, change.Map(), kafka, err)
 		}

@@ -4,7 +4,6 @@ package kafka
 
 import (
 	"fmt"
-	"os/exec"
 	"strings"
 	"testing"
 
@@ -79,14 +78,4 @@ func follow(standby, primary rig.Site) {
 	standby.T.Helper()
 	primary.Run("user add mover --tags administrator")
 	standby.Run("mirror create dr --all", sourceFlag(primary))
-}
-
-// runRelease09 runs a command of release 0.9 against a site. It must fail with a sentence, or succeed if that is empty.
-func runRelease09(s rig.Site, refusal string, args ...string) {
-	s.T.Helper()
-	command := exec.Command(harness.Release09.Binary(s.T), append(args, "--addr", s.HTTP)...)
-	out, err := command.CombinedOutput()
-	if (err == nil) != (refusal == "") || !strings.Contains(string(out), refusal) {
-		s.T.Fatalf("%v of release 0.9: %v, want %q: %s", args, err, refusal, out)
-	}
 }
