@@ -77,12 +77,8 @@ func (p *preview) create(s *listedStream) error {
 	if reused, err := s.placeIn(p.view, p.feed); err != nil || reused != nil {
 		return err
 	}
-	replaces, err := makeWay(p.view, p.offer, s, p.do)
-	if err != nil {
-		return err
-	}
 	mirror := catalog.NewStream{
-		VHost: s.VHost, Name: s.Name, Arguments: s.AsDeclared(), Mirror: true, Replaces: replaces,
+		VHost: s.VHost, Name: s.Name, Arguments: s.AsDeclared(), Mirror: true, Replaces: replacementFor(p.view, p.offer, s),
 		Incarnation: chunk.Incarnation(p.view.Version()),
 	}
 	for n := range p.view.Nodes() { // stands in for the placement

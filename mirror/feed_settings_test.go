@@ -35,7 +35,7 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 		"with one that was set first": {month.With(month.KafkaLimits()), onlyLimits, month.Kafka, `"2592000s" set on the stream`},
 		"without a limit":             {month, &catalog.Stream{}, month.Kafka, `"" set on the stream`},
 	} {
-		view := clusterOfRelease("0.10.0")
+		view := currentCluster()
 		listed := streamOf(new(definitions.QueueOf(row.source)), sourcePolicies{})
 		command, after := settingsFor(row.mirror, &listed.Stream)
 		r := after.Retention()
@@ -63,18 +63,16 @@ func TestStreamOf_kafkaConfigsOfAnotherRelease(t *testing.T) {
 func TestAudit_namesKafkaConfigsThatAMirrorLacks(t *testing.T) {
 	configs, _ := catalog.NewKafkaConfigs(map[string]string{"flush.ms": "1"})
 	source := &listedStream{Stream: catalog.Stream{Kafka: configs}}
-	for release, want := range map[string]string{"0.9.0": "note left-out: need version 0.10.0", "0.10.0": "note left-out: configs differ"} {
-		a := &audit{here: clusterOfRelease(release)}
-		a.limits(&source.Stream, source)
-		a.limits(&source.Stream, &listedStream{})
-		a.limits(&catalog.Stream{}, source)
-		wantFindings(t, release, a.findingList, want)
-	}
+	a := &audit{here: currentCluster()}
+	a.limits(&source.Stream, source)
+	a.limits(&source.Stream, &listedStream{})
+	a.limits(&catalog.Stream{}, source)
+	wantFindings(t, "the audit", a.findingList, "note left-out: configs differ")
 }
 
-func clusterOfRelease(release string) *catalog.State {
+func currentCluster() *catalog.State {
 	view := catalog.New()
-	for _, body := range []catalog.Body{&catalog.PutNode{ID: "n1", Disk: "d", Version: release}, &catalog.RaiseVersion{To: catalog.KnownBy(release)}} {
+	for _, body := range []catalog.Body{&catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(catalog.Floor)}, &catalog.RaiseVersion{To: catalog.Floor}} {
 		view, _, _ = view.Do(catalog.Command{Body: body})
 	}
 	return view
@@ -93,11 +91,11 @@ func TestSettingsFor_compression(t *testing.T) {
 	}
 	packing := fmt.Sprintf(key, "producer", counts)
 	for name, row := range map[string]struct {
-		release, policies, queue string
-		mirror                   *catalog.Stream
-		copied                   string
-		packs                    bool
-		findings                 []string
+		policies, queue string
+		mirror          *catalog.Stream
+		copied          string
+		packs           bool
+		findings        []string
 	}{
 		"a policy of the source":     {packing, "", plain, "producer", true, nil},
 		"the same policy here":       {packing, "", governed("producer"), "", true, nil},
@@ -114,7 +112,7 @@ func TestSettingsFor_compression(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		view := clusterOfRelease("0.10.0")
+		view := currentCluster()
 		command, after := settingsFor(row.mirror, &o.streams[0].Stream)
 		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.CopiedCompression != row.copied || view.PacksBatches(after) != row.packs {
 			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.CopiedCompression, view.PacksBatches(after), err)

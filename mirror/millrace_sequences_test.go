@@ -31,7 +31,7 @@ func TestCopiedSequences_correctOnlyWhatNoChunkCanCarry(t *testing.T) {
 		"the mirror lacks the earlier ones": {mark: named, source: all, carried: all},
 		"the mark's alias is unknown":       {held: batchesAt(0, 1), mark: archive.Mark{Alias: 1, Sequence: 3}, source: all, carried: all},
 		"the mark has lost its batches":     {held: batchesAt(0, 1), mark: archive.Mark{PublisherName: "p", Sequence: 3}, source: all, carried: all},
-		"an older source":                   {held: batchesAt(0, 1), mark: archive.Mark{PublisherName: "p", Sequence: 3}},
+		"a mark without batches":            {held: batchesAt(0, 1), mark: archive.Mark{PublisherName: "p", Sequence: 3}},
 		"the source lacks the earlier ones": {held: batchesAt(0, 1), mark: named, source: batchesAt(2), carried: batchesAt(2), corrects: true},
 	} {
 		s := newCopiedSequences([]replication.TrackedSequence{{PublisherName: "p", Sequence: 2, Batches: c.held}})

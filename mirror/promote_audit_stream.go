@@ -112,12 +112,10 @@ func (a *streamAudit) offsets() {
 	var differing, own []string
 	for _, name := range slices.Sorted(maps.Keys(there)) {
 		offset, stored := here[name]
-		_, wasCopied := copied[name]
 		switch {
 		case here.text(name) == there.text(name):
 		case a.rehearsing && copied.text(name) != there.text(name): // the feed will copy it
 		case there[name] == tracking.AtStart && stored && offset < a.there.first: // both mean the oldest message
-		case there[name] == tracking.AtStart && !stored && !wasCopied: // older releases copy no starts
 		default:
 			differing = append(differing, fmt.Sprintf("%q has %s here and %s there", name, here.text(name), there.text(name)))
 		}
@@ -126,7 +124,7 @@ func (a *streamAudit) offsets() {
 		a.add(Refuses, KindOffsets, qualifiedNameOf(a.stream), "its stored offsets differ from the source's (%s); make them equal with millrace tracking set", strings.Join(firstOf(differing), ", "))
 	}
 	for _, name := range slices.Sorted(maps.Keys(here)) {
-		if _, known := there[name]; a.asked && !known && here[name] != tracking.AtStart { // older sources send no starts
+		if _, known := there[name]; a.asked && !known && here[name] != tracking.AtStart { // a start at offset 0 skips nothing
 			own = append(own, name)
 		}
 	}

@@ -59,7 +59,6 @@ func TestStreamAudit(t *testing.T) {
 			a.there.offsets["c"] = tracking.AtStart
 			a.here.offsets["c"] = 9
 		}, nil},
-		"a start that an older release has not copied": {func(a *streamAudit) { a.there.offsets["new"] = tracking.AtStart }, nil},
 		"a start that was deleted here": {func(a *streamAudit) {
 			a.there.offsets["new"] = tracking.AtStart
 			a.copied = storedOffsets{"new": tracking.AtStart}

@@ -73,7 +73,7 @@ func refusesIf(harmful bool) Severity {
 	return Noted
 }
 
-// acceptQuery adds what the parameter accept names. Older nodes, to which the request may go on, know only its fields.
+// acceptQuery adds what the parameter accept names. The nodes to which the request may go on get only its fields.
 func (q *Request) acceptQuery(r *admin.Request) {
 	q.ShortenRetention = q.ShortenRetention || r.Accepts(KindRetention)
 	q.AcceptGap = q.AcceptGap || r.Accepts(admin.FindingGap)

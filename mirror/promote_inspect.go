@@ -23,20 +23,11 @@ type inspection struct {
 	LiftMaxAge bool
 	MayDefer   bool         `json:",omitempty"` // see promotion.mayDefer
 	Trimmed    chunk.Offset // the source has trimmed the messages before it
-	// Rehearsing asks only for the differences in stored offsets that copying will not end. A leader before
-	// release 0.8 reports all, and drops this field from its answer.
+	// Rehearsing asks only for the differences in stored offsets that copying will not end.
 	Rehearsing bool `json:",omitempty"`
 
 	Findings   findingList
 	CaughtUpAt time.Time `json:"LevelAt"`
-}
-
-// findingsFor leaves out what an older leader has found out about offsets that are still moving.
-func (in *inspection) findingsFor(why purpose) findingList {
-	if why != toRehearse || in.Rehearsing {
-		return in.Findings
-	}
-	return slices.DeleteFunc(in.Findings, func(f Finding) bool { return f.Kind == KindOffsets })
 }
 
 // serveInspection lets all streams of a forced promotion share one wait for the source.
@@ -48,14 +39,11 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 		if m.Force {
 			asking = hasty
 		}
-		if m.Inspection != nil {
-			return m, w.inspect(ctx, asking, &m)
+		if m.Inspection == nil {
+			return m, fmt.Errorf("%w: it asks for no inspection", admin.ErrBadBody)
 		}
-		older := mirrorState{Inspection: &inspection{Ask: true}} // release 0.3 understands only an error
-		if err := w.inspect(ctx, asking, &older); err != nil {
-			return m, err
-		}
-		return m, (&Promotion{Findings: older.Inspection.Findings}).Refusal()
+		err := w.inspect(ctx, asking, &m)
+		return m, err
 	})(r)
 }
 
