@@ -225,7 +225,7 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 
 // partsAreCertain reports whether nothing in the catalog casts doubt on a stream's parts.
 func partsAreCertain(s *catalog.Stream, b *catalog.Bucket) bool {
-	// Findings name streams only until all nodes have release 0.5.
+	// Release 0.4 recorded damage as a finding, which lasts until the next sweep.
 	flawed := slices.ContainsFunc(b.Findings, func(f catalog.SweepFinding) bool { return f.Stream == s.Incarnation })
 	// The catalog has a bounded list of faults found in the bucket, with those of streams first. If
 	// they fill the list, it may lack this stream's.

@@ -275,7 +275,7 @@ func (s *Service) Report() Report {
 	case b == nil && errors.Is(s.claimer.failure.lasting(0), errNested):
 		r.Upkeep = s.claimer.failure.lasting(0)
 	case s.ticksOff.Load() > startTicks:
-		r.Upkeep = errors.New("uploads have not begun; all nodes need release 0.4 and bucket.url")
+		r.Upkeep = errors.New("uploads have not begun; all nodes need bucket.url")
 	case b != nil && s.config.leads() && !b.Started():
 		r.Upkeep = s.claimer.failure.lasting(0)
 	case b != nil && s.config.leads() && b.Halt == "":

@@ -86,16 +86,13 @@ type site struct {
 
 var nodeIDs = []protocol.NodeID{"n1", "n2", "n3"}
 
-func (w *world) newSite() *site { return w.newSiteAt(catalog.Version) }
-
-// newSiteAt returns a cluster whose nodes have agreed on a version.
-func (w *world) newSiteAt(version int) *site {
+func (w *world) newSite() *site {
 	c := &site{world: w, name: "original", state: catalog.New(), leader: "n1", logs: map[chunk.Incarnation]*model{}}
 	c.must(&catalog.CreateVHost{Name: "/"})
 	for _, id := range nodeIDs {
-		c.must(&catalog.PutNode{ID: id, Disk: "disk", Version: catalog.ReleaseOf(version)})
+		c.must(&catalog.PutNode{ID: id, Disk: "disk", Version: catalog.ReleaseOf(catalog.Version)})
 	}
-	c.must(&catalog.RaiseVersion{To: version})
+	c.must(&catalog.RaiseVersion{To: catalog.Version})
 	return c
 }
 
