@@ -17,7 +17,7 @@ import (
 type Connection struct {
 	Name             string            `json:"name"` // "client address -> node address", as in RabbitMQ
 	Node             string            `json:"node"`
-	Protocol         string            `json:"protocol"` // stream, amqp or kafka; empty from a node of release 0.2
+	Protocol         string            `json:"protocol"` // stream, amqp or kafka
 	User             string            `json:"user"`
 	VHost            string            `json:"vhost"`
 	Mechanism        string            `json:"mechanism"`     // of the login
@@ -148,7 +148,7 @@ func (c *Clients) Consumers(r *Request) (Across[Consumer], error) {
 	}
 	vhost := r.Query("vhost")
 	stream := r.Query("stream")
-	narrowed := r.fromPeer && stream != "" // for a guard, which also filters an older node's whole list
+	narrowed := r.fromPeer && stream != "" // for a guard
 	var own []Consumer
 	for _, conn := range c.broker.Connections() {
 		for _, s := range conn.Consumers {

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// An older leader reads dry_run only from the body, and ignores it in the query.
+// A leader gets dry_run in the body.
 func TestDryRun_isForwardedInTheBody(t *testing.T) {
 	n1, _, _ := newCluster(t)
 	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
@@ -29,7 +29,7 @@ func TestDryRun_isForwardedInTheBody(t *testing.T) {
 	n1.canned = map[string]Reply{"n2": {Status: http.StatusOK, Body: struct{}{}}}
 	ask[Preview](n1, "DELETE", "/api/v1/streams/%2F/s/tracking/app?dry_run=true", nil)
 	if slices.ContainsFunc(n1.asked, func(call string) bool { return strings.Contains(call, " DELETE ") }) {
-		t.Errorf("it forwards a deletion, in which an older leader ignores dry_run everywhere: %q", n1.asked)
+		t.Errorf("it forwards a deletion, which the leader would carry out: %q", n1.asked)
 	}
 }
 

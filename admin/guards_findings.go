@@ -22,10 +22,9 @@ import (
 //	?accept=             412                        acts; header
 //	?accept=THAT-KIND    acts; header, audit log    acts
 //
-// A request without accept acts, because that is what earlier releases do, and what their --force sends.
+// A request without accept acts, so that programs which know no findings keep working.
 //
-// The node that a user asks runs the guards, not the one to which it forwards. So a guard works while a
-// stream's leader runs an older release, and the link carries no findings.
+// The node that a user asks runs the guards, not the one to which it forwards. So the link carries no findings.
 
 // A Finding is a consequence of a change that its caller may not expect.
 type Finding struct {

@@ -20,8 +20,8 @@ import (
 // This file guards the changes of stored offsets. It runs on the node that a user asks, and passes each
 // change on to the stream's leader.
 
-// DisconnectWait gives a node time to notice that a script has just stopped a consumer.
-const DisconnectWait = time.Second
+// disconnectWait gives a node time to notice that a script has just stopped a consumer.
+const disconnectWait = time.Second
 
 type offsetGuards struct {
 	peers   *Peers
@@ -50,7 +50,7 @@ func (g offsetGuards) set(r *Request, stream *catalog.Stream) (any, error) {
 		return nil, err
 	}
 	if q.Offset != nil {
-		r.note(BeyondEndFindings(&g.streams.Describe(r, []*catalog.Stream{stream})[0], *q.Offset)...)
+		r.note(beyondEndFindings(&g.streams.Describe(r, []*catalog.Stream{stream})[0], *q.Offset)...)
 	}
 	if moved.Before == nil && !moved.FromStart {
 		r.note(NewNameFinding(name).in(stream.VHost, stream.Name))
@@ -75,7 +75,7 @@ func (g offsetGuards) move(r *Request, stream *catalog.Stream, name string, body
 	return passToLeader[MovedOffset](g.peers, r, body)
 }
 
-// delete never forwards a dry run, because an older leader would delete.
+// delete answers a dry run itself, from the leader's entry.
 func (g offsetGuards) delete(r *Request, stream *catalog.Stream) (any, error) {
 	kind := cmp.Or(r.Query("kind"), KindOffset)
 	name := r.PathValue("reference")
@@ -152,20 +152,20 @@ func (g offsetGuards) reportConnected(r *Request, stream *catalog.Stream, name s
 		}) {
 			consumers = append(consumers, part.value.Items...)
 		}
-		return ConnectedFindings(consumers, stream.VHost, stream.Name, name)
+		return connectedFindings(consumers, stream.VHost, stream.Name, name)
 	}
 	findings := find()
-	if slices.ContainsFunc(findings, Finding.Blocks) && r.refuses(FindingConnected) && wait.Sleep(r.Context(), DisconnectWait) {
+	if slices.ContainsFunc(findings, Finding.Blocks) && r.refuses(FindingConnected) && wait.Sleep(r.Context(), disconnectWait) {
 		findings = find()
 	}
 	return r.Report(findings...)
 }
 
-// ConnectedFindings says whether one of the consumers would undo a change of a stored offset.
+// connectedFindings says whether one of the consumers would undo a change of a stored offset.
 //
 // A Kafka Fetch names no group, so each active member accounts for one reader without a name. Any further
 // one belongs to a consumer with assigned partitions, which may commit under any name.
-func ConnectedFindings(consumers []Consumer, vhost, stream, name string) []Finding {
+func connectedFindings(consumers []Consumer, vhost, stream, name string) []Finding {
 	var unnamed, fetches, members int
 	for _, c := range consumers {
 		if c.VHost != vhost || c.Stream != stream {
@@ -195,8 +195,8 @@ func ConnectedFindings(consumers []Consumer, vhost, stream, name string) []Findi
 		stream, name).in(vhost, stream)}
 }
 
-// BeyondEndFindings says whether a stored offset would make a consumer skip new messages.
-func BeyondEndFindings(s *Stream, offset uint64) []Finding {
+// beyondEndFindings says whether a stored offset would make a consumer skip new messages.
+func beyondEndFindings(s *Stream, offset uint64) []Finding {
 	if s.StatsOf == "" || offset < s.NextMessage() {
 		return nil
 	}

@@ -50,7 +50,7 @@ func (k *KafkaCalls) otherClients(ctx context.Context, vhost string, match func(
 		all, err := k.listOtherClients(ctx, vhost)
 		return slices.DeleteFunc(all, func(c streamClient) bool { return !match(c) }), err
 	}
-	if found, err := find(); len(found) == 0 || !wait.Sleep(ctx, DisconnectWait) {
+	if found, err := find(); len(found) == 0 || !wait.Sleep(ctx, disconnectWait) {
 		return found, err
 	}
 	return find()

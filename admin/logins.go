@@ -25,7 +25,7 @@ type loginAnswer struct {
 	Policymaker   bool   `json:"policymaker"`
 	Administrator bool   `json:"administrator"`
 	ReadOnly      bool   `json:"read_only"`
-	// Guards tells a console that outlives a downgrade of its node whether it may send dry runs to any route.
+	// Guards is always set. A console of 0.10 that is still open sends no dry runs without it.
 	Guards bool `json:"guards"`
 }
 

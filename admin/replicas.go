@@ -33,7 +33,7 @@ type Replica struct {
 	DiskAlarm bool   `json:"disk_alarm,omitempty"`
 	DiskPace  string `json:"disk_pace,omitempty"` // slow, stalled or recovering
 	// InSync is true if the replica would promptly confirm a new message. Otherwise Why has
-	// the reason. Older versions report neither.
+	// the reason.
 	InSync *bool  `json:"in_sync,omitempty"`
 	Why    string `json:"why,omitempty"`
 	// The remaining fields are absent if the node did not answer.
@@ -49,7 +49,7 @@ type Balance struct {
 	DryRun   bool   `json:"dry_run"`
 	Leaders  []Move `json:"leaders"`
 	Replicas []Move `json:"replicas"`
-	Later    int    `json:"later"` // replica moves that the nodes can't take on yet
+	Later    int    `json:"later"` // always 0; the API promises the field
 	// Continues means that the cluster keeps moving replicas after this call, until the nodes are balanced. Replicas
 	// then lists the planned moves.
 	Continues bool `json:"continues,omitempty"`
@@ -204,7 +204,7 @@ func (a replicasAPI) balance(r *Request) (any, error) {
 		return out, a.cluster.StopBalance(r.Context())
 	}
 	plan, err := a.cluster.Balance(r.Context(), what == "all", r.DryRun)
-	out := Balance{r.DryRun, movesOf(r.View, plan.Leaders), movesOf(r.View, plan.Replicas), plan.Later, plan.Continues}
+	out := Balance{DryRun: r.DryRun, Leaders: movesOf(r.View, plan.Leaders), Replicas: movesOf(r.View, plan.Replicas), Continues: plan.Continues}
 	return out, err
 }
 

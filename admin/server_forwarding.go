@@ -42,7 +42,7 @@ type PeerRequest struct {
 	Target string `json:"target"` // the escaped path and the query
 	User   string `json:"user"`   // for the log
 	Body   []byte `json:"body,omitempty"`
-	// By is the user and address for the audit log. Peers sets it, and older nodes send none.
+	// By is the user and address for the audit log. Peers sets it.
 	By catalog.Actor `json:"by,omitzero"`
 	// Bulk asks the Network to send the body as it is, not in base64.
 	Bulk bool `json:"-"`
@@ -166,7 +166,7 @@ func (p *Peers) send(ctx context.Context, node string, r *PeerRequest) (PeerResp
 }
 
 // SendBulk sends a request with a large body to a node, which may be this one. It stops waiting when that node goes
-// down. All members must run release 0.2 or later.
+// down.
 func (p *Peers) SendBulk(ctx context.Context, node string, r PeerRequest) (PeerResponse, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)

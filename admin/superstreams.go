@@ -111,7 +111,7 @@ func (a superStreamsAPI) list(r *Request) (any, error) {
 	return a.describe(r, supers...), nil
 }
 
-// partitionsOf skips deleted streams, which stay listed until all nodes are upgraded from 0.1.
+// partitionsOf returns the keys and the streams of the partitions that exist.
 func partitionsOf(view *catalog.State, super *catalog.SuperStream) (keys []string, streams []*catalog.Stream) {
 	for _, p := range super.Partitions {
 		if stream, ok := view.Stream(super.VHost, p.Stream); ok {

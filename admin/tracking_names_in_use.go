@@ -72,7 +72,7 @@ func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...
 		return Ask[[]usedName](ctx, p, node, &PeerRequest{Method: http.MethodPost, Target: usagePath, Body: body})
 	}) {
 		if part.err != nil {
-			silent = fmt.Errorf("%w: %s is down, slow or not upgraded yet, and its consumers may be using these offsets", errUsageUnknown, part.node)
+			silent = fmt.Errorf("%w: %s is down or slow, and its consumers may be using these offsets", errUsageUnknown, part.node)
 		}
 		for _, used := range part.value {
 			switch usage := all[used.Stream]; {

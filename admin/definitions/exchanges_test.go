@@ -33,15 +33,13 @@ func superStreamsFile(t *testing.T, partitions int, names ...string) []byte {
 // A client that sees only some partitions hashes its keys over those, until it asks again.
 func TestPlan_bindsAllPartitionsAtOnce(t *testing.T) {
 	for _, row := range []struct {
-		release       string
 		before, after int
 		want          []int // the numbers of partitions that clients can see
 	}{
-		{release: "0.7.0", after: 48, want: []int{48}},
-		{release: "0.7.0", before: 2, after: 5, want: []int{2, 5}},
-		{release: "0.6.0", after: 3, want: []int{1, 2, 3}}, // its nodes lack the command
+		{after: 48, want: []int{48}},
+		{before: 2, after: 5, want: []int{2, 5}},
 	} {
-		first, _ := plan(t, superStreamsFile(t, row.before, "orders", "refunds"), newCluster(row.release), asGuest)
+		first, _ := plan(t, superStreamsFile(t, row.before, "orders", "refunds"), newCluster("0.10.0"), asGuest)
 		state := first.state
 		p, report := plan(t, superStreamsFile(t, row.after, "orders", "refunds"), state, asGuest)
 		seen := map[string][]int{}

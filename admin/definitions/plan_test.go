@@ -49,7 +49,7 @@ func read(t testing.TB, name string) []byte {
 }
 
 func TestPlan_everyKindOfEntry(t *testing.T) {
-	first, report := plan(t, read(t, "everything.json"), newCluster("0.4.0"), asGuest)
+	first, report := plan(t, read(t, "everything.json"), newCluster("0.10.0"), asGuest)
 	if *rewrite {
 		if err := os.WriteFile("testdata/everything.txt", []byte(report), 0o644); err != nil {
 			t.Fatal(err)
@@ -62,13 +62,13 @@ func TestPlan_everyKindOfEntry(t *testing.T) {
 		t.Errorf("a second import changes something:\n%s", report)
 	}
 	exported := encode(Export(first.state))
-	if copied, report := plan(t, exported, newCluster("0.4.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
+	if copied, report := plan(t, exported, newCluster("0.10.0"), asGuest); string(encode(Export(copied.state))) != string(exported) {
 		t.Errorf("the import of an export gives another cluster:\n%s", report)
 	}
 }
 
 func TestPlan_realExport(t *testing.T) {
-	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.4.0"), asGuest)
+	p, report := plan(t, read(t, "rabbitmqctl-3.10.8.json"), newCluster("0.10.0"), asGuest)
 	var skipped []string
 	for _, e := range p.Report.With(Skipped) {
 		skipped = append(skipped, e.Kind)
@@ -90,9 +90,7 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 		{asGuest, `{"users": [{"name": "guest", "tags": "monitoring"}]}`, "stays an administrator"},
 		{Options{}, `{"users": [{"name": "guest", "tags": "monitoring"}]}`, "last administrator"},
 		{Options{}, `{"users": [{"name": "guest", "password_hash": ""}]}`, "unchanged"},
-		{asGuest, `{"vhosts": [{"name": "/", "limits": {"max-queues": 1}}]}`, "too old"},
 		{asGuest, `{"vhosts": [{"name": "/", "limits": {"max-queues": "few"}}]}`, "not a whole number"},
-		{asGuest, `{"exchanges": [{"name": "x", "type": "direct", "arguments": {"x-super-stream": true}}]}`, "too old"},
 		{asGuest, `{"queues": [{"name": "a\nb", "type": "stream"}]}`, "line break"},
 		{asGuest, `{"exchanges": [{"name": "amq.rabbitmq.log", "type": "topic", "internal": true}]}`, "ignored exchange"},
 		{asGuest, `{"exchanges": [{"name": "amq.headers", "type": "headers"}]}`, "ignored exchange"},
@@ -100,7 +98,7 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 		{intoVHost, `{"vhosts": [{"name": "a"}, {"name": "b"}], "queues": [{"name": "s", "vhost": "a", "type": "stream"}]}`, "several virtual hosts"},
 		{accessOnly, `{"users": [{"name": "guest", "password": "other"}], "queues": [{"name": "s", "type": "stream"}]}`, "import definitions"},
 	} {
-		if p, report := plan(t, []byte(row.file), newCluster("0.1.0"), row.options); len(p.steps) > 0 || !strings.Contains(report, row.says) {
+		if p, report := plan(t, []byte(row.file), newCluster("0.10.0"), row.options); len(p.steps) > 0 || !strings.Contains(report, row.says) {
 			t.Errorf("%s: %d steps, want none and %q:\n%s", row.file, len(p.steps), row.says, report)
 		}
 	}
@@ -108,7 +106,7 @@ func TestPlan_changesNothingThatItMustNot(t *testing.T) {
 
 func TestPlan_lastPermissionCounts(t *testing.T) {
 	const file = `{"permissions": [{"user": "guest", "vhost": "/", "read": ".*"}, {"user": "guest", "vhost": "/", "read": "^a"}]}`
-	p, report := plan(t, []byte(file), newCluster("0.3.0"), asGuest)
+	p, report := plan(t, []byte(file), newCluster("0.10.0"), asGuest)
 	if got, ok := p.state.Permission("/", "guest"); !ok || got.Read != "^a" || len(p.Report.With(Skipped)) > 0 {
 		t.Errorf("the permission is %+v:\n%s", got, report)
 	}
@@ -128,7 +126,7 @@ func FuzzPlan(f *testing.F) {
 	options := Options{Proves: func(string, []byte) bool { return true }}
 	f.Fuzz(func(t *testing.T, text []byte) {
 		if file, err := Parse(text); err == nil {
-			if second, report := plan(t, text, NewPlan(file, newCluster("0.3.0"), options).state, options); len(second.steps) > 0 {
+			if second, report := plan(t, text, NewPlan(file, newCluster("0.10.0"), options).state, options); len(second.steps) > 0 {
 				t.Errorf("a second import changes something:\n%s", report)
 			}
 		}
@@ -138,7 +136,7 @@ func FuzzPlan(f *testing.F) {
 func TestPlan_stopsWhenItIsAbandoned(t *testing.T) {
 	gone := make(chan struct{})
 	close(gone)
-	p, report := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.6.0"), Options{Abandoned: gone})
+	p, report := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.10.0"), Options{Abandoned: gone})
 	if p.state.StreamCount() > 0 {
 		t.Errorf("it has gone on:\n%s", report)
 	}

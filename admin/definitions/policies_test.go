@@ -38,7 +38,7 @@ func TestPolicies_asRabbitMQAppliesThem(t *testing.T) {
 		for _, policy := range row.OperatorPolicies {
 			f.Parameters = append(f.Parameters, Parameter{Component: "operator_policy", Name: policy.Name, Value: encode(policy)})
 		}
-		p, report := plan(t, encode(f), newCluster("0.3.0"), asGuest)
+		p, report := plan(t, encode(f), newCluster("0.10.0"), asGuest)
 		if got, want := limitsOf(t, p.state, "s"), fmt.Sprintf("%s/%d", row.Effective.Age, row.Effective.Bytes); got != want {
 			t.Errorf("%s: the limits are %s, and RabbitMQ's %s:\n%s", row.Name, got, want, report)
 		}
@@ -51,7 +51,7 @@ func TestPolicies_keysOfOlderReleases(t *testing.T) {
 		file := `{"queues": [{"name": "s", "type": "stream"}], "policies": [
 			{"name": "high", "pattern": "s", "priority": 1, "definition": {"max-length-bytes": 5, "` + key + `": 1}},
 			{"name": "low", "pattern": "", "definition": {"max-age": "30D"}}]}`
-		if p, report := plan(t, []byte(file), newCluster("0.3.0"), asGuest); limitsOf(t, p.state, "s") != "30D/0" || !strings.Contains(report, key) {
+		if p, report := plan(t, []byte(file), newCluster("0.10.0"), asGuest); limitsOf(t, p.state, "s") != "30D/0" || !strings.Contains(report, key) {
 			t.Errorf("%s: the limits are %s:\n%s", key, limitsOf(t, p.state, "s"), report)
 		}
 	}
@@ -74,9 +74,9 @@ func TestPlan_changedLimits(t *testing.T) {
 		{`{"max-age": "7D"}`, policy, "7D/9"},
 		{`{"max-length-bytes": null}`, capped, "7D/7"},
 	} {
-		first, _ := plan(t, file(row.retention, row.rest), newCluster("0.3.0"), asGuest)
+		first, _ := plan(t, file(row.retention, row.rest), newCluster("0.10.0"), asGuest)
 		exported := encode(Export(first.state))
-		second, report := plan(t, exported, newCluster("0.3.0"), asGuest)
+		second, report := plan(t, exported, newCluster("0.10.0"), asGuest)
 		if a, b := limitsOf(t, first.state, "s"), limitsOf(t, second.state, "s"); a != row.want || b != row.want {
 			t.Errorf("%s%s: the limits are %s, and %s after an export; want %s:\n%s", row.retention, row.rest, a, b, row.want, report)
 		}
@@ -84,7 +84,7 @@ func TestPlan_changedLimits(t *testing.T) {
 			t.Errorf("%s%s: the export lacks the declared arguments: %s", row.retention, row.rest, exported)
 		}
 	}
-	existing, _ := plan(t, file(`{}`, ""), newCluster("0.3.0"), asGuest)
+	existing, _ := plan(t, file(`{}`, ""), newCluster("0.10.0"), asGuest)
 	for retention, says := range map[string]string{
 		`{"max-age": "1D"}`: "--shorten-retention", `{"max-age": "soon"}`: "soon", `{"max_age": "14D"}`: "max_age", `{"max-length-bytes": -1}`: "-1",
 	} {
@@ -99,7 +99,7 @@ func TestPlan_policiesShortenOnlyIfAsked(t *testing.T) {
 		stream = `"queues": [{"name": "s", "type": "stream", "arguments": {"x-max-age": "7D"}}]`
 		hour   = `{"name": "hour", "pattern": "", "definition": {"max-age": "1h"}}`
 	)
-	existing, _ := plan(t, []byte("{"+stream+"}"), newCluster("0.3.0"), asGuest)
+	existing, _ := plan(t, []byte("{"+stream+"}"), newCluster("0.10.0"), asGuest)
 	for _, row := range []struct {
 		file             string
 		careful, shorten string
@@ -120,15 +120,12 @@ func TestPlan_policiesShortenOnlyIfAsked(t *testing.T) {
 			}
 		}
 	}
-	if p, report := plan(t, []byte(`{"policies": [`+hour+`], `+stream+`}`), newCluster("0.2.0"), asGuest); limitsOf(t, p.state, "s") != "7D/0" || !strings.Contains(report, "too old") {
-		t.Errorf("during an upgrade:\n%s", report)
-	}
 }
 
 // The importing node may not know yet of a stream that another node has created.
 func TestApply_leavesAStreamThatThePlanHasNotSeen(t *testing.T) {
-	existing, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.3.0"), asGuest)
-	p, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream", "millrace_retention": {"max-age": "1s"}}]}`), newCluster("0.3.0"), asGuest)
+	existing, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream"}]}`), newCluster("0.10.0"), asGuest)
+	p, _ := plan(t, []byte(`{"queues": [{"name": "s", "type": "stream", "millrace_retention": {"max-age": "1s"}}]}`), newCluster("0.10.0"), asGuest)
 	state := existing.state
 	err := p.apply(func(s *step) error {
 		if create, ok := s.command.(*catalog.CreateStreams); ok {
@@ -147,7 +144,7 @@ func TestPlan_namesTies(t *testing.T) {
 	const file = `{"queues": [{"name": "orders", "type": "stream"}, {"name": "other", "type": "stream"}], "policies": [
 		{"name": "a", "pattern": "^%s", "definition": {"max-age": "1Y"}}, {"name": "b", "pattern": "^o", "definition": {"max-age": "1h"}}]}`
 	for pattern, ties := range map[string]int{"o": 1, "other": 1, "x": 0} {
-		if _, report := plan(t, fmt.Appendf(nil, file, pattern), newCluster("0.3.0"), asGuest); strings.Count(report, `"a" has the same priority`) != ties {
+		if _, report := plan(t, fmt.Appendf(nil, file, pattern), newCluster("0.10.0"), asGuest); strings.Count(report, `"a" has the same priority`) != ties {
 			t.Errorf("with the pattern %q:\n%s", pattern, report)
 		}
 	}
@@ -158,7 +155,7 @@ func TestPlan_namesStreamsThatASkippedPolicyWouldKeepLonger(t *testing.T) {
 		{"name": "above", "pattern": "^governed$", "priority": 1, "definition": {"max-age": "1h"}}],
 		"queues": [{"name": "short", "type": "stream", "arguments": {"x-max-age": "7D"}}, {"name": "governed", "type": "stream"},
 		{"name": "long", "type": "stream", "arguments": {"x-max-age": "2Y"}}, {"name": "endless", "type": "stream"}]}`
-	_, report := plan(t, []byte(file), newCluster("0.4.0"), asGuest)
+	_, report := plan(t, []byte(file), newCluster("0.10.0"), asGuest)
 	if !strings.Contains(report, `skipped retention "short" in "/": the stream has max-age 7D as declared (was 1Y), because policy "year"`) || strings.Count(report, "skipped retention") != 1 {
 		t.Error(report)
 	}
@@ -174,7 +171,7 @@ func TestPlan_keysOfPolicies(t *testing.T) {
 skipped policy key "p" in "/": Millrace has no federation or sharding, so ["federation-upstream-set"] move no messages`,
 	} {
 		file := `{"policies": [{"name": "p", "pattern": "", "definition": {` + definition + `}}]}`
-		if _, report := plan(t, []byte(file), newCluster("0.4.0"), asGuest); report != want+"\n" {
+		if _, report := plan(t, []byte(file), newCluster("0.10.0"), asGuest); report != want+"\n" {
 			t.Errorf("%s:\n%s", definition, report)
 		}
 	}

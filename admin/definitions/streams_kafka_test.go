@@ -85,15 +85,8 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 		"it would allow deletions":   {"0.10.0", table, cleanup("compact,delete", ""), false, "0D" + byConfigs, "skipped Kafka setting"},
 		"it ends being compact":      {"0.10.0", table, cleanup("delete", "s=7D"), true, "7D" + byPolicy, "changes from compact to delete"},
 		"compact with a set limit":   {"0.10.0", table, topicFile(setTo("7D"), ""), false, "0D" + byConfigs, "skipped retention setting"},
-		"compact with an old node":   {"0.9.0", nil, cleanup("compact", "s=7D"), false, "0D" + set, "only their retention is imported"},
 
-		"an old node":            {"0.9.0", nil, month, false, "30D" + set, "only their retention is imported"},
-		"an old node, again":     {"0.9.0", month, topicFile(configsOfDays(60), ""), false, "60D" + set, "updated retention setting"},
-		"an old node, shorter":   {"0.9.0", month, topicFile(configsOfDays(7), ""), false, "30D" + set, "could delete its messages"},
-		"an old node and policy": {"0.9.0", nil, topicFile(configsOfDays(2), "s=60D"), false, "60D" + byPolicy, "only their retention is imported"},
-
-		"an empty cleanup.policy":   {"0.11.0", month, cleanup("", ""), false, "0D" + byConfigs, "updated Kafka setting"},
-		"empty, beside an old node": {"0.10.0", month, cleanup("", ""), false, "30D" + byConfigs, "cleanup.policy= is not supported"},
+		"an empty cleanup.policy": {"0.11.0", month, cleanup("", ""), false, "0D" + byConfigs, "updated Kafka setting"},
 
 		"an unknown config": {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.msec": "1"}`, ""), false, "no stream", "retention.msec"},
 		"a refused config":  {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"message.timestamp.type": "LogAppendTime"}`, ""), true, "30D" + byConfigs, "message.timestamp.type"},
@@ -163,21 +156,21 @@ func TestShortfalls_kafkaConfigs(t *testing.T) {
 
 // An argument that release 0.9 has kept without effect must not gain one in a copy.
 func TestExport_compression(t *testing.T) {
-	const file = `{"queues": [{"name": "s", "type": "stream", "arguments": {"x-compression.type": "producer"}}]}`
+	const file = `{"queues": [{"name": "s", "type": "stream", "arguments": {"x-compression.type": "producer"}%s}]}`
 	packs := func(view *catalog.State) bool {
 		s, _ := view.Stream("/", "s")
 		return view.PacksBatches(s)
 	}
-	for release, want := range map[string]bool{"0.9.0": false, "0.10.0": true} {
-		first, _ := plan(t, []byte(file), newCluster(release), asGuest)
+	for mark, want := range map[string]bool{`, "millrace_compression_counts": false`: false, "": true} {
+		first, _ := plan(t, fmt.Appendf(nil, file, mark), newCluster("0.10.0"), asGuest)
 		exported := Export(first.state)
 		copied, _ := plan(t, encode(exported), newCluster("0.10.0"), asGuest)
 		saved, err := exported.Queues[0].Stream(nil)
 		if err != nil || packs(first.state) != want || packs(copied.state) != want || copied.state.PacksBatches(saved) != want {
-			t.Errorf("declared on %s, the stream packs: %v, and its copy: %v (%v)", release, packs(first.state), packs(copied.state), err)
+			t.Errorf("with %q, the stream packs: %v, and its copy: %v (%v)", mark, packs(first.state), packs(copied.state), err)
 		}
 		if text := string(encode(Export(copied.state))); text != string(encode(exported)) || !strings.Contains(text, `"x-compression.type":"producer"`) {
-			t.Errorf("declared on %s, the copy is exported as %s", release, text)
+			t.Errorf("with %q, the copy is exported as %s", mark, text)
 		}
 	}
 }

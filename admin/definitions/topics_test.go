@@ -18,8 +18,8 @@ func TestPlan_topicPermissions(t *testing.T) {
 	accessOnly.AccessOnly = true
 	file := tenantFile(`"exchange": "amq.topic", "write": "^(?!{username}\\.secret$)", "read": "^acme\\."`)
 	for _, options := range []Options{asGuest, accessOnly} {
-		p, report := plan(t, file, newCluster("0.4.0"), options)
-		copied, _ := plan(t, encode(Export(p.state)), newCluster("0.4.0"), options)
+		p, report := plan(t, file, newCluster("0.10.0"), options)
+		copied, _ := plan(t, encode(Export(p.state)), newCluster("0.10.0"), options)
 		for _, s := range []*catalog.State{p.state, copied.state} {
 			allows := func(a catalog.Action, key string) bool { return s.AllowsKey("/", "acme", a, "amq.topic", key) }
 			if !allows(catalog.Read, "acme.#") || allows(catalog.Read, "#") ||
@@ -37,23 +37,15 @@ func TestPlan_topicPermissions(t *testing.T) {
 }
 
 func TestPlan_noPermissionWithoutItsTopicPermission(t *testing.T) {
-	older := catalog.New()
-	for _, body := range []catalog.Body{
-		&catalog.PutNode{ID: "n1", Disk: "d", Version: "0.3.0"}, &catalog.RaiseVersion{To: catalog.Release03}, &catalog.CreateVHost{Name: "/"},
-	} {
-		older, _, _ = older.Do(catalog.Command{Body: body})
-	}
 	for _, row := range []struct {
-		view         *catalog.State
 		topics, says string
 		granted      bool
 	}{
-		{older, `"exchange": "amq.topic", "write": ".*", "read": "^acme"`, "needs version 0.4.0", false},
-		{older, `"exchange": "amq.topic", "write": ".*", "read": ".*"`, "needs version 0.4.0", true},
-		{newCluster("0.4.0"), `"exchange": "amq.topic", "write": "(a)\\1", "read": ""`, "can't be translated", false},
-		{newCluster("0.4.0"), `"write": "^acme", "read": "^acme"`, "names no exchange", false},
+		{`"exchange": "amq.topic", "write": "(a)\\1", "read": ""`, "can't be translated", false},
+		{`"exchange": "amq.topic", "write": ".*", "read": "^acme"`, "created", true},
+		{`"write": "^acme", "read": "^acme"`, "names no exchange", false},
 	} {
-		p, report := plan(t, tenantFile(row.topics), row.view, Options{})
+		p, report := plan(t, tenantFile(row.topics), newCluster("0.10.0"), Options{})
 		_, granted := p.state.Permission("/", "acme")
 		named := slices.ContainsFunc(p.Report.With(Skipped), func(e Entry) bool { return e.Kind == "permission" })
 		if granted != row.granted || named == granted || !strings.Contains(report, row.says) {

@@ -25,14 +25,13 @@ const deliveriesPath = "/management/deliveries"
 
 // A streamCount is one node's part of a stream's traffic.
 type streamCount struct {
-	Stream   chunk.Incarnation `json:"stream"`
-	Messages uint64            `json:"messages"` // delivered
-	// Nodes of releases up to 0.4 send no rates.
-	PublishRate float64 `json:"publish_rate,omitempty"`
-	DeliverRate float64 `json:"deliver_rate,omitempty"`
+	Stream      chunk.Incarnation `json:"stream"`
+	Messages    uint64            `json:"messages"` // delivered
+	PublishRate float64           `json:"publish_rate,omitempty"`
+	DeliverRate float64           `json:"deliver_rate,omitempty"`
 }
 
-// deliveries returns the counts of the nodes that answer. Nodes of releases up to 0.3 don't.
+// deliveries returns the counts of the nodes that answer.
 func (c counts) deliveries(r *admin.Request) (admin.Across[streamCount], error) {
 	var own []streamCount
 	sample := c.rates.latest.Load()

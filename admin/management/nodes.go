@@ -30,7 +30,7 @@ func nodeName(view *catalog.State, node string) string {
 	return node + "@" + cmp.Or(host, node)
 }
 
-// nodeStatsPath keeps the word "figures", because older nodes call this path.
+// nodeStatsPath keeps the word "figures", because nodes of 0.10 call this path.
 const nodeStatsPath = "/management/figures"
 
 // nodeStats is what a node tells the others about itself.
@@ -51,7 +51,7 @@ type nodeStats struct {
 	AMQPTLS string `json:"amqp_tls,omitempty"`
 }
 
-// stats returns the stats of the nodes that answer. Nodes of release 0.1 don't.
+// stats returns the stats of the nodes that answer.
 func (n nodes) stats(r *admin.Request) (admin.Across[nodeStats], error) {
 	status := n.Server.Health.Own()
 	traffic := n.Broker.Stats()

@@ -1,5 +1,5 @@
 // What the node finds about a change, and which of that the user accepts.
-import { call, session } from "./api.js";
+import { call } from "./api.js";
 import { html } from "./html.js";
 
 /** @typedef {{kind: string, verdict: "refuses" | "accepted" | "note", text: string, remedy?: string}} Finding */
@@ -8,7 +8,7 @@ import { html } from "./html.js";
 
 /**
  * Returns what an action sends its requests through. It collects their findings.
- * check makes a dry run only for the findings. It spares an older node, which would carry it out.
+ * check makes a dry run only for the findings.
  * @param {string[]} accept the kinds of findings that must not stop the change
  * @returns {Guard}
  */
@@ -18,7 +18,7 @@ export function newGuard(accept) {
     accept,
     findings: [],
     call: (method, path, body) => call(method, path, body, {}, guard),
-    check: async (method, path, body) => session.get()?.guards && guard.call(method, path, { ...body, dry_run: true }),
+    check: (method, path, body) => guard.call(method, path, { ...body, dry_run: true }),
   };
   return guard;
 }

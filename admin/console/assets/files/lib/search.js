@@ -21,7 +21,6 @@
  * @property {number} [passed] the messages on the other side of began
  * @property {number} [left] the messages that are still to search
  * @property {number} [reachedMs] no message that is left comes before this time
- * @property {boolean} [outdated] the leader runs an older release
  * @property {Lane} [earlier] a finished search, which this one joins when it gets there
  * @property {Error} [error]
  */
@@ -71,10 +70,9 @@ function advanced(lane, page, forward) {
   const end = lane.end ?? page.end;
   return {
     began, passed, ...lane, at, end, found,
-    left: forward && at >= end ? 0 : left ?? 0, // publishers may be faster than the search
-    searched: lane.searched + (page.searched ?? page.next - page.from),
+    left: forward && at >= end ? 0 : left, // publishers may be faster than the search
+    searched: lane.searched + page.searched,
     reachedMs: page.reached_ms ?? found.at(-1)?.timestamp_ms,
-    outdated: left === undefined,
   };
 }
 

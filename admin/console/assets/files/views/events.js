@@ -19,9 +19,8 @@ export function EventList({ events }) {
   return events.map((e) => html`<p class="event">${kindBadge(e.kind)}<span>${e.text}<br /><small>${time(e.time)} on ${e.node}</small></span></p>`);
 }
 
-/** @param {{items: object[], complete_since?: string}} answer */
-const eventTable = ({ items, complete_since }) => html`
-  ${!complete_since && html`<p class="empty">Changes are recorded once all nodes run 0.4. Until then, see the nodes' logs.</p>`}
+/** @param {{items: object[]}} answer */
+const eventTable = ({ items }) => html`
   <${Table} name="events" rows=${items} columns=${columns} sort="-Time" />`;
 
 export const Events = () => html`

@@ -121,9 +121,7 @@ function Faults({ topic, lanes }) {
   const failed = lanes.filter((lane) => lane.error);
   const lacking = () => new Error(`The list may lack messages of ${counted(failed.length, "partition")}. ${some(failed.map((l) => `${l.stream}: ${l.error.message}`))}`);
   return html`
-    <${Failure} error=${failed.length > 0 && (topic.partitions ? lacking() : failed[0].error)} />
-    ${lanes.some((lane) => lane.outdated) && html`
-      <p class="notice warning">A leader runs an older release. It ignores fields and properties, and can't page backwards.</p>`}`;
+    <${Failure} error=${failed.length > 0 && (topic.partitions ? lacking() : failed[0].error)} />`;
 }
 
 /**
