@@ -127,7 +127,7 @@ func judgeAdvertised(f *checkResult, port advertisedPort, members []admin.Member
 		case reached[i] == nil:
 			good++
 		case addr == "" && port == securePort:
-			f.because(checkCritical, "%s advertises no TLS port, or the node that was asked is older than release 0.5", m.Node)
+			f.because(checkCritical, "%s advertises no TLS port", m.Node)
 		default:
 			f.because(checkCritical, "%s tells clients to connect to %s: %v (%s)", m.Node, addr, reached[i], port.advice)
 		}

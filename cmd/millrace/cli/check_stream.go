@@ -73,7 +73,7 @@ func judgeStream(f *checkResult, s *admin.Stream, replicas []admin.Replica) (cou
 			f.because(checkCritical, "the replica on %s has stopped: %s", r.Node, r.Why)
 		case r.InSync != nil && !*r.InSync:
 			f.because(checkWarning, "the replica on %s is not in sync: %s", r.Node, r.Why)
-		case r.NextOffset == nil: // older nodes don't send InSync
+		case r.NextOffset == nil:
 			f.because(checkWarning, "the replica on %s does not answer", r.Node)
 		case !r.Voter:
 			f.because(checkWarning, "the replica on %s does not vote: %s", r.Node, r.State)

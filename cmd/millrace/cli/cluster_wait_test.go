@@ -21,8 +21,7 @@ func TestStillLeaving(t *testing.T) {
 		{name: "one was undrained", seen: admin.Cluster{Node: "n1", Seen: true, Members: []admin.Member{n1, {Node: "n4"}, n5}}, fails: true},
 		{name: "the asked node is behind", seen: admin.Cluster{Node: "n1", Members: []admin.Member{n1, {Node: "n4"}}}, left: 1},
 		{name: "the asked node has left last", seen: admin.Cluster{Node: "n4", Removed: true, Members: []admin.Member{n1, n4}}},
-		{name: "the asked node has left first", seen: admin.Cluster{Node: "n4", Removed: true, CommonVersion: "0.7.0", Members: []admin.Member{n1, n5}}, left: 1},
-		{name: "it has left an older cluster first", seen: admin.Cluster{Node: "n4", Removed: true, CommonVersion: "0.6.0", Members: []admin.Member{n1, n5}}, fails: true},
+		{name: "the asked node has left first", seen: admin.Cluster{Node: "n4", Removed: true, Members: []admin.Member{n1, n5}}, left: 1},
 	} {
 		if left, err := stillLeaving(row.seen, []string{"n4", "n5"}); len(left) != row.left || (err != nil) != row.fails {
 			t.Errorf("%s: %q, %v", row.name, left, err)

@@ -87,8 +87,6 @@ func eventListing(events []admin.Event) *output.Listing {
 func (l *apiCall) noteMissingEvents(list *admin.EventList, from time.Time) {
 	text := func(t time.Time) string { return output.TimeCell(t.UnixMilli()).Text }
 	switch {
-	case list.Since.IsZero():
-		l.note("changes are recorded once all nodes run 0.4; until then they are only in the nodes' logs")
 	case list.Earlier > 0:
 		l.note("--limit leaves out %s", output.Plural(list.Earlier, "earlier change"))
 	case !from.Before(list.Since):

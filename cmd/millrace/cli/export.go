@@ -33,7 +33,7 @@ one virtual host, and no users.`,
 	command.AnyVHost(cmd)
 	file.addFlag(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		// A backup's call answers from the current metadata, and older nodes know it too.
+		// A backup's call answers from the current metadata.
 		var answer struct{ Definitions json.RawMessage }
 		if err := q.Call(cmd.Context(), "GET", q.withVHost(cmd, backup.Path+"catalog"), nil, &answer); err != nil {
 			return err

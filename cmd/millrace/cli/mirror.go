@@ -139,8 +139,8 @@ func usesTLS(address string) bool {
 	return strings.HasPrefix(address, "https://") || strings.HasPrefix(address, mirror.RabbitScheme+"+tls://")
 }
 
-// checkTLS warns about TLS files if no address uses TLS. Release 0.3 accepted such a command, so it must keep
-// working. Only with the newer flag --all is it an error.
+// checkTLS warns about TLS files if no address uses TLS. Scripts rely on such a command, so it is
+// an error only with --all.
 func (s *sourceFlags) checkTLS(t *terminal.Terminal) error {
 	if s.ca+s.cert+s.key == "" || slices.ContainsFunc(slices.Concat(s.feed.From, s.feed.FromHTTP), usesTLS) {
 		return nil

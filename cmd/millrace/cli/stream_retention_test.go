@@ -25,7 +25,6 @@ func TestStreamRetention_asksBeforeItDeletes(t *testing.T) {
 		{"declined", 200, loses, "no\n", "would delete: 1,000 messages", false},
 		{"confirmed", 200, loses, "orders\n", "would delete: 1,000 messages", true},
 		{"messages go later", 200, `{"leads": true, "goes_later": {"units": 1, "messages": 7}}`, "", "will be deleted later: 7 messages", false},
-		{"a leader of release 0.3", 200, `{"leads": true, "units": [{"verdict": "newest"}]}`, "", "more may be deleted", false},
 		{"a deposed leader", 200, `{"goes_later": {}}`, "", "more may be deleted", false},
 		{"no leader", 503, `{"code": "not_led", "error": "no leader"}`, "orders\n", "can't tell", true},
 	} {

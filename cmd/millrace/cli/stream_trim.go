@@ -22,9 +22,8 @@ func streamTrim(t *terminal.Terminal) *cobra.Command {
 		Long: `Deletes messages before an offset or a time, on all replicas. The message at that position
 and all later ones stay. Messages are deleted in whole units (groups of segments), as in
 retention, and the newest unit stays. So some older messages may remain: millrace stream
-retention NAME lists the units. --all ends the newest unit, and so deletes every message. It
-needs a leader of release 0.4. A super stream is trimmed in all partitions, by a time or by
---all.
+retention NAME lists the units. --all ends the newest unit, and so deletes every message.
+A super stream is trimmed in all partitions, by a time or by --all.
 
 Offsets do not change. Stored offsets stay, but those of deleted messages expire
 after tracking.grace. A replica that is down follows when it returns.`,

@@ -68,7 +68,7 @@ func resetProblem(err error, dir string) error {
 		return terminal.Fail(terminal.NotAllowed, "the data directory can't be written: %w", err).Suggest("run the command as root or as the node's user")
 	case errors.Is(err, node.ErrResetUnanswered):
 		return terminal.Fail(terminal.Unreachable, "%w in %s", err, dir).
-			Because("the node must run version 0.3 or later, and have a quorum").Suggest("millrace check ready")
+			Because("the node must run, and have a quorum").Suggest("millrace check ready")
 	}
 	return terminal.Fail(terminal.Failed, "the reset has failed: %w", err)
 }

@@ -15,7 +15,7 @@ type Override struct {
 	Kind admin.FindingKind
 	// Meaning completes "--accept KIND lets …".
 	Meaning string
-	// Alias is the flag that had this effect in earlier releases, or "".
+	// Alias is a hidden flag with the same effect, which scripts may use, or "".
 	Alias string
 	// Given is set by either flag.
 	Given *bool

@@ -228,7 +228,7 @@ func (r *reader) chooseEnd(ctx context.Context, conn *client.Conn, spec wire.Off
 }
 
 // refuseGroupName fails if a running consumer has the reader's name. It would skip the printed
-// messages at its next rebalance or restart. Other brokers and older nodes ignore the question.
+// messages at its next rebalance or restart. Other brokers ignore the question.
 func (r *reader) refuseGroupName(ctx context.Context, conn *client.Conn) error {
 	probe, err := conn.Subscribe(ctx, client.ConsumerConfig{
 		Stream: r.name, Offset: wire.OffsetSpec{Type: wire.OffsetNext}, Deliver: func(*client.Delivery) {},

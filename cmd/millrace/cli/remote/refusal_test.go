@@ -18,7 +18,7 @@ func TestRefusal_isKnownByItsCode(t *testing.T) {
 		failure admin.Failure
 		want    error
 	}{
-		{http.StatusConflict, admin.Failure{Code: "stream_empty", Message: "the words of release 0.1"}, ErrStreamEmpty},
+		{http.StatusConflict, admin.Failure{Code: "stream_empty", Message: "any words"}, ErrStreamEmpty},
 		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "other words", Cause: "handing_over"}, ErrHandingOver},
 		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "not the leader: it is handing the stream over"}, ErrHandingOver},
 		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "no leader"}, nil},
