@@ -260,7 +260,7 @@ func TestChanges_sayWhatALostNodeKeeps(t *testing.T) {
 	o.expect(0, down.Name+" is down, so its copies", "stream delete orders --now --dry-run")
 	restore := start(t, o.HTTP, "restore --only orders --as copy --dry-run", folder)
 	same(t, "exit code", restore.Wait(waitTimeout), 0)
-	same(t, "notes", restore.Err(), "note: the free space of "+down.Name+" is unknown, because it is down or older than release 0.3\n")
+	same(t, "notes", restore.Err(), "note: the free space of "+down.Name+" is unknown, because it does not answer\n")
 }
 
 func TestUndelete_saysWhatMaxAgeDeletes(t *testing.T) {

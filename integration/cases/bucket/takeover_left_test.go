@@ -53,15 +53,6 @@ func TestTakeOver_leavesItsFirstFolder(t *testing.T) {
 	}
 	preview.Want(0, "would restore "+holds, left)
 	third.restore(config, "", "--only orders").WantData("R3", "restored 1 stream, 10 messages", left)
-
-	t.Run("release 0.7 ignores the mark", func(t *testing.T) {
-		released := harness.Release07.Start(t, saverFlags(config)...)
-		released.Run(t, reading(config, "restore", left, "--dry-run")...).Want(0, "would restore "+holds, left)
-		released.Run(t, reading(config, "restore", left, takeOver+" --no-gap")...).Want(0, "took over "+holds)
-		if list := third.Node.Run(t, reading(config, "bucket list", "", "")...).Want(0); hasLine(list, left, "left by") {
-			t.Errorf("a folder that is in use again counts as left:\n%s", list)
-		}
-	})
 }
 
 // Applications may have written to the new cluster before the take-over.

@@ -124,29 +124,3 @@ func TestExchanges_publishKeepsAllProperties(t *testing.T) {
 		}
 	}
 }
-
-// A node of release 0.2 would stop at an exchange.
-func TestExchanges_waitForTheUpgrade(t *testing.T) {
-	t.Parallel()
-	c := harness.Releases[1].StartCluster(t, 2)
-	m := manager{t, c.Nodes[0], "guest"}
-	upgrade := func(n *harness.Node) {
-		n.Stop()
-		harness.Must(t, n.TryUpgrade())
-	}
-	upgrade(c.Nodes[0])
-	m.want(201, "PUT queues/%2F/s", streamQueue)
-	m.want(409, "PUT exchanges/%2F/t", `{"type": "topic"}`, "too old")
-	m.want(409, "POST bindings/%2F/e/amq.topic/q/s", "{}", "too old")
-	m.want(201, "PUT exchanges/%2F/d", `{"type": "direct", "durable": false}`)
-	m.want(201, "POST bindings/%2F/e/d/q/s", "{}")
-	m.want(409, "POST bindings/%2F/e/d/e/d", "{}", "too old")
-	upgrade(c.Nodes[1])
-	rig.Eventually(t, "a topic exchange can be declared", func() bool {
-		status, _ := m.send("PUT exchanges/%2F/t", `{"type": "topic"}`)
-		return status == 201
-	})
-	m.want(204, "PUT exchanges/%2F/d", `{"type": "direct", "durable": false}`)
-	m.want(201, "POST bindings/%2F/e/t/e/d", `{"routing_key": "#"}`)
-	manager{t, c.Nodes[1], "guest"}.want(200, "POST exchanges/%2F/t/publish", messageTo(""), "true")
-}

@@ -15,7 +15,7 @@ import (
 func TestNames_acrossNodes(t *testing.T) {
 	harness.LongCase(t)
 	t.Parallel()
-	c := harness.Release01.StartCluster(t, 3)
+	c := harness.LastRelease.StartCluster(t, 3)
 	w := rig.NewWorld(t, c.Nodes[0])
 	upgraded := c.Nodes[0]
 	upgraded.Stop()
@@ -27,18 +27,16 @@ func TestNames_acrossNodes(t *testing.T) {
 	}
 	before := w.Contents()
 	// forget stores an offset under each name and forgets it again, at one node.
-	forget := func(at *harness.Node, old bool) {
+	forget := func(at *harness.Node) {
 		t.Helper()
 		w.Node = at
 		for _, name := range odd {
-			refused := old && (name == "." || name == "..")
 			for _, args := range []string{"tracking set --vhost shop --yes -- orders NAME 7", "tracking get --vhost shop -- orders NAME", "tracking delete --vhost shop --yes -- orders NAME"} {
 				words := strings.Fields(args)
 				for i := range words {
 					words[i] = strings.Replace(words[i], "NAME", name, 1)
 				}
-				code, out := w.Run("", words...)
-				if refused && (code != 1 || !strings.Contains(out, "older version")) || !refused && code != 0 {
+				if code, out := w.Run("", words...); code != 0 {
 					t.Errorf("millrace %q at %s: exit %d: %s", words, at.Name, code, out)
 				}
 			}
@@ -47,9 +45,9 @@ func TestNames_acrossNodes(t *testing.T) {
 			t.Fatalf("what was there before has changed at %s: %s", at.Name, got)
 		}
 	}
-	forget(upgraded, false) // it passes them on to a node of the last release
-	forget(c.Nodes[1], true)
-	forget(c.Nodes[2], true)
+	forget(upgraded) // it passes them on to a node of the last release
+	forget(c.Nodes[1])
+	forget(c.Nodes[2])
 	for _, n := range c.Nodes[1:] {
 		n.Stop()
 		if err := n.TryUpgrade(); err != nil {
@@ -57,6 +55,6 @@ func TestNames_acrossNodes(t *testing.T) {
 		}
 	}
 	for _, n := range c.Nodes {
-		forget(n, false)
+		forget(n)
 	}
 }
