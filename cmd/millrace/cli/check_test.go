@@ -47,10 +47,8 @@ func TestChecks_levels(t *testing.T) {
 			judgeAdvertised(f, plainPort, []admin.Member{{Node: "n1", State: "up", Addresses: address}, {Node: "n2", State: "down", Addresses: address}}, make([]error, 2))
 		}, checkWarning, "n2 is down"},
 		{"a whole cluster", cluster(admin.Cluster{Seen: true}), 0, ""},
-		{"a node down", cluster(admin.Cluster{Seen: true, Problems: []string{"down: n2"}}), checkWarning, "down: n2"},
-		{"a stream without leader", cluster(admin.Cluster{Seen: true, WithoutLeader: 1, Problems: []string{"x"}}), checkCritical, "x"},
-		{"no metadata", cluster(admin.Cluster{Problems: []string{"x"}}), checkCritical, "x"},
-		{"a removed node", cluster(admin.Cluster{Removed: true, Seen: true, Problems: []string{"x"}}), checkCritical, "x"},
+		{"a node down", cluster(admin.Cluster{ProblemDetails: []admin.Problem{{Level: admin.LevelWarning, Text: "n2 is down"}}}), checkWarning, "n2 is down"},
+		{"a stream without leader", cluster(admin.Cluster{ProblemDetails: []admin.Problem{{Level: admin.LevelCritical, Text: "x"}}}), checkCritical, "x"},
 		{"a whole stream", stream(led, whole...), 0, ""},
 		{"a missing replica", stream(admin.Stream{Leader: "n1", StatsOf: "n1", MissingReplicas: 1}, whole...), checkWarning, "lacks 1 replica"},
 		{"no leader", stream(admin.Stream{}, whole...), checkCritical, "no leader"},

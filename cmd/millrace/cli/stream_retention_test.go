@@ -31,6 +31,10 @@ func TestStreamRetention_asksBeforeItDeletes(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			var set atomic.Bool
 			node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if r.URL.Path == "/api/v1/openapi.yaml" {
+					http.ServeFile(w, r, "../../../admin/openapi.yaml")
+					return
+				}
 				w.Header().Set("Content-Type", "application/json")
 				if r.Method == http.MethodPut {
 					set.Store(true)

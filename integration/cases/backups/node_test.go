@@ -4,6 +4,7 @@ package backups
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -16,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -75,7 +77,9 @@ func TestExport_leavesAnIsolatedNode(t *testing.T) {
 	isolated := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !strings.Contains(r.URL.Path, "ready") {
 			w.WriteHeader(http.StatusServiceUnavailable)
+			return
 		}
+		_ = json.NewEncoder(w).Encode(backup.Ready{Current: true})
 	}))
 	defer isolated.Close()
 	same(t, "R3: next offset", reportOf(t, start(t, isolated.URL+","+o.HTTP, "stream export orders -o json --timeout 5s", file)).Next, 1)

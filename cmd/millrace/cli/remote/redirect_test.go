@@ -34,7 +34,10 @@ func TestCall_redirects(t *testing.T) {
 		{"PUT", "/api/v1/user?user=x", "/api/v1/user?user=x&accept=", http.StatusMovedPermanently, false, "--addr " + end.URL},
 	} {
 		reached = ""
-		way := httptest.NewServer(http.RedirectHandler(end.URL+c.to, c.status))
+		routes := http.NewServeMux()
+		routes.Handle("/", http.RedirectHandler(end.URL+c.to, c.status))
+		routes.HandleFunc(descriptionPath, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte(floorField)) })
+		way := httptest.NewServer(routes)
 		a := API{Terminal: &terminal.Terminal{Getenv: func(string) string { return "" }}, Addr: way.URL, Timeout: 10 * time.Second}
 		err := a.Call(context.Background(), c.method, c.path, nil, nil)
 		way.Close()

@@ -20,7 +20,6 @@ func TestRefusal_isKnownByItsCode(t *testing.T) {
 	}{
 		{http.StatusConflict, admin.Failure{Code: "stream_empty", Message: "any words"}, ErrStreamEmpty},
 		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "other words", Cause: "handing_over"}, ErrHandingOver},
-		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "not the leader: it is handing the stream over"}, ErrHandingOver},
 		{http.StatusServiceUnavailable, admin.Failure{Code: "not_led", Message: "no leader"}, nil},
 	} {
 		w := httptest.NewRecorder()
