@@ -86,7 +86,7 @@ func TestPlan_changedLimits(t *testing.T) {
 	}
 	existing, _ := plan(t, file(`{}`, ""), newCluster("0.10.0"), asGuest)
 	for retention, says := range map[string]string{
-		`{"max-age": "1D"}`: "--shorten-retention", `{"max-age": "soon"}`: "soon", `{"max_age": "14D"}`: "max_age", `{"max-length-bytes": -1}`: "-1",
+		`{"max-age": "1D"}`: "--accept retention", `{"max-age": "soon"}`: "soon", `{"max_age": "14D"}`: "max_age", `{"max-length-bytes": -1}`: "-1",
 	} {
 		if p, report := plan(t, file(retention, ""), existing.state, asGuest); len(p.steps) > 0 || !strings.Contains(report, says) {
 			t.Errorf("%s: %d steps, want none and %q:\n%s", retention, len(p.steps), says, report)

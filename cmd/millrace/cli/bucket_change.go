@@ -56,7 +56,7 @@ Objects that don't match the streams move to aside/ in the cluster's folder, whe
 The streams' own objects return from there. The command shows this plan and asks for confirmation.
 
 Readers and restores stop at offsets that neither the bucket nor a node has, and the exit code is then 8.
-With --accept-loss they skip those offsets until the objects are back. Nothing is deleted either way.
+With --accept loss they skip those offsets until the objects are back. Nothing is deleted either way.
 
 After a halt of the whole cluster, it first watches the claims for three intervals. It refuses while
 another cluster writes them, and if the folder has neither a claim nor the tiered messages.
@@ -76,7 +76,7 @@ It also refuses if another cluster has taken the folder over. An interrupted run
 		}
 		if !status.ReplacedAt.IsZero() && !force {
 			return terminal.Fail(terminal.Unsafe, "%s", status.Halt).Because("a resume would take that cluster's messages from its readers").
-				Suggest(admin.ReplacedRemedy, "--force    only if that cluster is given up for good")
+				Suggest(admin.ReplacedRemedy, "--accept take-over    only if that cluster is given up for good")
 		}
 		request := bucket.Resume{DryRun: q.dry || !q.yes, Force: force, AcceptLoss: acceptLoss}
 		if read {
@@ -115,7 +115,7 @@ It also refuses if another cluster has taken the folder over. An interrupted run
 			return err
 		}
 		return terminal.Fail(terminal.Degraded, "readers and restores stop at the missing offsets").
-			Suggest("put the objects back if you can", "millrace bucket resume --accept-loss    lets them skip what stays missing")
+			Suggest("put the objects back if you can", "millrace bucket resume --accept loss    lets them skip what stays missing")
 	}
 	return cmd
 }

@@ -68,11 +68,11 @@ func mirrorResume(t *terminal.Terminal) *cobra.Command {
 		Long: `A mirror stops if its source has deleted messages that it lacks (overtaken), or no longer has its
 messages (diverged). This command compares again, and the mirror stops again if the cause lasts.
 
---accept-gap continues an overtaken mirror at the source's first message. The deleted messages are
+--accept gap continues an overtaken mirror at the source's first message. The deleted messages are
 missing for good. To copy a diverged stream anew, delete its mirror with millrace stream delete.
 
-Without --stream, --vhost and --accept-gap it also accepts the deletions that millrace mirror status lists.`,
-		Example: command.Examples("millrace mirror resume old --stream orders --accept-gap", ""),
+Without --stream, --vhost and --accept gap it also accepts the deletions that millrace mirror status lists.`,
+		Example: command.Examples("millrace mirror resume old --stream orders --accept gap", ""),
 	}
 	q.addFlags(cmd, t)
 	q.addSelection(cmd)

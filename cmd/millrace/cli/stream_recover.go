@@ -45,7 +45,7 @@ moves its old replica to the folder quarantine in its data directory.`,
 	cmd.Flags().BoolVar(&request.All, "all", false, "every stream that needs it, in all virtual hosts unless --vhost is given")
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show what may be lost")
 	command.AddNoGap(cmd, &request.NoGap)
-	cmd.Flags().BoolVar(&request.NoGap, "no-hole", false, "the same as --no-gap")
+	command.AddAlias(cmd.Flags(), &request.NoGap, "no-hole")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if request.All == (len(args) > 0) {

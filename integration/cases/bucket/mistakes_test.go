@@ -55,7 +55,7 @@ func TestMistake_resumeAtTheWrongPlace(t *testing.T) {
 		rig.AwaitProblem(t, s.Node, "bucket_halted")
 	}
 	moveTo(folderStore(t).URL)
-	s.run(7, "bucket resume --yes", "lacks offsets 0 to", "--accept-loss")
+	s.run(7, "bucket resume --yes", "lacks offsets 0 to", "--accept loss")
 	s.run(0, "bucket resume --yes --accept-loss", "accepts offsets 0 to")
 	s.wantWhole(s.Node, "orders", int(s.awaitSaved("orders").LostOffsets))
 	moveTo(config.URL)
@@ -128,7 +128,7 @@ func TestMistake_corruptOldPart(t *testing.T) {
 	data[200] ^= 1
 	harness.Must(t, s.folder().Put(t.Context(), part.Key(), data))
 	s.run(8, "bucket verify --read", lost)
-	s.run(8, "bucket resume --yes", "lacks "+lost, "--accept-loss")
+	s.run(8, "bucket resume --yes", "lacks "+lost, "--accept loss")
 	s.Units("orders", 10)
 	s.awaitHistory(s.Node, "orders") // saving and eviction go on
 	cat(t, config, "orders").Want(1, lost)

@@ -105,9 +105,9 @@ func TestDefinitions_shortenRetentionOnlyIfAsked(t *testing.T) {
 	}
 	m.want(204, "POST definitions", file(`"max-age": "1D"`))
 	m.want(204, "POST definitions", file(`"max-age": "7D"`))
-	m.want(400, "POST definitions", file(`"max-length-bytes": 1000000`), "--shorten-retention")
+	m.want(400, "POST definitions", file(`"max-length-bytes": 1000000`), "--accept retention")
 	shorter := rig.WriteFile(t, "d.json", file(`"max-age": "8h"`))
-	m.importFile(1, []string{shorter}, "--shorten-retention")
+	m.importFile(1, []string{shorter}, "--accept retention")
 	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"7D"}`)
 	m.importFile(0, []string{shorter, "--shorten-retention"}, "are deleted")
 	m.get("queues/%2F/s", `"effective_policy_definition":{"max-age":"8h"}`)

@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 
 	"github.com/millrace/millrace/admin"
-	"github.com/millrace/millrace/internal/shell"
 )
 
 // An Override is a kind of finding that a command's --accept may name.
@@ -27,10 +27,16 @@ func AddAccept(cmd *cobra.Command, overrides ...Override) {
 	for _, o := range overrides {
 		meanings = append(meanings, fmt.Sprintf("%s lets %s", o.Kind, o.Meaning))
 		if o.Alias != "" {
-			cmd.Flags().BoolVar(o.Given, o.Alias, false, "same as "+shell.Words("--accept", o.Kind))
+			AddAlias(cmd.Flags(), o.Given, o.Alias)
 		}
 	}
 	cmd.Flags().Var(acceptFlag(overrides), "accept", "go on despite a kind of finding: "+strings.Join(meanings, "; "))
+}
+
+// AddAlias adds a second name for a switch. It works for the scripts that use it, but the help does not show it.
+func AddAlias(flags *pflag.FlagSet, given *bool, name string) {
+	flags.BoolVar(given, name, false, "")
+	flags.Lookup(name).Hidden = true
 }
 
 type acceptFlag []Override
