@@ -2,6 +2,7 @@ package mirror
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"net"
 	"net/http"
@@ -28,6 +29,7 @@ func sourceInMemory(t *testing.T, handler http.HandlerFunc) *source {
 		t.Fatal(err)
 	}
 	s.http.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return network.Dial(address) }}
+	s.newEnough.Store(true)
 	connections := 0
 	server := &http.Server{Handler: handler, ConnContext: func(ctx context.Context, _ net.Conn) context.Context {
 		connections++
@@ -72,7 +74,9 @@ func TestSource_timesOutOnlyOnSilence(t *testing.T) {
 	for offset := range chunk.Offset(10) {
 		batch.Chunks = append(batch.Chunks, archive.Chunk{Content: chunk.Content{BaseOffset: offset, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, make([]byte, 1000))}})
 	}
-	pieces := slices.Collect(slices.Chunk(batch.Encode(), batch.Chunks[0].Size()))
+	encoded := batch.Encode()
+	pieces := slices.Collect(slices.Chunk(encoded, batch.Chunks[0].Size()))
+	pieces[0] = append(binary.BigEndian.AppendUint32(nil, uint32(len(encoded))), pieces[0]...)
 	for sent, want := range map[int]error{10: nil, 4: admin.ErrSource} {
 		synctest.Test(t, func(t *testing.T) {
 			var requests atomic.Int32
