@@ -50,9 +50,22 @@ func flagHelp(flags *pflag.FlagSet) string {
 		}
 	})
 	if connecting == nil {
-		return own.FlagUsages()
+		return flagUsages(own)
 	}
-	return own.FlagUsages() + "\n" + shell.Millrace("help connecting").String() + " explains " + strings.Join(connecting, " ")
+	return flagUsages(own) + "\n" + shell.Millrace("help connecting").String() + " explains " + strings.Join(connecting, " ")
+}
+
+// flagUsages lists flags without the "[=true|false]" that pflag appends to each switch.
+func flagUsages(flags *pflag.FlagSet) string {
+	plain := pflag.NewFlagSet("", pflag.ContinueOnError)
+	flags.VisitAll(func(f *pflag.Flag) {
+		shown := *f
+		if f.Value.Type() == "bool" {
+			shown.Value = struct{ pflag.Value }{f.Value} // hides the method by which pflag knows a switch
+		}
+		plain.AddFlag(&shown)
+	})
+	return plain.FlagUsages()
 }
 
 // isConnecting reports whether a flag says how to reach a node or log in.
@@ -90,7 +103,7 @@ port, which needs the tag monitoring. They also accept --stream in place of --ad
 A flag overrides the environment, which overrides the profile. millrace profile add saves
 these flags under a name.
 
-` + api.FlagUsages(),
+` + flagUsages(api),
 	}
 	topic.SetHelpTemplate("{{.Long}}")
 	return topic
