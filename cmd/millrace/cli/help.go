@@ -98,7 +98,7 @@ func connectingTopic(t *terminal.Terminal) *cobra.Command {
 
 publish, consume and bench connect to the stream port, and have --tls. For them, HOST:PORT is
 that port, and the default comes from MILLRACE_STREAM. With a URL they ask the node for the
-port, which needs the tag monitoring. They also accept --stream in place of --addr.
+port, which needs the tag monitoring.
 
 A flag overrides the environment, which overrides the profile. millrace profile add saves
 these flags under a name.
