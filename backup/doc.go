@@ -18,7 +18,6 @@
 //
 // freespace.go keeps a restore from filling a disk. routes.go runs on the node that receives a
 // call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
-// stream that has no leader. fetch.go and ahead.go save mirrors their round trips. tracking.go and
-// starts.go give each caller only the records that it can read. packed.go refuses a caller or a cluster
-// that can't keep packed entries.
+// stream that has no leader. fetch.go and ahead.go save mirrors their round trips. tracking.go lists
+// the stored offsets and sequences of a restore point. packed.go checks packed entries from outside.
 package backup
