@@ -12,18 +12,18 @@ import (
 )
 
 // addPolicymaker adds a user who may change policies, but may not read the node's status. It returns the user's login.
-func addPolicymaker(t *testing.T, n *harness.Node) []string {
-	t.Helper()
-	n.Request("PUT", "/api/v1/users/maker", map[string]any{"password": "secret", "tags": []string{"policymaker"}}).Want(t, 204)
-	n.Request("PUT", "/api/v1/permissions/%2F/maker", map[string]string{"configure": ".*", "write": ".*", "read": ".*"}).Want(t, 204)
-	return []string{"MILLRACE_USER=maker", "MILLRACE_PASSWORD=secret"}
+func addPolicymaker(s rig.Site, with *harness.Release) []string {
+	s.T.Helper()
+	s.RunRelease(with, "user add maker --tags policymaker")
+	s.RunRelease(with, "permission set maker --configure .* --write .* --read .*")
+	return []string{"MILLRACE_USER=maker", "MILLRACE_PASSWORD=" + rig.SourcePassword}
 }
 
 // An old node may carry out a dry run, so the command must not even send that.
 func TestCommand_refusesANodeBelowTheFloor(t *testing.T) {
 	t.Parallel()
 	n := harness.BelowFloor.Start(t)
-	login := addPolicymaker(t, n)
+	login := addPolicymaker(rig.Site{T: t, Node: n}, harness.BelowFloor)
 	for _, args := range [][]string{
 		{"user", "delete", "maker"},
 		{"user", "delete", "maker", "--yes"},
@@ -45,14 +45,15 @@ func TestCommand_refusesANodeBelowTheFloor(t *testing.T) {
 func TestCommand_besideTheLastRelease(t *testing.T) {
 	t.Parallel()
 	old := harness.LastRelease.Start(t)
-	old.Run(t, append(addPolicymaker(t, old), "policy", "set", "week", "^orders", "--max-age", "7D")...).Want(0)
-	n := harness.Start(t)
-	addPolicymaker(t, n)
+	login := addPolicymaker(rig.Site{T: t, Node: old}, harness.LastRelease)
+	old.Run(t, append(login, "policy", "set", "week", "^orders", "--max-age", "7D")...).Want(0)
+	current := rig.Site{T: t, Node: harness.Start(t)}
+	addPolicymaker(current, harness.LastRelease)
 	for _, line := range []string{
-		"stream create orders", "tracking set orders app 7 --yes", "tracking delete orders app --yes", "stream retention orders --max-age 30D --yes",
+		"stream create orders", "tracking set orders app 7 --yes", "tracking delete orders app --yes", "stream retention orders --set max-age=30D --yes",
 		"check stream orders", "replica balance", "status", "events", "user delete maker --yes", "stream delete orders --yes",
 	} {
 		old.Run(t, strings.Fields(line)...).Want(0)
-		rig.Site{T: t, Node: n}.RunRelease(harness.LastRelease, line)
+		current.RunRelease(harness.LastRelease, line)
 	}
 }
