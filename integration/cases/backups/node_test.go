@@ -314,11 +314,14 @@ func TestCalls_checkRightsAndInput(t *testing.T) {
 		want(401, "", call, "orders", nil)
 		want(403, "ada", call, "orders", nil)
 	}
-	want(200, "root", "GET chunks", "orders", nil)
-	want(400, "root", "POST fetch", "orders", []byte("short"))
-	want(200, "root", "GET cut", "orders", nil)
+	for _, call := range []string{"GET chunks", "GET cut", "POST fetch"} {
+		want(409, "root", call, "orders", nil) // as from a caller before 0.10
+	}
+	want(200, "root", "GET chunks?"+backup.RecordsQuery, "orders", nil)
+	want(400, "root", "POST fetch?"+backup.RecordsQuery, "orders", []byte("short"))
+	want(200, "root", "GET cut?"+backup.RecordsQuery, "orders", nil)
 	for query, status := range map[string]int{"node=nobody": 400, "epoch=x&node=" + o.describe("orders").Leader: 400, "epoch=99&lsn=1&node=" + o.describe("orders").Leader: 410} {
-		want(status, "root", "GET cut?"+query, "orders", nil)
+		want(status, "root", "GET cut?"+backup.RecordsQuery+"&"+query, "orders", nil)
 	}
 
 	batch := func(c archive.Chunk) []byte { return (&archive.Batch{Chunks: []archive.Chunk{c}}).Encode() }
