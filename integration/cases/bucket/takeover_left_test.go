@@ -68,15 +68,6 @@ func TestCat_namesALeftFolderWithMessages(t *testing.T) {
 	s.Node.Run(t, reading(config, "bucket cat", "", "early")...).Want(3, "ignores", left)
 }
 
-func hasLine(text, first, second string) bool {
-	for line := range strings.Lines(text) {
-		if strings.Contains(line, first) && strings.Contains(line, second) {
-			return true
-		}
-	}
-	return false
-}
-
 // The node dies after the store has taken its mark, and before the take-over begins. It then goes on in its own
 // folder, which must count again.
 func TestTakeOver_crashAfterTheMark(t *testing.T) {
