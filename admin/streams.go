@@ -283,7 +283,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
-		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), PacksBatches: s.cluster.View().PacksBatches(stream),
+		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), PacksBatches: stream.PacksBatches(),
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),

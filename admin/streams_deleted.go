@@ -85,7 +85,7 @@ func (a *deletedAPI) list(r *Request) (any, error) {
 		hidden := !r.SeesAll && (err != nil || d.Orphan)
 		return hidden || excludes("vhost", d.Stream.VHost) || excludes("name", d.Stream.Name)
 	})
-	return DeletedList{r.View.KeepMillis(a.Config.UndeleteWindow.Milliseconds()), r.View.BucketKeepMillis(), a.describe(r, list, false)}, nil
+	return DeletedList{a.Config.UndeleteWindow.Milliseconds(), r.View.BucketKeepMillis(), a.describe(r, list, false)}, nil
 }
 
 // describe returns the API's form of deleted streams, for which it asks the nodes which copies they still have. If

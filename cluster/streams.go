@@ -30,7 +30,7 @@ func (f Finality) keepMillis(c *Cluster) int64 {
 	if f == ForGood {
 		return 0
 	}
-	return c.View().KeepMillis(c.keepMillis)
+	return c.keepMillis
 }
 
 // DeleteStream deletes a stream on all nodes. The name is free when it returns.

@@ -159,14 +159,14 @@ func TestExport_compression(t *testing.T) {
 	const file = `{"queues": [{"name": "s", "type": "stream", "arguments": {"x-compression.type": "producer"}%s}]}`
 	packs := func(view *catalog.State) bool {
 		s, _ := view.Stream("/", "s")
-		return view.PacksBatches(s)
+		return s.PacksBatches()
 	}
 	for mark, want := range map[string]bool{`, "millrace_compression_counts": false`: false, "": true} {
 		first, _ := plan(t, fmt.Appendf(nil, file, mark), newCluster("0.10.0"), asGuest)
 		exported := Export(first.state)
 		copied, _ := plan(t, encode(exported), newCluster("0.10.0"), asGuest)
 		saved, err := exported.Queues[0].Stream(nil)
-		if err != nil || packs(first.state) != want || packs(copied.state) != want || copied.state.PacksBatches(saved) != want {
+		if err != nil || packs(first.state) != want || packs(copied.state) != want || saved.PacksBatches() != want {
 			t.Errorf("with %q, the stream packs: %v, and its copy: %v (%v)", mark, packs(first.state), packs(copied.state), err)
 		}
 		if text := string(encode(Export(copied.state))); text != string(encode(exported)) || !strings.Contains(text, `"x-compression.type":"producer"`) {
@@ -180,7 +180,7 @@ func TestImport_copiedCompression(t *testing.T) {
 		file := `{"queues": [{"name": "s", "type": "stream", "millrace_copied_compression": "` + value + `"}]}`
 		first, _ := plan(t, []byte(file), newCluster("0.10.0"), asGuest)
 		copied, _ := plan(t, encode(Export(first.state)), newCluster("0.10.0"), asGuest)
-		if s, exists := copied.state.Stream("/", "s"); exists != want || exists && !copied.state.PacksBatches(s) {
+		if s, exists := copied.state.Stream("/", "s"); exists != want || exists && !s.PacksBatches() {
 			t.Errorf("%s: the stream is %+v", value, s)
 		}
 	}

@@ -41,7 +41,7 @@ func (c *client) do(command catalog.Body, err error) error {
 
 func (c *client) create(name string, a catalog.Arguments) error {
 	return c.do(&catalog.CreateStreams{Streams: []catalog.NewStream{{
-		VHost: "/", Name: name, Arguments: c.View.Keepable(a), Replicas: []protocol.NodeID{"n1"}, Incarnation: chunk.Incarnation(c.View.Version()),
+		VHost: "/", Name: name, Arguments: a, Replicas: []protocol.NodeID{"n1"}, Incarnation: chunk.Incarnation(c.View.Version()),
 	}}}, nil)
 }
 

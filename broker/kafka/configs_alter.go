@@ -144,7 +144,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(s, after), limits.checkInForce(s, after)); err != nil {
 			return nil, err
 		}
-		if err := checkCompressionInForce(view, s, changes[at].To); err != nil {
+		if err := checkCompressionInForce(s, changes[at].To); err != nil {
 			return nil, err
 		}
 	}

@@ -14,8 +14,8 @@ import (
 // then reads lz4 back, and sees nothing to repair.
 
 // overridingCompression returns the value that takes the place of a partition's own, or "". It is a policy's, or a copied one.
-func overridingCompression(view *catalog.State, s *catalog.Stream) string {
-	if view.PacksBatches(s) == view.PacksBatches(withoutPolicy(s)) {
+func overridingCompression(s *catalog.Stream) string {
+	if s.PacksBatches() == withoutPolicy(s).PacksBatches() {
 		return ""
 	}
 	inForce, _ := s.Compression()
@@ -24,10 +24,10 @@ func overridingCompression(view *catalog.State, s *catalog.Stream) string {
 
 // checkCompressionInForce refuses a new value that a policy would override, because the owner would rely on it.
 // It lets the config be removed or repeated, so that a tool can still change the others.
-func checkCompressionInForce(view *catalog.State, s *catalog.Stream, to catalog.KafkaConfigs) error {
+func checkCompressionInForce(s *catalog.Stream, to catalog.KafkaConfigs) error {
 	own, _ := withoutPolicy(s).Compression()
 	isNew := to.Compression != "" && to.Compression != own
-	inForce := overridingCompression(view, s.WithKafka(to))
+	inForce := overridingCompression(s.WithKafka(to))
 	if !isNew || inForce == "" {
 		return nil
 	}

@@ -87,7 +87,7 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 	if first.Kafka.Text == "" {
 		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // four short values
 	}
-	state.compression = overridingCompression(h.client.Directory().View(), first)
+	state.compression = overridingCompression(first)
 	for i, l := range retentionLimits {
 		if lowest := l.lowest(streams); lowest != l.own(first) {
 			state.inForce[i] = limitText(lowest)

@@ -20,7 +20,7 @@ import (
 
 var (
 	errOtherSite    = refuse(unknownMemberID, "%s, and the group goes with them", userHasMoved)
-	errCreatesThere = refuse(notController, "%s: create topics there, or here with millrace super create", userHasMoved)
+	errCreatesThere = refuse(notController, "%s: create topics there, or here with millrace stream create", userHasMoved)
 )
 
 const userHasMoved = "a switch has moved all compact topics that the user may write to another site"

@@ -2,7 +2,6 @@ package catalog
 
 import (
 	"encoding/json"
-	"fmt"
 )
 
 // otherBytesMax bounds the arguments of one stream that have no effect, as JSON.
@@ -43,31 +42,4 @@ func (a Arguments) OthersIn(given map[string]string) map[string]json.RawMessage 
 		}
 	}
 	return others
-}
-
-// Keepable drops the Preset (a policy's defaults) and the arguments that have no effect, unless all
-// members can keep them. Until all members know compression.type, it is one of those arguments.
-func (s *State) Keepable(a Arguments) Arguments {
-	if s.Agreed() < Release010 {
-		a = a.WithIdleCompression()
-	}
-	if s.Agreed() < Release03 {
-		a.Others = ""
-	}
-	if s.Agreed() < Release04 {
-		a.Preset = Preset{}
-	}
-	return a
-}
-
-// Declarable returns the arguments that a create may propose. While a member is too old for an initial
-// offset, it refuses one that would have an effect, and drops any other.
-func (s *State) Declarable(vhost, name string, a Arguments) (Arguments, error) {
-	if err := s.Requires(Release03); err != nil {
-		if _, exists := s.Stream(vhost, name); !exists && a.InitialOffset.Value > 0 {
-			return a, fmt.Errorf("%s: %w", keyInitialOffset, err)
-		}
-		a.InitialOffset = Number{}
-	}
-	return s.Keepable(a), nil
 }

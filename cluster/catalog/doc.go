@@ -45,6 +45,9 @@
 // as a failure. If a node registers with a new field, it must register again once the
 // version rises.
 //
+// No node serves below Floor, the previous release's version. So other packages ask only for Version, while this one
+// keeps the gates that replay old logs.
+//
 // The first such change after a release adds a version to version.go. Tests check all
 // commands and snapshots against what each release knows (version_releases_test.go). When you make
 // a release, record what it knows:

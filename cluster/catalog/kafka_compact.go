@@ -67,7 +67,7 @@ func (k KafkaConfigs) checkCleanup() *Refusal {
 }
 
 // compactRetention is the Retention of a compact stream. A limit that is not set counts as altered by the Kafka configs
-// even if it is the declared one. So exports have it as a set limit, which shields it from the policies of release 0.9.
+// even if it is the declared one.
 func (s *Stream) compactRetention() Retention {
 	own := Source{Kind: ByArgument, Kafka: true}
 	r := Retention{MaxAge: s.Kafka.MaxAge, BytesFrom: own, AgeFrom: own}

@@ -20,12 +20,14 @@ func (w *world) declareCompressed(name, value string) Result {
 	}
 	a, errParse := ParseArguments(given)
 	a, errOthers := a.WithOthers(a.OthersIn(given))
-	a, errVersion := w.state.Declarable("/", name, a)
+	if w.state.Agreed() < Release010 {
+		a = a.WithIdleCompression() // as those releases proposed it
+	}
 	n := newStream(name, "n1")
 	n.Incarnation += chunk.Incarnation(w.now)
 	n.Arguments = a
 	create := &CreateStreams{Streams: []NewStream{n}}
-	if err := errors.Join(errParse, errOthers, errVersion, w.state.Permits(Command{Body: create})); err != nil {
+	if err := errors.Join(errParse, errOthers, w.state.Permits(Command{Body: create})); err != nil {
 		w.t.Fatal(err)
 	}
 	return w.do(create)
@@ -46,8 +48,8 @@ func (w *world) wantPacks(name string, want bool) {
 		s, _ := state.Stream("/", name)
 		again := *s
 		state.PoliciesOf("/").Govern(&again)
-		if state.PacksBatches(s) != want || state.PacksBatches(&again) != want {
-			w.t.Errorf("%q packs: %v, and when it is governed again: %v; want %v", name, state.PacksBatches(s), state.PacksBatches(&again), want)
+		if s.PacksBatches() != want || again.PacksBatches() != want {
+			w.t.Errorf("%q packs: %v, and when it is governed again: %v; want %v", name, s.PacksBatches(), again.PacksBatches(), want)
 		}
 	}
 }
@@ -85,7 +87,7 @@ func TestPacksBatches_precedence(t *testing.T) {
 			t.Errorf("%+v: it has %q %s", row, s.InForce().Compression, from)
 		}
 		w.wantPacks("c", row.packs)
-		if n := testing.AllocsPerRun(1, func() { w.state.PacksBatches(s) }); n > 0 {
+		if n := testing.AllocsPerRun(1, func() { s.PacksBatches() }); n > 0 {
 			t.Errorf("%+v: %v allocations", row, n)
 		}
 	}

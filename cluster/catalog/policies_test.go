@@ -211,22 +211,21 @@ func BenchmarkChangePolicies(b *testing.B) {
 
 func TestPolicies_presetFillsWhatANewStreamLeavesOut(t *testing.T) {
 	const definition = `{"stream-max-segment-size-bytes":500000,"initial-cluster-size":1,"queue-leader-locator":"balanced","stream-filter-size-bytes":32}`
-	for version, want := range map[int]string{Release03: "500000000 5 client-local 16", Release04: "500000 5 balanced 32"} {
-		w := policyWorld(t, version)
-		w.ok(setPolicies(false, policy("p", "^new$", 0, definition), operatorPolicy("o", "", 9, `{"stream-filter-size-bytes":64}`)))
-		n := newStream("new", "n1")
-		declared := Arguments{InitialClusterSize: Given(5)}
-		n.Arguments = w.state.Keepable(w.state.PoliciesOf("/").Preset("new", declared))
-		w.ok(&CreateStreams{Streams: []NewStream{n}})
-		w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
-		restored, err := Restore(w.state.Encode())
-		if err != nil {
-			t.Fatal(err)
-		}
-		s, _ := restored.Stream("/", "new")
-		a := s.InForce()
-		if got := fmt.Sprint(a.SegmentSize(), s.WantedCopies(), " ", a.Locator(), a.FilterSize()); got != want || !s.Agrees(declared) {
-			t.Errorf("version %d: %s, want %s", version, got, want)
-		}
+	const want = "500000 5 balanced 32"
+	w := policyWorld(t, Version)
+	w.ok(setPolicies(false, policy("p", "^new$", 0, definition), operatorPolicy("o", "", 9, `{"stream-filter-size-bytes":64}`)))
+	n := newStream("new", "n1")
+	declared := Arguments{InitialClusterSize: Given(5)}
+	n.Arguments = w.state.PoliciesOf("/").Preset("new", declared)
+	w.ok(&CreateStreams{Streams: []NewStream{n}})
+	w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
+	restored, err := Restore(w.state.Encode())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, _ := restored.Stream("/", "new")
+	a := s.InForce()
+	if got := fmt.Sprint(a.SegmentSize(), s.WantedCopies(), " ", a.Locator(), a.FilterSize()); got != want || !s.Agrees(declared) {
+		t.Errorf("%s, want %s", got, want)
 	}
 }

@@ -87,15 +87,6 @@ func (s *State) DeletedStreams() []*Deleted {
 	return list
 }
 
-// KeepMillis returns the value for a deleting command that wants to keep its streams so
-// long. It is 0 until all members know how to keep them.
-func (s *State) KeepMillis(wanted int64) int64 {
-	if s.Agreed() < Release02 {
-		return 0
-	}
-	return wanted
-}
-
 // keepDropped records the streams that the command has dropped since the state before.
 func (e *edit) keepDropped(before *State, millis int64) {
 	if millis <= 0 {

@@ -44,7 +44,7 @@ const (
 	formSHA256 = "rabbit-sha256"
 	formSHA512 = "rabbit-sha512"
 	// formPBKDF2 is base64 of a salt of 16 bytes followed by the key of PBKDF2 with HMAC-SHA-256.
-	// Releases before 0.3 can't check it; package catalog knows that by this name.
+	// Package catalog knows it by this name.
 	formPBKDF2 = "rabbit-pbkdf2_sha256"
 )
 
