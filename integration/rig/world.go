@@ -23,8 +23,6 @@ func ValidName(name string) bool { return utf8.ValidString(name) }
 type World struct {
 	T    testing.TB
 	Node *harness.Node
-	// released is set if the world began on the last release, whose API lacks super streams.
-	released bool
 }
 
 // replaced is what JSON has in place of the odd name that is not UTF-8. The world has
@@ -35,7 +33,6 @@ const replaced = "\ufffd"
 func NewWorld(t testing.TB, node *harness.Node) *World {
 	t.Helper()
 	w := &World{T: t, Node: node}
-	w.released = strings.HasPrefix(GetJSON[admin.Cluster](w.T, w.Node, "/api/v1/cluster").Members[0].Version, "0.1.")
 	w.Change("POST", "/api/v1/vhosts", admin.NewVHost{Name: "shop"})
 	w.Change("POST", "/api/v1/users", admin.NewUser{Name: "bob", Tags: []string{"monitoring"}, Secret: admin.Secret{Password: "bobs"}})
 	w.Change("PUT", "/api/v1/permissions/shop/bob", admin.Patterns{Read: "orders"})
@@ -102,7 +99,7 @@ func (w *World) Add(is map[string]string, names ...string) map[string]string {
 		if lacks("permission", "shop", name) {
 			w.Change("PUT", "/api/v1/permissions/shop/"+InPath(name), admin.Patterns{Read: "x"})
 		}
-		if !w.released && lacks("super", "shop", name) {
+		if lacks("super", "shop", name) {
 			w.inShop(func(conn *client.Conn) error {
 				return conn.CreateSuperStream(w.T.Context(), name, []string{name + "-0"}, []string{"0"}, nil)
 			})
@@ -142,10 +139,8 @@ func (w *World) Contents() map[string]string {
 			is[EntryKey(r.Kind, s.VHost, s.Name, admin.Exact(r.Reference, r.Base64))] = fmt.Sprint(r.Value)
 		}
 	}
-	if !w.released {
-		for _, s := range GetJSON[[]admin.SuperStream](w.T, w.Node, "/api/v1/super-streams") {
-			is[EntryKey("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
-		}
+	for _, s := range GetJSON[[]admin.SuperStream](w.T, w.Node, "/api/v1/super-streams") {
+		is[EntryKey("super", s.VHost, s.Name)] = fmt.Sprint(s.Created, len(s.Partitions))
 	}
 	for _, m := range GetJSON[admin.Cluster](w.T, w.Node, "/api/v1/cluster").Members {
 		is[EntryKey("node", m.Node)] = fmt.Sprint(m.State, m.Draining, m.Leaving)

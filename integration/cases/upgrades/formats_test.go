@@ -95,26 +95,18 @@ func TestFormats_record(t *testing.T) {
 	}
 }
 
-// runReleased runs a command of a release against a node.
-func runReleased(t *testing.T, release *harness.Release, n *harness.Node, args ...string) {
-	command := exec.Command(release.Binary(t), append(args, "--addr", n.HTTP)...)
-	command.Env = []string{"MILLRACE_PROFILE=none"}
-	if out, err := command.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %v: %s", args, err, out)
-	}
-}
-
 func recordBackup(t *testing.T, release *harness.Release, n *harness.Node, archive string) {
 	dir := t.TempDir()
-	runReleased(t, release, n, "backup", filepath.Join(dir, "backup"))
+	rig.Site{T: t, Node: n}.RunRelease(release, "backup", filepath.Join(dir, "backup"))
 	runTar(t, "-czf", archive, "--numeric-owner", "-C", dir, "backup")
 }
 
 func recordExports(t *testing.T, release *harness.Release, n *harness.Node, archive string) {
 	dir := t.TempDir()
-	runReleased(t, release, n, "export", "definitions", filepath.Join(dir, "definitions.json"))
+	site := rig.Site{T: t, Node: n}
+	site.RunRelease(release, "export definitions", filepath.Join(dir, "definitions.json"))
 	for _, s := range rig.GetJSON[[]admin.Stream](t, n, "/api/v1/streams") {
-		runReleased(t, release, n, "stream", "export", s.Name, filepath.Join(dir, s.Name+".stream"))
+		site.RunRelease(release, "stream export", s.Name, filepath.Join(dir, s.Name+".stream"))
 	}
 	runTar(t, "-czf", archive, "--numeric-owner", "-C", dir, ".")
 }
