@@ -65,9 +65,9 @@ bench_node() {
       curl -s -u guest:guest -o "$out/$name.node.pprof" "http://$http/debug/pprof/profile?seconds=8" &
       profile=(--cpuprofile "$out/$name.bench.pprof")
     fi
-    bin/millrace bench "$@" --stream "$stream" --server-pid "$node" "${profile[@]}" -o json >"$out/$name.json"
+    bin/millrace bench "$@" --addr "$stream" --server-pid "$node" "${profile[@]}" -o json >"$out/$name.json"
     [ -z "${PROFILE:-}" ] || wait $! || true
-    [ -z "${PEER:-}" ] || bin/millrace bench "$@" --stream "$PEER" -o json >"$out/$name.peer.json" || echo "bench: the peer failed at $name"
+    [ -z "${PEER:-}" ] || bin/millrace bench "$@" --addr "$PEER" -o json >"$out/$name.peer.json" || echo "bench: the peer failed at $name"
   }
   bin/millrace bench disk --dir "$dir" --time 2s -o json >"$out/disk.json"
   run publish-100B produce --time "$time"
@@ -105,7 +105,7 @@ bench_tlsrate() {
   start_node --stream-tls-addr localhost:0 --tls-cert "$dir/tls/localhost.crt" --tls-key "$dir/tls/localhost.key"
   rate() { bin/millrace bench "$@" -o json | sed -nE 's/.*"messages_per_second": *([0-9.]+).*/\1/p'; }
   both() { # kind size flags…
-    rate "$1" --size "${@:2}" --stream "$stream" >>"$dir/$1-$2-plain"
+    rate "$1" --size "${@:2}" --addr "$stream" >>"$dir/$1-$2-plain"
     rate "$1" --size "${@:2}" --stream "$(address 'over TLS ')" --ca "$dir/ca/ca.crt" >>"$dir/$1-$2-tls"
   }
   median() { sort -n "$dir/$1" | awk '{v[NR] = $1} END {print v[int((NR + 1) / 2)]}'; }
@@ -126,7 +126,7 @@ bench_tlsrate() {
 bench_tracking() {
   start_node
   run() { # name flags…
-    bin/millrace bench tracking --stream "$stream" --server-pid "$node" --data-dir "$dir/data" --time "${TIME:-10s}" \
+    bin/millrace bench tracking --addr "$stream" --server-pid "$node" --data-dir "$dir/data" --time "${TIME:-10s}" \
       --max-length-bytes 1000000000 --segment-bytes 100000000 "${@:2}" -o csv | tee "$dir/$1.csv"
   }
   column() { # run column format
