@@ -28,6 +28,9 @@ func (tooOldError) Unwrap() error { return metaraft.ErrRemoved }
 func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	// This comes before the barrier, because a refused node asks often, and each barrier writes to the log.
 	if m.isNewcomer(a) {
+		if err := m.c.checkTakesNewcomers(); err != nil {
+			return err
+		}
 		if err := m.checkReachable(ctx, a); err != nil {
 			return err
 		}

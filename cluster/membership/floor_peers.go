@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -15,10 +16,9 @@ import (
 // An empty node, or one whose data directory has an old format, must learn from its peers whether their cluster is at
 // catalog.Floor. It must do so before it asks for admission, or an old cluster would gain a voter that never serves.
 //
-// A node of this release tells that in its introduction. A node of 0.10 doesn't, and answers every question as 0.9 does,
-// with one exception: when it refuses a node as too old, it names the cluster's version. So this node asks to join as
-// release 0.1. No cluster that it can talk to admits that release, unless it is still being upgraded from 0.1. The question
-// therefore claims to come from a member, which such a cluster refuses too unless it has one of that name.
+// A node of this release reports its cluster's version in its introduction. A node of 0.10 does not, and names it only
+// when it refuses a node as too old. So this node asks to join as release 0.1, and reads the refusal. A cluster that still
+// uses 0.1's metadata would admit it, so the request also claims membership, which makes that cluster refuse an unknown name.
 
 // probeEvery limits the questions to an earlier release, because each makes its leader write to the log.
 const probeEvery = time.Second
@@ -43,8 +43,9 @@ type floorCheck struct {
 }
 
 type probeResult struct {
-	at  time.Time
-	err error
+	at      time.Time
+	cluster string
+	err     error
 }
 
 // recentRefusal returns an errOldCluster if the node has lately met such a cluster, and otherwise nil.
@@ -55,9 +56,13 @@ func (f *floorCheck) recentRefusal() error {
 	return nil
 }
 
+// needsNoProof reports whether every node that would admit this one is at the floor. A node without a cluster checks each
+// that it asks, because its addresses may lead to several.
+func (p *peers) needsNoProof() bool { return p.atFloor() && p.Identity.Get().Cluster != "" }
+
 // checkFloorAt returns nil if this node may ask the node at addr for a change of the metadata.
 func (p *peers) checkFloorAt(ctx context.Context, addr string) error {
-	if p.atFloor() {
+	if p.needsNoProof() {
 		return nil
 	}
 	return p.checkFloor(ctx, p.hello(ctx, addr))
@@ -67,24 +72,25 @@ func (p *peers) checkFloorAt(ctx context.Context, addr string) error {
 // is below the floor. It returns another error if there is no answer, or if it can't tell yet.
 func (p *peers) checkFloor(ctx context.Context, a answer) error {
 	switch {
-	case p.atFloor():
+	case p.needsNoProof():
 		return nil
 	case !a.isOfEarlierRelease():
 		return a.err
 	}
 	last := p.floor.last.Load()
-	if last != nil && time.Since(last.at) < probeEvery {
+	if last != nil && last.cluster == a.from.Cluster && time.Since(last.at) < probeEvery {
 		return last.err
+	}
+	if last == nil { // without a quorum there, the probe takes its whole timeout
+		p.Waiting(fmt.Sprintf("it asks the node at %s, which runs an earlier release, for its cluster's version", a.address))
 	}
 	err := p.probe(ctx, a)
 	if err == nil {
 		p.floor.reached.Store(true)
-		return nil
-	}
-	if errors.Is(err, errOldCluster) {
+	} else if errors.Is(err, errOldCluster) {
 		err = fmt.Errorf("this node stays out of the cluster at %s: %w", a.address, err)
 	}
-	p.floor.last.Store(&probeResult{at: time.Now(), err: err})
+	p.floor.last.Store(&probeResult{at: time.Now(), cluster: a.from.Cluster, err: err})
 	return err
 }
 
@@ -99,7 +105,8 @@ func (p *peers) probe(ctx context.Context, a answer) error {
 		return errOldCluster
 	}
 	err := errUnknownVersion
-	if a.from.Member {
+	joining := p.Identity.Get().Joining
+	if mayAnswer := joining || a.from.Leader != ""; a.from.Member && mayAnswer { // 0.10 names its leader, and can't answer without one
 		q := p.asking(a.address, question{Ask: askJoin})
 		q.Me.Cluster = a.from.Cluster
 		q.Join = &catalog.PutNode{ID: q.Me.Node, Disk: q.Me.Disk, Endpoints: withoutKafka(p.Endpoints), Version: catalog.ReleaseOf(0)}
@@ -109,8 +116,11 @@ func (p *peers) probe(ctx context.Context, a answer) error {
 	switch {
 	case answered && versionNamedIn(err) >= catalog.Floor:
 		return nil
-	case answered, !p.Identity.Get().Joining: // a member needs no answer, because its own directory is from before the floor
+	case answered:
 		return errOldCluster
+	case !joining: // its own directory is from before the floor
+		return fmt.Errorf("%w; if it has been upgraded to %s already, restore its quorum, for example by starting this node with that release",
+			errOldCluster, catalog.ReleaseOf(catalog.Floor))
 	}
 	return err
 }
@@ -124,11 +134,12 @@ func versionNamedIn(refusal error) int {
 
 // oldCluster returns an errOldCluster if a round of hellos has met such a cluster, and otherwise nil.
 func (p *peers) oldCluster(ctx context.Context, round answers) error {
-	if len(round.earlier) == 0 {
+	earlier := slices.DeleteFunc(round.earlier, p.isFormerMember)
+	if len(earlier) == 0 {
 		return nil
 	}
-	best := round.earlier[0]
-	for _, a := range round.earlier {
+	best := earlier[0]
+	for _, a := range earlier {
 		if a.from.Member && (!best.from.Member || a.from.Leader != "") { // only a member with a leader can answer the probe
 			best = a
 		}
@@ -137,4 +148,11 @@ func (p *peers) oldCluster(ctx context.Context, round answers) error {
 		return err
 	}
 	return nil
+}
+
+// isFormerMember reports whether this node's address book lacks the node that has answered. A removed node may still
+// run an old release at an address of the join list, and must not hold up the members.
+func (p *peers) isFormerMember(a answer) bool {
+	listed := p.Addresses.Address(a.from.Node) != "" || slices.Contains(p.Addresses.All(), a.address)
+	return !listed && !p.Identity.Get().Joining
 }

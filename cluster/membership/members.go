@@ -157,7 +157,7 @@ func (m *Members) Drain(ctx context.Context, node protocol.NodeID, drain bool) e
 	return m.c.Raft.Do(ctx, &catalog.MarkNode{ID: node, Draining: drain, Leaving: drain && member && n.Leaving})
 }
 
-// DrainKeepingService is Drain or Remove, but refuses to leave no node that serves clients. It needs Release07.
+// DrainKeepingService is Drain or Remove, but refuses to leave no node that serves clients.
 func (m *Members) DrainKeepingService(ctx context.Context, command *catalog.DrainNodes) error {
 	return m.drain(ctx, *command)
 }

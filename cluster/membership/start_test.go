@@ -85,6 +85,7 @@ func member(name string) fakeNode {
 func ofEarlierRelease(release string) func(*fakeNode) {
 	return func(n *fakeNode) {
 		n.Me.Agreed = 0
+		n.Me.Leader = n.Me.Node
 		n.uses = release
 	}
 }
@@ -139,15 +140,19 @@ var startCases = []startCase{
 	{name: "a new node beside 0.10", id: emptyDisk, joins: joinList(1, "a"), want: "joins", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.10.0"))}},
 	{name: "a new node beside 0.9", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "node by node", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.9.0"))}},
 	{name: "a new node beside 0.1", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "node by node", neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.1.0"))}},
-	{name: "a new node beside an earlier release without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "lost quorum",
+	{name: "a new node beside an earlier release without a quorum", id: emptyDisk, joins: joinList(1, "a"), want: "waits", text: "does not take this node in yet",
 		neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.10.0")).with(func(n *fakeNode) { n.refusal = metaraft.ErrUnavailable })}},
 	{name: "three new nodes beside a starting member of an earlier release", id: emptyDisk, joins: joinList(3, "a", "x", "y"), want: "waits", text: "it waits for a",
 		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.10.0")), emptyNeighbour("x"), emptyNeighbour("y")}},
+	{name: "a new node that reaches 0.9 and a current cluster", id: emptyDisk, joins: joinList(1, "a", "b"), want: "waits", text: "node by node",
+		neighbours: []fakeNode{member("a").with(ofEarlierRelease("0.9.0")), member("b").with(func(n *fakeNode) { n.Me.Cluster = "d" })}},
 	{name: "old data beside 0.9", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "waits", text: "node by node",
 		neighbours: []fakeNode{startingMember("a"), member("b").with(ofEarlierRelease("0.9.0"))}},
 	{name: "old data beside a starting node of an earlier release", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "waits", text: "node by node",
 		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.9.0"))}},
 	{name: "old data after a full stop", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "returns", neighbours: []fakeNode{startingMember("a")}},
+	{name: "old data beside removed nodes that still run", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, joins: joinList(3, "a", "b", "x", "y"), want: "returns",
+		neighbours: []fakeNode{startingMember("a"), startingMember("b"), startingMember("x").with(ofEarlierRelease("0.9.0")), member("y").with(ofEarlierRelease("0.1.0"))}},
 	{name: "a lost journal beside 0.10", id: usedDisk, oldFormat: true, book: []string{"a", "b"}, want: "returns",
 		neighbours: []fakeNode{startingMember("a").with(ofEarlierRelease("0.10.0")), member("b").with(ofEarlierRelease("0.10.0"))}},
 	{name: "data of 0.10 beside a starting node of 0.10", id: usedDisk, book: []string{"a", "b"}, want: "returns",

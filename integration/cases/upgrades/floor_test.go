@@ -169,6 +169,28 @@ func TestFloor_nodesJoinTheLastRelease(t *testing.T) {
 	c.Judge()
 }
 
+// A waiting cluster takes no further node, because that would stay out of it if it went back.
+func TestFloor_takesNoNewcomerWhileItWaits(t *testing.T) {
+	t.Parallel()
+	old := harness.BelowFloor
+	c, n4 := startBeforeASpare(t, old)
+	n1, n2, n3 := c.Nodes[0], c.Nodes[1], c.Nodes[2]
+	awaitVotes(t, n1, 3)
+	for _, n := range c.Nodes {
+		n.Kill()
+	}
+	for _, n := range []*harness.Node{n1, n2, n4} {
+		launchUpgraded(t, n)
+	}
+	awaitUnready(t, n4, "takes no further node until every member has started with this release; missing: n3")
+	for _, n := range []*harness.Node{n1, n2, n4} {
+		n.Stop()
+		n.Use(old.Binary(t))
+	}
+	c.Restart(n1, n2)
+	awaitMembers(t, n1, member(n1, "up", old), member(n2, "up", old), member(n3, "down", old))
+}
+
 // After a full stop, the nodes wait for the last member and name it. Until it has started they can all go back.
 func TestFloor_waitsForTheLastMember(t *testing.T) {
 	t.Parallel()
