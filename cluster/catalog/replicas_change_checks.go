@@ -110,21 +110,6 @@ func (s *Stream) majority(up func(protocol.NodeID) bool) error {
 // LearnersMax learners may be catching up on one node at the same time.
 const LearnersMax = 8
 
-// AdmitMoves splits moves into those that can start now and those that must wait. At most
-// LearnersMax learners may catch up on one node.
-func (s *State) AdmitMoves(moves []Move) (now, later []Move) {
-	taken := map[protocol.NodeID]int{}
-	for _, m := range moves {
-		if s.Load(m.To).Learners+taken[m.To] >= LearnersMax {
-			later = append(later, m)
-			continue
-		}
-		taken[m.To]++
-		now = append(now, m)
-	}
-	return slices.Clip(now), later
-}
-
 // MajorityWithout returns an error if raft's voters would have no live majority without a
 // node.
 func MajorityWithout(voters []protocol.NodeID, node protocol.NodeID, up func(protocol.NodeID) bool) error {

@@ -69,19 +69,3 @@ func TestCanAddRemoveMove(t *testing.T) {
 		t.Errorf("add while another goes: %v", err)
 	}
 }
-
-func TestAdmitMoves(t *testing.T) {
-	w := newWorld(t, "n1", "n2")
-	var moves []Move
-	for i := range 2*LearnersMax + 1 {
-		to := protocol.NodeID("n1")
-		if i >= LearnersMax+1 {
-			to = "n2"
-		}
-		moves = append(moves, Move{To: to})
-	}
-	now, later := w.state.AdmitMoves(moves)
-	if len(now) != 2*LearnersMax || len(later) != 1 {
-		t.Errorf("%d now, %d later", len(now), len(later))
-	}
-}

@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
@@ -128,16 +129,25 @@ func (op *operators) drainOne() {
 	})
 }
 
+// firstMoves returns the moves that leave no node with more than catalog.LearnersMax learners.
+func firstMoves(view *catalog.State, moves []catalog.Move) []catalog.Move {
+	added := map[protocol.NodeID]int{}
+	return slices.DeleteFunc(moves, func(m catalog.Move) bool {
+		added[m.To]++
+		return view.Load(m.To).Learners+added[m.To] > catalog.LearnersMax
+	})
+}
+
 // balanceOne evens out leaders and replicas over the nodes.
 func (op *operators) balanceOne() {
 	op.operate(func(n *node) catalog.Body {
 		if op.w.opts.evens && n.view.Balancing().Order == 0 {
 			return &catalog.OrderBalance{}
 		}
-		moves, _ := n.view.AdmitMoves(planner.BalanceReplicas(n.view, planner.Eligibilities(n.view, n.seesUp, nil), nil))
+		moves := firstMoves(n.view, planner.BalanceReplicas(n.view, planner.Eligibilities(n.view, n.seesUp, nil), nil))
 		if len(moves) > 0 {
 			op.w.reach(markBalanced)
-			return n.view.MoveReplicas(moves)
+			return catalog.MoveReplicas(moves)
 		}
 		if transfers := planner.BalanceLeaders(n.view, n.seesUp); len(transfers) > 0 {
 			op.w.reach(markBalanced)
