@@ -43,6 +43,9 @@ func CleanPEM(raw []byte) ([]byte, error) {
 		}
 		return nil, err
 	}
+	if at := bytes.Index(raw, []byte("-----BEGIN")); at >= 0 && !bytes.HasSuffix(text, unixLines(raw[at:])) { // the conversion has garbled a block
+		return nil, fmt.Errorf("line %d: %w: a block was appended to UTF-16: join the files again as UTF-8", Line(text, len(text)), ErrEncoding)
+	}
 	if inner, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), "")); err == nil { // as kubectl shows a secret
 		text = unixLines(inner)
 	}

@@ -46,6 +46,7 @@ func TestReadPEM_asPeopleSaveIt(t *testing.T) {
 		{name: "a key in DER", file: keyDER, want: key},
 		{name: "joined without a line break", file: strings.TrimSpace(key) + cert, says: "line 1: the PEM block is damaged"},
 		{name: "appended by PowerShell", file: key + utf16Of("\uFEFF"+cert, binary.LittleEndian), says: "line 4: the text is not in UTF-8: it has a zero byte, as UTF-16"},
+		{name: "appended to a file of PowerShell", file: utf16Of("\uFEFF"+cert, binary.LittleEndian) + key + strings.Repeat("\n", len(key)%2), says: "appended to UTF-16"},
 		{name: "a string of JSON", file: `"` + strings.ReplaceAll(both, "\n", `\r\n`) + `"`, says: "on lines of their own"},
 		{name: "echoed without quotes", file: strings.ReplaceAll(both, "\n", " "), says: "on lines of their own"},
 		{name: "the last is indented", file: key + "  " + strings.ReplaceAll(cert, "\n", "\n  "), says: "line 4: the PEM block is damaged: copy all of it again, without indentation"},
