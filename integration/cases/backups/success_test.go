@@ -86,14 +86,14 @@ func TestBindingKeys_mustBeUTF8(t *testing.T) {
 		t.Error("the stream port takes the key")
 	}
 	o.expect(2, "not UTF-8", "super create bad --binding-keys", "\xff")
-	for _, key := range []string{"\xff", `\udcff`} {
+	for key, cause := range map[string]string{"\xff": "UTF-8", `\udcff`: "surrogate"} {
 		for _, call := range []struct{ port, path, body string }{
 			{o.HTTP, "/api/v1/super-streams", `{"name": "bad", "binding_keys": ["KEY"]}`},
 			{o.Management, "/api/bindings/%2F/e/sales/q/orders", `{"routing_key": "KEY"}`},
 			{o.Management, "/api/definitions", `{"bindings": [{"source": "sales", "destination": "orders", "routing_key": "KEY"}]}`},
 		} {
 			body := json.RawMessage(strings.Replace(call.body, "KEY", key, 1))
-			if err := (&harness.Node{HTTP: call.port}).Call("POST", call.path, body, nil); err == nil || !strings.Contains(err.Error(), "UTF-8") {
+			if err := (&harness.Node{HTTP: call.port}).Call("POST", call.path, body, nil); err == nil || !strings.Contains(err.Error(), cause) {
 				t.Errorf("%s with %q: %v", call.path, key, err)
 			}
 		}

@@ -54,7 +54,7 @@ func TestStart_definitionsFile(t *testing.T) {
 	if described := m.command(0, "stream", "describe", "orders", "-o", "json"); strings.Contains(described, "77s") {
 		t.Errorf("the start has shortened the retention:\n%s", described)
 	}
-	if log := m.node.LogSinceStart(); !strings.Contains(log, "shorten-retention") || strings.Count(log, "the cluster differs") != 2 {
+	if log := m.node.LogSinceStart(); !strings.Contains(log, "--accept retention") || strings.Count(log, "the cluster differs") != 2 {
 		t.Error("the log must name the policy, the user and the permission")
 	}
 	m.node.Run(t, "permission", "clear", "app").Want(0, "creates the permission again")

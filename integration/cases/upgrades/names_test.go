@@ -22,8 +22,8 @@ func TestReleases_keepTheirNames(t *testing.T) {
 	program, err := harness.Binary()
 	harness.Must(t, err)
 	now := namesOf(t, program, harness.Start(t))
-	if acceptsFlag(program, "millrace-dev --never-released") {
-		t.Fatal("the test takes an unknown flag for a hidden one")
+	if isHidden(program, "millrace-dev --never-released") || isHidden(program, "millrace-super-never") {
+		t.Fatal("the test takes an unknown name for a hidden one")
 	}
 	release := harness.LastRelease
 	for kind, names := range namesOf(t, release.Binary(t), release.Start(t)) {
@@ -34,18 +34,23 @@ func TestReleases_keepTheirNames(t *testing.T) {
 			if slices.Contains(now[kind], name) {
 				continue
 			}
-			if kind != "flags" || !acceptsFlag(program, name) {
+			if mayHide := kind == "flags" || kind == "commands"; !mayHide || !isHidden(program, name) {
 				t.Errorf("the %s lack %q", kind, name)
 			}
 		}
 	}
 }
 
-// acceptsFlag finds the flags that work although the help hides them. name is a manual page and a flag.
-func acceptsFlag(program, name string) bool {
-	page, flag, _ := strings.Cut(name, " ")
+// isHidden finds the commands and flags that work although the help hides them. name is a manual page, perhaps with a flag.
+func isHidden(program, name string) bool {
+	page, flag, hasFlag := strings.Cut(name, " ")
 	command := strings.Split(page, "-")[1:]
-	return exec.Command(program, append(command, "--help", flag+"=1")...).Run() == nil
+	args := append(slices.Clone(command), "--help")
+	if hasFlag {
+		args = append(args, flag+"=1")
+	}
+	out, _ := exec.Command(program, args...).CombinedOutput() // a flag may refuse the value
+	return strings.Contains(string(out), "usage: millrace "+strings.Join(command, " ")) || strings.Contains(string(out), `invalid argument "1" for`)
 }
 
 // namesOf asks a binary and its running node what they offer.
