@@ -46,7 +46,7 @@ type Config struct {
 
 const (
 	never = math.MaxInt64
-	// segmentBytesMax is a stream's bound, which is above Kafka's. Any size from 1 on is taken, unlike there.
+	// segmentBytesMax is a stream's bound, which is above Kafka's. Unlike Kafka, it accepts any size from 1 on.
 	segmentBytesMax = 3_000_000_000
 	// decompressedBytesMax is Kafka's value for no limit.
 	decompressedBytesMax = math.MaxInt32 - 8
