@@ -6,19 +6,18 @@
 //	CLIENTS=all go test ./integration/clients -count 1 -timeout 30m -v
 //
 //	name                                     needs
-//	java, amqp-java, spring, spring-cloud    JDK 17, Maven
-//	javascript, amqplib                      Node.js 20, npm
-//	python, pika, faststream                 Python 3.11, pip
+//	java, amqp-java, spring, spring-cloud    JDK 25, Maven
+//	javascript, amqplib                      Node.js 26, npm
+//	python, pika, faststream                 Python 3.15, pip
 //	rstream-1.0, amqpstorm                   the same
 //	rust                                     cargo, a C compiler
-//	tools                                    Debian 12's apt-get, Python 3.11, pip, Node.js 20, npm
-//	kafka-applications                       JDK 17, Maven, Python 3.11, pip, Node.js 20, npm
-//	kafka-tools                              JDK 17, Maven
-//	kafka-data-tools                         JDK 17, Maven, Python 3.11, pip
+//	tools                                    Debian 12's apt-get, Python 3.15, pip, Node.js 26, npm
+//	kafka-applications                       JDK 25, Maven, Python 3.15, pip, Node.js 26, npm
+//	kafka-tools                              JDK 25, Maven
+//	kafka-data-tools                         JDK 25, Maven, Python 3.15, pip
 //
 // The tests of Kafka's clients also need CASES=all. They are the steps kafka-* of make long.
-// The tests of @platformatic/kafka need a Node.js of 22.22 or later too, whose path is in NODEJS.
-// TestKafkaLibraries needs that, and also cargo, make and a C++ compiler, because two libraries compile librdkafka.
+// TestKafkaLibraries also needs cargo, make and a C++ compiler, because two libraries compile librdkafka.
 // The tests of Kafka Connect need Debian's package postgresql.
 // The tests of Terraform's provider need OpenTofu, whose path is in TOFU.
 // kafka_applications_test.go describes the counting applications that most of these tests run.

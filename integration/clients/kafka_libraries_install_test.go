@@ -1,7 +1,6 @@
 package clients
 
 import (
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -90,12 +89,8 @@ func installFranz(t *testing.T) countingProgram {
 }
 
 func installPlatformatic(t *testing.T) countingProgram {
-	node := os.Getenv("NODEJS")
-	if node == "" {
-		t.Skip("set NODEJS to the path of a Node.js of 22.22 or later")
-	}
 	return countingClient{
-		language: language{name: "kafka-platformatic", build: javascript.build, command: []string{node, "program.js"}},
+		language: language{name: "kafka-platformatic", build: javascript.build, command: []string{"node", "program.js"}},
 		acksOne:  true,
 		// It retries a Fetch as a whole. If the partitions have moved to different nodes, it asks the one that is gone.
 		stopsAt: []string{phaseKilled, phaseRolling},

@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/internal/nettest"
 )
 
-// The releases of Apache Kafka that tests compare Millrace with. They need Java 17 and Maven.
+// The releases of Apache Kafka that tests compare Millrace with. They need Java 25 and Maven.
 const (
 	Kafka4 = "4.4.0"
 	Kafka3 = "3.9.1" // the last line with the request versions that Kafka 4 has dropped
@@ -97,7 +97,7 @@ func fetchKafka(version string) (string, error) {
 		out, err := exec.Command("mvn", "-B", "-q", "-f", pom, "dependency:copy-dependencies",
 			"-Dkafka.version="+version, "-DoutputDirectory="+to, "-DexcludeArtifactIds=log4j-slf4j-impl").CombinedOutput()
 		if err != nil {
-			return fmt.Errorf("fetch Kafka %s, which needs Java 17 and Maven: %w\n%s", version, err, out)
+			return fmt.Errorf("fetch Kafka %s, which needs Java 25 and Maven: %w\n%s", version, err, out)
 		}
 		return nil
 	})

@@ -14,7 +14,7 @@ import (
 func hasJava() error {
 	for _, program := range []string{"java", "mvn"} {
 		if _, err := exec.LookPath(program); err != nil {
-			return fmt.Errorf("it needs Java 17 and Maven: %w", err)
+			return fmt.Errorf("it needs Java 25 and Maven: %w", err)
 		}
 	}
 	return nil

@@ -5,8 +5,8 @@
   <version>0</version>
   <properties>
     <quarkus.version>3.33.2</quarkus.version>
-    <maven.compiler.source>17</maven.compiler.source>
-    <maven.compiler.target>17</maven.compiler.target>
+    <maven.compiler.source>25</maven.compiler.source>
+    <maven.compiler.target>25</maven.compiler.target>
   </properties>
   <dependencyManagement>
     <dependencies>
