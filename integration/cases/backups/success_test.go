@@ -86,6 +86,7 @@ func TestBindingKeys_mustBeUTF8(t *testing.T) {
 		t.Error("the stream port takes the key")
 	}
 	o.expect(2, "not UTF-8", "super create bad --binding-keys", "\xff")
+	o.expect(2, "not UTF-8", "stream create bad --vhost", "\xff")
 	for key, cause := range map[string]string{"\xff": "UTF-8", `\udcff`: "surrogate"} {
 		for _, call := range []struct{ port, path, body string }{
 			{o.HTTP, "/api/v1/super-streams", `{"name": "bad", "binding_keys": ["KEY"]}`},

@@ -274,7 +274,7 @@ func definitions(t *testing.T, i int, user string) string {
 		t.Fatal(err)
 	}
 	if !rig.ValidName(user) {
-		text = bytes.Replace(text, []byte(`\ufffd`), []byte(user), 1)
+		text = bytes.Replace(text, []byte("\ufffd"), []byte(user), 1)
 	}
 	file := filepath.Join(t.TempDir(), fmt.Sprintf("%d.json", i))
 	if err := os.WriteFile(file, text, 0o600); err != nil {
