@@ -118,7 +118,7 @@ func (r Rogue) tls() *tls.Config {
 
 // Greeting returns a hello with a fresh nonce.
 func (r Rogue) Greeting() []byte {
-	b := append([]byte{r.Purpose}, "MRL\x00\x00\x01\x01"...)
+	b := append([]byte{r.Purpose}, "MRL\x00\x00\x02\x03"...)
 	b = append(b, r.Slot, max(r.Slots, 1))
 	b = binary.BigEndian.AppendUint64(b, r.Bundle)
 	nonce := make([]byte, 32)

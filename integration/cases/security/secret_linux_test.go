@@ -99,7 +99,7 @@ func sayInPlain(t *testing.T, at string) {
 	}
 	defer conn.Close()
 	names := "\x00\x02n9\x00" // no cluster, from n9, to whoever is there
-	_, err = io.WriteString(conn, "JMRL\x00\x31\x01\x01\x00\x01"+strings.Repeat("\x00", 8)+strings.Repeat("n", 32)+names)
+	_, err = io.WriteString(conn, "JMRL\x00\x31\x02\x03\x00\x01"+strings.Repeat("\x00", 8)+strings.Repeat("n", 32)+names)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,14 +20,15 @@ func TestUpgrade_balancesOnlyOnOrder(t *testing.T) {
 	const streams = 16
 	c := harness.Release03.StartCluster(t, 4, "--leaders-balance", "off", "--leaders-balance-delay", "100ms")
 	n1 := c.Nodes[0]
-	n1.Run(t, "node", "drain", "n4").Want(0)
+	old := rig.Site{T: t, Node: n1}
+	old.RunRelease(harness.Release03, "node drain n4")
 	conn := rig.Dial(t, n1)
 	for i := range streams {
 		harness.Must(t, conn.Create(t.Context(), fmt.Sprint("s", i), nil))
 		n1.Publish(t, fmt.Sprint("s", i), []byte("kept"))
 	}
 	conn.Close()
-	n1.Run(t, "node", "undrain", "n4").Want(0)
+	old.RunRelease(harness.Release03, "node undrain n4")
 	for _, n := range c.Nodes {
 		n.Stop()
 	}
