@@ -11,7 +11,7 @@
 //	python, pika, faststream                 Python 3.15, pip
 //	rstream-1.0, amqpstorm                   the same
 //	rust                                     cargo, a C compiler
-//	tools                                    Debian 12's apt-get, Python 3.15, pip, Node.js 26, npm
+//	tools                                    Debian 12's apt-get and python3, Python 3.15, pip, Node.js 26, npm
 //	kafka-applications                       JDK 25, Maven, Python 3.15, pip, Node.js 26, npm
 //	kafka-tools                              JDK 25, Maven
 //	kafka-data-tools                         JDK 25, Maven, Python 3.15, pip

@@ -103,7 +103,8 @@ func netdataCollects(t *testing.T, dir string, js program) {
 	harness.Must(t, os.Mkdir(filepath.Join(home, "python.d"), 0o700))
 	harness.Must(t, os.WriteFile(filepath.Join(home, "python.d", "rabbitmq.conf"), []byte(job), 0o600))
 	plugin := program{dir: dir}
-	plugin.command = []string{"python3", "-u", "usr/lib/netdata/plugins.d/python.d.plugin", "rabbitmq", "nolock"}
+	// Debian builds the collector for its own Python. It calls load_module, which Python 3.15 lacks.
+	plugin.command = []string{"/usr/bin/python3", "-u", "usr/lib/netdata/plugins.d/python.d.plugin", "rabbitmq", "nolock"}
 	collector := plugin.start(t, "netdata", "PYTHONPATH=lib", "NETDATA_USER_CONFIG_DIR="+home, "NETDATA_LIB_DIR="+home)
 
 	missing := []string{
