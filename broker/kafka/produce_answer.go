@@ -103,7 +103,7 @@ func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {
 	a.ErrorMessage = messageOf(err)
 	a.LogStartOffset = 0                                     // at -1, Java retries unknownProducerID for ever instead of raising its epoch
 	if o.stream != nil && a.ErrorCode != unknownProducerID { // at a higher start, Java would restart its sequences in the same epoch
-		a.LogStartOffset = int64(o.stream.KafkaStart.Before)
+		a.LogStartOffset = int64(o.stream.Start().Before)
 	}
 	switch a.ErrorCode {
 	case 0:

@@ -7,6 +7,9 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
+// Start names the messages that no reader gets, although their unit may still be on disk.
+func (s *Stream) Start() Trim { return s.KafkaStart }
+
 // SkipDeleted returns the first offset from a given one on that DeleteRecords has not named. storedSince returns the first
 // offset that the log has stored at a time or later, or else the log's end.
 //
