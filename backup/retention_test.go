@@ -82,7 +82,7 @@ func TestDescriptionOf_compressionInForce(t *testing.T) {
 		"":         declared.WithKafka(lacking),
 		"lz4":      declared.WithKafka(lz4),
 		"zstd":     {Policy: catalog.Rule{Name: "p", Compression: "zstd"}},
-		"gzip":     {CopiedCompression: "gzip"},
+		"gzip":     {DefaultCompression: "gzip"},
 	} {
 		b := Begin{Description: *DescriptionOf(stream)}
 		restored, _, err := b.Stream()

@@ -114,8 +114,8 @@ func TestSettingsFor_compression(t *testing.T) {
 		}
 		view := currentCluster()
 		command, after := settingsFor(row.mirror, &o.streams[0].Stream)
-		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.CopiedCompression != row.copied || after.PacksBatches() != row.packs {
-			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.CopiedCompression, after.PacksBatches(), err)
+		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.DefaultCompression != row.copied || after.PacksBatches() != row.packs {
+			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.DefaultCompression, after.PacksBatches(), err)
 		}
 		a := &audit{here: view}
 		a.limits(after, &o.streams[0])

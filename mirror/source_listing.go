@@ -276,7 +276,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 		o.note = noLimits + policies.unreadable.Error()
 	}
 	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, q.AsExported(arguments)), Kafka: kafka}.With(set)
-	o.CopiedCompression = q.CopiedCompression
+	o.DefaultCompression = q.DefaultCompression
 	policies.list.Govern(&o.Stream)
 	if !slices.Contains(policies.compressionCounts, o.Policy.Name) {
 		o.Policy.Compression = ""

@@ -108,7 +108,7 @@ func PermissionOf(p *catalog.Permission) admin.Permission {
 func QueueOf(s *catalog.Stream) Queue {
 	q := Queue{
 		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
-		Retention: changeValues(s.Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), CopiedCompression: s.CopiedCompression,
+		Retention: changeValues(s.Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), DefaultCompression: s.DefaultCompression,
 	}
 	if q.Arguments["x-"+catalog.KeyCompression] != nil {
 		q.CompressionCounts = new(s.Arguments.Compression != "")

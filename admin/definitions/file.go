@@ -153,8 +153,8 @@ type Queue struct {
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
 	// has none. Exports since 0.10 have the field for each stream with that argument.
 	CompressionCounts *bool `json:"millrace_compression_counts,omitempty"`
-	// CopiedCompression is the compression.type that a mirror or a restored stream has got from its original.
-	CopiedCompression string `json:"millrace_copied_compression,omitempty"`
+	// DefaultCompression is the compression.type that a mirror or a restored stream has got from its original.
+	DefaultCompression string `json:"millrace_copied_compression,omitempty"`
 }
 
 // Settings returns what a stream has besides its declaration: the limits that were set on it, and its Kafka configs.
@@ -163,8 +163,8 @@ func (q *Queue) Settings() (catalog.RetentionChange, catalog.KafkaConfigs, error
 		err := fmt.Errorf("millrace_retention holds %q, but the retention settings are max-age and max-length-bytes", others)
 		return catalog.RetentionChange{}, catalog.KafkaConfigs{}, err
 	}
-	if q.CopiedCompression != "" {
-		if err := catalog.CheckCompression(q.CopiedCompression); err != nil {
+	if q.DefaultCompression != "" {
+		if err := catalog.CheckCompression(q.DefaultCompression); err != nil {
 			return catalog.RetentionChange{}, catalog.KafkaConfigs{}, fmt.Errorf("millrace_copied_compression: %w", err)
 		}
 	}
@@ -177,7 +177,7 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments, errUnused := arguments.WithOthers(unused)
 	arguments = policies.Preset(q.Name, q.AsExported(arguments))
 	changed, kafka, errChanged := q.Settings()
-	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, CopiedCompression: q.CopiedCompression}
+	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, DefaultCompression: q.DefaultCompression}
 	return stream.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }
 

@@ -137,8 +137,8 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			changes = append(changes, catalog.KafkaConfigsChange{From: s.Kafka, To: to})
 		}
 		changes[at].Streams = append(changes[at].Streams, s.Incarnation)
-		if s.CopiedCompression != "" && edits.setsCompression() {
-			changes[at].EndsCopiedCompression = true
+		if s.DefaultCompression != "" && edits.setsCompression() {
+			changes[at].EndsDefaultCompression = true
 		}
 		after := s.WithKafka(changes[at].To)
 		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(s, after), limits.checkInForce(s, after)); err != nil {
@@ -148,7 +148,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			return nil, err
 		}
 	}
-	if !slices.ContainsFunc(changes, func(c catalog.KafkaConfigsChange) bool { return c.From != c.To || c.EndsCopiedCompression }) {
+	if !slices.ContainsFunc(changes, func(c catalog.KafkaConfigsChange) bool { return c.From != c.To || c.EndsDefaultCompression }) {
 		return nil, nil
 	}
 	return changes, nil

@@ -25,9 +25,9 @@ func TestPlanConfigs_copiedCompression(t *testing.T) {
 		"another config is set":   {"", "producer", configEdits{edits: set("retention.ms", "1000")}, true, false},
 		"all are replaced by one": {"", "producer", configEdits{true, set("retention.ms", "1000")}, true, false},
 	} {
-		s := &catalog.Stream{Arguments: catalog.Arguments{Compression: row.own}, CopiedCompression: row.copied}
+		s := &catalog.Stream{Arguments: catalog.Arguments{Compression: row.own}, DefaultCompression: row.copied}
 		changes, err := planConfigs(catalog.New(), []*catalog.Stream{s}, row.edits)
-		if err != nil || (changes != nil) != row.proposes || row.proposes && changes[0].EndsCopiedCompression != row.ends {
+		if err != nil || (changes != nil) != row.proposes || row.proposes && changes[0].EndsDefaultCompression != row.ends {
 			t.Errorf("%s: %+v, %v", name, changes, err)
 		}
 	}

@@ -185,7 +185,7 @@ func story() []Body {
 			Streams: []chunk.Incarnation{full.Incarnation},
 			To:      KafkaConfigs{`{"compression.type":"producer","max.message.bytes":"9","retention.bytes":"5","retention.ms":"1000"}`, 5, "1s", Given(9), "producer", ""},
 
-			EndsCopiedCompression: true,
+			EndsDefaultCompression: true,
 		}}},
 		&FollowSource{Stream: 0xc09, Kafka: &KafkaConfigs{Text: `{"cleanup.policy":"compact"}`, Cleanup: CleanupCompact}},
 		&DeleteKafkaRecords{"/", []KafkaDeletion{{"full", []KafkaStartMove{{full.Incarnation, Trim{2500, 1_600_000_000_002}, Trim{2000, 1_600_000_000_001}}}}}},

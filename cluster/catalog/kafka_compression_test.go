@@ -223,12 +223,12 @@ func copyWorld(t *testing.T, own, copied string) *world {
 	return w
 }
 
-func TestSetKafkaConfigs_endsTheCopiedCompression(t *testing.T) {
+func TestSetKafkaConfigs_endsTheDefaultCompression(t *testing.T) {
 	for _, row := range [][2]string{{"producer", "uncompressed"}, {"uncompressed", "producer"}} {
 		own, copied := row[0], row[1]
 		w := copyWorld(t, own, copied)
 		repeat := func(ends bool) *SetKafkaConfigs {
-			change := KafkaConfigsChange{Streams: []chunk.Incarnation{w.get("copy").Incarnation}, EndsCopiedCompression: ends}
+			change := KafkaConfigsChange{Streams: []chunk.Incarnation{w.get("copy").Incarnation}, EndsDefaultCompression: ends}
 			return &SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{change}}
 		}
 		w.ok(repeat(false))
@@ -241,7 +241,7 @@ func TestSetKafkaConfigs_endsTheCopiedCompression(t *testing.T) {
 	}
 }
 
-func TestChangePolicies_replacesACopiedCompressionThatAgrees(t *testing.T) {
+func TestChangePolicies_replacesADefaultCompressionThatAgrees(t *testing.T) {
 	for _, row := range []struct {
 		own, copied, policy string
 		packsAfterwards     bool
@@ -254,7 +254,7 @@ func TestChangePolicies_replacesACopiedCompressionThatAgrees(t *testing.T) {
 		w := copyWorld(t, row.own, row.copied)
 		w.ok(setPolicies(false, compressionPolicy(row.policy)))
 		if s := w.get("copy"); !s.PackingLike(row.copied).equal(s) {
-			t.Errorf("%+v: a feed would change the copied value %q again", row, s.CopiedCompression)
+			t.Errorf("%+v: a feed would change the copied value %q again", row, s.DefaultCompression)
 		}
 		w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})
 		w.wantPacks("copy", row.packsAfterwards)

@@ -160,9 +160,9 @@ type KafkaConfigsChange struct {
 	Streams []chunk.Incarnation `json:"streams"`
 	From    KafkaConfigs        `json:"from,omitzero"`
 	To      KafkaConfigs        `json:"to,omitzero"`
-	// EndsCopiedCompression means that the request has set compression.type. That ends the streams' CopiedCompression
+	// EndsDefaultCompression means that the request has set compression.type. That ends the streams' DefaultCompression
 	// even if they have had the same value as their own, because the request would otherwise succeed without effect.
-	EndsCopiedCompression bool `json:"ends-copied-compression,omitempty"`
+	EndsDefaultCompression bool `json:"ends-copied-compression,omitempty"`
 }
 
 func (*SetKafkaConfigs) kind() string { return "kafka.configs" }
@@ -193,8 +193,8 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 				return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
 			case s.Kafka != change.From && s.Kafka != change.To:
 				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
-			case change.EndsCopiedCompression && s.CopiedCompression != "":
-				s.CopiedCompression = ""
+			case change.EndsDefaultCompression && s.DefaultCompression != "":
+				s.DefaultCompression = ""
 				e.putStream(s.WithKafka(change.To))
 			case s.Kafka == change.To: // a repetition
 			default:
@@ -217,10 +217,10 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 // the new one was created.
 func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
 	from, exists := e.Stream(vhost, model)
-	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.CopiedCompression != from.CopiedCompression) {
+	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression) {
 		changed, _ := e.modify(s.Incarnation)
 		changed.Kafka = from.Kafka
-		changed.CopiedCompression = from.CopiedCompression
+		changed.DefaultCompression = from.DefaultCompression
 		e.putStream(changed)
 	}
 }
@@ -234,13 +234,13 @@ func (a *auditor) kafkaConfigs(c *SetKafkaConfigs) {
 			if !was || !is {
 				continue
 			}
-			endsCopied := old.CopiedCompression != now.CopiedCompression
+			endsCopied := old.DefaultCompression != now.DefaultCompression
 			if old.Kafka == now.Kafka && !endsCopied {
 				continue
 			}
 			before := old.TopicConfigs()
 			if endsCopied {
-				before[KeyCompression] = old.CopiedCompression
+				before[KeyCompression] = old.DefaultCompression
 			}
 			details := configsChangeText(before, now.TopicConfigs())
 			if c.Topic != "" {

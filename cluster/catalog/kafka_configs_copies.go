@@ -19,12 +19,12 @@ func (s *Stream) KafkaLimits() (c RetentionChange) {
 }
 
 // WithKafka returns a copy of the stream with other Kafka configs. If they change its compression.type, the new value
-// replaces the CopiedCompression too.
+// replaces the DefaultCompression too.
 func (s Stream) WithKafka(k KafkaConfigs) *Stream {
 	before := s.ownCompression()
 	s.Kafka = k
 	if s.ownCompression() != before {
-		s.CopiedCompression = ""
+		s.DefaultCompression = ""
 	}
 	return &s
 }

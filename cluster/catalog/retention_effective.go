@@ -33,7 +33,7 @@ const (
 	ByOperatorPolicy SourceKind = "operator policy"
 )
 
-// ByCopy is the source of a Stream.CopiedCompression, and never that of a limit.
+// ByCopy is the source of a Stream.DefaultCompression, and never that of a limit.
 const ByCopy SourceKind = "copy"
 
 func (s Source) String() string {
