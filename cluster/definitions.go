@@ -19,7 +19,8 @@ func changesDefinitions(body catalog.Body) bool {
 		*catalog.DeclareExchange, *catalog.DeleteExchange, *catalog.Bind, *catalog.Unbind,
 		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.BindPartitions, *catalog.UnbindPartition,
 		*catalog.DeleteStreams, *catalog.UndeleteStreams, *catalog.RenameStream,
-		*catalog.SetRetention, *catalog.ChangePolicies, *catalog.SetKafkaConfigs, *catalog.DeleteKafkaRecords:
+		*catalog.SetRetention, *catalog.ChangePolicies, *catalog.SetKafkaConfigs, *catalog.DeleteKafkaRecords,
+		*catalog.RaiseStarts, *catalog.DeleteOrphans:
 		return true
 	}
 	return false

@@ -43,6 +43,17 @@ func (c *Cluster) DeleteStream(ctx context.Context, vhost, name string, f Finali
 	return c.delete(ctx, &catalog.DeleteStreams{Streams: []catalog.OldStream{old}, KeepMillis: f.keepMillis(c)}, f)
 }
 
+// DeleteOrphans deletes the mirrors whose streams the source has deleted, so that an undelete works. A dry run only
+// returns the refusal.
+func (c *Cluster) DeleteOrphans(ctx context.Context, promotions []catalog.ChangeMirror, dryRun bool) error {
+	body := &catalog.DeleteOrphans{Promotions: promotions, KeepMillis: Undoable.keepMillis(c)}
+	if dryRun {
+		_, result, _ := c.View().Do(catalog.Command{Body: body})
+		return result.Err()
+	}
+	return c.delete(ctx, body, Undoable)
+}
+
 // delete carries out a command that deletes streams.
 func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) error {
 	if err := c.announceDeletion(ctx, body, f); err != nil {
@@ -55,7 +66,7 @@ func (c *Cluster) delete(ctx context.Context, body catalog.Body, f Finality) err
 // to the node's callback, which may refuse the deletion.
 func (c *Cluster) announceDeletion(ctx context.Context, body catalog.Body, f Finality) error {
 	switch body.(type) {
-	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost:
+	case *catalog.DeleteStreams, *catalog.DeleteSuperStream, *catalog.DeleteVHost, *catalog.DeleteOrphans:
 	default:
 		return nil
 	}

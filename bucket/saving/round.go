@@ -198,7 +198,7 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 	if s.Mirror.Demoted { // its offsets are its own, and never ahead
 		point.Checkpoint = nil
 	}
-	return view, s, point, nil
+	return view, s.WithStarts(before.Starts()), point, nil // a start must not be newer than the stored offsets
 }
 
 // compare checks the log against the bucket before a leader's first upload, and halts the uploads if they differ. A

@@ -140,7 +140,11 @@ func (a *auditor) auditStreams(body Body) bool {
 		}
 		a.stream(c.Incarnation, SettingEvent, "changed the limits of stream", pairsText(limits))
 	case *TrimStream:
-		a.stream(c.Stream, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", c.Trim.Before))
+		a.trimmed(c.Stream, c.Trim)
+	case *RaiseStarts:
+		a.raisedStarts(c)
+	case *DeleteOrphans:
+		a.deletedOrphans(c)
 	case *SetKafkaConfigs:
 		a.kafkaConfigs(c)
 	case *DeleteKafkaRecords:
@@ -344,6 +348,10 @@ func (a *auditor) stream(i chunk.Incarnation, class EventClass, action, details 
 		s, _ = a.before.Incarnation(i)
 	}
 	a.add(true, AuditEntry{class, action, s.VHost, s.Name, details})
+}
+
+func (a *auditor) trimmed(i chunk.Incarnation, trim Trim) {
+	a.stream(i, DeletionEvent, "trimmed stream", fmt.Sprint("before offset ", trim.Before))
 }
 
 func (a *auditor) vhost(name string, class EventClass, action, details string) {

@@ -204,6 +204,8 @@ func init() { // the registration table
 	enterSince[SetKafkaConfigs](Release010)
 	enterSince[DeleteKafkaRecords](Release010)
 	enterSince[EndLedJoins](Release011)
+	enterSince[RaiseStarts](Release011)
+	enterSince[DeleteOrphans](Release011)
 }
 
 // Encode writes the command as JSON.

@@ -208,6 +208,10 @@ func story() []Body {
 			Type: "connect", Protocols: []LedProtocol{{"default", []byte("metadata")}},
 		},
 		&EndLedJoins{VHost: "/", Group: "static", Generation: 3},
+		&RaiseStarts{full.Incarnation, Starts{Kafka: Trim{2600, 1_600_000_000_003}, Trim: Trim{2700, 1_600_000_000_004}}, Trim{2650, 1_600_000_000_003}},
+		&CreateStreams{Streams: []NewStream{{VHost: "/", Name: "orphan", Incarnation: 0xc20, Replicas: []protocol.NodeID{"n1"}, Mirror: true}}},
+		&ChangeMirror{Stream: 0xc20, Step: MirrorStepOver, StepTo: 7},
+		&DeleteOrphans{Promotions: []ChangeMirror{{Stream: 0xc20, Step: MirrorPromote, Epoch: 1, Next: 9, Forced: true, Orphaned: true}}, KeepMillis: 1000},
 	}
 }
 

@@ -7,23 +7,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Start names the messages that no reader gets, although their unit may still be on disk.
-func (s *Stream) Start() Trim { return s.KafkaStart }
-
-// SkipDeleted returns the first offset from a given one on that DeleteRecords has not named. storedSince returns the first
-// offset that the log has stored at a time or later, or else the log's end.
-//
-// The start hides no record that is younger than the last one that it was meant for. A log that returns from an old copy
-// gives its offsets out again, and those new records must stay visible.
-func (s *Stream) SkipDeleted(offset chunk.Offset, storedSince func(chunk.Timestamp) (chunk.Offset, error)) (chunk.Offset, error) {
-	if s.KafkaStart.Before <= offset {
-		return offset, nil
-	}
-	younger, err := storedSince(s.KafkaStart.Newest + 1)
-	return max(offset, min(s.KafkaStart.Before, younger)), err
-}
-
-// DeleteKafkaRecords raises the starts of partitions for the Kafka port, and trims the whole units below them. It changes
+// DeleteKafkaRecords raises the starts of partitions, and trims the whole units below them. It changes
 // all of them or none. Neither a start nor a trim ever falls.
 type DeleteKafkaRecords struct {
 	VHost  string          `json:"vhost"`
@@ -75,15 +59,8 @@ func (p KafkaStartMove) apply(e *edit, vhost string) *Refusal {
 	case p.Trim.Before > p.Start.Before:
 		return refuse(ErrBadArgument, "a trim before offset %d would delete more than the start %d", p.Trim.Before, p.Start.Before)
 	}
-	raises := p.Start.exceeds(s.KafkaStart)
-	if raises {
-		s.KafkaStart = p.Start
-	}
-	trims := p.Trim.Before > 0 && p.Trim.exceeds(s.Trim)
-	if trims {
-		s.Trim = p.Trim
-	}
-	if raises || trims {
+	raises := s.KafkaStart.raise(p.Start)
+	if frees := s.Trim.raise(p.Trim); frees || raises {
 		e.putStream(s)
 	}
 	return nil

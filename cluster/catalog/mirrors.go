@@ -70,6 +70,8 @@ type Mirror struct {
 	// GapAcceptedAt, if given, is the end of the mirror at which an operator has accepted the loss of
 	// messages that the source has deleted.
 	GapAcceptedAt Number `json:"gap,omitzero"`
+	// SteppedTo is the end of the last offsets that the mirror lacks because DeleteRecords had removed them on the source.
+	SteppedTo chunk.Offset `json:"stepped-to,omitempty" since:"11"`
 	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
 	// Switched means that a switch has demoted it, so another site may have continued it. It then
@@ -258,7 +260,7 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 
 // withFeed returns what remains of a mirror's state when it gets another feed, or none.
 func (e *edit) withFeed(m Mirror, feed string) Mirror {
-	return Mirror{Since: m.Since, Feed: feed, ConsumerDigests: m.ConsumerDigests, Switched: m.Switched && e.Agreed() >= Release05}
+	return Mirror{Since: m.Since, Feed: feed, ConsumerDigests: m.ConsumerDigests, SteppedTo: m.SteppedTo, Switched: m.Switched && e.Agreed() >= Release05}
 }
 
 func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }
@@ -281,6 +283,8 @@ const (
 	MirrorResume MirrorStep = "resume"
 	// MirrorAcceptGap lets an overtaken mirror continue at the source's first message.
 	MirrorAcceptGap MirrorStep = "accept-gap"
+	// MirrorStepOver records that a mirror continues after records that DeleteRecords has removed.
+	MirrorStepOver MirrorStep = "step-over"
 	// MirrorGaps gives a mirror the offset gaps of its source.
 	MirrorGaps MirrorStep = "holes"
 	// MirrorPromote makes a mirror an ordinary stream. A feed ends with its last mirror.
@@ -315,6 +319,8 @@ type ChangeMirror struct {
 	Forced bool `json:"forced,omitempty" since:"6"`
 	// Next is the end of a promoted mirror.
 	Next chunk.Offset `json:"next,omitempty" since:"7"`
+	// StepTo is where MirrorStepOver continues.
+	StepTo chunk.Offset `json:"step-to,omitempty" since:"11"`
 	// Orphaned means that the source has deleted the promoted stream. No application moves with it, so the feed
 	// keeps copying the users of its virtual host.
 	Orphaned bool `json:"orphaned,omitempty" since:"7"`
@@ -364,6 +370,9 @@ func (c *ChangeMirror) change(e *edit, s *Stream, feed *Feed) *Refusal {
 		return nil
 	case c.Step == MirrorAcceptGap:
 		return s.acceptGap()
+	case c.Step == MirrorStepOver && c.StepTo > 0:
+		s.Mirror.SteppedTo = max(s.Mirror.SteppedTo, c.StepTo)
+		return nil
 	case c.Step == MirrorGaps && c.Gaps != nil:
 		return s.setGaps(*c.Gaps)
 	case c.Step == MirrorPromote:
