@@ -127,7 +127,9 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err := checkNewStream(r.View, vhost, body.Name); err != nil {
 		return nil, err
 	}
-	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User})
+	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{
+		VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User, Packing: catalog.TopicPacking(arguments, catalog.KafkaConfigs{}),
+	})
 	stream, missing := findStream(s.cluster.View(), vhost, body.Name) // somebody may have deleted it again
 	if errors.Is(err, catalog.ErrStreamDiffers) && missing == nil {
 		var texts []string
@@ -290,6 +292,9 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	}
 	if _, from := stream.Compression(); from != (catalog.Source{Kind: catalog.ByArgument}) {
 		out.CompressionSource = from
+	}
+	if out.CompressionSource.Kind == catalog.ByDefault { // nobody has asked for it
+		delete(out.Arguments, catalog.KeyCompression)
 	}
 	switch stats, err := s.local.Stats(stream.Incarnation); {
 	case err == nil:

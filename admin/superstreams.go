@@ -225,6 +225,7 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if err := checkNewSuperStream(r.View, q.VHost, q.Name, q.Partitions); err != nil {
 		return nil, err
 	}
+	q.Packing = catalog.TopicPacking(q.Arguments, q.Kafka)
 	err = a.cluster.CreateSuperStream(r.Context(), q)
 	if errors.Is(err, catalog.ErrStreamExists) {
 		err = fmt.Errorf("%w: %w", errPartitionExists, err)

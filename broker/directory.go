@@ -50,6 +50,7 @@ type CreateSuperStream struct {
 	Arguments  catalog.Arguments
 	Creator    string               // user name
 	Kafka      catalog.KafkaConfigs // the topic's configs, if the Kafka port creates it
+	Packing    *catalog.Packing     // likewise
 }
 
 // The broker reaches replicas and other nodes through these types. Package route describes them.

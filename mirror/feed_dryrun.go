@@ -66,7 +66,7 @@ func (p *preview) row(s *listedStream) Mirror {
 		return row
 	}
 	mirror, _ := p.view.Stream(s.VHost, s.Name)
-	command, after := settingsFor(mirror, &s.Stream)
+	command, after := settingsFor(p.view, mirror, &s.Stream)
 	_ = p.do(command)                                                                                          // the limits were parsed
 	_ = p.do(&catalog.ChangeMirror{Stream: mirror.Incarnation, Step: catalog.MirrorAttach, Feed: p.feed.Name}) // it has no other feed
 	row.Reason = s.noteFor(after)

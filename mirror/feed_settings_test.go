@@ -37,7 +37,7 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 	} {
 		view := currentCluster()
 		listed := streamOf(new(definitions.QueueOf(row.source)), sourcePolicies{})
-		command, after := settingsFor(row.mirror, &listed.Stream)
+		command, after := settingsFor(view, row.mirror, &listed.Stream)
 		r := after.Retention()
 		if got := fmt.Sprintf("%q %s", r.MaxAge, r.AgeFrom); got != row.want || after.Kafka != row.kafka || listed.err != nil {
 			t.Errorf("%s: the mirror gets %s and %v: %v", name, got, after.Kafka.Map(), listed.err)
@@ -45,7 +45,7 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 		if err := view.Permits(catalog.Command{Body: command}); err != nil || (command.Kafka != nil) != (after.Kafka != row.mirror.Kafka) {
 			t.Errorf("%s: the command is %+v: %v", name, command, err)
 		}
-		if _, again := settingsFor(after, &listed.Stream); again.Arguments != after.Arguments || again.Set != after.Set {
+		if _, again := settingsFor(view, after, &listed.Stream); again.Arguments != after.Arguments || again.Set != after.Set {
 			t.Errorf("%s: the next reading changes the mirror again", name)
 		}
 	}
@@ -78,6 +78,24 @@ func currentCluster() *catalog.State {
 	return view
 }
 
+func TestSettingsFor_defaultOutlastsThePolicy(t *testing.T) {
+	view := currentCluster()
+	policy := catalog.Rule{Name: "p", Compression: "uncompressed"}
+	source := catalog.Stream{Policy: policy}.PackingLike("", *catalog.TopicPacking(catalog.Arguments{}, catalog.KafkaConfigs{}))
+	listed := streamOf(new(definitions.QueueOf(source)), sourcePolicies{})
+	listed.Policy = policy
+	if command, _ := settingsFor(view, &catalog.Stream{Policy: policy}, &listed.Stream); view.Permits(catalog.Command{Body: command}) != nil {
+		t.Errorf("a standby with a node of 0.10 refuses %+v", command)
+	}
+	for _, body := range []catalog.Body{&catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(catalog.Version)}, &catalog.RaiseVersion{To: catalog.Version}} {
+		view, _, _ = view.Do(catalog.Command{Body: body})
+	}
+	_, after := settingsFor(view, &catalog.Stream{Policy: policy}, &listed.Stream)
+	if after.PacksBatches() || !after.PacksByDefault() {
+		t.Errorf("the mirror has %+v", after.Packing())
+	}
+}
+
 func TestSettingsFor_compression(t *testing.T) {
 	const (
 		key      = `"policies": [{"name": "p", "pattern": "", "apply-to": "queues", "definition": {"max-length-bytes": 9, "compression.type": %q}%s}], `
@@ -101,7 +119,7 @@ func TestSettingsFor_compression(t *testing.T) {
 		"the same policy here":       {packing, "", governed("producer"), "", true, nil},
 		"a policy without effect":    {fmt.Sprintf(key, "producer", ""), "", plain, "", false, nil},
 		"a policy that stops it":     {fmt.Sprintf(key, "uncompressed", counts), declared, own, "uncompressed", false, nil},
-		"a policy that is gone":      {"", "", plain.PackingLike("producer"), "", false, nil},
+		"a policy that is gone":      {"", "", plain.PackingLike("producer", catalog.Packing{}), "", false, nil},
 		"an argument that was idle":  {"", declared, plain, "producer", true, nil},
 		"a source that is a copy":    {"", `, "millrace_copied_compression": "lz4"`, plain, "lz4", true, nil},
 		"a fail-back from 0.9":       {"", "", own, "", true, nil},
@@ -113,7 +131,7 @@ func TestSettingsFor_compression(t *testing.T) {
 			t.Fatal(err)
 		}
 		view := currentCluster()
-		command, after := settingsFor(row.mirror, &o.streams[0].Stream)
+		command, after := settingsFor(view, row.mirror, &o.streams[0].Stream)
 		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.DefaultCompression != row.copied || after.PacksBatches() != row.packs {
 			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.DefaultCompression, after.PacksBatches(), err)
 		}

@@ -60,7 +60,7 @@ func (d directory) DeleteStream(ctx context.Context, vhost, name string, now boo
 
 func (d directory) CreateSuperStream(ctx context.Context, q broker.CreateSuperStream) error {
 	return markRetriable(d.Cluster.CreateSuperStream(ctx, cluster.NewSuperStream{
-		VHost: q.VHost, Name: q.Name, Partitions: q.Partitions, Arguments: q.Arguments, Creator: q.Creator, Kafka: q.Kafka,
+		VHost: q.VHost, Name: q.Name, Partitions: q.Partitions, Arguments: q.Arguments, Creator: q.Creator, Kafka: q.Kafka, Packing: q.Packing,
 	}))
 }
 

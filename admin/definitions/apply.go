@@ -91,7 +91,8 @@ func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
 	case *catalog.CreateStreams:
 		n := &command.Streams[0]
 		return c.CreateStream(ctx, cluster.CreateStream{
-			VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Kafka: n.Kafka, OriginalCompression: n.OriginalCompression, Creator: n.Creator, Local: NoNode,
+			VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Kafka: n.Kafka, Creator: n.Creator, Local: NoNode,
+			OriginalCompression: n.OriginalCompression, Packing: n.Packing,
 		})
 	case *catalog.SetRetention:
 		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {

@@ -109,6 +109,7 @@ func QueueOf(s *catalog.Stream) Queue {
 	q := Queue{
 		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
 		Retention: changeValues(s.Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), DefaultCompression: s.DefaultCompression,
+		CompressionAsKafka: s.CompressionAsKafka,
 	}
 	if q.Arguments["x-"+catalog.KeyCompression] != nil {
 		q.CompressionCounts = new(s.Arguments.Compression != "")

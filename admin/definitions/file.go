@@ -153,8 +153,10 @@ type Queue struct {
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
 	// has none. Exports since 0.10 have the field for each stream with that argument.
 	CompressionCounts *bool `json:"millrace_compression_counts,omitempty"`
-	// DefaultCompression is the compression.type that a mirror or a restored stream has got from its original.
+	// DefaultCompression is the compression.type that a topic has by default, or that a copy has got from its original.
 	DefaultCompression string `json:"millrace_copied_compression,omitempty"`
+	// CompressionAsKafka is catalog.Stream.CompressionAsKafka.
+	CompressionAsKafka bool `json:"millrace_compression_as_kafka,omitempty"`
 }
 
 // Settings returns what a stream has besides its declaration: the limits that were set on it, and its Kafka configs.
@@ -178,6 +180,7 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments = policies.Preset(q.Name, q.AsExported(arguments))
 	changed, kafka, errChanged := q.Settings()
 	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, DefaultCompression: q.DefaultCompression}
+	stream.CompressionAsKafka = q.CompressionAsKafka
 	return stream.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }
 

@@ -9,13 +9,15 @@ import (
 	"github.com/millrace/millrace/internal/topicconfig"
 )
 
-// A policy may override a topic's compression.type. All values but uncompressed have the same effect, so an override
-// counts here only if it changes whether the partition packs. A tool that declares lz4 under a policy with producer
-// then reads lz4 back, and sees nothing to repair.
-
-// overridingCompression returns the value that takes the place of a partition's own, or "". It is a policy's, or a copied one.
+// overridingCompression returns the value that takes the place of a partition's own, or of its default, or "". It is a
+// policy's, or a copied one. Neither replaces the codec of a topic that packs, so a tool that declares lz4 under a policy
+// with producer reads lz4 back, and sees nothing to repair.
 func overridingCompression(s *catalog.Stream) string {
-	if s.PacksBatches() == withoutPolicy(s).PacksBatches() {
+	own := withoutOverrides(s)
+	if s.PacksByDefault() {
+		own = own.PackingLike("", s.Packing())
+	}
+	if s.PacksBatches() == own.PacksBatches() && s.Codec() == own.Codec() {
 		return ""
 	}
 	inForce, _ := s.Compression()
@@ -25,7 +27,7 @@ func overridingCompression(s *catalog.Stream) string {
 // checkCompressionInForce refuses a new value that a policy would override, because the owner would rely on it.
 // It lets the config be removed or repeated, so that a tool can still change the others.
 func checkCompressionInForce(s *catalog.Stream, to catalog.KafkaConfigs) error {
-	own, _ := withoutPolicy(s).Compression()
+	own, _ := withoutOverrides(s).Compression()
 	isNew := to.Compression != "" && to.Compression != own
 	inForce := overridingCompression(s.WithKafka(to))
 	if !isNew || inForce == "" {
@@ -43,6 +45,6 @@ func (e configEdits) setsCompression() bool {
 	})
 }
 
-func withoutPolicy(s *catalog.Stream) *catalog.Stream {
+func withoutOverrides(s *catalog.Stream) *catalog.Stream {
 	return &catalog.Stream{Arguments: s.Arguments, Kafka: s.Kafka}
 }

@@ -70,11 +70,12 @@ func (h *handlers) configsOf(r resource, lists configLists) ([]describedConfig, 
 type configState struct {
 	declared catalog.KafkaConfigs
 	// inForce has a value for each of retentionLimits that is not the declared one.
-	inForce      [len(retentionLimits)]string
-	compression  string // set if a policy overrides the declared one
-	segmentBytes int64
-	messageBytes int
-	replicas     int
+	inForce        [len(retentionLimits)]string
+	compression    string // set if a policy overrides the declared one
+	packsByDefault bool
+	segmentBytes   int64
+	messageBytes   int
+	replicas       int
 }
 
 // stateOf goes by partition 0, but shows the lowest limits of all partitions. So no owner relies on a retention that one of
@@ -88,6 +89,7 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // four short values
 	}
 	state.compression = overridingCompression(first)
+	state.packsByDefault = first.PacksByDefault()
 	for i, l := range retentionLimits {
 		if lowest := l.lowest(streams); lowest != l.own(first) {
 			state.inForce[i] = limitText(lowest)
@@ -122,6 +124,9 @@ func (s configState) list() []describedConfig {
 	}
 	defaults := map[string]any{
 		topicconfig.MaxMessageBytes: s.messageBytes, topicconfig.MinInSyncReplicas: quorum(s.replicas), topicconfig.SegmentBytes: s.segmentBytes,
+	}
+	if s.packsByDefault {
+		defaults[topicconfig.CompressionType] = "producer"
 	}
 	list := make([]describedConfig, 0, len(topicconfig.All))
 	for _, row := range topicconfig.All {

@@ -32,10 +32,10 @@ type fetched struct {
 	from     int64
 	bytesMax int
 
-	packs  bool    // its stream has compression.type=producer
-	reader *reader // nil if the partition has failed before it had one
-	pieces []piece // its record batches
-	size   int     // their bytes
+	codecs codecSet // that its consumer gets as they are stored
+	reader *reader  // nil if the partition has failed before it had one
+	pieces []piece  // its record batches
+	size   int      // their bytes
 	err    error
 
 	first, end int64 // the log start offset and the high watermark

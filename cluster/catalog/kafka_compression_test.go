@@ -253,7 +253,7 @@ func TestChangePolicies_replacesADefaultCompressionThatAgrees(t *testing.T) {
 	} {
 		w := copyWorld(t, row.own, row.copied)
 		w.ok(setPolicies(false, compressionPolicy(row.policy)))
-		if s := w.get("copy"); !s.PackingLike(row.copied).equal(s) {
+		if s := w.get("copy"); !s.PackingLike(row.copied, Packing{}).equal(s) {
 			t.Errorf("%+v: a feed would change the copied value %q again", row, s.DefaultCompression)
 		}
 		w.ok(&ChangePolicies{VHost: "/", Delete: []PolicyName{{Name: "p"}}})

@@ -195,10 +195,10 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
 			case change.EndsDefaultCompression && s.DefaultCompression != "":
 				s.DefaultCompression = ""
-				e.putStream(s.WithKafka(change.To))
+				e.configure(s, change.To)
 			case s.Kafka == change.To: // a repetition
 			default:
-				e.putStream(s.WithKafka(change.To))
+				e.configure(s, change.To)
 			}
 			named[s.Name] = true
 		}
@@ -213,14 +213,21 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 	return nil
 }
 
+func (e *edit) configure(s *Stream, k KafkaConfigs) {
+	after := s.WithKafka(k)
+	e.noteCompression(after, s.ownCompression(), after.ownCompression())
+	e.putStream(after)
+}
+
 // inheritKafkaConfigs gives a new partition the configs that another one has at this moment. They may have changed since
 // the new one was created.
 func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
 	from, exists := e.Stream(vhost, model)
-	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression) {
+	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression || s.Packing() != from.Packing()) {
 		changed, _ := e.modify(s.Incarnation)
 		changed.Kafka = from.Kafka
 		changed.DefaultCompression = from.DefaultCompression
+		changed.CompressionAsKafka = from.CompressionAsKafka
 		e.putStream(changed)
 	}
 }
@@ -234,7 +241,7 @@ func (a *auditor) kafkaConfigs(c *SetKafkaConfigs) {
 			if !was || !is {
 				continue
 			}
-			endsCopied := old.DefaultCompression != now.DefaultCompression
+			endsCopied := old.DefaultCompression != "" && now.DefaultCompression == ""
 			if old.Kafka == now.Kafka && !endsCopied {
 				continue
 			}

@@ -19,11 +19,15 @@ func (s *Stream) KafkaLimits() (c RetentionChange) {
 }
 
 // WithKafka returns a copy of the stream with other Kafka configs. If they change its compression.type, the new value
-// replaces the DefaultCompression too.
+// replaces the DefaultCompression too. If they delete it, the default returns.
 func (s Stream) WithKafka(k KafkaConfigs) *Stream {
 	before := s.ownCompression()
 	s.Kafka = k
-	if s.ownCompression() != before {
+	switch own := s.ownCompression(); {
+	case own == before:
+	case own == "" && s.CompressionAsKafka:
+		s.DefaultCompression = asProduced
+	default:
 		s.DefaultCompression = ""
 	}
 	return &s

@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"cmp"
 	"slices"
 	"strconv"
 	"strings"
@@ -112,6 +113,8 @@ type FollowSource struct {
 	Kafka           *KafkaConfigs     `json:"kafka,omitempty" since:"10"`
 	// Compression is the source's compression.type in force, or "" if it has none.
 	Compression *string `json:"compression.type,omitempty" since:"10"`
+	// Packing is the source's. It counts only with Compression.
+	Packing Packing `json:"packing,omitzero" since:"11"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -137,10 +140,10 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 		s.Kafka = *c.Kafka
 	}
 	if c.Compression != nil {
-		if r := checkDerivedCompression(*c.Compression); r != nil {
+		if r := cmp.Or(checkDerivedCompression(*c.Compression), c.Packing.check()); r != nil {
 			return singleResult(r)
 		}
-		s = s.PackingLike(*c.Compression)
+		s = s.PackingLike(*c.Compression, c.Packing)
 	}
 	if c.Limits != nil {
 		set := SetRetention{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, Change: *c.Limits}

@@ -278,6 +278,7 @@ func (c *ChangePolicies) apply(e *edit) []Outcome {
 			continue
 		}
 		after.dropRedundantCompression()
+		e.noteCompression(&after, before.Policy.Compression, after.Policy.Compression)
 		changed = append(changed, &after)
 		if lowered := after.Retention().LoweredLimits(before.Retention()); lowered != "" && !c.Shorten {
 			loweredLimits = append(loweredLimits, fmt.Sprintf("%q would get %s", after.Name, lowered))

@@ -33,8 +33,11 @@ const (
 	ByOperatorPolicy SourceKind = "operator policy"
 )
 
-// ByCopy is the source of a Stream.DefaultCompression, and never that of a limit.
-const ByCopy SourceKind = "copy"
+// The sources of a Stream.DefaultCompression, and never those of a limit.
+const (
+	ByDefault SourceKind = "default"
+	ByCopy    SourceKind = "copy"
+)
 
 func (s Source) String() string {
 	switch {
@@ -44,6 +47,8 @@ func (s Source) String() string {
 		return "as declared"
 	case s.Kind == BySetting:
 		return "set on the stream"
+	case s.Kind == ByDefault:
+		return "by default"
 	case s.Kind == ByCopy:
 		return "as on the stream that it was copied from"
 	}

@@ -40,6 +40,8 @@ type NewStream struct {
 	Kafka KafkaConfigs `json:"kafka,omitzero" since:"10"`
 	// OriginalCompression, if set, is the compression.type in force for the stream of which this one is a copy.
 	OriginalCompression string `json:"original-compression,omitempty" since:"10"`
+	// Packing is nil if a client of the stream protocol or of AMQP declares the stream.
+	Packing *Packing `json:"packing,omitempty" since:"11"`
 }
 
 // Origin says where a stream begins, and from which backup it is restored.
@@ -164,7 +166,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	if r := checkCopies(n.Copies); r != nil && n.Copies != 0 {
 		return nil, r
 	}
-	if r := cmp.Or(n.Kafka.check(), checkDerivedCompression(n.OriginalCompression)); r != nil {
+	if r := cmp.Or(n.Kafka.check(), checkDerivedCompression(n.OriginalCompression), cmp.Or(n.Packing, &Packing{}).check()); r != nil {
 		return nil, r
 	}
 	replicas, r := e.voters(n.Replicas)
@@ -187,7 +189,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		stream.beginSaving()
 	}
 	vhost.Policies.Govern(stream)
-	return stream.PackingLike(n.OriginalCompression), nil
+	return e.packNew(stream, &n), nil
 }
 
 // voters makes the first replicas of a stream.

@@ -361,8 +361,8 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 		s.Stored.RestorePoint.Sum = 0 // its leader writes a new one, which tells a restore that the stream is back
 	}
 	e.PoliciesOf(s.VHost).Govern(&s)
-	if had, _ := d.Stream.Compression(); name != d.Stream.Name { // it keeps its own size limit too
-		s = *s.PackingLike(had)
+	if name != d.Stream.Name { // it keeps its own size limit too
+		s = *s.PackingLike(d.Stream.decidingCompression(), d.Stream.Packing())
 	}
 	s.Replicas = slices.Clone(s.Replicas)
 	for at, r := range s.Replicas {

@@ -26,7 +26,7 @@ func AddStreamArguments(flags *pflag.FlagSet) func() (map[string]string, error) 
 	replicas := flags.Int("replicas", 0, "replication factor; 0 = the cluster's default")
 	filterBytes := flags.Int("filter-size", 0, "bytes of a chunk's filter, 16 to 255; 0 = the default")
 	initialOffset := flags.Uint64("initial-offset", 0, "offset of the first message")
-	compression := flags.String("compression-type", "", "producer stores the batches of Kafka's producers as they came; the default is uncompressed")
+	compression := flags.String("compression-type", "", "how the batches of Kafka's producers are stored: producer (the default), uncompressed, or a codec's name")
 	return func() (arguments map[string]string, err error) {
 		if arguments, err = ParseRetentionFlags(flags); err != nil {
 			return nil, err

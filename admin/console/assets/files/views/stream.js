@@ -58,6 +58,7 @@ function deletion({ units, max_age_ms: maxAge, max_bytes: maxBytes, now }, offse
 function withSource(limit, source) {
   if (source?.policy) return html`${limit} <small>by ${source.kind} <a href=${href("policies")}>${source.policy}</a></small>`;
   if (source?.kafka) return html`${limit} <small>by its Kafka configs</small>`;
+  if (source?.kind === "default") return html`${limit} <small>by default</small>`;
   if (source?.kind === "copy") return html`${limit} <small>as on the stream that it was copied from</small>`;
   return source?.kind === "set" ? html`${limit} <small>set on the stream</small>` : limit;
 }
