@@ -38,6 +38,7 @@
 //   - chunk, append, sync, wal: how chunks go in and become durable.
 //   - segment: the files of a log.
 //   - reader: how chunks come out.
+//   - times: the search by the records' own timestamps, and its index.
 //   - recover, truncate: opening a log after a crash, and cutting off its end.
 //   - retention, compact: dropping old messages and outdated tracking data.
 //   - integrity: finding and repairing damage.

@@ -34,6 +34,8 @@ type Log struct {
 	cache    logCache
 	writer   writer
 	history  atomic.Pointer[History]
+	// timeReads are shared by all logs of the store.
+	timeReads timeReads
 
 	// Only the mutator uses these.
 	config         Config
@@ -45,7 +47,7 @@ type Log struct {
 
 // newLog connects the parts of a log. They know nothing of its files until recovery has run.
 func (s *Store) newLog(inc chunk.Incarnation, dir string, c Config) *Log {
-	l := &Log{config: c.orDefault(), cache: logCache{shared: &s.cache}}
+	l := &Log{config: c.orDefault(), cache: logCache{shared: &s.cache}, timeReads: s.timeReads}
 	l.unregister = func() { s.unregister(l) }
 	l.folder = folder{
 		inc: inc, dir: dir, fs: s.fs, syncer: s.syncer, handles: &s.handles, loader: s.loader, shared: s.shared, quarantine: s.quarantine,

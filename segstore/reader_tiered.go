@@ -1,8 +1,10 @@
 package segstore
 
 import (
+	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -13,7 +15,7 @@ import (
 //	Log.Attach:         History's Cursor ─────────┤ log ──────────▶
 //	NewReader, Through: a Cursor alone ───────────────────────────▶
 
-// History has the committed chunks that precede a log's start. Its methods must not wait.
+// History has the committed chunks that precede a log's start. Only FindTimeSpan may wait.
 type History interface {
 	// First returns the offset at which the stream begins. A Reader skips what lies below it.
 	First() chunk.Offset
@@ -21,6 +23,8 @@ type History interface {
 	Spare() (first, next chunk.Offset)
 	// Open returns a Cursor for one Reader.
 	Open() Cursor
+	// FindTimeSpan returns the first span between two offsets that may have a record whose own timestamp reaches a time.
+	FindTimeSpan(ctx context.Context, from, below chunk.Offset, t chunk.Timestamp) (_ TimeSpan, found bool, _ error)
 }
 
 // Cursor supplies one Reader with committed user chunks. One goroutine at a time uses it.
@@ -155,11 +159,13 @@ func (r *Reader) Start(commit chunk.LSN) (chunk.Offset, error) {
 }
 
 // historyBelow returns the log's History if that has chunks before an offset, and otherwise nil.
-func (r *Reader) historyBelow(o chunk.Offset) History {
-	if r.history == nil {
+func (r *Reader) historyBelow(o chunk.Offset) History { return historyBelow(r.history, o) }
+
+func historyBelow(history *atomic.Pointer[History], o chunk.Offset) History {
+	if history == nil {
 		return nil
 	}
-	if h := r.history.Load(); h != nil && *h != nil && (*h).First() < o {
+	if h := history.Load(); h != nil && *h != nil && (*h).First() < o {
 		return *h
 	}
 	return nil

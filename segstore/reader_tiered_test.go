@@ -62,20 +62,29 @@ func withHistory(t *testing.T) (f *fixture, saved *savedChunks, times []chunk.Ti
 	f.append(f.user(1, 10))
 	f.sync()
 	f.dropCache()
-	saved = &savedChunks{}
+	saved = f.saveAll()
+	for _, b := range saved.chunks {
+		h, _ := chunk.Decode(testIncarnation, b)
+		times = append(times, h.Timestamp)
+	}
+	return f, saved, times
+}
+
+// saveAll gives the log a History with all its committed chunks.
+func (f *fixture) saveAll() *savedChunks {
+	saved := &savedChunks{}
 	r, err := f.log.Attach(Spec{Kind: First}, f.log.Commit())
-	must(t, err)
+	f.must(err)
 	for !r.CaughtUp(f.log.Commit()) {
 		v, _, err := r.Next(f.log.Commit())
-		must(t, err)
+		f.must(err)
 		b := make([]byte, v.Header.Length())
-		must(t, v.CopyTo(b, 0))
+		f.must(v.CopyTo(b, 0))
 		saved.chunks = append(saved.chunks, b)
-		times = append(times, v.Header.Timestamp)
 		v.Release()
 	}
 	f.log.SetHistory(saved)
-	return f, saved, times
+	return saved
 }
 
 func TestHistory_starts(t *testing.T) {

@@ -71,7 +71,7 @@ type recovery struct {
 	justCreated bool
 	// files are the segment files that are there, with their sizes.
 	files   map[manifest.Name]int64
-	indexes map[manifest.Name]bool
+	indexes map[manifest.Name][]string // the files of both kinds
 	unknown []string
 	// sealed are the files that records name; set before tidying.
 	sealed map[manifest.Name]*manifest.Summary
@@ -93,7 +93,7 @@ func (l *Log) recover(fresh bool) (Recovery, error) {
 	var out Recovery
 	r := &recovery{
 		Recovery: &out, folder: &l.folder, progress: &l.progress, segments: &l.segments, writer: &l.writer,
-		config: &l.config, justCreated: fresh, files: map[manifest.Name]int64{}, indexes: map[manifest.Name]bool{},
+		config: &l.config, justCreated: fresh, files: map[manifest.Name]int64{}, indexes: map[manifest.Name][]string{},
 	}
 	l.recoveryFailed = true
 	err := r.run()
@@ -151,7 +151,7 @@ func (r *recovery) list() error {
 		case ours && suffix == segfile.SegmentSuffix:
 			r.files[name] = e.Size
 		case ours:
-			r.indexes[name] = true
+			r.indexes[name] = append(r.indexes[name], e.Name)
 		case e.Name == segfile.ManifestName || e.Name == segfile.CheckpointName:
 		case segfile.IsTemporary(e.Name):
 			if err := r.remove(e.Name); err != nil {
@@ -291,9 +291,12 @@ func (r *recovery) tidy() error {
 		}
 		delete(r.files, name)
 	}
-	for name := range r.indexes {
-		if _, used := r.files[name]; !used {
-			if err := r.remove(segfile.IndexFile(name)); err != nil {
+	for name, files := range r.indexes {
+		if _, used := r.files[name]; used {
+			continue
+		}
+		for _, file := range files {
+			if err := r.remove(file); err != nil {
 				return err
 			}
 		}

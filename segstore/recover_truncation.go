@@ -83,14 +83,11 @@ func (r *recovery) truncateFile(name manifest.Name, n chunk.LSN) (found bool, er
 	return true, r.sync(f)
 }
 
-// dropCaches removes the index of a file that is truncated after n, and the checkpoint if it
+// dropCaches removes the indexes of a file that is truncated after n, and the checkpoint if it
 // reaches beyond n. It returns the position from which to search for the chunk n.
 func (r *recovery) dropCaches(name manifest.Name, n chunk.LSN) (from int64, err error) {
-	var stale []string
-	if r.indexes[name] {
-		stale = append(stale, segfile.IndexFile(name))
-		delete(r.indexes, name)
-	}
+	stale := r.indexes[name]
+	delete(r.indexes, name)
 	b, exists, err := readIfThere(r.folder.fs, r.folder.file(segfile.CheckpointName))
 	if err != nil {
 		return 0, err

@@ -39,6 +39,7 @@ type segment struct {
 	// it is asked for.
 	indexBytes atomic.Int64
 	checked    checkedSet
+	times      timeIndex
 
 	// Only the goroutine that appends uses these.
 	written  checkedRun

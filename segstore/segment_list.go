@@ -184,7 +184,8 @@ func (ls *segmentList) moveStart(to int) error {
 	ls.publish(segments[to:])
 	for _, g := range segments[:to] {
 		g.retire()
-		ls.removals = append(ls.removals, removal{file: segfile.SegmentFile(g.name)}, removal{file: segfile.IndexFile(g.name)})
+		ls.removals = append(ls.removals, removal{file: segfile.SegmentFile(g.name)})
+		ls.removeIndexes(g)
 	}
 	ls.retryRemovals()
 	ls.shrinkManifest()
@@ -234,7 +235,8 @@ func (ls *segmentList) replace(old []*segment, s *segment) {
 	ls.publish(segments)
 	for _, g := range old {
 		g.retire()
-		ls.removals = append(ls.removals, removal{segfile.SegmentFile(g.name), g}, removal{segfile.IndexFile(g.name), nil})
+		ls.removals = append(ls.removals, removal{segfile.SegmentFile(g.name), g})
+		ls.removeIndexes(g)
 	}
 	ls.retryRemovals()
 	ls.shrinkManifest()
@@ -260,6 +262,10 @@ func (ls *segmentList) reset() {
 type removal struct {
 	file string
 	read *segment // nil if readers don't matter
+}
+
+func (ls *segmentList) removeIndexes(s *segment) {
+	ls.removals = append(ls.removals, removal{file: segfile.IndexFile(s.name)}, removal{file: segfile.TimesFile(s.name)})
 }
 
 // retryRemovals removes the files that the log has dropped, and keeps the list of those that stay.

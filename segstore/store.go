@@ -71,6 +71,7 @@ type Store struct {
 	mended     func(string)
 	search     search
 	returns    returningFolders
+	timeReads  timeReads
 
 	// names syncs the directory streams/.
 	names vfs.SharedSync
@@ -109,6 +110,7 @@ func NewStore(o Options) (*Store, error) {
 		s.ownsSyncer = true
 	}
 	s.loader = newLoader(o.ReplayBytes)
+	s.timeReads = newTimeReads()
 	s.returns.after = o.ReturnAfter
 	s.candidates.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes

@@ -144,6 +144,7 @@ type Stream struct {
 	// oldest caches the stream's first part, so that retention makes no request while that part stays.
 	oldest    atomic.Pointer[oldestPart]
 	locations locations
+	times     timePages
 }
 
 // Of returns a stream's history, whether the stream is saved or not. promised is the last epoch that the

@@ -2,6 +2,7 @@ package layout
 
 import (
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -27,7 +28,7 @@ func TestKeys_golden(t *testing.T) {
 	}
 	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
 	want := []any{
-		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}}},
+		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}, 0}},
 		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
 		[]catalog.Claim{{Serial: 7, Random: 0xff}},
@@ -37,6 +38,25 @@ func TestKeys_golden(t *testing.T) {
 	}
 	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
 		t.Error("a list does not find the part or the restore point")
+	}
+}
+
+// A part's key ends with the highest timestamp of its records, unless that is the time of its last chunk.
+func TestKeys_highestTime(t *testing.T) {
+	plain, _ := ParsePart(partKey)
+	for highest, suffix := range map[chunk.Timestamp]string{
+		plain.Time: "", plain.Time + 1: "-00000001772366400001", -5: "-00000000000000000000", math.MaxInt64: "-09223372036854775807",
+	} {
+		p := plain
+		p.SetHighest(highest)
+		if parsed, ok := ParsePart(p.Key()); p.Key() != partKey+suffix || !ok || parsed != p || p.Highest() != max(highest, 0) {
+			t.Errorf("with %d, the key %s is read as %+v", highest, p.Key(), parsed)
+		}
+	}
+	for _, suffix := range []string{"-", "-7", "-00000001772366400000", "-09223372036854775808", "-00000001772366400001-1"} {
+		if _, ok := ParsePart(partKey + suffix); ok {
+			t.Errorf("a key that ends with %s passes", suffix)
+		}
 	}
 }
 

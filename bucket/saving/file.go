@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/recordtime"
 )
 
 // file is a stream file in memory that becomes a part or a restore point.
@@ -24,6 +25,9 @@ type file struct {
 	oldest chunk.Timestamp
 	data   uint64 // as Progress.Bytes counts
 	packed bool   // a chunk has a packed entry
+
+	times   recordtime.Reader
+	highest chunk.Timestamp // of the records' own timestamps
 }
 
 var errMoved = errors.New("the log has changed while it was read")
@@ -48,6 +52,7 @@ func (f *file) add(c *archive.Chunk) error {
 	f.part.Time = c.Timestamp
 	f.part.Totals = f.part.Totals.Plus(totalsOf(c))
 	f.data += uint64(len(c.Data))
+	f.highest = max(f.highest, f.times.Highest(&c.Content))
 	f.packed = f.packed || c.Packed()
 	return nil
 }
@@ -77,6 +82,14 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 		}
 	}
 	return nil, errMoved
+}
+
+// noteHighest puts the highest timestamp of a part's records into its key, once all nodes can read such keys.
+func (c *Config) noteHighest(p *layout.Part, highest chunk.Timestamp) {
+	p.Skew = 0
+	if c.Metadata.View().Agreed() >= catalog.Release011 {
+		p.SetHighest(highest)
+	}
 }
 
 func (f *file) empty() bool { return f.part.First == f.part.Next }

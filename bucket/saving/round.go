@@ -302,6 +302,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		return u, nil, err
 	}
 	f.part.Seal = sealOf(data)
+	r.config.noteHighest(&f.part, f.highest)
 	key := f.part.Key()
 	done := make(chan error, 1)
 	go func() {

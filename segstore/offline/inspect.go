@@ -95,6 +95,7 @@ func Inspect(fsys vfs.FS, dir string, inc chunk.Incarnation) (*Inspection, error
 		index := segfile.IndexFile(sum.Name())
 		used[file] = true
 		used[index] = true
+		used[segfile.TimesFile(sum.Name())] = true
 		size, exists := sizes[file]
 		if !exists {
 			problems = append(problems, errors.New("file is missing"))

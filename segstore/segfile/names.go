@@ -26,6 +26,7 @@ const (
 	CheckpointName = "CHECKPOINT"
 	SegmentSuffix  = ".seg"
 	IndexSuffix    = ".idx"
+	TimesSuffix    = ".tim"
 	TempSuffix     = ".tmp"
 	RemovedSuffix  = ".removed"
 )
@@ -75,11 +76,14 @@ func SegmentFile(n manifest.Name) string { return n.String() + SegmentSuffix }
 // IndexFile returns the name of a segment's index file.
 func IndexFile(n manifest.Name) string { return n.String() + IndexSuffix }
 
+// TimesFile returns the name of a segment's time index.
+func TimesFile(n manifest.Name) string { return n.String() + TimesSuffix }
+
 // ParseFile takes the name of a segment's or index's file apart. Only the exact
 // form that this program writes is ours.
 func ParseFile(file string) (n manifest.Name, suffix string, ok bool) {
 	suffix = path.Ext(file)
-	if suffix != SegmentSuffix && suffix != IndexSuffix {
+	if suffix != SegmentSuffix && suffix != IndexSuffix && suffix != TimesSuffix {
 		return n, "", false
 	}
 	lsn, generation, found := strings.Cut(strings.TrimSuffix(file, suffix), ".")

@@ -1,0 +1,109 @@
+package history
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/millrace/millrace/bucket/layout"
+	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/recordtime"
+)
+
+// This file finds the parts that may have a record with a given timestamp. Each key has its part's highest one. Those
+// come in any order, so a search can't bisect the keys. It lists them page by page, and the node remembers the highest
+// time of each full page. Later searches then list one or two pages, however long the history is.
+
+// timePage stands for the parts of one list request, which have no gap.
+type timePage struct {
+	from, next chunk.Offset
+	highest    chunk.Timestamp
+}
+
+// timePages are the known pages of one stream. There is one for about 8 GiB.
+type timePages struct {
+	mu    sync.Mutex // guards the fields below
+	label label
+	pages []timePage
+}
+
+// skip returns the first offset from a given one on that no page shows to be older than a time.
+func (p *timePages) skip(l label, from chunk.Offset, t chunk.Timestamp) chunk.Offset {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.label != l {
+		return from
+	}
+	for _, page := range p.pages {
+		if page.holds(from) && page.highest < t {
+			from = page.next
+		}
+	}
+	return from
+}
+
+func (p timePage) holds(o chunk.Offset) bool { return p.from <= o && o < p.next }
+
+// add remembers a page unless a known one has its start, and forgets those before the stream's first offset.
+func (p *timePages) add(l label, first chunk.Offset, page timePage) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.pages = slices.DeleteFunc(p.pages, func(old timePage) bool { return p.label != l || old.next <= first })
+	p.label = l
+	if slices.ContainsFunc(p.pages, func(old timePage) bool { return old.holds(page.from) }) {
+		return
+	}
+	at := 0
+	for at < len(p.pages) && p.pages[at].from < page.from {
+		at++
+	}
+	p.pages = slices.Insert(p.pages, at, page)
+}
+
+// FindTimeSpan implements segstore.History. Offsets that no listed part has count as a span, so that their reader
+// decides whether they may be skipped.
+func (h *Stream) FindTimeSpan(ctx context.Context, from, below chunk.Offset, t chunk.Timestamp) (_ segstore.TimeSpan, found bool, _ error) {
+	s := h.known()
+	l := labelOf(s)
+	for from = h.times.skip(l, from, t); from < below; from = h.times.skip(l, from, t) {
+		folder, err := h.service.folder(s)
+		var parts []layout.Part
+		var more bool
+		if err == nil {
+			parts, more, err = h.service.cache.listPage(ctx, folder, l, from, below)
+		}
+		if err != nil {
+			return segstore.TimeSpan{}, false, fmt.Errorf("%w: %w", segstore.ErrHistory, err)
+		}
+		page := timePage{from: from, highest: recordtime.None}
+		for _, p := range parts {
+			switch {
+			case p.First > from:
+				return segstore.TimeSpan{From: from, Next: min(p.First, below)}, true, nil
+			case p.Highest() >= t:
+				return segstore.TimeSpan{From: from, Next: min(p.Next, below), Estimated: p.Skew == 0}, true, nil
+			case p.Next >= below:
+				return segstore.TimeSpan{}, false, nil
+			}
+			from = p.Next
+			page.highest = max(page.highest, p.Highest())
+		}
+		if !more || len(parts) == 0 {
+			return segstore.TimeSpan{From: from, Next: below}, true, nil
+		}
+		page.next = from
+		h.times.add(l, s.Stored.First, page)
+	}
+	return segstore.TimeSpan{}, false, nil
+}
+
+func (c *cache) listPage(ctx context.Context, folder objects.Store, l label, from, below chunk.Offset) (_ []layout.Part, more bool, _ error) {
+	if err := enter(ctx, c.requests); err != nil {
+		return nil, false, err
+	}
+	defer func() { <-c.requests }()
+	return listAll(c.settledBelow(ctx, l, below), folder, l.stream, from, pageKeysMax)
+}

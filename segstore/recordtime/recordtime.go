@@ -1,0 +1,93 @@
+// Package recordtime reads the timestamps of a chunk's records, as Kafka's consumers get them: the producer's
+// timestamp, a message's creation-time, or else the time of storing.
+//
+// Unlike the chunks' times, these come in any order. A log and a bucket therefore note the highest one of each run of
+// chunks, and a search reads only the first run that reaches its time.
+package recordtime
+
+import (
+	"math"
+
+	"github.com/millrace/millrace/internal/packed"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/compress"
+	"github.com/millrace/millrace/wire/kafka"
+)
+
+// None is the highest time of no records.
+const None chunk.Timestamp = math.MinInt64
+
+// Record is the result of a search.
+type Record struct {
+	Offset chunk.Offset
+	Time   chunk.Timestamp
+}
+
+// Reader keeps the decompressors for sub-batches. The zero value is ready.
+type Reader struct{ unpacker compress.Unpacker }
+
+// Highest returns the highest timestamp in a chunk. It decompresses no packed entry.
+func (r *Reader) Highest(c *chunk.Content) chunk.Timestamp {
+	highest := None
+	for entries := c.Walk(); entries.Next(); {
+		e := entries.Entry()
+		if e.Packed {
+			highest = max(highest, chunk.Timestamp(kafka.HighestTimeOf(&e)))
+			continue
+		}
+		r.each(&e, c.Timestamp, func(record Record) { highest = max(highest, record.Time) })
+	}
+	return highest
+}
+
+// Find returns the first record from an offset on whose timestamp reaches a time.
+func (r *Reader) Find(c *chunk.Content, from chunk.Offset, t chunk.Timestamp) (first Record, found bool) {
+	for entries := c.Walk(); !found && entries.Next(); {
+		e := entries.Entry()
+		older := e.Packed && chunk.Timestamp(kafka.HighestTimeOf(&e)) < t
+		if older || e.Offset+chunk.Offset(e.Records) <= from {
+			continue
+		}
+		r.each(&e, c.Timestamp, func(record Record) {
+			if !found && record.Offset >= from && record.Time >= t {
+				first = record
+				found = true
+			}
+		})
+	}
+	return first, found
+}
+
+// each visits an entry's records. Those that can't be unpacked have the time of storing, so that a search does not hide
+// them from a consumer, whose Fetch then reports them.
+func (r *Reader) each(e *chunk.Entry, stored chunk.Timestamp, visit func(Record)) {
+	offset := e.Offset
+	visitMessage := func(message []byte) {
+		visit(Record{Offset: offset, Time: chunk.Timestamp(kafka.TimeOf(message, int64(stored)))})
+		offset++
+	}
+	if !e.SubBatch {
+		visitMessage(e.Body)
+		return
+	}
+	if plain, err := r.unpack(e); err == nil {
+		_ = chunk.Messages(plain, e.Records, visitMessage) // unpack has checked them
+		return
+	}
+	for range e.Records {
+		visitMessage(nil)
+	}
+}
+
+// unpack returns the messages of a sub-batch or a packed entry, as simple entries.
+func (r *Reader) unpack(e *chunk.Entry) (plain []byte, err error) {
+	if e.Packed {
+		plain, _, _, err = packed.Entries(e)
+	} else {
+		plain, err = r.unpacker.Unpack(e.Compression, e.Body, int(e.Uncompressed))
+	}
+	if err != nil {
+		return nil, err
+	}
+	return plain, chunk.Messages(plain, e.Records, func([]byte) {})
+}
