@@ -88,11 +88,12 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 
 		"an empty cleanup.policy": {"0.11.0", month, cleanup("", ""), false, "0D" + byConfigs, "updated Kafka setting"},
 
-		"an unknown config": {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.msec": "1"}`, ""), false, "no stream", "retention.msec"},
-		"a refused config":  {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"message.timestamp.type": "LogAppendTime"}`, ""), true, "30D" + byConfigs, "message.timestamp.type"},
-		"a bad number":      {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": "7d"}`, ""), false, "no stream", "retention.ms"},
-		"a null":            {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": null}`, ""), false, "no stream", "retention.ms"},
-		"a list":            {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"cleanup.policy": ["delete"]}`, ""), false, "no stream", "cleanup.policy"},
+		"an unknown config":                {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.msec": "1"}`, ""), false, "no stream", "retention.msec"},
+		"a refused config":                 {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"remote.storage.enable": "true"}`, ""), true, "30D" + byConfigs, "remote.storage.enable"},
+		"LogAppendTime before the upgrade": {"0.10.0", month, topicFile(`, "millrace_kafka_configs": {"message.timestamp.type": "LogAppendTime"}`, ""), true, "30D" + byConfigs, "message.timestamp.type"},
+		"a bad number":                     {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": "7d"}`, ""), false, "no stream", "retention.ms"},
+		"a null":                           {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"retention.ms": null}`, ""), false, "no stream", "retention.ms"},
+		"a list":                           {"0.10.0", nil, topicFile(`, "millrace_kafka_configs": {"cleanup.policy": ["delete"]}`, ""), false, "no stream", "cleanup.policy"},
 	} {
 		view := newCluster(row.release)
 		if row.before != nil {

@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"cmp"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker/route"
@@ -46,7 +44,7 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 	runAll(tasks)
 }
 
-// findOffset fills in p, unless it fails. It searches by the time of storing, which is the one that the log indexes.
+// findOffset fills in p, unless it fails.
 func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.ListOffsetsResponseTopicPartition) error {
 	first, end, err := confirmedRange(leader)
 	switch {
@@ -65,42 +63,15 @@ func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.Lis
 		p.Offset = int64(first)
 		return nil
 	}
-	offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: chunk.Timestamp(timestamp)})
-	if offset = max(offset, first); err != nil || offset >= end {
-		return err
-	}
-	header, err := h.chunkAt(leader.Stream, offset)
-	if err == nil {
-		p.Offset = int64(max(offset, header.BaseOffset))
-		p.Timestamp = int64(header.Timestamp)
+	record, found, err := search(h.client, leader, segstore.TimeQuery{From: first, Until: end, Time: chunk.Timestamp(timestamp)})
+	if found && err == nil {
+		p.Offset = int64(record.Offset)
+		p.Timestamp = int64(record.Time)
 	}
 	return err
 }
 
-// chunkAt returns the header of the first chunk with records from an offset on.
-func (h *handlers) chunkAt(stream *catalog.Stream, offset chunk.Offset) (none chunk.Header, _ error) {
-	relay, err := h.client.OpenRelay(stream.Name)
-	if err != nil {
-		return none, err
-	}
-	defer relay.Release()
-	commit, end := relay.Committed()
-	if offset >= end {
-		return none, route.ErrUnavailable // this node's replica lags
-	}
-	chunks, err := relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
-	if err != nil {
-		return none, err
-	}
-	defer chunks.Close()
-	ctx, cancel := h.client.RequestContext()
-	defer cancel()
-	chunks.Done = ctx.Done()
-	chunks.KeepPacked()
-	view, ok, err := chunks.Next(commit)
-	if !ok {
-		return none, cmp.Or(err, route.ErrUnavailable)
-	}
-	defer view.Release()
-	return view.Header, nil
+// chunkAt is readHeader for a call's handler.
+func (h *handlers) chunkAt(stream *catalog.Stream, offset chunk.Offset) (chunk.Header, error) {
+	return readHeader(h.client, stream, offset)
 }

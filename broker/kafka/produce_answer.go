@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 const (
@@ -32,9 +33,10 @@ type outcome struct {
 	silent   bool            // its request has acks=0
 	stream   *catalog.Stream // nil if it was not found
 
-	done chan struct{} // closed once the fields below are set
-	base int64
-	err  error
+	done   chan struct{} // closed once the fields below are set
+	base   int64
+	stored chunk.Timestamp // or 0 if the leader has not told it
+	err    error
 }
 
 func newOutcome(at topicPartition) *outcome {
@@ -69,6 +71,7 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 	ctx, cancel := context.WithDeadline(context.Background(), p.arrived.Add(max(p.timeout, produceTimeoutMin)))
 	defer cancel()
 	a := &kmsg.ProduceResponse{Version: p.version}
+	leaders := &leaders{client: c}
 	var afterwards error
 	for _, o := range p.outcomes {
 		err := owed.review(o.key, o.sequence, o.await(ctx.Done(), c.Waiter().Closed))
@@ -76,7 +79,11 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.key.topic})
 		}
 		t := &a.Topics[len(a.Topics)-1]
-		t.Partitions = append(t.Partitions, o.describe(err))
+		answer := o.describe(err)
+		if err == nil && o.stream.Kafka.UsesAppendTime() {
+			answer.LogAppendTime = o.appendTime(leaders)
+		}
+		t.Partitions = append(t.Partitions, answer)
 		unreachable := err != nil && o.stream != nil && isServedElsewhere(c, o.stream)
 		if unreachable || errors.Is(err, errSwitched) {
 			afterwards = errSendAway
@@ -94,6 +101,23 @@ func (p *produce) awaitSilently(c *broker.Client) error {
 		}
 	}
 	return nil
+}
+
+// appendTime returns when a confirmed batch was stored. The leader remembers only the offset of a resent batch, so its
+// time is read from the log. If that fails, or retention has deleted the batch, the result is -1 for "unknown".
+func (o *outcome) appendTime(leaders *leaders) int64 {
+	if o.stored != 0 {
+		return int64(o.stored)
+	}
+	var header chunk.Header
+	err := leaders.retry(func() (err error) {
+		header, err = readHeader(leaders.client, o.stream, chunk.Offset(o.base))
+		return err
+	})
+	if err != nil || int64(header.BaseOffset) > o.base {
+		return -1
+	}
+	return int64(header.Timestamp)
 }
 
 func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // TestAlarmQueue_givesUpInTime: the queue drops batches that the other node has given up, because
@@ -77,22 +78,24 @@ func TestAlarmQueue_givesUpWhatIsBehind(t *testing.T) {
 }
 
 func TestPublishAnswer(t *testing.T) {
-	whole := &replication.Batch{Whole: true, BaseOffset: 258}
+	whole := &replication.Batch{Whole: true, BaseOffset: 258, Stored: 77}
 	for name, c := range map[string]struct {
 		body            []byte
 		whole, unstored bool
+		stored          chunk.Timestamp
 	}{
-		"confirmed":        {body: publishAnswer(whole, nil), whole: true},
+		"confirmed":        {body: publishAnswer(whole, nil, false), whole: true},
+		"with its time":    {body: publishAnswer(whole, nil, true), whole: true, stored: 77},
 		"its bytes":        {body: []byte{0, 0, 0, 0, 0, 0, 1, 2}, whole: true},
-		"with a duplicate": {body: publishAnswer(&replication.Batch{BaseOffset: 258}, nil)},
-		"failed":           {body: publishAnswer(whole, ErrUnavailable)},
-		"unstored":         {body: publishAnswer(&replication.Batch{Unstored: true}, ErrUnavailable), unstored: true},
+		"with a duplicate": {body: publishAnswer(&replication.Batch{BaseOffset: 258}, nil, false)},
+		"failed":           {body: publishAnswer(whole, ErrUnavailable, false)},
+		"unstored":         {body: publishAnswer(&replication.Batch{Unstored: true}, ErrUnavailable, false), unstored: true},
 		"too short":        {body: make([]byte, 7)},
 		"too long":         {body: make([]byte, 9)},
 	} {
 		var b replication.Batch
 		readPublishAnswer(&b, c.body)
-		misplaced := b.Whole && b.BaseOffset != 258
+		misplaced := b.Whole && (b.BaseOffset != 258 || b.Stored != c.stored)
 		if misplaced || b.Whole != c.whole || b.Unstored != c.unstored {
 			t.Errorf("%s: %+v", name, b)
 		}

@@ -29,6 +29,7 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodSubscribed:    (*Server).subscribed,
 	methodCommit:        (*Server).commit,
 	methodCommitInOrder: (*Server).commitInOrder,
+	methodFindTime:      (*Server).findTime,
 	methodQueryCommit:   (*Server).queryCommit,
 }
 

@@ -112,13 +112,6 @@ func cleanupPolicies(value string) error {
 	return nil
 }
 
-func onlyCreateTime(value string) error {
-	if value != "CreateTime" {
-		return errors.New("a record keeps its producer's timestamp, so only CreateTime is possible")
-	}
-	return nil
-}
-
 // alwaysOff is the row of a feature that Millrace lacks.
 func alwaysOff(name, why string) Config {
 	return Config{name, Boolean, "false", func(value string) error {

@@ -21,6 +21,7 @@ const (
 	RetentionBytes    = "retention.bytes"
 	RetentionMillis   = "retention.ms"
 	SegmentBytes      = "segment.bytes"
+	TimestampType     = "message.timestamp.type"
 )
 
 // Type is a value's type, by its number in Kafka's protocol.
@@ -77,7 +78,7 @@ var All = []Config{
 	unlimited("message.timestamp.after.max.ms", Long, never, noTimestampLimit),
 	unlimited("message.timestamp.before.max.ms", Long, never, noTimestampLimit),
 	unlimited("message.timestamp.difference.max.ms", Long, never, noTimestampLimit),
-	{"message.timestamp.type", String, "CreateTime", onlyCreateTime},
+	{TimestampType, String, "CreateTime", oneOf("CreateTime", "LogAppendTime")},
 	{"min.cleanable.dirty.ratio", Double, "0.5", ratio},
 	{"min.compaction.lag.ms", Long, "0", between(0, never)},
 	{MinInSyncReplicas, Int, "", between(1, math.MaxInt32)},

@@ -1,0 +1,61 @@
+package kafka
+
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/recordtime"
+)
+
+// search returns the first record of a range whose timestamp, as Fetch shows it, reaches a time.
+//
+// While a node of the previous release runs, all nodes search by the time of storing, as that one does. An error would
+// stop consumers that start at a time, and answers that depend on the leader would change from one call to the next.
+func search(c *broker.Client, leader *route.Target, q segstore.TimeQuery) (_ recordtime.Record, found bool, _ error) {
+	upgrading := c.Directory().View().Agreed() < catalog.Release011
+	if upgrading || leader.Stream.Kafka.UsesAppendTime() {
+		return searchByStoring(c, leader, q)
+	}
+	return leader.FindTime(q)
+}
+
+func searchByStoring(c *broker.Client, leader *route.Target, q segstore.TimeQuery) (none recordtime.Record, found bool, _ error) {
+	offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: q.Time})
+	if offset = max(offset, q.From); err != nil || offset >= q.Until {
+		return none, false, err
+	}
+	header, err := readHeader(c, leader.Stream, offset)
+	return recordtime.Record{Offset: max(offset, header.BaseOffset), Time: header.Timestamp}, err == nil, err
+}
+
+// readHeader returns the header of the first chunk with records from an offset on.
+func readHeader(c *broker.Client, stream *catalog.Stream, offset chunk.Offset) (none chunk.Header, _ error) {
+	relay, err := c.OpenRelay(stream.Name)
+	if err != nil {
+		return none, err
+	}
+	defer relay.Release()
+	commit, end := relay.Committed()
+	if offset >= end {
+		return none, route.ErrUnavailable // this node's replica lags
+	}
+	chunks, err := relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
+	if err != nil {
+		return none, err
+	}
+	defer chunks.Close()
+	ctx, cancel := c.RequestContext()
+	defer cancel()
+	chunks.Done = ctx.Done()
+	chunks.KeepPacked()
+	view, ok, err := chunks.Next(commit)
+	if !ok {
+		return none, cmp.Or(err, route.ErrUnavailable)
+	}
+	defer view.Release()
+	return view.Header, nil
+}
