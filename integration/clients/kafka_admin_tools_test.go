@@ -182,7 +182,7 @@ func TestKafkaAdminTools_refusals(t *testing.T) {
 	k = toolboxOf(c, dir, taggedUser)
 	k.wantRefusal(k.toolArgs(kafkaConfigs, c.someBroker()+" --alter --add-config log.retention.ms=1000"), "PolicyViolationException")
 	k.wantRefusal(k.toolArgs(kafkaConfigs, "--entity-type brokers --entity-default --alter --add-config log.retention.ms=1000"), "PolicyViolationException")
-	k.wantRefusal(k.toolArgs(kafkaConfigs, "--topic orders --alter --add-config message.timestamp.type=LogAppendTime"), "message.timestamp.type")
+	k.wantRefusal(k.toolArgs(kafkaConfigs, "--topic orders --alter --add-config remote.storage.enable=true"), "remote.storage.enable")
 	c.wantTopic(toolsTopic)
 	c.wantRecords("orders", 0, 0)
 	c.wantCommits("audit", 7, 7)

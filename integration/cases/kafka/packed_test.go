@@ -112,9 +112,10 @@ func (w twins) compareThePorts() {
 	w.compare("the last chunk", sampleBatch, func(stream string) []string {
 		return readOverStreamPort(w.t, w.n, client.ConsumerConfig{Stream: stream, Offset: wire.OffsetSpec{Type: wire.OffsetLast}}, sampleLast)
 	})
+	c.wantSearches("packed")
+	c.wantSearches("plain")
 	w.compare("a time", sampleSize-2*sampleBatch, func(stream string) []string {
 		at := w.page(stream, fmt.Sprint("offset=", 2*sampleBatch+5)).Messages[0].TimestampMS
-		same(w.t, "Kafka's search by time", c.offset(stream, at), 2*sampleBatch)
 		return readOverStreamPort(w.t, w.n, client.ConsumerConfig{Stream: stream, Offset: wire.FromTimestamp(at)}, sampleLast)
 	})
 }
