@@ -15,10 +15,13 @@ var errCompactRefused = errors.New("topics are never compacted by key; with the 
 
 var errNeverDeletes = refuse(policyViolation, "the topic's cleanup.policy does not include delete")
 
-// checkNewCleanup refuses a cleanup.policy that the cluster or the node does not allow.
+// checkNewCleanup refuses a cleanup.policy or a message.timestamp.type that the cluster or the node does not allow.
 func (h *handlers) checkNewCleanup(from, to catalog.KafkaConfigs) error {
 	if upgrading := h.client.Directory().View().CheckEmptyCleanup(from, to); upgrading != nil {
 		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, "", upgrading))
+	}
+	if upgrading := h.client.Directory().View().CheckAppendTime(from, to); upgrading != nil {
+		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.TimestampType, "LogAppendTime", upgrading))
 	}
 	return h.checkBecomesCompact(from, to)
 }
