@@ -92,11 +92,107 @@ func TestPacked_ofWhichTheLogHasAPart(t *testing.T) {
 	}
 }
 
+// sendPieces sends one batch whose pieces have two records each.
+func (f *fixture) sendPieces(p *Publisher, sequence, pieces int) sentBatch {
+	b := batchInPieces(p, sequence, pieces)
+	f.replica.Publish(b.Batch)
+	return b
+}
+
+// storeOnlyPieces leaves the log as a leader does that fails after the first pieces of a batch of three.
+func (f *fixture) storeOnlyPieces(p *Publisher, sequence, stored int) {
+	b := batchInPieces(p, sequence, 3).Batch
+	f.turn(func() {
+		a := &f.replica.assembly
+		pieces, _ := piecesOf(nil, b)
+		b.Whole = a.admitKafka(b, p.reference)
+		for i := range stored {
+			f.must(a.appendPiece(b, &pieces[i]))
+		}
+	})
+}
+
+func batchInPieces(p *Publisher, sequence, pieces int) sentBatch {
+	b := packedBatch(p, sequence, 2, 0)
+	for i := 1; i < pieces; i++ {
+		next := packedBatch(p, sequence+2*i, 2, 0)
+		b.IDs = append(b.IDs, next.IDs...)
+		b.Data = append(b.Data, next.Data...)
+		b.Ends = append(b.Ends, uint32(len(b.Data)))
+	}
+	return b
+}
+
+func TestPacked_inPiecesIsStoredOnce(t *testing.T) {
+	f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
+	p := f.declare(kafkaName(1))
+	f.sendPacked(p, 0, 1).want(t, 0, nil)
+	f.sendPieces(p, 1, 3).want(t, 1, nil)
+	f.sendPieces(p, 7, 2).want(t, 7, nil)
+	f.lead(2)
+	p = f.declare(kafkaName(1))
+	f.sendPacked(p, 0, 1).want(t, 0, nil)
+	f.sendPieces(p, 1, 3).want(t, 1, nil)
+	f.sendPieces(p, 7, 2).want(t, 7, nil)
+	f.sendPieces(p, 7, 3).want(t, unknownBase, ErrSequenceReused)
+	f.sendPieces(p, 1, 1).want(t, unknownBase, ErrSequenceReused)
+	f.sendPieces(f.declare(""), 0, 2).want(t, 11, nil)
+	f.wantSequences("0 1 2 3 4 5 6 7 8 9 10 0 1 2 3")
+}
+
+func TestPacked_newLeaderHasOnlySomePieces(t *testing.T) {
+	for stored := 1; stored < 3; stored++ {
+		f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
+		p := f.declare(kafkaName(1))
+		f.sendPacked(f.declare(""), 99, 1).want(t, 0, nil)
+		f.sendPacked(p, 0, 2).want(t, 1, nil)
+		f.storeOnlyPieces(p, 2, stored)
+		for epoch := range chunk.Epoch(2) {
+			f.lead(2 + epoch)
+			p = f.declare(kafkaName(1))
+			f.sendPacked(p, 0, 2).want(t, 1, nil)
+			f.sendPieces(p, 2, 3).want(t, 3, nil)
+			f.sendPacked(p, 8, 1).want(t, 9, nil)
+		}
+		f.wantSequences("99 0 1 2 3 4 5 6 7 8")
+	}
+}
+
+// No base offset is true for a batch with another's record among its own.
+func TestPacked_anotherRecordComesBetweenThePieces(t *testing.T) {
+	f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
+	p := f.declare(kafkaName(1))
+	f.sendPacked(p, 0, 2).want(t, 0, nil)
+	f.storeOnlyPieces(p, 2, 1)
+	f.lead(2)
+	f.sendPacked(f.declare(""), 99, 1).want(t, 4, nil)
+	p = f.declare(kafkaName(1))
+	f.sendPacked(p, 0, 2).want(t, 0, nil)
+	for range 2 {
+		f.sendPieces(p, 2, 3).want(t, unknownBase, nil)
+	}
+	f.sendPacked(p, 8, 1).want(t, 9, nil)
+	f.wantSequences("0 1 2 3 99 4 5 6 7 8")
+}
+
+func TestPacked_inPiecesOfWhichTheLogHasAPart(t *testing.T) {
+	f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
+	p := f.declare(kafkaName(1))
+	f.publish(p, message{id: 1, body: "#0"}, message{id: 2, body: "#1"}, message{id: 3, body: "#2"})
+	f.sendPieces(p, 0, 3).want(t, unknownBase, nil)
+	f.sendPieces(p, 6, 2).want(t, 6, nil)
+	f.wantSequences("0 1 2 3 4 5 6 7 8 9")
+	if queued := f.replica.assembly.queued.Load(); queued != 0 {
+		t.Errorf("%d bytes still count as queued", queued)
+	}
+}
+
 func TestPacked_refusesAWrongEntry(t *testing.T) {
 	f := newFixtureWithPublisherCap(t, tracking.PublishersMaxDefault)
 	for _, change := range []func(*Batch){
 		func(b *Batch) { b.IDs = b.IDs[:1] },
 		func(b *Batch) { b.Data = append(b.Data, 0) },
+		func(b *Batch) { b.Ends = append(b.Ends, b.Ends[0]) },
 		func(b *Batch) { b.Data = chunk.AppendSimple(nil, b.Data) },
 	} {
 		b := packedBatch(f.declare(""), 0, 2, 0)

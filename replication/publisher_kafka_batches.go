@@ -34,11 +34,12 @@ type batchOutcome struct {
 //	the batch                               outcome
 //	leaves a gap                            ErrSequenceGap, or ErrProducerUnknown if it would be the first
 //	equals a remembered one                 remembered
+//	begins in an unfinished one             none, as in the last row; see resume
 //	overlaps one, or precedes all five      ErrSequenceReused
 //	is older, and fewer are remembered      none: the leader drops the records that it has, and stores the rest
 //
 // The last row is for a log that has lost the batches, as in a restore, or was written before 0.10, or has only the
-// first half of a very large one.
+// first half of a very large one that was converted.
 func judgeBatch(stored tracking.Sequence, first uint64, count int) batchOutcome {
 	switch {
 	case stored.Last == 0:
@@ -53,6 +54,9 @@ func judgeBatch(stored tracking.Sequence, first uint64, count int) batchOutcome 
 	for _, batch := range stored.Batches[:n] {
 		if first == at && count == int(batch.Count) {
 			return batchOutcome{remembered: true, base: batch.Base}
+		}
+		if batch.Unfinished && first >= at && at+uint64(batch.Count) == stored.Last {
+			return batchOutcome{}
 		}
 		at += uint64(batch.Count)
 	}
@@ -83,7 +87,7 @@ func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
 	for i := range b.IDs {
 		b.IDs[i] = first + uint64(i) + 1
 	}
-	if first == ref.last && b.fitsOneChunk() {
+	if first == ref.last && b.fitsOneChunk() && !b.inPieces() {
 		return true
 	}
 	// The rest is rare, and needs the producer's batches with their offsets. The open chunk's have none yet.
@@ -116,6 +120,29 @@ func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
 	return false
 }
 
+// resume reports whether a resent batch gets consecutive offsets although the log has its first records already. A leader
+// has then failed between two of its pieces, and no other record has followed them. The open chunk must be empty.
+func (a *assembly) resume(b *Batch, ref *sequenceState) bool {
+	if !b.Idempotent {
+		return false
+	}
+	stored, _ := a.core.run.log.Tracking().Sequence([]byte(ref.name))
+	n := stored.Batches.Len()
+	if n == 0 || stored.Last != ref.last {
+		return false
+	}
+	last := stored.Batches[n-1]
+	first := b.IDs[0] - 1
+	next := max(a.core.meta(0).BaseOffset, a.core.stream.Settings.Gaps.End())
+	if !last.Unfinished || first+uint64(last.Count) != stored.Last || last.Base+chunk.Offset(last.Count) != next {
+		return false
+	}
+	b.BaseOffset = last.Base
+	stored.Batches[n-1] = tracking.KafkaBatch{}
+	ref.listed = listedBatches{batches: stored.Batches, end: first}
+	return true
+}
+
 // refuseAfterChecks waits for a round of checks (F3), because these refusals can end a producer. A deposed leader lacks
 // the batches that its successor has stored, and would see a gap where there is none.
 func (a *assembly) refuseAfterChecks(b *Batch, refusal error) {
@@ -136,9 +163,14 @@ type refusedBatch struct{ batch *Batch }
 //
 // A batch that is larger than a chunk is listed in its last chunk. The chunks before that end in its middle, so they list
 // nothing, which clears the log's batches. The list therefore begins with those, and outlasts such chunks.
+//
+// If the batch is in pieces, those chunks repeat the list instead, and end it with the batch as far as it has come. A new
+// leader that has only some of them thus remembers all offsets.
 type listedBatches struct {
 	batches tracking.KafkaBatches
 	end     uint64 // the sequence at which they end
+	// unfinished is set while a chunk ends that has a piece of this batch, but not the last.
+	unfinished *Batch
 }
 
 // add notes a batch that is stored whole, once it has its offset.
@@ -152,7 +184,11 @@ func (l *listedBatches) add(b *Batch) {
 
 // take returns the batches for an item with that sequence.
 func (l *listedBatches) take(sequence uint64) (batches tracking.KafkaBatches) {
-	if l.end == sequence {
+	switch b := l.unfinished; {
+	case b != nil:
+		batches = l.batches
+		batches.Add(tracking.KafkaBatch{Base: b.BaseOffset, Count: uint32(sequence - l.end), Unfinished: true})
+	case l.end == sequence:
 		batches, l.batches = l.batches, batches
 	}
 	return batches

@@ -11,7 +11,12 @@ import (
 type KafkaBatch struct {
 	Base  chunk.Offset
 	Count uint32
+	// Unfinished means that these are only the batch's first records. The next chunk has more, unless its leader has failed.
+	Unfinished bool `json:",omitempty"`
 }
+
+// unfinishedBit is added to the base offset of an unfinished batch when it is encoded. No offset is that high.
+const unfinishedBit = 1 << 63
 
 // KafkaBatches are a producer's last batches, oldest first. Unused places at the end are zero. There are five, because
 // a producer may have that many in flight, and can resend no others.
@@ -71,7 +76,11 @@ func (b *KafkaBatches) Append(dst []byte) []byte {
 	dst = append(dst, byte(n))
 	for _, batch := range b[:n] {
 		dst = binary.AppendUvarint(dst, uint64(batch.Count))
-		dst = binary.AppendUvarint(dst, uint64(batch.Base))
+		base := uint64(batch.Base)
+		if batch.Unfinished {
+			base |= unfinishedBit
+		}
+		dst = binary.AppendUvarint(dst, base)
 	}
 	return dst
 }
@@ -97,7 +106,8 @@ func (r *reader) batches(sequence uint64) (b KafkaBatches) {
 		if count == 0 || count > math.MaxUint32 {
 			r.failed = true
 		}
-		b[i] = KafkaBatch{Count: uint32(count), Base: chunk.Offset(r.uvarint())}
+		base := r.uvarint()
+		b[i] = KafkaBatch{Count: uint32(count), Base: chunk.Offset(base &^ unfinishedBit), Unfinished: base&unfinishedBit != 0}
 	}
 	if b.Records() > sequence {
 		r.failed = true

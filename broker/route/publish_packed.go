@@ -8,7 +8,12 @@ import (
 	"github.com/millrace/millrace/internal/fields"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
 )
+
+// packedRecordsMax bounds the records of a batch, whose ids take memory. The Kafka port refuses one that would not fit a
+// frame as messages, and each of those takes more than 16 bytes.
+const packedRecordsMax = wire.FrameMaxCeiling / 16
 
 // appendPublishPacked returns the body of methodPublishPacked.
 func appendPublishPacked(publisher uint64, b *replication.Batch) []byte {
@@ -29,7 +34,7 @@ func appendPublishPacked(publisher uint64, b *replication.Batch) []byte {
 	return append(body, b.Data...)
 }
 
-// decodePublishPacked checks the entry's head. The other node has checked its records, and doing that
+// decodePublishPacked checks the entries' heads. The other node has checked their records, and doing that
 // again would mean decompressing them twice.
 func decodePublishPacked(body []byte) (publisher uint64, _ *replication.Batch, _ error) {
 	r := fields.NewReader(body)
@@ -38,22 +43,37 @@ func decodePublishPacked(body []byte) (publisher uint64, _ *replication.Batch, _
 	idempotent := r.U8()
 	count := r.U32()
 	var filters [][]byte
-	for ; count > 0 && len(filters) < chunk.EntriesMax && !r.Failed(); count-- {
+	for ; count > 0 && len(filters) < packedRecordsMax && !r.Failed(); count-- {
 		filters = append(filters, bytes.Clone(r.Bytes(int(r.U16()))))
 	}
 	data := r.Rest()
-	entry, err := chunk.ParsePacked(data)
-	if r.Failed() || err != nil || count > 0 || idempotent > 1 || len(entry.Raw) != len(data) || firstID > math.MaxUint64-uint64(entry.Records) {
+	b := EmptyBatch()
+	var records uint64
+	b.Ends, records = appendPackedEnds(b.Ends, data)
+	if r.Failed() || count > 0 || idempotent > 1 || records == 0 || records > packedRecordsMax || firstID > math.MaxUint64-records {
+		FreeBatch(b)
 		return 0, nil, errMalformedRequest
 	}
-	b := EmptyBatch()
 	b.Packed = true
 	b.Idempotent = idempotent == 1
 	b.Data = append(b.Data, data...)
-	b.Ends = append(b.Ends, uint32(len(data)))
 	b.Filters = filters
-	for i := range uint64(entry.Records) {
+	for i := range records {
 		b.IDs = append(b.IDs, firstID+i)
 	}
 	return publisher, b, nil
+}
+
+// appendPackedEnds also counts the entries' records. It returns 0 unless data consists of packed entries.
+func appendPackedEnds(ends []uint32, data []byte) (_ []uint32, records uint64) {
+	for at := 0; at < len(data); {
+		entry, err := chunk.ParsePacked(data[at:])
+		if err != nil {
+			return ends, 0
+		}
+		at += len(entry.Raw)
+		ends = append(ends, uint32(at))
+		records += uint64(entry.Records)
+	}
+	return ends, records
 }

@@ -19,6 +19,16 @@ func packedBatch() *replication.Batch {
 	}
 }
 
+func TestPublishPacked_inPieces(t *testing.T) {
+	sent := packedBatch()
+	sent.Data = bytes.Repeat(sent.Data, 2)
+	sent.Ends = append(sent.Ends, uint32(len(sent.Data)))
+	sent.IDs = append(sent.IDs, 44, 45)
+	if _, b, err := decodeBatch(methodPublishPacked, appendPublishPacked(10, sent)); !reflect.DeepEqual(b, sent) {
+		t.Errorf("got %+v, %v", b, err)
+	}
+}
+
 func TestPublishPacked(t *testing.T) {
 	body := appendPublishPacked(10, packedBatch())
 	if publisher, b, err := decodeBatch(methodPublishPacked, body); publisher != 10 || !reflect.DeepEqual(b, packedBatch()) {
@@ -33,7 +43,11 @@ func TestPublishPacked(t *testing.T) {
 		append(bytes.Clone(body), 0),
 		with(func(b *replication.Batch) { b.IDs[0] = math.MaxUint64 }),
 		with(func(b *replication.Batch) { b.Data = chunk.AppendSimple(nil, b.Data) }),
-		with(func(b *replication.Batch) { b.Filters = make([][]byte, chunk.EntriesMax+1) }),
+		with(func(b *replication.Batch) { b.Filters = make([][]byte, packedRecordsMax+1) }),
+		with(func(b *replication.Batch) { b.Data = chunk.AppendSimple(b.Data, []byte("m")) }),
+		with(func(b *replication.Batch) { // entries that claim too many records
+			b.Data = bytes.Repeat(packedtest.Entry(chunk.CompressionZstd, make([]packedtest.Record, 30_000)...), packedRecordsMax/30_000+1)
+		}),
 	}
 	for cut := range body {
 		bad = append(bad, body[:cut])
