@@ -89,8 +89,9 @@ var trafficMetrics = []metric[broker.Stats]{
 	histogram("confirm_seconds", "Histogram of the time from reading a message to sending its confirm, on the publisher's node.", func(s *broker.Stats) broker.Histogram { return s.ConfirmTimes }),
 	scalar("filter_chunks_sent_total", "Chunks sent to subscriptions that have a filter.", func(s *broker.Stats) uint64 { return s.FilterSent }),
 	scalar("filter_chunks_skipped_total", "Chunks not sent because they don't match a subscription's filter.", func(s *broker.Stats) uint64 { return s.FilterSkipped }),
-	scalar("kafka_batches_packed_total", "Batches of Kafka's producers that this node has passed on as they came, to streams with compression.type=producer.", func(s *broker.Stats) uint64 { return s.BatchesPacked }),
-	family("kafka_batches_converted_total", "Batches of Kafka's producers that this node has converted although their stream has compression.type=producer, because they were small, heavy or unusual.", func(s *broker.Stats, add addSeries) {
+	scalar("kafka_batches_packed_total", "Batches of Kafka's producers that this node has passed on as they came, to streams that pack.", func(s *broker.Stats) uint64 { return s.BatchesPacked }),
+	scalar("kafka_batches_repacked_total", "Batches of Kafka's producers that this node has compressed again, because they were heavy or unusual, or had another codec than their topic.", func(s *broker.Stats) uint64 { return s.BatchesRepacked }),
+	family("kafka_batches_converted_total", "Batches of Kafka's producers that this node has converted to messages although their stream packs, because they were small, or had a heavy or unusual record.", func(s *broker.Stats, add addSeries) {
 		for reason, n := range s.BatchesConverted {
 			add(float64(n), reason)
 		}

@@ -1,8 +1,9 @@
 // Package packed makes and opens packed entries, which keep the record batches of Kafka's producers in
 // a log as they were sent.
 //
-// Judge decides whether a batch is packed. Plain turns a chunk with such entries into one of simple
-// entries, and Check verifies those that come from a file. Unpack decompresses a batch's records.
+// Judge decides whether a batch is packed as it came, and a Repacker makes entries of most others. Plain
+// turns a chunk with such entries into one of simple entries, and Check verifies those that come from a
+// file. Unpack decompresses a batch's records, and Compress compresses them.
 // Package chunk has the entry's head, and package wire/kafka has the batch and the messages.
 //
 // Invariant: Plain gives exactly the entries that the Kafka port stores for a batch that it does not pack.

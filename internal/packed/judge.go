@@ -9,12 +9,14 @@ import (
 	"github.com/millrace/millrace/wire/kafka"
 )
 
-// Outcome says whether a batch is packed, or else why it is converted.
+// Outcome says whether a batch is packed, or else why not.
 type Outcome int
 
 const (
 	// Pack means that the batch is stored as it came.
 	Pack Outcome = iota
+	// Repack means that it is stored in packed entries that a Repacker has made.
+	Repack
 	// Small means that its messages may take less space, as those of one short record do.
 	Small
 	// Heavy means that converting it could take too much of a reader's memory, or that a record may be too large.
@@ -26,7 +28,9 @@ const (
 // Outcomes counts them.
 const Outcomes = int(Unusual) + 1
 
-func (o Outcome) String() string { return [...]string{"packed", "small", "heavy", "unusual"}[o] }
+func (o Outcome) String() string {
+	return [...]string{"packed", "repacked", "small", "heavy", "unusual"}[o]
+}
 
 // plainFactor bounds a packed entry's messages, as a multiple of its weight. Readers reserve memory by it.
 const plainFactor = 2
@@ -34,6 +38,20 @@ const plainFactor = 2
 // Judge checks a batch with its uncompressed records. It never refuses: a batch that may break a limit
 // is converted, so the same batches are refused with and without packing.
 func Judge(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, Outcome) {
+	s, outcome := judgeRecords(b, records, messageBytesMax)
+	switch {
+	case outcome != Pack:
+		return s, outcome
+	case b.Size() >= s.EntryBytesMin:
+		return s, Small
+	case !isUsual(b.Compression, b.Records, records):
+		return s, Unusual
+	}
+	return s, Pack
+}
+
+// judgeRecords is the part of Judge that does not depend on the codec.
+func judgeRecords(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, Outcome) {
 	weight := chunk.PackedWeight(len(records), min(b.Count, len(records)))
 	if weight > chunk.PackedWeightMax {
 		return kafka.Survey{}, Heavy
@@ -44,10 +62,6 @@ func Judge(b *kafka.Batch, records []byte, messageBytesMax int) (kafka.Survey, O
 		return s, Unusual
 	case outgrows(b, &s, records) || s.MessageBytesMax > messageBytesMax:
 		return s, Heavy
-	case b.Size() >= s.EntryBytesMin:
-		return s, Small
-	case !isUsual(b.Compression, b.Records, records):
-		return s, Unusual
 	}
 	return s, Pack
 }
