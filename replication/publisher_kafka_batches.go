@@ -87,7 +87,7 @@ func (a *assembly) judge(b *Batch, ref *sequenceState) bool {
 	for i := range b.IDs {
 		b.IDs[i] = first + uint64(i) + 1
 	}
-	if first == ref.last && b.fitsOneChunk() && !b.inPieces() {
+	if first == ref.last && b.fitsOneChunk() {
 		return true
 	}
 	// The rest is rare, and needs the producer's batches with their offsets. The open chunk's have none yet.

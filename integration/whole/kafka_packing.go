@@ -29,12 +29,12 @@ var packingTrials = []string{
 	"polls", "search", "again", "mirror", "large", "evicted",
 }
 
-// topicConfigs returns the configs with which a topic is created.
+// topicConfigs returns the configs with which a topic is created. It packs by default.
 func (k *kafkaApp) topicConfigs(others ...string) []string {
 	if k.packs {
-		return append(others, packingConfig)
+		return others
 	}
-	return others
+	return append(others, catalog.KeyCompression+"=uncompressed")
 }
 
 // switchPacking turns the config of kafkaTopic on and off in turn, in each way that a tool can.
