@@ -153,7 +153,7 @@ func (e *expirer) expire(ctx context.Context, s *catalog.Stream, replica *replic
 func (e *expirer) propose(ctx context.Context, raises []expiryStep) {
 	var command catalog.StoreStreams
 	for _, r := range raises {
-		if now := r.replica.Past(); r.policy == nil || now != nil && now.Policy.BytesMax == r.policy.BytesMax && now.Policy.AgeMax == r.policy.AgeMax {
+		if now := r.replica.Past(); r.policy == nil || now != nil && now.Policy.SameLimits(r.policy) {
 			command.Streams = append(command.Streams, r.step)
 		}
 	}

@@ -29,6 +29,7 @@ type limits struct {
 	bytes, localBytes int64
 	age, localAge     time.Duration
 	bytesCap, ageCap  bool
+	atLeast           bool
 	trim              retention.Trim
 	restored          chunk.Timestamp
 
@@ -38,7 +39,7 @@ type limits struct {
 func (s *Settings) limits() limits {
 	return limits{
 		bytes: s.RetainBytes, localBytes: s.LocalBytes, age: s.RetainAge, localAge: s.LocalAge, bytesCap: s.BytesCap, ageCap: s.AgeCap,
-		trim: s.Trim, restored: s.Restored, restoring: s.Restoring, mirror: s.Mirror, saved: s.Floor != nil,
+		atLeast: s.RetainAtLeast, trim: s.Trim, restored: s.Restored, restoring: s.Restoring, mirror: s.Mirror, saved: s.Floor != nil,
 	}
 }
 

@@ -13,6 +13,8 @@ type RetentionQuery struct {
 	// Bytes and Age, if set, replace the stream's limits in the report. Zero means no limit.
 	Bytes *int64
 	Age   *time.Duration
+	// AtLeast makes Bytes a floor.
+	AtLeast bool
 	// Promoted reports on a mirror as if it were an ordinary stream.
 	Promoted bool
 	// Run also applies retention now, always with the stream's own limits.
@@ -28,12 +30,13 @@ type RetentionQuery struct {
 
 // RetentionReport answers a RetentionQuery.
 type RetentionReport struct {
-	Leads bool // this replica is the leader, so it decides on retention
-	Bytes int64
-	Age   time.Duration
-	Units []retention.Unit // the units before the run
-	First chunk.Offset     // the stream's first offset after the run
-	Now   time.Time        // the cluster time
+	Leads   bool // this replica is the leader, so it decides on retention
+	Bytes   int64
+	AtLeast bool // Bytes is a floor
+	Age     time.Duration
+	Units   []retention.Unit // the units before the run
+	First   chunk.Offset     // the stream's first offset after the run
+	Now     time.Time        // the cluster time
 	// Doubted means that this machine's clock disagrees with Now, or that the time is
 	// still unknown and nothing expires by age.
 	Doubted bool
@@ -96,6 +99,7 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	if q.Bytes != nil {
 		s.BytesCap = s.BytesCap || *q.Bytes != s.RetainBytes
 		s.RetainBytes = *q.Bytes
+		s.RetainAtLeast = q.AtLeast
 	}
 	if q.Age != nil {
 		s.AgeCap = s.AgeCap || *q.Age != s.RetainAge
@@ -105,7 +109,7 @@ func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	_, known := c.node.time.TimeForAge(s.RetainAge, c.now)
 	now := time.UnixMilli(int64(c.node.time.Time(c.now)))
 	report := &RetentionReport{
-		Leads: c.epoch != 0, Bytes: s.RetainBytes, Age: s.RetainAge,
+		Leads: c.epoch != 0, Bytes: s.RetainBytes, AtLeast: s.RetainAtLeast, Age: s.RetainAge,
 		Now: now, Doubted: !known || c.now.Sub(now).Abs() > 2*retention.ClockSlack*time.Millisecond, Next: c.node.nextSweep(),
 	}
 	r.forecast(s, report)

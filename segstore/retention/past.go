@@ -145,10 +145,14 @@ func (p *Past) judge(before, after Mark) Decision {
 	source := p.Policy.Source
 	spared := source != nil && after.Offset > source.First
 	bytes := p.EndBytes - min(before.Bytes, p.EndBytes)
+	tooMuch := bytes > uint64(p.Policy.BytesMax)
+	if p.Policy.AtLeast {
+		tooMuch = tooMuch && p.EndBytes-min(after.Bytes, p.EndBytes) >= uint64(p.Policy.BytesMax)
+	}
 	switch {
 	case p.Policy.TooOld(after.Time, p.Now) && (!spared || source.AgeCap):
 		return TooOld
-	case p.Policy.BytesMax > 0 && bytes > uint64(p.Policy.BytesMax) && (!spared || source.BytesCap):
+	case p.Policy.BytesMax > 0 && tooMuch && (!spared || source.BytesCap):
 		return TooMuch
 	}
 	return Stays

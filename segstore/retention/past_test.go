@@ -33,18 +33,22 @@ func TestPast_expiry(t *testing.T) {
 		why      Decision
 		searches int
 	}{
-		"no limit":                  {Policy{}, 0, Stays, 0},
-		"all fits":                  {Policy{BytesMax: 4500}, 0, Stays, 0},
-		"one byte too much":         {Policy{BytesMax: 4499}, 100, TooMuch, 1},
-		"two parts fit exactly":     {Policy{BytesMax: 2500}, 200, TooMuch, 1},
-		"the log alone fits":        {Policy{BytesMax: 1000}, 350, TooMuch, 1},
-		"not even the log fits":     {Policy{BytesMax: 999}, 350, TooMuch, 0},
-		"a part's last is young":    {Policy{AgeMax: 351}, 0, Stays, 1},
-		"a part's last is old":      {Policy{AgeMax: 350}, 100, TooOld, 1},
-		"the log's first is old":    {Policy{AgeMax: 99}, 350, TooOld, 0},
-		"a mirror's source has all": {Policy{AgeMax: 1, Source: &Source{}}, 0, Stays, 0},
-		"it has some":               {Policy{AgeMax: 1, Source: &Source{First: 299}}, 200, TooOld, 1},
-		"a cap applies anyway":      {Policy{AgeMax: 1, BytesMax: 2500, Source: &Source{BytesCap: true}}, 200, TooMuch, 1},
+		"no limit":                   {Policy{}, 0, Stays, 0},
+		"all fits":                   {Policy{BytesMax: 4500}, 0, Stays, 0},
+		"one byte too much":          {Policy{BytesMax: 4499}, 100, TooMuch, 1},
+		"two parts fit exactly":      {Policy{BytesMax: 2500}, 200, TooMuch, 1},
+		"the log alone fits":         {Policy{BytesMax: 1000}, 350, TooMuch, 1},
+		"not even the log fits":      {Policy{BytesMax: 999}, 350, TooMuch, 0},
+		"a floor is just reached":    {Policy{BytesMax: 2500, AtLeast: true}, 200, TooMuch, 1},
+		"a floor needs one more":     {Policy{BytesMax: 2501, AtLeast: true}, 100, TooMuch, 1},
+		"a floor needs all":          {Policy{BytesMax: 3501, AtLeast: true}, 0, Stays, 1},
+		"a floor needs a part's end": {Policy{BytesMax: 1001, AtLeast: true}, 300, TooMuch, 1},
+		"a part's last is young":     {Policy{AgeMax: 351}, 0, Stays, 1},
+		"a part's last is old":       {Policy{AgeMax: 350}, 100, TooOld, 1},
+		"the log's first is old":     {Policy{AgeMax: 99}, 350, TooOld, 0},
+		"a mirror's source has all":  {Policy{AgeMax: 1, Source: &Source{}}, 0, Stays, 0},
+		"it has some":                {Policy{AgeMax: 1, Source: &Source{First: 299}}, 200, TooOld, 1},
+		"a cap applies anyway":       {Policy{AgeMax: 1, BytesMax: 2500, Source: &Source{BytesCap: true}}, 200, TooMuch, 1},
 	} {
 		past, search, searches := examplePast()
 		past.Policy = c.policy

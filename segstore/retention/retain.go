@@ -9,6 +9,8 @@ import (
 type Policy struct {
 	// BytesMax bounds the user bytes that are kept.
 	BytesMax int64
+	// AtLeast turns BytesMax from a ceiling into a floor, as on Kafka: a unit goes only if the newer ones alone reach it.
+	AtLeast bool
 	// AgeMax, in milliseconds, bounds the age of the last user chunk of what is
 	// kept.
 	AgeMax int64
@@ -55,6 +57,11 @@ type Source struct {
 	BytesCap, AgeCap bool
 }
 
+// SameLimits reports whether two policies have the same limits of size and age.
+func (p *Policy) SameLimits(q *Policy) bool {
+	return p.BytesMax == q.BytesMax && p.AtLeast == q.AtLeast && p.AgeMax == q.AgeMax
+}
+
 // TooOld tells whether a timestamp is beyond the age limit.
 func (p *Policy) TooOld(at, now chunk.Timestamp) bool {
 	return p.AgeMax > 0 && int64(now-at) > p.AgeMax
@@ -77,7 +84,7 @@ type RetainInput struct {
 // leader that fails directly after a roll leaves such an empty unit. AgeMax can still remove
 // those messages, because a roll by age starts an empty unit after them.
 //
-// Retain keeps the longest run of newest units that fits the policy, and perhaps one oversized unit.
+// Retain keeps the longest run of newest units that fits the policy, and one more if that is oversized or BytesMax is a floor.
 // Where MayStart does not allow the
 // log to start there, or the policy's floor does not, it starts at the highest unit below where both
 // do.
@@ -150,7 +157,8 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 		if expired(in, starts, keep-1) {
 			return keep, TooOld
 		}
-		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
+		needsNewer := in.Policy.AtLeast || in.Policy.oversized(older)
+		waits := needsNewer && bytes < in.Policy.BytesMax
 		if in.Policy.BytesMax > 0 && bytes+older > in.Policy.BytesMax && !waits {
 			return keep, TooMuch
 		}
