@@ -149,7 +149,7 @@ func forecast(ctx context.Context, replica *replication.Replica, s *catalog.Stre
 	limits := s.Retention()
 	seconds, _ := catalog.ParseAge(limits.MaxAge) // the catalog has checked it
 	age := min(time.Duration(seconds), math.MaxInt64/time.Second) * time.Second
-	query := replication.RetentionQuery{Promoted: true, Bytes: &limits.MaxLengthBytes, Age: &age}
+	query := replication.RetentionQuery{Promoted: true, Bytes: &limits.MaxLengthBytes, AtLeast: limits.BytesFloor, Age: &age}
 	return await(ctx, func(done func(*replication.RetentionReport, error)) { replica.Retention(query, done) })
 }
 

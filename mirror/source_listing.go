@@ -278,6 +278,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 	o.Stream = *catalog.Stream{Name: q.Name, Arguments: policies.list.Preset(q.Name, q.AsExported(arguments)), Kafka: kafka}.With(set)
 	o.DefaultCompression = q.DefaultCompression
 	o.CompressionAsKafka = q.CompressionAsKafka
+	o.ConfigsFirst = q.ConfigsFirst
 	policies.list.Govern(&o.Stream)
 	if !slices.Contains(policies.compressionCounts, o.Policy.Name) {
 		o.Policy.Compression = ""

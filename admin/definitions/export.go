@@ -111,6 +111,7 @@ func QueueOf(s *catalog.Stream) Queue {
 		Retention: changeValues(s.Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), DefaultCompression: s.DefaultCompression,
 		CompressionAsKafka: s.CompressionAsKafka,
 	}
+	q.ConfigsFirst = s.ConfigsFirst && q.KafkaConfigs != nil
 	if q.Arguments["x-"+catalog.KeyCompression] != nil {
 		q.CompressionCounts = new(s.Arguments.Compression != "")
 	}

@@ -148,6 +148,8 @@ type Queue struct {
 	Retention Values `json:"millrace_retention,omitempty"`
 	// KafkaConfigs are the configs of the topic to which the stream belongs. An empty object differs from none.
 	KafkaConfigs Values `json:"millrace_kafka_configs,omitzero"`
+	// ConfigsFirst means that a limit in KafkaConfigs beats a policy. In release 0.10 the policy wins.
+	ConfigsFirst bool `json:"millrace_configs_first,omitempty"`
 	// FromKafka is only in the exports of release 0.10. It marks the limits that Retention repeats from KafkaConfigs.
 	FromKafka Values `json:"millrace_retention_from_kafka,omitempty"`
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
@@ -179,7 +181,7 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	arguments, errUnused := arguments.WithOthers(unused)
 	arguments = policies.Preset(q.Name, q.AsExported(arguments))
 	changed, kafka, errChanged := q.Settings()
-	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, DefaultCompression: q.DefaultCompression}
+	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, ConfigsFirst: q.ConfigsFirst, DefaultCompression: q.DefaultCompression}
 	stream.CompressionAsKafka = q.CompressionAsKafka
 	return stream.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }

@@ -95,6 +95,8 @@ type Plan struct {
 	steps   []step
 	seen    map[Entry]bool
 
+	comingPolicies map[string]catalog.Policies // see policiesAfter
+
 	losingResume []string // users
 }
 
@@ -144,12 +146,21 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 	// Existing streams come before the policies, because a limit set on a stream overrides a policy that would
 	// shorten its retention. New streams come after the policies. Otherwise a policy would seem to shorten their
 	// retention, and be skipped.
+	p.comingPolicies = p.policiesAfter(f)
 	existing, missing := p.queues(f)
 	existing = p.streams(existing)
 	existing = append(existing, p.omittedPartitions(f, existing)...)
+	for i := range existing {
+		p.convertOrder(&existing[i])
+	}
 	later := p.hiddenKafkaConfigs(existing)
 	p.policies(f)
-	for _, s := range append(later, p.streams(missing)...) {
+	p.comingPolicies = nil
+	created := p.streams(missing)
+	for i := range created {
+		p.convertOrder(&created[i])
+	}
+	for _, s := range append(later, created...) {
 		p.kafkaConfigs(s)
 	}
 	for _, s := range existing {

@@ -95,7 +95,12 @@ func keepingMore(s, inFile *catalog.Stream) map[string]string {
 		}
 	}
 	for _, name := range []string{topicconfig.RetentionMillis, topicconfig.RetentionBytes} {
-		if limitOf(wanted[name]) > limitOf(configs[name]) {
+		_, isNamed := wanted[name]
+		keepsMore := limitOf(wanted[name]) > limitOf(configs[name])
+		if !isNamed {
+			keepsMore = keepsMore && !fallsToPolicy(s, name)
+		}
+		if keepsMore {
 			take(name)
 		}
 	}
@@ -103,6 +108,14 @@ func keepingMore(s, inFile *catalog.Stream) map[string]string {
 		take(topicconfig.CleanupPolicy)
 	}
 	return configs
+}
+
+// fallsToPolicy reports whether a stream would keep less without one of its configs.
+func fallsToPolicy(s *catalog.Stream, config string) bool {
+	others := s.TopicConfigs()
+	delete(others, config)
+	configs, _ := catalog.NewKafkaConfigs(others) // they have passed together
+	return shortens(configs, s)
 }
 
 // limitOf returns the largest number for a limit that is missing or negative.

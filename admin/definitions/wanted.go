@@ -44,12 +44,13 @@ func (f *File) WantedRetention() *WantedRetention {
 	type settings struct {
 		inForce, declared catalog.Retention
 		kafka             catalog.KafkaConfigs
+		configsFirst      bool
 	}
 	shared := map[settings]*catalog.Stream{} // most streams have the same limits
 	for _, q := range f.Queues {
 		name := [2]string{cmp.Or(q.VHost, home), q.Name}
 		if s, err := q.Stream(nil); err == nil && w.streams[name] == nil {
-			limits := settings{inForce: s.Retention(), declared: (&catalog.Stream{Arguments: s.AsDeclared()}).Retention(), kafka: s.Kafka}
+			limits := settings{inForce: s.Retention(), declared: (&catalog.Stream{Arguments: s.AsDeclared()}).Retention(), kafka: s.Kafka, configsFirst: s.ConfigsFirst}
 			shared[limits] = cmp.Or(shared[limits], s)
 			w.streams[name] = shared[limits]
 		}
@@ -81,7 +82,7 @@ func (w *WantedRetention) Shortfalls(view *catalog.State) (list []string) {
 // no shortfall, because the file says nothing about the age. It is one if the file gives "orders" a year, or
 // if the file has a policy of that name which no longer matches "orders".
 func (w *WantedRetention) shortfall(s *catalog.Stream, policies catalog.Policies) string {
-	wanted := catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka}
+	wanted := catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka, ConfigsFirst: s.ConfigsFirst}
 	declared := w.streams[[2]string{s.VHost, s.Name}]
 	if declared != nil {
 		wanted = *declared

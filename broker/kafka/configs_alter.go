@@ -102,7 +102,7 @@ func (h *handlers) alterTopic(call kmsg.Key, x alteration, validateOnly bool, ca
 		if err != nil || validateOnly || changes == nil {
 			return err
 		}
-		err = h.client.Directory().Change(ctx, &catalog.SetKafkaConfigs{VHost: h.client.VHost(), Topic: x.name, Changes: changes})
+		err = h.client.Directory().Change(ctx, &catalog.SetKafkaConfigs{VHost: h.client.VHost(), Topic: x.name, Changes: changes, ConfigsFirst: t.streams[0].ConfigsFirst})
 		if !errors.Is(err, catalog.ErrStaleVersion) {
 			return err
 		}
@@ -117,6 +117,8 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 	type start struct {
 		configs   catalog.KafkaConfigs
 		arguments catalog.Arguments
+		limits    catalog.Retention
+		policies  [2]catalog.Rule
 	}
 	replicas := min(streams[0].WantedCopies(), max(view.StayingNodes(), 1))
 	limits, err := limitsNamedBy(edits, streams)
@@ -125,7 +127,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 	}
 	indexes := map[start]int{}
 	for _, s := range streams {
-		key := start{configs: s.Kafka, arguments: s.AsDeclared()}
+		key := start{configs: s.Kafka, arguments: s.AsDeclared(), limits: s.Retention(), policies: [2]catalog.Rule{s.Policy, s.OperatorPolicy}}
 		at, known := indexes[key]
 		if !known {
 			to, err := limits.spare(s, edits).appliedTo(s, replicas)
@@ -141,7 +143,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			changes[at].EndsDefaultCompression = true
 		}
 		after := s.WithKafka(changes[at].To)
-		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(s, after), limits.checkInForce(s, after)); err != nil {
+		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(streams[0], s, after), limits.checkInForce(s, after)); err != nil {
 			return nil, err
 		}
 		if err := checkCompressionInForce(s, changes[at].To); err != nil {

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"errors"
-	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/topicconfig"
@@ -45,35 +44,6 @@ func checkKeepsRecords(before, after *catalog.Stream) error {
 	if lowered := after.Retention().LoweredLimits(unset.Retention()); lowered != "" {
 		return refuse(policyViolation, "the partition %q would lose records although it is compact, because it would have %s; "+
 			"ask an operator to lift that (see millrace stream retention)", after.Name, lowered)
-	}
-	return nil
-}
-
-// checkUncoversNoLimit refuses a new cleanup.policy that brings a lower limit into force than DescribeConfigs has shown,
-// unless the request names that limit. Policies don't apply to a compact topic. So a topic that becomes one returns to
-// its own limit, which a longer policy has hidden, and one that stops being compact gets its policy's.
-func (list namedLimits) checkUncoversNoLimit(before, after *catalog.Stream) error {
-	if before.Kafka.Cleanup == after.Kafka.Cleanup {
-		return nil
-	}
-	for _, l := range retentionLimits {
-		shown := l.inForce(before)
-		if l.isRemembered(before) {
-			shown = min(shown, l.written(before))
-		}
-		isNamed := slices.ContainsFunc(list, func(named namedLimit) bool { return named.config == l.config })
-		has := l.inForce(after)
-		if has >= shown || isNamed {
-			continue
-		}
-		possible := has // the policy's
-		if after.IsCompact() {
-			possible = shown
-		}
-		// Spring sends only the configs that differ from the shown ones, so its user needs another tool.
-		return refuse(policyViolation, "the new cleanup.policy would lower %s from %s to %s in the partition %q, because an operator's policies "+
-			"apply only while a topic is not compact; set %[1]s=%[5]s in the same request, or first with kafka-configs",
-			l.config, limitText(shown), limitText(has), after.Name, limitText(possible))
 	}
 	return nil
 }

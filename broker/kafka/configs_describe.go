@@ -59,7 +59,7 @@ func (h *handlers) configsOf(r resource, lists configLists) ([]describedConfig, 
 		if err != nil {
 			return nil, err
 		}
-		return lists.of(h.stateOf(streams)), nil
+		return lists.of(stateOf(streams, h.client.MessageBytesMax())), nil
 	case kmsg.ConfigResourceTypeBroker:
 		return h.brokerConfigs(r.name)
 	}
@@ -80,10 +80,10 @@ type configState struct {
 
 // stateOf goes by partition 0, but shows the lowest limits of all partitions. So no owner relies on a retention that one of
 // them lacks, and a tool sees a difference that it can repair.
-func (h *handlers) stateOf(streams []*catalog.Stream) configState {
+func stateOf(streams []*catalog.Stream, messageBytes int) configState {
 	first := streams[0]
 	state := configState{
-		declared: first.Kafka, segmentBytes: first.InForce().SegmentSize(), messageBytes: h.client.MessageBytesMax(), replicas: len(first.Voters()),
+		declared: first.Kafka, segmentBytes: first.InForce().SegmentSize(), messageBytes: messageBytes, replicas: len(first.Voters()),
 	}
 	if first.Kafka.Text == "" {
 		state.declared, _ = catalog.NewKafkaConfigs(first.TopicConfigs()) // four short values
@@ -91,7 +91,7 @@ func (h *handlers) stateOf(streams []*catalog.Stream) configState {
 	state.compression = overridingCompression(first)
 	state.packsByDefault = first.PacksByDefault()
 	for i, l := range retentionLimits {
-		if lowest := l.lowest(streams); lowest != l.own(first) {
+		if lowest := l.lowest(streams); lowest != l.own(&catalog.Stream{Kafka: state.declared}) {
 			state.inForce[i] = limitText(lowest)
 		}
 	}

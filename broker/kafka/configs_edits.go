@@ -55,7 +55,9 @@ func (e configEdits) appliedTo(s *catalog.Stream, replicas int) (catalog.KafkaCo
 			return s.Kafka, err
 		}
 	}
-	if maps.Equal(before, after) {
+	// A declared limit shows as a config. Once a request has named it, it must beat a policy like one.
+	adoptsLimit := s.ConfigsFirst && slices.ContainsFunc(e.edits, configEdit.setsLimit)
+	if maps.Equal(before, after) && !adoptsLimit {
 		return s.Kafka, nil
 	}
 	changed := maps.Clone(after)
@@ -67,6 +69,11 @@ func (e configEdits) appliedTo(s *catalog.Stream, replicas int) (catalog.KafkaCo
 		return s.Kafka, err
 	}
 	return catalog.NewKafkaConfigs(after)
+}
+
+func (edit configEdit) setsLimit() bool {
+	isLimit := edit.name == topicconfig.RetentionMillis || edit.name == topicconfig.RetentionBytes
+	return isLimit && edit.op == kmsg.IncrementalAlterConfigOpSet
 }
 
 // apply deletes even an unknown config, because MirrorMaker deletes each default of its source.

@@ -22,9 +22,8 @@ const kafkaConfigsBytesMax = 4 << 10
 
 // KafkaConfigs are a topic's configs, as the Kafka port was given them. Each partition has a copy.
 //
-// Their limits take the place of the declared ones, so policies and set limits override them. The declaration itself
-// stays, because clients of the other ports repeat it. The zero value means that the declaration counts, while an
-// empty set of configs lifts both limits.
+// Stream.Retention says when their limits apply. The stream's declaration stays, because clients of the other ports repeat
+// it. The zero value means that the declared limits count, while an empty set of configs lifts both.
 type KafkaConfigs struct {
 	Text string `json:"text"` // a JSON object with sorted keys
 
@@ -123,16 +122,21 @@ func (k KafkaConfigs) check() *Refusal {
 
 // TopicConfigs returns the Kafka configs that a stream was given. Without any, it returns those that the stream's
 // declaration implies. The result is never nil.
+//
+// The first change of any config writes these down. So they lack a declared limit that a policy has replaced, which as a
+// config would beat that policy.
 func (s *Stream) TopicConfigs() map[string]string {
 	if s.Kafka.Text != "" {
 		return s.Kafka.Map()
 	}
 	configs := map[string]string{}
 	declared := s.AsDeclared()
-	if seconds, ok := declared.MaxAgeSeconds(); ok {
+	ageReplaced := s.ConfigsFirst && cmp.Or(s.Policy.MaxAge, s.OperatorPolicy.MaxAge) != ""
+	sizeReplaced := s.ConfigsFirst && cmp.Or(s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes) != 0
+	if seconds, ok := declared.MaxAgeSeconds(); ok && !ageReplaced {
 		configs["retention.ms"] = fmt.Sprint(seconds * 1000)
 	}
-	if length, ok := declared.MaxLength(); ok {
+	if length, ok := declared.MaxLength(); ok && !sizeReplaced {
 		configs["retention.bytes"] = fmt.Sprint(length)
 	}
 	if declared.SegmentBytes.Given {
@@ -153,6 +157,8 @@ type SetKafkaConfigs struct {
 	// Topic is set if a client of the Kafka port makes the change. The streams must then be exactly its partitions.
 	Topic   string               `json:"topic,omitempty"`
 	Changes []KafkaConfigsChange `json:"changes"`
+	// ConfigsFirst is the order of limits that the proposer has seen. The version may rise while the command is on its way.
+	ConfigsFirst bool `json:"configs-first,omitempty" since:"11"`
 }
 
 // KafkaConfigsChange is the change of some streams that have the same configs.
@@ -193,6 +199,8 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 				return refuse(ErrStaleVersion, "%q has been demoted", s.Name)
 			case s.Kafka != change.From && s.Kafka != change.To:
 				return refuse(ErrStaleVersion, "the configs of %q have changed", s.Name)
+			case !c.ConfigsFirst && s.WithKafka(change.To).undercutsPolicy():
+				return refuse(ErrStaleVersion, "the cluster has been upgraded, so the configs of %q would beat its policy", s.Name)
 			case change.EndsDefaultCompression && s.DefaultCompression != "":
 				s.DefaultCompression = ""
 				e.configure(s, change.To)

@@ -31,7 +31,7 @@ func kafkaChange(s *Stream, n int) Body {
 		return &DeleteKafkaRecords{s.VHost, []KafkaDeletion{{s.Name, []KafkaStartMove{{s.Incarnation, start, Trim{chunk.Offset(n % 3), 1}}}}}}
 	}
 	to := kafkaConfigs(fmt.Sprint("retention.ms=", n%5-1))
-	return &SetKafkaConfigs{s.VHost, s.Name, []KafkaConfigsChange{{Streams: []chunk.Incarnation{s.Incarnation}, From: s.Kafka, To: to}}}
+	return &SetKafkaConfigs{VHost: s.VHost, Topic: s.Name, Changes: []KafkaConfigsChange{{Streams: []chunk.Incarnation{s.Incarnation}, From: s.Kafka, To: to}}}
 }
 
 // kafkaTopicWorld has the topic t with two partitions, which were declared with a day and 1,000 bytes.
@@ -87,7 +87,7 @@ func TestSetKafkaConfigs_limits(t *testing.T) {
 	w, streams := kafkaTopicWorld(t, KafkaConfigs{})
 	declared := w.get("t-1").Arguments
 	alter := func(pairs ...string) {
-		w.ok(&SetKafkaConfigs{"/", "t", []KafkaConfigsChange{{Streams: streams, From: w.get("t-1").Kafka, To: kafkaConfigs(pairs...)}}})
+		w.ok(&SetKafkaConfigs{VHost: "/", Topic: "t", Changes: []KafkaConfigsChange{{Streams: streams, From: w.get("t-1").Kafka, To: kafkaConfigs(pairs...)}}})
 	}
 	want := func(age string, length int64) {
 		t.Helper()
@@ -115,7 +115,7 @@ func TestSetKafkaConfigs_changesAllOrNothing(t *testing.T) {
 	w, streams := kafkaTopicWorld(t, first)
 	w.ok(&CreateVHost{Name: "other"})
 	set := func(vhost string, streams []chunk.Incarnation, from, to KafkaConfigs) Body {
-		return &SetKafkaConfigs{vhost, "t", []KafkaConfigsChange{{Streams: streams, From: from, To: to}}}
+		return &SetKafkaConfigs{VHost: vhost, Topic: "t", Changes: []KafkaConfigsChange{{Streams: streams, From: from, To: to}}}
 	}
 	w.refused(set("/", streams, KafkaConfigs{}, second), ErrStaleVersion)
 	w.refused(set("/", streams[:1], first, second), ErrStaleVersion) // the topic has grown
@@ -144,7 +144,7 @@ func TestBindPartitions_inheritsAChangeDuringTheGrowth(t *testing.T) {
 	n := newStream("t-2", "n1")
 	n.Kafka = day
 	w.ok(&CreateStreams{[]NewStream{n}})
-	w.ok(&SetKafkaConfigs{"/", "t", []KafkaConfigsChange{{Streams: streams, From: day, To: month}}})
+	w.ok(&SetKafkaConfigs{VHost: "/", Topic: "t", Changes: []KafkaConfigsChange{{Streams: streams, From: day, To: month}}})
 	w.ok(&BindPartitions{VHost: "/", Name: "t", Partitions: []Partition{{Stream: "t-2", Key: "2"}}, Grows: true})
 	if got := w.get("t-2").Kafka; got != month {
 		t.Errorf("the new partition has %+v", got)

@@ -39,15 +39,7 @@ func (e *edit) keepAs(old *Stream, name string) *Refusal {
 	if v, ok := e.VHost(old.VHost); ok {
 		v.Policies.Govern(&renamed)
 	}
-	before := old.Retention()
-	after := renamed.Retention()
-	var change RetentionChange
-	if lower(after.MaxLengthBytes, before.MaxLengthBytes) {
-		change.MaxLengthBytes = &before.MaxLengthBytes
-	}
-	if lowerAge(after.MaxAge, before.MaxAge) {
-		change.MaxAge = &before.MaxAge
-	}
+	change := renamed.Retention().restoring(old.Retention())
 	kept := old.With(change)
 	kept.KeptLimits = LimitSet{MaxLengthBytes: change.MaxLengthBytes != nil, MaxAge: change.MaxAge != nil}
 	kept.Replaced = true

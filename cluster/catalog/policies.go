@@ -69,6 +69,9 @@ type Rule struct {
 	Compression    string `json:"compression.type,omitempty" since:"10"`
 }
 
+// Limits reports whether the rule has a retention limit.
+func (r Rule) Limits() bool { return r.MaxAge != "" || r.MaxLengthBytes > 0 }
+
 // Same reports whether two policies were written alike.
 func (p *Policy) Same(q *Policy) bool {
 	return p.PolicyName == q.PolicyName && p.Pattern == q.Pattern && p.ApplyTo == q.ApplyTo && p.Priority == q.Priority && p.Definition == q.Definition

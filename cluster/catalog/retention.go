@@ -148,6 +148,19 @@ func (s Stream) With(c RetentionChange) *Stream {
 	return &s
 }
 
+// KeepingDeclared returns the change that sets each declared limit which the stream's policy has lowered.
+func (s *Stream) KeepingDeclared() RetentionChange {
+	declared := Retention{MaxLengthBytes: s.AsDeclared().MaxLengthBytes.Value, MaxAge: s.AsDeclared().MaxAge}
+	c := Retention{MaxLengthBytes: s.Policy.MaxLengthBytes, MaxAge: s.Policy.MaxAge}.restoring(declared)
+	if declared.MaxLengthBytes == 0 {
+		c.MaxLengthBytes = nil
+	}
+	if declared.MaxAge == "" {
+		c.MaxAge = nil
+	}
+	return c
+}
+
 // SetRetention changes the retention of a stream that exists. The incarnation,
 // which the proposer looked up, keeps a late repetition from changing a later
 // stream of the name.

@@ -12,13 +12,16 @@ type Retention struct {
 	MaxLengthBytes     int64  // 0 is no limit
 	MaxAge             string // "" is no limit
 	BytesFrom, AgeFrom Source
+	// BytesFloor means that the stream keeps at least MaxLengthBytes, as Kafka does with retention.bytes. Any other size
+	// limit is a ceiling, because people size their disks by it.
+	BytesFloor bool
 }
 
 // Source says where a limit comes from.
 type Source struct {
 	Kind   SourceKind `json:"kind"`
 	Policy string     `json:"policy,omitempty"`
-	// Kafka is set with ByArgument if the topic's Kafka configs have replaced the declared limit with another one.
+	// Kafka is set with ByArgument if the topic's Kafka configs give the limit, or have lifted the declared one.
 	Kafka bool `json:"kafka,omitempty"`
 }
 
@@ -55,10 +58,15 @@ func (s Source) String() string {
 	return fmt.Sprintf("by %s %q", s.Kind, s.Policy)
 }
 
-// Retention decides the stream's limits, each by itself. A policy replaces the declared argument,
-// and a limit that was set on the stream replaces both. An operator policy caps a policy and a
-// set limit. As in RabbitMQ, it replaces the declared argument even if that is lower.
-// A topic's Kafka configs take the place of the declared arguments. No policy limits a compact topic.
+// Retention decides the stream's limits, each by itself. The first of these wins:
+//
+//  1. a limit that was set on the stream
+//  2. the topic's config, even if it is -1
+//  3. the policy
+//  4. the declared argument, unless the topic has configs
+//
+// An operator policy caps the first three. As in RabbitMQ, it replaces the declared argument even if that is lower.
+// No policy limits a compact topic. Without ConfigsFirst, the topic's config counts as the declared argument.
 func (s *Stream) Retention() (r Retention) {
 	if s.IsCompact() {
 		return s.compactRetention()
@@ -72,31 +80,46 @@ func (s *Stream) Retention() (r Retention) {
 	if s.Kafka.Text != "" && !set.MaxAge {
 		age = s.Kafka.MaxAge
 	}
-	r.MaxLengthBytes, r.BytesFrom = decide(s, set.MaxLengthBytes, length, s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
-	r.MaxAge, r.AgeFrom = decide(s, set.MaxAge, age, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
-	if s.Kafka.Text != "" {
-		ageDiffers := age != s.Arguments.MaxAge && (lowerAge(age, s.Arguments.MaxAge) || lowerAge(s.Arguments.MaxAge, age))
-		r.BytesFrom.Kafka = r.BytesFrom.Kind == ByArgument && length != s.Arguments.MaxLengthBytes.Value
-		r.AgeFrom.Kafka = r.AgeFrom.Kind == ByArgument && ageDiffers
+	configured := s.configuredLimits()
+	r.MaxLengthBytes, r.BytesFrom = decide(s, ownSource(set.MaxLengthBytes, configured.MaxLengthBytes), length, s.Policy.MaxLengthBytes, s.OperatorPolicy.MaxLengthBytes, lower)
+	r.MaxAge, r.AgeFrom = decide(s, ownSource(set.MaxAge, configured.MaxAge), age, s.Policy.MaxAge, s.OperatorPolicy.MaxAge, lowerAge)
+	r.BytesFloor = r.BytesFrom.Kafka && r.MaxLengthBytes > 0 && !cutsFloor(s.OperatorPolicy.MaxLengthBytes, r.MaxLengthBytes)
+	if r.BytesFrom == declaredSource {
+		r.BytesFrom.Kafka = length != s.Arguments.MaxLengthBytes.Value
+	}
+	if r.AgeFrom == declaredSource && age != s.Arguments.MaxAge {
+		r.AgeFrom.Kafka = lowerAge(age, s.Arguments.MaxAge) || lowerAge(s.Arguments.MaxAge, age)
 	}
 	return r
 }
 
-func decide[T comparable](s *Stream, set bool, own, policy, operator T, lower func(a, b T) bool) (T, Source) {
-	var none T
-	limit := own
-	from := Source{Kind: ByArgument}
+var declaredSource = Source{Kind: ByArgument}
+
+// ownSource says where a stream has a limit from, before any policy.
+func ownSource(set, configured bool) Source {
 	if set {
-		from.Kind = BySetting
-	} else if policy != none {
+		return Source{Kind: BySetting}
+	}
+	return Source{Kind: ByArgument, Kafka: configured}
+}
+
+// decide applies the policies to one limit of the stream.
+func decide[T comparable](s *Stream, from Source, limit, policy, operator T, lower func(a, b T) bool) (T, Source) {
+	var none T
+	if policy != none && from == declaredSource {
 		limit = policy
 		from = Source{Kind: ByPolicy, Policy: s.Policy.Name}
 	}
-	if operator != none && (from.Kind == ByArgument || lower(operator, limit)) {
+	replaces := from == declaredSource || lower(operator, limit)
+	if operator != none && replaces {
 		return operator, Source{Kind: ByOperatorPolicy, Policy: s.OperatorPolicy.Name}
 	}
 	return limit, from
 }
+
+// cutsFloor reports whether a ceiling, which may be 0 for none, is too low for a floor. A stream exceeds its floor by up to
+// one retention unit, which is a quarter of it.
+func cutsFloor(ceiling, floor int64) bool { return ceiling > 0 && ceiling-floor < floor/4 }
 
 // lower compares two limits, of which 0 is none.
 func lower(a, b int64) bool { return a > 0 && (b == 0 || a < b) }
@@ -140,6 +163,8 @@ func (r Retention) LoweredLimits(before Retention) string {
 			was = strconv.FormatInt(before.MaxLengthBytes, 10)
 		}
 		loweredLimits = append(loweredLimits, fmt.Sprintf("%s %d %s (was %s)", keyMaxLengthBytes, r.MaxLengthBytes, r.BytesFrom, was))
+	} else if before.BytesFloor && !r.BytesFloor && cutsFloor(r.MaxLengthBytes, before.MaxLengthBytes) {
+		loweredLimits = append(loweredLimits, fmt.Sprintf("%s of at most %d (was at least %d)", keyMaxLengthBytes, r.MaxLengthBytes, before.MaxLengthBytes))
 	}
 	return strings.Join(loweredLimits, " and ")
 }

@@ -176,7 +176,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	stream := &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments, Kafka: n.Kafka,
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
-		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred,
+		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred, ConfigsFirst: e.ConfigsFirst(),
 	}
 	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
 		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)

@@ -59,6 +59,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
 			settings := Settings(s.InForce(), &c.Tracking)
+			settings.RetainAtLeast = s.Retention().BytesFloor
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring = s.Restoring()
