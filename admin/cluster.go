@@ -63,6 +63,7 @@ type Cluster struct {
 	stranded streamTally // streams that can get no majority from the nodes that are up
 	census   replicaCounts
 	idle     idleSettings
+	misses   []catalog.Miss
 	bucket   bucketReport
 
 	lagging replication.Behind
@@ -185,6 +186,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	c.census = takeCensus(c.Members, view)
 	c.hidden = findHidden(view)
 	c.idle = findIdleSettings(view)
+	c.misses = findMisses(view)
 	c.Balancing = view.Balancing().Order != 0
 	c.bucket = bucketReportOf(view)
 	for s := range view.Streams() {

@@ -52,6 +52,18 @@ func hasKafkaPort(view *catalog.State) bool {
 	return false
 }
 
+// guardLifting reports that a topic keeps less once a set limit is lifted. Nobody may have chosen the limit that returns:
+// a Kafka client can declare one while it has no effect, and the upgrade from 0.10 sets a limit to hide one.
+func (r *Request) guardLifting(before, after *catalog.Stream) error {
+	lowered := after.Retention().LoweredLimits(before.Retention())
+	if lowered == "" || after.Kafka == (catalog.KafkaConfigs{}) || r.fromPeer {
+		return nil
+	}
+	r.alwaysGuarded = true
+	return r.Report(blocking(FindingRetention, "first give the topic's configs the limit that is set now, with kafka-configs",
+		"%q would get %s", after.Name, lowered).in(after.VHost, after.Name))
+}
+
 // guardCompact reports that a change deletes records, if the stream is compact. The advice for a full disk recommends
 // such changes, and scripts make them in all streams, so the finding blocks even without ?accept=.
 func (r *Request) guardCompact(s *catalog.Stream, change string) error {

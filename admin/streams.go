@@ -141,6 +141,12 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err := cmp.Or(err, missing); err != nil {
 		return nil, err
 	}
+	if err := keepDeclared(r, s.cluster, stream); err != nil {
+		return nil, err
+	}
+	if stream, err = findStream(r.View, vhost, body.Name); err != nil {
+		return nil, err
+	}
 	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
 }
 

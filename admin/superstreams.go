@@ -225,6 +225,9 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if err := checkNewSuperStream(r.View, q.VHost, q.Name, q.Partitions); err != nil {
 		return nil, err
 	}
+	if err := checkNotMissed(r.View, q.VHost, q.Name, q.Partitions, q.Arguments); err != nil {
+		return nil, err
+	}
 	q.Packing = catalog.TopicPacking(q.Arguments, q.Kafka)
 	err = a.cluster.CreateSuperStream(r.Context(), q)
 	if errors.Is(err, catalog.ErrStreamExists) {
@@ -233,6 +236,9 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	r.View = a.cluster.View()
 	super, missing := findSuperStream(r.View, q.VHost, q.Name) // somebody may have deleted it again
 	if err := cmp.Or(err, missing); err != nil {
+		return nil, err
+	}
+	if err := keepDeclared(r, a.cluster, DistinctPartitions(r.View, super)...); err != nil {
 		return nil, err
 	}
 	return Reply{http.StatusCreated, a.describe(r, super)[0]}, nil

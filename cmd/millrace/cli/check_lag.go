@@ -73,7 +73,7 @@ remembered start or subscription, all messages count as unread.`,
 			}) {
 				// Without a group, the client may be a person who has mistyped a topic once.
 				onlyAsked := problem.Kind == "topic_invalid" && !slices.ContainsFunc(problem.Subjects, func(s admin.Subject) bool { return s.Consumer != "" })
-				aboutConsumers := problem.Kind != "kafka_alter_refused" && problem.Kind != "kafka_topic_refused"
+				aboutConsumers := !slices.Contains([]string{"kafka_alter_refused", "kafka_topic_refused", "policy_misses_topic"}, problem.Kind)
 				if problem.Level != admin.LevelAdvice && aboutConsumers && !onlyAsked && problem.Kind != "offset_ahead" { // judgeLag has named those
 					f.because(checkWarning, "%s", problem.Text)
 				}

@@ -40,7 +40,7 @@ func (c *retentionCall) onSuper(ctx context.Context, super *admin.SuperStream) e
 			effect = "unknown: " + r.Unknown
 		}
 		results[i] = partitionRetention{p.Name, r}
-		table.Add(results[i], p.Name, limitsText(r.MaxBytes, r.MaxAgeMS), effect, retentionSources(&r))
+		table.Add(results[i], p.Name, limitsText(r.Limits()), effect, retentionSources(&r))
 	}
 	if c.format == "csv" {
 		return c.print(table)

@@ -137,24 +137,10 @@ func TestCompact_noPolicyDeletesARecord(t *testing.T) {
 	}
 }
 
-// The policy no longer applies once the topic is compact, so the topic's own limit would return.
-func TestCompact_uncoversNoLimitThatAPolicyHasLengthened(t *testing.T) {
-	n, c := start(t)
-	s := rig.Site{T: t, Node: n}
-	s.Run("policy set month .* --yes --max-age 30d")
-	c.createTable("orders", "retention.ms=1000")
-	refusal := c.want(44, editConfigs("orders", compactDelete)).(*kmsg.IncrementalAlterConfigsResponse)
-	says(t, refusal.Resources[0].ErrorMessage, "lower retention.ms from 2592000000 to 1000")
-	says(t, refusal.Resources[0].ErrorMessage, "set retention.ms=2592000000")
-	c.want(0, editConfigs("orders", compactDelete, "retention.ms=2592000000"))
-	same(t, "the limit in force", describe(t, n, "orders-0").Arguments["max-age"], "2592000s")
-	wantTable(s, "orders")
-}
-
-// A tool sends back the limit that it has read, which is the policy's.
+// A tool sends back the limit that it has read, which is the operator policy's.
 func TestCompact_keepsItsOwnLimitAboveAShownOne(t *testing.T) {
 	n, c := start(t)
-	run(t, n, "policy set hour .* --yes --max-age 1h")
+	run(t, n, "policy set hour .* --yes --operator --max-age 1h")
 	c.create("orders", 1, "retention.ms=86400000")
 	c.want(0, alterConfigs("orders", compactDelete, "retention.ms=3600000"))
 	same(t, "the limit in force", describe(t, n, "orders-0").Arguments["max-age"], "86400s")

@@ -166,31 +166,29 @@ func TestConfigs_concurrentEditsAllCount(t *testing.T) {
 // Strimzi and Terraform repeat their configs. An operator's limit must outlast that, and show.
 func TestConfigs_yieldToAnOperator(t *testing.T) {
 	n, c := start(t)
-	c.create("orders", 2, "retention.ms=60000")
+	c.create("orders", 2, "retention.ms=7200000")
 	described := func(name string) string {
 		config := c.want(0, describeConfigs("orders", name)).(*kmsg.DescribeConfigsResponse).Resources[0].Configs[0]
 		return fmt.Sprint(*config.Value, " ", int(config.Source))
 	}
-	policy := map[string]any{"pattern": "^orders", "definition": map[string]any{"max-age": "1h"}}
 	for _, row := range []struct {
 		names       string
+		refused     []string
 		set, revoke func()
 	}{{
-		names:  "set on the stream",
-		set:    func() { run(t, n, "stream retention orders --set max-age=1h") },
-		revoke: func() { run(t, n, "stream retention orders --set max-age=default") },
+		names:   "set on the stream",
+		refused: []string{"7200000", "1000", "-1"},
+		set:     func() { run(t, n, "stream retention orders --set max-age=1h") },
+		revoke:  func() { run(t, n, "stream retention orders --set max-age=default") },
 	}, {
-		names:  `policy "hour"`,
-		set:    func() { harness.Must(t, n.Call("PUT", n.Management+"/api/policies/%2F/hour", policy, nil)) },
-		revoke: func() { harness.Must(t, n.Call("DELETE", n.Management+"/api/policies/%2F/hour", nil, nil)) },
-	}, {
-		names:  `operator policy "hour"`,
-		set:    func() { harness.Must(t, n.Call("PUT", n.Management+"/api/operator-policies/%2F/hour", policy, nil)) },
-		revoke: func() { harness.Must(t, n.Call("DELETE", n.Management+"/api/operator-policies/%2F/hour", nil, nil)) },
+		names:   `operator policy "hour"`,
+		refused: []string{"7200000", "-1"},
+		set:     func() { run(t, n, "policy set hour ^orders --operator --max-age 1h --yes") },
+		revoke:  func() { harness.Must(t, n.Call("DELETE", n.Management+"/api/operator-policies/%2F/hour", nil, nil)) },
 	}} {
 		row.set()
 		same(t, "a declared limit under "+row.names, described("retention.ms"), "3600000 1")
-		for _, value := range []string{"60000", "1000", "-1"} {
+		for _, value := range row.refused {
 			says(t, c.want(44, alterConfigs("orders", "retention.ms="+value)).(*kmsg.AlterConfigsResponse).Resources[0].ErrorMessage, row.names)
 			c.want(44, editConfigs("orders", "retention.ms="+value))
 		}
@@ -200,7 +198,7 @@ func TestConfigs_yieldToAnOperator(t *testing.T) {
 		same(t, "the limit in force", describe(t, n, "orders-1").Arguments["max-age"], "1h")
 		row.revoke()
 		same(t, "no limit", described("retention.ms"), "-1 5")
-		c.want(0, editConfigs("orders", "retention.ms=60000"))
+		c.want(0, editConfigs("orders", "retention.ms=7200000"))
 	}
 }
 
@@ -220,8 +218,8 @@ func TestConfigs_thatAreWrittenBackShortenNothing(t *testing.T) {
 		{"retention.ms=2592000000", "stream retention NAME --set max-age=1h", "stream retention NAME --set max-age=default", 0},
 		{"retention.ms=2592000000", "stream retention NAME-1 --set max-age=1h", "stream retention NAME-1 --set max-age=default", 44},
 		{"retention.bytes=-1", "stream retention NAME-0 --set max-bytes=1GB", "stream retention NAME-0 --set max-bytes=default", 44},
-		{"retention.bytes=9000000000", "policy set brief ^NAME --max-bytes 1GB --yes", "policy delete brief --yes", 0},
-		{"flush.ms=1", "policy set brief ^NAME --max-age 1h --yes", "policy delete brief --yes", 0},
+		{"retention.bytes=9000000000", "policy set brief ^NAME --operator --max-bytes 1GB --yes", "policy delete brief --operator --yes", 0},
+		{"flush.ms=1", "policy set brief ^NAME --operator --max-age 1h --yes", "policy delete brief --operator --yes", 0},
 	} {
 		topic := fmt.Sprint("t", i)
 		c.create(topic, 2, row.declared)
@@ -274,6 +272,8 @@ func TestConfigs_showThePartitionsLowestLimit(t *testing.T) {
 	same(t, "the configs with one set limit", c.declared("orders"), "retention.ms=60000")
 	run(t, n, "stream retention orders-9 --set max-age=default")
 
+	c.want(0, editConfigs("orders", "retention.ms"))
+	run(t, n, "policy set others ^orders- --max-age 1d --priority -1 --yes")
 	run(t, n, "policy set keep ^orders-[0-9]$ --max-age 365d")
 	says(t, c.want(44, createPartitions("orders", 11)).(*kmsg.CreatePartitionsResponse).Topics[0].ErrorMessage, `"orders-10" would keep less`)
 	run(t, n, "policy set keep ^orders- --max-age 365d")

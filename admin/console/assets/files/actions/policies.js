@@ -31,8 +31,9 @@ function change(verb, requestOf) {
     async preview(v) {
       const request = requestOf(v);
       if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
-      const { streams, exempt = [] } = await send({ ...request, dry_run: true });
-      const spared = exempt.length > 0 ? ` No policy limits a compact topic, so it spares ${some(exempt)}.` : "";
+      const { streams, exempt = [], keep_own_limits: own = [] } = await send({ ...request, dry_run: true });
+      const compact = exempt.length > 0 ? ` No policy limits a compact topic, so it spares ${some(exempt)}.` : "";
+      const spared = compact + (own.length > 0 ? ` These keep their own limit: ${some(own)}.` : "");
       const lowered = streams.filter((s) => s.shortened).sort((a, b) => b.goes.messages - a.goes.messages);
       if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. No retention is shortened.${spared}` };
       shortens.add(v);

@@ -67,7 +67,7 @@ function retentionFacts(retention) {
   const oldest = retention.units.find((u) => u.messages > 0);
   const limited = retention.max_bytes > 0 || retention.max_age_ms > 0;
   return html`<${Facts} list=${[
-    ["Size limit", withSource(retention.max_bytes ? bytes(retention.max_bytes) : "none", retention.limit_sources?.["max-length-bytes"])],
+    ["Size limit", withSource(retention.max_bytes ? `${retention.at_least ? "at least " : ""}${bytes(retention.max_bytes)}` : "none", retention.limit_sources?.["max-length-bytes"])],
     ["Age limit", withSource(retention.max_age_ms ? period(retention.max_age_ms) : "none", retention.limit_sources?.["max-age"])],
     ["Oldest message", oldest?.in_bucket ? html`before ${time(oldest.last_time)}` : time(oldest?.first_time)],
     ["Deletes next", limited && oldest?.in_bucket && !oldest.goes ? "the oldest part in the bucket" : limited && oldest ? `${counted(oldest.messages, "message")}, ${deletion(retention, oldest.first_offset)}` : "nothing"],
