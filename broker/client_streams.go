@@ -76,7 +76,7 @@ func (c *Client) AwaitElection(stream string) { c.awaitElections(slices.Values([
 // Messages counts the messages of a stream. A stream copied from RabbitMQ has unused offsets that only its log shows.
 // In the range that this node's replica lacks, these count as messages, so the result may be too high.
 func (c *Client) Messages(stream string) (uint64, error) {
-	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Bounds) })
+	bounds, err := awaitLeader(&c.streams, func() (route.Bounds, error) { return askReplicas(&c.streams, stream, (*route.Target).Readable) })
 	if err != nil || bounds.First < 0 {
 		return 0, err
 	}
@@ -111,7 +111,7 @@ func (c *Client) FindStart(relay *route.Relay, spec segstore.Spec) (route.Start,
 
 // Resolve asks the replicas at which offset a reader would start.
 func (c *Client) Resolve(stream string, spec segstore.Spec) (chunk.Offset, error) {
-	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(spec) })
+	return askReplicas(&c.streams, stream, func(t *route.Target) (chunk.Offset, error) { return t.ResolveReadable(spec) })
 }
 
 // Leader finds a stream's leader. It does not wait for an election. Any goroutine may call it, and use the result.
@@ -130,7 +130,7 @@ func (c *Client) FirstOffset(stream *catalog.Stream) (chunk.Offset, error) {
 		if err != nil {
 			return 0, err
 		}
-		return leader.Resolve(segstore.Spec{Kind: segstore.First})
+		return leader.ResolveReadable(segstore.Spec{Kind: segstore.First})
 	})
 }
 

@@ -5,19 +5,20 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// sendMatches is the turn of a subscription with an expression or a trimmed start. Each run of adjacent matches leaves as a chunk
-// at its true offset, so clients need no change. Matches from a sub-batch leave as plain messages.
+// sendMatches is the turn of a subscription with an expression, or in a first chunk that it gets only in part.
+// Each run of adjacent matches leaves as a chunk at its true offset, so clients need no change. Matches from
+// a sub-batch leave as plain messages.
 func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err error) {
 	if sub.cursor == nil {
 		sub.cursor = &cursor.Cursor{Filter: sub.filter, Wake: sub.reader.Wake}
-		sub.cursor.Adopt(sub.relay, sub.reader, sub.start.Requested)
+		sub.cursor.Adopt(sub.relay, sub.reader, &sub.start)
 	}
 	c := sub.cursor
 	began := c.Offset()
 	t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
-	defer d.cursors.End(c)
+	sliced := func() bool { return !sub.filter.Exact() && c.BetweenChunks() }
 	var sentEnd chunk.Offset
-	for f.canSend() && !t.Over() && end.broken == nil && err == nil {
+	for f.canSend() && !t.Over() && end.broken == nil && err == nil && !sliced() {
 		var m cursor.Message
 		m, end.broken = c.Next(t)
 		if m.Records == 0 {
@@ -51,6 +52,12 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 	end.bytes = t.Bytes
 	end.atEnd = t.AtEnd || end.broken != nil
 	end.caughtUp = t.CaughtUp
+	d.cursors.End(c)
+	if sliced() { // whole chunks cost far less
+		d.cursors.Disown(c)
+		sub.cursor = nil
+		sub.start.Trims = false
+	}
 	return end, err
 }
 

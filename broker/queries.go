@@ -67,7 +67,7 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 // streamStats answers -1 for the chunks of an empty stream. If retention has emptied the stream,
 // it still answers the last offset.
 func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
-	bounds, err := askAnyReplica(&s.streams, q.Stream, (*route.Target).Bounds)
+	bounds, err := askAnyReplica(&s.streams, q.Stream, (*route.Target).Readable)
 	stats := []wire.Stat{
 		{Name: wire.StatFirstChunkID, Value: bounds.First},
 		{Name: wire.StatLastChunkID, Value: bounds.Last},
@@ -96,6 +96,6 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 
 // resolveOffsetSpec answers where a subscription would start.
 func (s *session) resolveOffsetSpec(q *wire.ResolveOffsetSpec) (wire.Command, error) {
-	offset, err := askAnyReplica(&s.streams, q.Stream, func(t *route.Target) (chunk.Offset, error) { return t.Resolve(specOf(q.Offset)) })
+	offset, err := askAnyReplica(&s.streams, q.Stream, func(t *route.Target) (chunk.Offset, error) { return t.ResolveReadable(specOf(q.Offset)) })
 	return &wire.ResolveOffsetSpecResponse{Correlation: q.Correlation, Code: wire.CodeOK, Offset: uint64(offset)}, err
 }

@@ -229,6 +229,13 @@ func (s *session) storeStart(c *consumer, start route.Start) error {
 			c.resumeAt = min(found, next)
 		}
 	}
+	if c.resumeAt < start.Deleted.Before { // or else the consumer would seem to have missed the deleted messages
+		first, err := s.client.FirstOffset(c.stream)
+		if err != nil {
+			return err
+		}
+		c.resumeAt = max(c.resumeAt, first)
+	}
 	return s.client.StoreStart(c.stream, c.consumerName, c.resumeAt)
 }
 

@@ -180,6 +180,12 @@ func (k *Keeper) Close() {
 	}
 }
 
+// Disown ends the use of a Cursor, and leaves its adopted reader to the caller again.
+func (k *Keeper) Disown(c *Cursor) {
+	k.free(c)
+	c.reader.VerifyAsNeeded()
+}
+
 func (k *Keeper) free(c *Cursor) {
 	c.Drop()
 	k.count(-k.kept[c].bytes)

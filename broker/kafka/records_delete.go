@@ -9,26 +9,17 @@ import (
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
 
-// DeleteRecords names an exact offset, but a stream deletes only whole units. So the catalog keeps that offset as the
-// partition's start for this port, and the units below it are trimmed:
-//
-//	trimmed units │ hidden from this port only │ visible
-//	              ╰ the log's first offset     ╰ catalog.Stream.KafkaStart
-
 // visibleFirst returns a partition's log start offset, given the range of its log.
 func visibleFirst(leader *route.Target, first, end chunk.Offset) (chunk.Offset, error) {
-	return leader.Stream.SkipDeleted(first, func(at chunk.Timestamp) (chunk.Offset, error) {
-		offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: at})
-		return min(offset, end), err
-	})
+	visible, err := leader.SkipDeleted(first)
+	return max(first, min(visible, end)), err
 }
 
-// visibleRange is confirmedRange without the records that DeleteRecords has hidden. It may have to read the bucket.
+// visibleRange is confirmedRange without the deleted records. It may have to read the bucket.
 func visibleRange(leader *route.Target) (first, end chunk.Offset, err error) {
 	if first, end, err = confirmedRange(leader); err == nil {
 		first, err = visibleFirst(leader, first, end)
@@ -145,7 +136,7 @@ func (h *handlers) recordDeletion(command *catalog.DeleteKafkaRecords) error {
 // planDeletion fills in d. It deletes nothing.
 //
 // Unlike `stream trim --all`, a deletion of all records leaves the newest unit. A standby is always a few records behind,
-// and would halt if its source had deleted those.
+// and needs those if it takes over before it has their results.
 func (h *handlers) planDeletion(leader *route.Target, d *deletion) error {
 	stream := leader.Stream
 	first, end, err := visibleRange(leader)

@@ -83,6 +83,9 @@ type Start struct {
 	Trims bool
 	Spec  segstore.Spec
 	Ahead bool // the source (the replica that consumers read) has not reached Spec yet
+	// Deleted is the stream's start when the subscription began. Spec usually lies at or after it, but the chunk there
+	// may begin with deleted messages, which the reader must drop.
+	Deleted catalog.Trim
 	// Requested is the offset that a stream client has asked for, or 0. Spec may name the start of its chunk.
 	Requested chunk.Offset
 
@@ -99,18 +102,26 @@ type Start struct {
 // that the source still lacks. So unless the local replica holds the position, FindStart asks other
 // nodes. The subscription then waits until Start.Attach returns a Reader.
 func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (Start, error) {
-	here := Start{Spec: spec}
 	stream, ok := r.config.Catalog.View().Incarnation(relay.stream)
+	if !ok {
+		return Start{Spec: spec}, ErrStreamMissing
+	}
+	start, err := r.findStart(w, relay, stream, r.jumpDeleted(w, relay, stream, spec))
+	start.Deleted = stream.Start()
+	return start, err
+}
+
+func (r *Router) findStart(w *wait.Waiter, relay *Relay, stream *catalog.Stream, spec segstore.Spec) (Start, error) {
+	here := Start{Spec: spec}
 	local := relay.source.Load().isLocal()
 	_, searched := relay.Committed()
 	var searchErr error
 	switch {
-	case !ok:
-		return here, ErrStreamMissing
 	case r.config.Peers == nil, local && r.leads(stream):
 		return here, nil
 	case local:
-		if ok, searchErr = holds(relay, spec); ok { // after an error, another node may know the position
+		var held bool
+		if held, searchErr = holds(relay, spec); held { // after an error, another node may know the position
 			return here, nil
 		}
 	}
