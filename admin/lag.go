@@ -102,7 +102,7 @@ func (l *Lags) ledStreams(view *catalog.State) (list []lag.Stream) {
 			continue
 		}
 		s := lag.Stream{ID: id, Replica: replica, Subscribed: l.subscribed[id], Untracked: l.subscribers.broker.Untracked, Expected: l.expected[id], Copying: isCopying(stream)}
-		s.KafkaStart = stream.KafkaStart
+		s.Start = stream.Start()
 		if limit, ok := stream.InForce().MaxLength(); ok {
 			s.BytesMax = uint64(limit)
 			s.SegmentBytes = uint64(stream.InForce().SegmentSize())
@@ -140,7 +140,7 @@ func (l *Lags) withOffsetsAhead(h Health) Health {
 func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	out := TrackingEntry{
 		Kind: KindOffset, State: StateUnstored, Lag: new(c.Messages), Subscribed: c.Subscribed, Elsewhere: c.Elsewhere, Remembered: c.Remembered,
-		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: c.ExpiredTotal + c.Hidden,
+		Ahead: c.Ahead, Stale: c.Expired > 0, Expired: c.Expired, ExpiredTotal: max(c.ExpiredTotal, c.Expired),
 	}.Named(c.Name)
 	if c.AgeKnown {
 		out.LagMS = new(int64(c.AgeMS))

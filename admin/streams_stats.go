@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 // LogStats describe the log of one replica.
@@ -112,6 +113,7 @@ type LocalReplicas struct {
 	Stopped  *hosting.Stopped
 	Repairer *hosting.Repairer
 	DataDir  string
+	View     func() *catalog.State
 }
 
 func (l *LocalReplicas) find(stream chunk.Incarnation) (*replication.Replica, error) {
@@ -167,8 +169,13 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	log := &s.Log
 	tracked := &s.Tracking
 	c := &s.Log.Compaction
+	var start catalog.Trim
+	if known, ok := l.View().Incarnation(stream); ok {
+		start = known.Start()
+	}
+	first, messages := r.Readable(&s, retention.Trim(start))
 	out := LogStats{
-		FirstOffset: uint64(s.First), NextOffset: uint64(s.Next), Messages: s.Messages,
+		FirstOffset: uint64(first), NextOffset: uint64(s.Next), Messages: messages,
 		ContinuesAt: continuesAt(&s), SkippedOffsets: s.Gaps.Between(0, s.Next),
 		CommittedLSN: uint64(s.Commit), Segments: log.Segments, DamagedSegments: log.Damaged,
 		StoredOffsets: tracked.Offsets, StoredOffsetsMax: tracked.OffsetsMax, StoredOffsetsEvicted: tracked.OffsetsEvicted,
@@ -186,7 +193,7 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 		Stopped: ErrorText(l.Stopped.Reason(stream)), Leads: s.Epoch != 0, PublishersStopped: s.Starved,
 	}
 	if s.First < log.First {
-		out.History = History{uint64(log.First), s.HistoryMessages, s.HistoryBytes}
+		out.History = History{uint64(log.First), s.HistoryMessages - min(s.HistoryMessages, s.Messages-messages), s.HistoryBytes}
 	}
 	for _, f := range s.Followers {
 		out.Followers = append(out.Followers, Follower{Node: string(f.Node), Linked: f.Linked, Behind: f.Behind})

@@ -45,8 +45,10 @@ func decodeAdmin(method uint16, encoded []byte) (_ *admin.PeerRequest, ok bool) 
 
 // AdminParts returns the parts that the node's HTTP API works on.
 func (n *Node) AdminParts() admin.Parts {
+	replicas := n.storage.localReplicas()
+	replicas.View = n.cluster.View
 	return admin.Parts{
-		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: n.storage.localReplicas(), Network: adminNetwork{n.cluster, n.network},
+		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: replicas, Network: adminNetwork{n.cluster, n.network},
 		Logins: n.logins, Health: n.Health, Status: n.Status, Log: n.log.Named("admin"),
 	}
 }

@@ -97,6 +97,8 @@ type counters struct {
 	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
 	scans, staleEvicted, publishersForgotten                         atomic.Uint64
 
+	start atomic.Pointer[foundStart]
+
 	mu        sync.Mutex // guards the fields below
 	role      Role
 	epoch     chunk.Epoch

@@ -7,9 +7,11 @@ import (
 	"math"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/wire/compress"
 	"github.com/millrace/millrace/wire/sqlfilter"
 )
@@ -70,15 +72,16 @@ type MessagePage struct {
 }
 
 // readPage returns one page of messages.
-func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) (page MessagePage, err error) {
+func readPage(ctx context.Context, replica *replication.Replica, start catalog.Trim, q browseQuery) (page MessagePage, err error) {
 	stats := replica.Stats()
 	s := scan{replica: replica, commit: stats.Commit, query: q, until: math.MaxUint64, deadline: time.Now().Add(searchTime)}
 	timeout, cancel := context.WithTimeout(ctx, bucketTime)
 	defer cancel()
 	s.requestDone = func() bool { return ctx.Err() != nil }
 	s.bucketDone = timeout.Done()
+	s.first = replica.FirstKept(timeout, retention.Trim(start))
 	if q.Backward {
-		page, err = s.readBackward(ctx, stats.First, min(q.From.Offset, stats.Next))
+		page, err = s.readBackward(ctx, s.first, min(q.From.Offset, stats.Next))
 	} else {
 		err = s.read(ctx, q.From)
 		page = s.page
@@ -87,8 +90,8 @@ func readPage(ctx context.Context, replica *replication.Replica, q browseQuery) 
 		err = nil // return the partial page; if the failure lasts, the next page reports it
 	}
 	page.End = uint64(stats.Next)
-	page.Older = replica.Count(stats.First, min(chunk.Offset(page.From), stats.Next))
-	page.Newer = replica.Count(max(chunk.Offset(page.Next), stats.First), stats.Next)
+	page.Older = replica.Count(s.first, min(chunk.Offset(page.From), stats.Next))
+	page.Newer = replica.Count(max(chunk.Offset(page.Next), s.first), stats.Next)
 	page.Searched = replica.Count(min(chunk.Offset(page.From), stats.Next), min(chunk.Offset(page.Next), stats.Next))
 	return page, err
 }
@@ -98,7 +101,8 @@ type scan struct {
 	replica  *replication.Replica
 	commit   chunk.LSN
 	query    browseQuery
-	until    uint64 // the end of the range
+	first    chunk.Offset // the messages before it are deleted
+	until    uint64       // the end of the range
 	deadline time.Time
 	firstMS  int64 // the time of the range's first chunk
 	page     MessagePage
@@ -174,6 +178,9 @@ func (s *scan) read(ctx context.Context, from segstore.Spec) error {
 		return s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: found})
 	}
 	start := uint64(max(reader.Offset(), from.Offset))
+	if start < uint64(s.first) {
+		return s.read(ctx, segstore.Spec{Kind: segstore.AtOffset, Offset: s.first})
+	}
 	s.page = MessagePage{Messages: []Message{}, From: start, Next: start}
 	for !s.done() && ctx.Err() == nil {
 		view, ok, err := reader.Next(s.commit)

@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 )
 
 const (
@@ -127,8 +128,9 @@ func (s *survey) ledStreams() (list []*ledStream) {
 			continue
 		}
 		stats := replica.Stats()
+		first, messages := replica.Readable(&stats, retention.Trim(stream.Start()))
 		f := leaderStats{
-			ID: uint64(id), Following: 1, Messages: stats.Messages, UserBytes: new(uint64(stats.Log.UserBytes) + stats.HistoryBytes),
+			ID: uint64(id), Following: 1, Messages: messages, UserBytes: new(uint64(stats.Log.UserBytes) + stats.HistoryBytes),
 			Bytes: stats.Log.DiskBytes, Rate: float32(s.sampler.rate(id)), StoredOffsets: stats.Tracking.Offsets,
 		}
 		for _, follower := range stats.Followers {
@@ -136,7 +138,7 @@ func (s *survey) ledStreams() (list []*ledStream) {
 				f.Following++
 			}
 		}
-		list = append(list, &ledStream{replica: replica, first: stats.First, oldest: s.oldest[id], stats: f})
+		list = append(list, &ledStream{replica: replica, first: first, oldest: s.oldest[id], stats: f})
 	}
 	return list
 }

@@ -82,7 +82,7 @@ func (m *Meter) begin(streams []Stream) []*meteredStream {
 			s = &meteredStream{}
 			m.streams[stream.ID] = s
 		}
-		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) || s.Copying != stream.Copying || s.KafkaStart != stream.KafkaStart {
+		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) || s.Copying != stream.Copying || s.Start != stream.Start {
 			s.version = version{}
 		}
 		s.Stream = stream

@@ -1,12 +1,14 @@
 package lag
 
 import (
+	"context"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -25,9 +27,9 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 	slices.Sort(names)
 	list := make([]Consumer, 0, len(names))
 	end := sync.OnceValue(m.end)
-	kafkaStart := sync.OnceValue(m.kafkaStart)
+	firstKept := sync.OnceValue(m.firstKept)
 	for _, name := range slices.Compact(names) {
-		c, listed := m.position(name, entries[name], entries[tracking.StartName(name)], tracked.Progress, kafkaStart)
+		c, listed := m.position(name, entries[name], entries[tracking.StartName(name)], tracked.Progress, firstKept)
 		if o := c.Stored; o != nil {
 			c.Ahead = o.Offset != tracking.AtStart && o.Offset > m.next && !m.Copying && o.Offset > end()
 		}
@@ -43,7 +45,7 @@ func (m *measurement) positions(tracked *replication.Tracked) []Consumer {
 // A stopped consumer goes on at tracking.Position.Next. A subscription shows which kind of consumer runs, so it
 // chooses the position within tracking.Position.Span, but none before the stored offset. Without a stored offset, the
 // subscription alone counts. An expected consumer that has nothing here has the whole stream to read.
-func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress, kafkaStart func() chunk.Offset) (_ Consumer, listed bool) {
+func (m *measurement) position(name string, offset, start *tracking.StoredOffset, progress map[string]tracking.Progress, firstKept func() chunk.Offset) (_ Consumer, listed bool) {
 	if m.WithRemembered && offset == nil && start != nil {
 		offset = new(*start)
 		offset.Name = name
@@ -62,8 +64,11 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	startAlone := known && !p.Stored
 	c := Consumer{Name: name, Stored: offset, Remembered: startAlone || earliest != latest, ExpiredTotal: progress[name].Expired}
 	c.first = m.first
-	if !connected && next < m.KafkaStart.Before {
-		c.first = kafkaStart()
+	if min(next, earliest) < m.Start.Before {
+		c.first = firstKept()
+	}
+	if connected { // it may have begun before the deletion
+		c.first = max(m.first, min(c.first, subscription))
 	}
 	switch {
 	case connected && !p.Stored:
@@ -88,8 +93,14 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 		}
 	}
 	c.Expired = tracking.Expired(c.Position, c.first, m.gaps)
-	c.Hidden = c.Expired - tracking.Expired(c.Position, m.first, m.gaps)
 	return c, true
+}
+
+// firstKept returns the first offset that a new reader gets.
+func (m *measurement) firstKept() chunk.Offset {
+	ctx, cancel := context.WithTimeout(context.Background(), stepTimeout)
+	defer cancel()
+	return max(m.first, min(m.Replica.FirstKept(ctx, retention.Trim(m.Start)), m.next))
 }
 
 // end returns the offset of the stream's next message. It asks again, because a consumer may have read and

@@ -44,14 +44,12 @@ type Consumer struct {
 
 	Messages uint64             // unread, and still in the stream
 	Backlog  *retention.Backlog // nil without a limit on size, or without lag
-	// Expired counts the deleted messages from Position on. ExpiredTotal also counts those that the
-	// consumer has moved past, since the leader's election.
+	// Expired counts the deleted messages from Position on. ExpiredTotal raises an alert. It counts those that have
+	// left the disk unread since the leader's election, also if the consumer has moved past them. It ignores
+	// Stream.Start, because a program that deletes what it has processed may always be a commit behind that.
 	Expired, ExpiredTotal uint64
-	// Hidden are those of Expired that only lie below Stream.KafkaStart. ExpiredTotal lacks them, because it raises an
-	// alert, and a program that deletes what it has processed is always a commit behind that start.
-	Hidden   uint64
-	AgeMS    uint64 // of the first unread message that the stream still has
-	AgeKnown bool
+	AgeMS                 uint64 // of the first unread message that the stream still has
+	AgeKnown              bool
 
 	first  chunk.Offset // the first offset that this consumer can read
 	unread chunk.Offset // the first unread message, if Messages is above 0

@@ -15,6 +15,7 @@ type Replica interface {
 	Stats() replication.Stats
 	BeginTracked(answer func(*replication.Tracked, error))
 	AwaitTimestampAt(context.Context, chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error)
+	FirstKept(context.Context, retention.Trim) chunk.Offset
 	Count(from, to chunk.Offset) uint64
 	Sizes(bytesMax, segmentBytes uint64) *retention.Sizes
 }
@@ -35,9 +36,8 @@ type Stream struct {
 	BytesMax, SegmentBytes uint64 // 0 without a limit on size
 	// Copying is set for a mirror and during a restore, where offsets may arrive before their messages.
 	Copying bool
-	// KafkaStart says up to where DeleteRecords has hidden the records from Kafka's clients. They count as expired,
-	// except for a name whose subscription on another port can still read them.
-	KafkaStart catalog.Trim
+	// Start names the deleted messages. They count as expired, unless a running subscription may still read them.
+	Start catalog.Trim
 }
 
 // Measure returns the lag of the consumer with a name, or of all for "". It reads as much as that takes.
@@ -73,7 +73,6 @@ type measurement struct {
 	round    uint64
 	now      chunk.Timestamp // the leader's time of the last answer
 	lastRead span
-	found    foundStart
 }
 
 // update replaces the consumers and fills in their lag. It returns those for which memory is not enough.

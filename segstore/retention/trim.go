@@ -45,3 +45,21 @@ func trimmed(in *RetainInput, starts []int) (n int) {
 	}
 	return n
 }
+
+// FirstKept returns the first offset from first up to next that the trim does not name. Its binary search begins at the
+// trim's last message, because that is usually the only one whose time it needs.
+func (t Trim) FirstKept(first, next chunk.Offset, timeAt func(chunk.Offset) (chunk.Timestamp, error)) (chunk.Offset, error) {
+	low := first
+	end := min(t.Before, next)
+	for probe := end - 1; low < end; probe = low + (end-low)/2 {
+		switch at, err := timeAt(probe); {
+		case err != nil:
+			return end, err
+		case at > t.Newest:
+			end = probe
+		default:
+			low = probe + 1
+		}
+	}
+	return low, nil
+}
