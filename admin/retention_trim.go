@@ -6,12 +6,12 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"slices"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
 )
@@ -24,14 +24,14 @@ type TrimRequest struct {
 	DryRun            bool    `json:"dry_run,omitempty"`
 }
 
-// Trimmed tells what a trim deletes.
+// Trimmed tells what a trim deletes. Its messages are exact, and its bytes are those of the whole units that it frees.
 type Trimmed struct {
 	DryRun      bool           `json:"dry_run"`
 	FirstOffset uint64         `json:"first_offset"` // after the trim
 	Deletes     DeletionTotals `json:"goes"`
-	// Pending means that the trim is recorded, but the leader has not carried it out yet.
+	// Pending means that the trim is recorded, but the leader has not freed the units yet.
 	Pending bool `json:"pending"`
-	// OneUnit means that nothing goes, and that a single unit holds all messages.
+	// OneUnit is never set.
 	OneUnit bool `json:"one_unit,omitempty"`
 }
 
@@ -53,8 +53,8 @@ func (a retentionAPI) trimAtLeader(r *Request, stream *catalog.Stream) (any, err
 	return unlessRestoring(withStreamAndBody(a.trim))(r)
 }
 
-// trim chooses committed units and records them in the catalog, from where retention takes
-// them. So the trim outlives this leader, and never reaches a message that comes later.
+// trim records the stream's new start in the catalog, with the committed units below it, which retention then
+// frees. So the trim outlives this leader, and never reaches a message that comes later.
 func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest) (any, error) {
 	replica, err := a.local.find(stream.Incarnation)
 	if err != nil {
@@ -86,21 +86,36 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 		}
 	}
 	trim, units := retention.TrimUnits(report.Units, offset, timestamp)
-	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(report.First, trim.Before))}
+	ctx, cancel := context.WithTimeout(r.Context(), trackingTimeout)
+	defer cancel()
+	first := max(report.First, replica.FirstKept(ctx, retention.Trim(stream.Start())))
+	start := catalog.Trim(trim)
+	var command catalog.Body = &catalog.TrimStream{Stream: stream.Incarnation, Trim: start}
+	if r.View.Agreed() >= catalog.Release011 { // earlier releases know only whole units
+		if !body.All && offset != trim.Before { // the units tell the time of their end even if they are corrupt
+			if start, err = exactStart(ctx, replica, first, offset, timestamp); err != nil {
+				return nil, err
+			}
+		}
+		if start.Before < trim.Before { // the units' messages were deleted earlier
+			start = catalog.Trim(trim)
+		}
+		command = &catalog.RaiseStarts{Stream: stream.Incarnation, Starts: catalog.Starts{Trim: start}, Units: catalog.Trim(trim)}
+	}
+	out := Trimmed{DryRun: body.DryRun, FirstOffset: uint64(max(first, start.Before))}
 	for i := range units {
 		out.Deletes.add(&report.Units[i])
 	}
-	used := slices.DeleteFunc(slices.Clone(report.Units), func(u retention.Unit) bool { return u.Records == 0 })
-	out.OneUnit = units == 0 && len(used) == 1 && !used[0].InBucket
+	out.Deletes.Messages = replica.Count(first, start.Before)
 	if body.All && !body.DryRun {
 		if err := awaitAll(r.Context(), replica, report, trim); err != nil {
 			return nil, err
 		}
 	}
-	if body.DryRun || units == 0 {
+	if body.DryRun || start.Before == 0 {
 		return out, nil
 	}
-	result, err := a.cluster.Propose(r.Context(), &catalog.TrimStream{Stream: stream.Incarnation, Trim: catalog.Trim(trim)})
+	result, err := a.cluster.Propose(r.Context(), command)
 	if err := cmp.Or(err, result.Err()); err != nil {
 		return nil, err
 	}
@@ -109,6 +124,19 @@ func (a retentionAPI) trim(r *Request, stream *catalog.Stream, body TrimRequest)
 		out.Pending = time.Now().After(end) || r.Context().Err() != nil
 	}
 	return out, nil
+}
+
+// exactStart returns the start that deletes the messages from first on that lie before an offset and a time. It is zero if
+// there are none.
+func exactStart(ctx context.Context, replica *replication.Replica, first, offset chunk.Offset, at chunk.Timestamp) (catalog.Trim, error) {
+	if at != math.MaxInt64 && first < offset {
+		since, err := findCommitted(ctx, replica, segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: at})
+		if err != nil {
+			return catalog.Trim{}, err
+		}
+		offset = min(offset, since)
+	}
+	return StartBefore(ctx, replica, first, offset)
 }
 
 // awaitAll checks that a trim covers every message of a report, and waits until those are committed.

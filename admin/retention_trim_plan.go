@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"sort"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -29,16 +30,36 @@ func trimPlanRoute(local *LocalReplicas) Route {
 		if stats.Role != replication.RoleLeading || q.Before > stats.Next {
 			return nil, ErrNotLed
 		}
-		mark := retention.Mark{Offset: q.Before, Time: math.MaxInt64}
-		report, err := await(r.Context(), func(done func(*replication.RetentionReport, error)) {
-			replica.Retention(replication.RetentionQuery{TrimAt: &mark}, done)
-		})
-		if err != nil {
-			return nil, err
-		}
-		trim, _ := retention.TrimUnits(report.Units, mark.Offset, mark.Time)
-		return catalog.Trim(trim), nil
+		return UnitsBefore(r.Context(), replica, q.Before)
 	}))
+}
+
+// UnitsBefore returns the trim of all whole units before a committed offset. It is zero if there are none.
+func UnitsBefore(ctx context.Context, replica *replication.Replica, before chunk.Offset) (catalog.Trim, error) {
+	mark := retention.Mark{Offset: before, Time: math.MaxInt64}
+	report, err := await(ctx, func(done func(*replication.RetentionReport, error)) {
+		replica.Retention(replication.RetentionQuery{TrimAt: &mark}, done)
+	})
+	if err != nil {
+		return catalog.Trim{}, err
+	}
+	trim, _ := retention.TrimUnits(report.Units, mark.Offset, mark.Time)
+	return catalog.Trim(trim), nil
+}
+
+// StartBefore returns the start that deletes a replica's messages from first up to a committed offset. It is zero if there
+// are none.
+func StartBefore(ctx context.Context, replica *replication.Replica, first, before chunk.Offset) (catalog.Trim, error) {
+	if replica.Count(first, before) == 0 {
+		return catalog.Trim{}, nil
+	}
+	// The start needs the time of the last message that goes. An offset gap may lie between that and before.
+	fromLast := sort.Search(int(before-first), func(n int) bool { return replica.Count(before-1-chunk.Offset(n), before) > 0 })
+	newest, err := replica.ExactTimestampAt(ctx, before-1-chunk.Offset(fromLast))
+	if err != nil {
+		return catalog.Trim{}, fmt.Errorf("%w: read the time of the last message that goes: %w", replication.ErrUnavailable, err)
+	}
+	return catalog.Trim{Before: before, Newest: newest}, nil
 }
 
 // PlanTrim asks a stream's leader for the trim of all whole units before a committed offset. It is zero if there are none.

@@ -20,9 +20,9 @@ func streamTrim(t *terminal.Terminal) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "trim NAME --before OFFSET|@TIME | --all", Short: "delete a stream's oldest messages", Args: command.Arguments(1, 1),
 		Long: `Deletes messages before an offset or a time, on all replicas. The message at that position
-and all later ones stay. Messages are deleted in whole units (groups of segments), as in
-retention, and the newest unit stays. So some older messages may remain: millrace stream
-retention NAME lists the units. --all ends the newest unit, and so deletes every message.
+and all later ones stay. No new consumer gets a deleted message, but a running one may finish
+those that are still on disk. Space is freed in whole units (groups of segments), and the newest
+unit stays. --all ends the newest unit, and so frees the space of every message.
 A super stream is trimmed in all partitions, by a time or by --all.
 
 Offsets do not change. Stored offsets stay, but those of deleted messages expire
@@ -48,9 +48,8 @@ after tracking.grace. A replica that is down follows when it returns.`,
 		if err := q.Call(cmd.Context(), "POST", path, body, &trimmed); err != nil {
 			return q.orSuper(cmd.Context(), args[0], err, func(super *admin.SuperStream) error { return q.trimSuper(cmd.Context(), super, body) })
 		}
-		if body.DryRun && !q.dry && trimmed.Deletes.Units > 0 {
-			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], deletionText(trimmed.Deletes))
-			// A trim deletes whole runs of segments, and more of them may be completed during the prompt.
+		if body.DryRun && !q.dry && deletesAny(trimmed) {
+			warning := terminal.Sprintf("This deletes from %s: %s.", args[0], trimText(trimmed.Deletes))
 			// Delete only what the user has seen.
 			body = admin.TrimRequest{BeforeOffset: new(trimmed.FirstOffset)}
 			if all {
@@ -70,7 +69,7 @@ after tracking.grace. A replica that is down follows when it returns.`,
 	return cmd
 }
 
-// oneUnitNote explains why a trim or a limit frees no space.
+// oneUnitNote explains why a limit frees no space.
 const oneUnitNote = "all messages are in one unit (group of segments), and only whole units are deleted; " +
 	"to free its space now, delete them all with millrace stream trim NAME --all"
 
@@ -92,20 +91,27 @@ func parseBefore(text string, all bool) (admin.TrimRequest, error) {
 	return admin.TrimRequest{}, terminal.Usage("--before needs an offset or @TIME").Suggest("--before 5000000", "--before @2026-11-30T10:00:00Z", "--all")
 }
 
+func deletesAny(t admin.Trimmed) bool { return t.Deletes.Messages > 0 || t.Deletes.Units > 0 }
+
+func trimText(g admin.DeletionTotals) string {
+	if g.Units == 0 {
+		return output.Plural(g.Messages, "message") + ", which frees no whole unit yet"
+	}
+	return fmt.Sprintf("%s, which frees %s with %s", output.Plural(g.Messages, "message"), output.Plural(g.Units, "unit"), output.Size(g.UserBytes))
+}
+
 func trimmedText(t admin.Trimmed, all bool) string {
-	what := deletionText(t.Deletes)
+	what := trimText(t.Deletes)
 	first := output.Count(t.FirstOffset)
 	switch {
-	case t.Deletes.Units == 0 && all:
+	case !deletesAny(t) && all:
 		return "nothing to delete: the stream is empty"
-	case t.OneUnit:
-		return "nothing to delete: " + oneUnitNote
-	case t.Deletes.Units == 0:
-		return "nothing to delete: a trim deletes only whole units (groups of segments), and none ends before that position; the first offset is " + first
+	case !deletesAny(t):
+		return "nothing to delete: the first offset is " + first
 	case t.DryRun:
 		return fmt.Sprintf("would delete %s; the first offset would be %s", what, first)
 	case t.Pending:
-		return fmt.Sprintf("the leader will delete %s, as soon as it can; the first offset will be %s", what, first)
+		return fmt.Sprintf("deleted %s as soon as the leader can; the first offset is %s", what, first)
 	}
 	return fmt.Sprintf("deleted %s; the first offset is %s", what, first)
 }

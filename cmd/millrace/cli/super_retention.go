@@ -89,10 +89,10 @@ func (c *confirmedCall) applyTrims(ctx context.Context, name string, trims []par
 		messages += trims[i].Deletes.Messages
 		bytes += trims[i].Deletes.UserBytes
 	}
-	if !slices.ContainsFunc(trims, func(trim partitionTrim) bool { return trim.Deletes.Units > 0 }) {
+	if !slices.ContainsFunc(trims, func(trim partitionTrim) bool { return deletesAny(trim.Trimmed) }) {
 		return nil
 	}
-	warning := terminal.Sprintf("This deletes from %s: %s (%s).", name, output.Plural(messages, "message"), output.Size(bytes))
+	warning := terminal.Sprintf("This deletes from %s: %s, which frees %s.", name, output.Plural(messages, "message"), output.Size(bytes))
 	if all {
 		warning += arrivalsGoToo
 	}
@@ -103,7 +103,7 @@ func (c *confirmedCall) applyTrims(ctx context.Context, name string, trims []par
 		request := admin.TrimRequest{BeforeOffset: &trim.FirstOffset} // only what the user has seen
 		if all {
 			request = admin.TrimRequest{All: true}
-		} else if trim.Deletes.Units == 0 {
+		} else if !deletesAny(trim.Trimmed) {
 			continue
 		}
 		if err := c.Call(ctx, "POST", remote.StreamPath(c.vhost, trim.Stream)+"/trim", request, &trims[i].Trimmed); err != nil {

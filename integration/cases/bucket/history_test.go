@@ -319,8 +319,8 @@ func limitsHistory(t *testing.T, store testStore) {
 
 	parts := s.objectsOf(orders).Parts
 	first := uint64(parts[0].Next)
-	s.run(0, fmt.Sprint("stream trim orders --dry-run --before ", first+1), fmt.Sprint(first, " messages"))
-	s.run(0, fmt.Sprint("stream trim orders --yes --before ", first+1))
+	s.run(0, fmt.Sprint("stream trim orders --dry-run --before ", first+1), fmt.Sprint(first+1, " messages"))
+	s.run(0, fmt.Sprint("stream trim orders --yes --before ", first))
 	s.awaitFirst(first)
 	s.run(0, "tracking get orders billing", "stale")
 	time.Sleep(time.Second) // the grace period

@@ -26,13 +26,20 @@ func (c *conn) deleteBefore(topic string, offset int64) int64 {
 	return c.want(0, deleteRecords(topic, offset)).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0].LowWatermark
 }
 
+// firstOnDisk returns where the oldest unit of a stream begins, which may be in the bucket.
+func firstOnDisk(t *testing.T, n *harness.Node, stream string) int64 {
+	t.Helper()
+	return int64(rig.GetJSON[admin.Retention](t, n, streamPath(stream)+"/retention").FirstOffset)
+}
+
 // wantStart checks each call that shows where partition 0 begins. The partition has a record there.
 func (c *conn) wantStart(topic string, want int64) {
 	c.t.Helper()
 	same(c.t, "the earliest offset", c.offset(topic, earliest), want)
 	same(c.t, "the offset for the time 0", c.offset(topic, 0), want)
 	p := fetched(c.want(0, fetch(topic, want)))[0]
-	same(c.t, "the first record", recordsOf(c.t, p)[0].Offset, want)
+	records := recordsOf(c.t, p) // as on Kafka, a packed batch comes whole
+	same(c.t, "the first batch has the start", records[0].Offset <= want && want <= records[len(records)-1].Offset, true)
 	same(c.t, "the log start offset", p.LogStartOffset, want)
 	if want > 0 {
 		c.want(1, fetch(topic, want-1))
@@ -58,7 +65,7 @@ func TestDeleteRecords_setsAnExactStart(t *testing.T) {
 	same(t, "a lower offset", c.deleteBefore("orders", 1), 2)
 	c.want(1, deleteRecords("orders", 6))
 	c.want(1, deleteRecords("orders", earliest))
-	same(t, "another port's messages", len(rig.Messages(t, rig.Dial(t, n), "orders-0", 0, 5)), 5)
+	same(t, "another port's messages", len(rig.Messages(t, rig.Dial(t, n), "orders-0", 0, 5)), 3)
 
 	offsets := make([]int64, 49)
 	offsets[0] = 3
@@ -103,7 +110,7 @@ func TestDeleteRecords_aRewindEndsAtTheStart(t *testing.T) {
 	hidden := time.UnixMilli(c.search("orders", 0).Timestamp).UTC().Format(time.RFC3339Nano)
 	for _, start := range []int64{5, 105} { // before and after the first trim
 		c.deleteBefore("orders", start)
-		rig.Eventually(t, "the units are gone", func() bool { return int64(describe(t, n, "orders-0").FirstOffset) > start-100 })
+		rig.Eventually(t, "the units are gone", func() bool { return firstOnDisk(t, n, "orders-0") > start-100 })
 		for _, to := range []string{"first", "@" + hidden} {
 			c.want(0, commit("billing", "orders", 300))
 			run(t, n, "tracking set orders billing --yes "+to)
@@ -213,11 +220,12 @@ func TestDeleteRecords_freesWholeUnits(t *testing.T) {
 			same(t, "the low watermark", dial(t, cluster.Others(leader)[0]).deleteBefore(topic, start), start)
 			for _, n := range cluster.Nodes {
 				dial(t, n).wantStart(topic, start)
+				same(t, "R6: the stream port's first offset", rig.Messages(t, rig.Dial(t, n), topic+"-0", 0, uint64(start)+1)[0].Offset, uint64(start))
 			}
 		}
 	}
 	for _, topic := range topics {
-		rig.Eventually(t, "the older units of "+topic+" are gone", func() bool { return describe(t, cluster.Leader(topic+"-0"), topic+"-0").FirstOffset > 500 })
+		rig.Eventually(t, "the older units of "+topic+" are gone", func() bool { return firstOnDisk(t, cluster.Leader(topic+"-0"), topic+"-0") > 500 })
 	}
 	leader := cluster.Leader("local-0")
 	dial(t, leader).deleteBefore("local", 595)

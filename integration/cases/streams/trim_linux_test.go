@@ -9,7 +9,7 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// Units that end while the command waits for the name must stay, although they are before the time.
+// Messages that arrive while the command waits for the name must stay, although they are before the time.
 func TestTrim_deletesWhatThePromptShowed(t *testing.T) {
 	t.Parallel()
 	r, units := trimmable(t, harness.Start(t))
@@ -21,5 +21,5 @@ func TestTrim_deletesWhatThePromptShowed(t *testing.T) {
 	if code, ok := x.Exit(rig.UsableWithin); !ok || code != 0 {
 		t.Fatalf("exit code %d, ended %t:\n%s", code, ok, x.Shown())
 	}
-	wantTrimmed(r, units[len(units)-1].FirstOffset)
+	wantTrimmed(r, units[len(units)-1].NextOffset)
 }
