@@ -80,6 +80,7 @@ func (r *rewinder) rewind(c *Contents) {
 		return
 	}
 	c.Extent = r.kept.Extent()
+	c.Starts = c.Starts.Until(r.until)
 	c.RewindOffsets()
 	var sequences []Sequence
 	for _, s := range c.Sequences {

@@ -61,6 +61,8 @@ type Plan struct {
 	// Offsets and Mirror are set by Scan too. Mirror means that the stream was one.
 	Offsets Offsets
 	Mirror  bool
+	// Starts name the deleted messages among those that Scan passes on. It sets them before the first chunk.
+	Starts archive.Starts
 
 	// accepted are the ranges that the operator has accepted as lost, and skipped those that Scan could not read.
 	accepted chunk.Holes

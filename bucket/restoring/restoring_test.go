@@ -155,6 +155,7 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 	if isRestorePoint && next > 0 {
 		end.Description.Gaps = f.skips
 		end.Description.Checkpoint = f.checkpoint
+		end.Description.Starts.Kafka = archive.Start{Before: next, Newest: f.timeOf(next - 1)} // the consumer deletes what it has read
 		end.Offsets = []archive.Offset{{ConsumerName: "reader", Offset: next - 1}}
 		end.Sequences = []archive.Sequence{{PublisherName: "idle", Sequence: 77, LSN: 1}, {PublisherName: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}
 		end.Description.LogFirst = f.logFirst

@@ -80,14 +80,15 @@ type Rewind struct {
 // LimitOffsets makes Scan return no stored offset that is above the consumer's offset at a time.
 func (p *Plan) LimitOffsets(at chunk.Timestamp) { p.offsetsUntil = at }
 
-// limitedOffsets returns the stored offsets to restore in place of those of the chosen restore point, and sets p.Offsets.
-func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]archive.Offset, error) {
+// limitOffsets gives the chosen restore point's contents the stored offsets to restore, and sets p.Offsets. If those
+// come from an earlier restore point, so do the starts, or they would hide what the rewound consumers must repeat.
+func (p *Plan) limitOffsets(ctx context.Context, chosen *archive.Contents) error {
 	if len(chosen.Offsets) == 0 {
-		return nil, nil
+		return nil
 	}
 	aligned, alignedFirst, err := p.alignedPoint(ctx, chosen)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	earlier := archive.Lower(chosen.Offsets, aligned.Offsets, p.first)
 	limited := aligned.Checkpoint.Rewind(earlier, p.first)
@@ -101,7 +102,11 @@ func (p *Plan) limitedOffsets(ctx context.Context, chosen *archive.Contents) ([]
 			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Consumer(), from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
 		}
 	}
-	return limited, nil
+	if p.Offsets.Earlier || p.Offsets.Checkpoint {
+		chosen.Starts = aligned.Starts
+	}
+	chosen.Offsets = limited
+	return nil
 }
 
 // alignedPoint returns the last restore point up to the time of LimitOffsets, or empty contents, and the stream's first

@@ -51,6 +51,9 @@ func TestAlign(t *testing.T) {
 		if c.Next != 10 || c.Offsets[0].Offset != row.offset || len(aligned.Behind) != row.behind || len(p.Offsets.Overtaken) != row.overtaken {
 			t.Errorf("%s: messages up to %d, %v and %+v", name, c.Next, c.Offsets, aligned)
 		}
+		if start, resumes := c.Starts.Kafka.Before, c.Offsets[0].ResumesAt(); max(start, c.First) != resumes {
+			t.Errorf("R6: %s: the stream starts at %d, and its consumer resumes at %d", name, start, resumes)
+		}
 	}
 }
 

@@ -44,7 +44,12 @@ func (p *Plan) savedState(ctx context.Context) (_ *archive.Contents, err error) 
 	if point.err != nil {
 		return nil, p.withEarlier(point.err)
 	}
-	point.Offsets, err = p.limitedOffsets(ctx, point.Contents)
+	err = p.limitOffsets(ctx, point.Contents)
+	point.Starts = point.Starts.Until(p.bounds.Until)
+	if p.Basis == NewStream { // its consumers begin at its first message
+		point.Starts = archive.Starts{}
+	}
+	p.Starts = point.Starts
 	p.Mirror = point.Checkpoint != nil
 	point.Checkpoint = nil // the restored stream is an ordinary one
 	return point.Contents, err
@@ -92,6 +97,7 @@ func (s *pass) take(o *piece, c content) (more bool, _ error) {
 		return false, c.err
 	case s.Basis == NoRestorePoint:
 		s.state = &archive.Contents{Description: c.Description}
+		s.state.Starts = archive.Starts{} // they count only with stored offsets, and a part has none
 	}
 	for _, one := range c.chunks {
 		switch {

@@ -15,9 +15,10 @@ import (
 type earlyOffsets map[chunk.Incarnation]*streamOffsets
 
 type streamOffsets struct {
-	known bool
-	list  []archive.Offset
-	first chunk.Offset // of the stream at that time
+	known  bool
+	list   []archive.Offset
+	first  chunk.Offset   // of the stream at that time
+	starts archive.Starts // from before list
 	// checkpointed means that list is a mirror's complete checkpoint.
 	checkpointed bool
 }
@@ -51,7 +52,8 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 		if err == nil {
 			checkpoint := point.Description.Checkpoint
 			*early[stream.Incarnation] = streamOffsets{
-				known: true, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, checkpointed: checkpoint.Complete(),
+				known: true, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, starts: stream.Starts,
+				checkpointed: checkpoint.Complete(),
 			}
 		}
 		return nil
@@ -69,6 +71,19 @@ func (e earlyOffsets) lower(stream *backup.Stream, newest []archive.Offset, firs
 		return archive.Lower(newest, early.list, first)
 	}
 	return newest
+}
+
+// starts returns the starts that go with the result of lower. They were read before those offsets, so they hide no record
+// that a rewound consumer needs. The caller has read stream before the newest offsets.
+func (e earlyOffsets) starts(stream *backup.Stream) archive.Starts {
+	switch early := e[stream.Incarnation]; {
+	case e == nil:
+	case early == nil:
+		return archive.Starts{}
+	case early.known:
+		return early.starts
+	}
+	return stream.Starts
 }
 
 // aligns reports whether a stream's saved offsets are no newer than any saved stream. A mirror needs a complete

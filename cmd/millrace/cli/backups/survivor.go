@@ -88,6 +88,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 	saved.Next = w.Next()
 	saved.RewindOffsets()
 	point.Offsets = saved.Offsets
+	point.Description.Starts = s.early.starts(stream)
 	point.Description.MayLack = v.mayLack(w.Next())
 	return finishExport(w, point, buffer, file)
 }
