@@ -29,6 +29,8 @@ type streamAudit struct {
 	liftMaxAge         bool         // the operator allows that
 	mayDefer           bool         // see promotion.mayDefer
 	trimmed            chunk.Offset // see inspection
+	readable           chunk.Offset // the first offset that the promoted stream would show without trimmed
+	takesTrims         bool         // see inspection
 	skipped            uint64       // see worker.countSkipped
 	// rehearsing means that the source's consumers still run. copied are their offsets as the feed has stored them last.
 	rehearsing bool
@@ -41,6 +43,7 @@ type streamAudit struct {
 type logState struct {
 	first, next chunk.Offset
 	offsets     storedOffsets
+	starts      catalog.Starts // only of a Millrace source
 }
 
 // expiringRange is the start of a log that retention deletes.
@@ -66,7 +69,7 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 	if a.asked {
 		a.ends()
 	}
-	a.revived()
+	a.trims()
 	a.offsets()
 	lifts = a.retention()
 	return a.findingList, lifts
@@ -75,7 +78,7 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 func (a *streamAudit) ends() {
 	at := qualifiedNameOf(a.stream)
 	switch {
-	case a.there.first >= a.here.first:
+	case max(a.there.first, a.there.starts.Higher().Before) >= a.here.first:
 	case a.here.first <= a.stream.Trim.Before:
 		a.add(Noted, KindRetention, at, "it lacks the offsets %d to %d, which were trimmed here", a.there.first, a.here.first-1)
 	default:
@@ -98,12 +101,17 @@ func (a *streamAudit) ends() {
 	}
 }
 
-// revived names the trimmed messages that consumers can read again. A mirror follows no trim, because that may have
-// been the disaster.
-func (a *streamAudit) revived() {
-	if end := min(a.trimmed, a.here.next); a.here.first < end {
-		a.add(Noted, KindRetention, qualifiedNameOf(a.stream), "it still has the offsets %d to %d, which the source has trimmed; millrace stream trim with --before %d deletes them here",
-			a.here.first, end-1, end)
+// trims names the messages that only the source has trimmed. A planned switch deletes them here. Other promotions let
+// consumers read them again, because the trim may have been the disaster.
+func (a *streamAudit) trims() {
+	at := qualifiedNameOf(a.stream)
+	switch first, end := max(a.here.first, a.readable), min(a.trimmed, a.here.next); {
+	case first >= end:
+	case a.takesTrims:
+		a.add(Noted, KindRetention, at, "the switch deletes its offsets %d to %d, which the source has trimmed; to keep them, export the stream first", first, end-1)
+	default:
+		a.add(Noted, KindRetention, at, "it still has the offsets %d to %d, which the source has trimmed; millrace stream trim with --before %d deletes them here",
+			first, end-1, end)
 	}
 }
 

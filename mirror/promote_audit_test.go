@@ -96,7 +96,7 @@ func TestStreamAudit(t *testing.T) {
 			a.liftMaxAge = true
 		}, []string{"note retention: keeps 3 messages", "refuses retention: max-length-bytes deletes 7 messages"}},
 	} {
-		a := &streamAudit{stream: &catalog.Stream{}, asked: true, here: logState{10, 20, storedOffsets{"c": 14}}, there: logState{10, 20, storedOffsets{"c": 14}}}
+		a := &streamAudit{stream: &catalog.Stream{}, asked: true, here: logState{first: 10, next: 20, offsets: storedOffsets{"c": 14}}, there: logState{first: 10, next: 20, offsets: storedOffsets{"c": 14}}}
 		c.change(a)
 		got, lifts := a.run()
 		wantFindings(t, name, got, c.want...)

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -26,6 +27,8 @@ type inspection struct {
 	// Rehearsing asks only for the differences in stored offsets that copying will not end.
 	Rehearsing bool `json:",omitempty"`
 
+	// TakesTrims means that the mirror gets the trims of its source.
+	TakesTrims bool `json:",omitempty"`
 	Findings   findingList
 	CaughtUpAt time.Time `json:"LevelAt"`
 }
@@ -51,13 +54,10 @@ func (s *Service) serveInspection(r *admin.Request) (any, error) {
 // asking bounds only the requests to the source.
 func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error) {
 	in := m.Inspection
-	a := &streamAudit{stream: w.stream, liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
+	a := &streamAudit{stream: w.current(), liftMaxAge: in.LiftMaxAge, asked: in.Ask && w.copies(), fromRabbit: w.source != nil && w.source.rabbit != nil}
 	a.trimmed = in.Trimmed
 	a.mayDefer = in.MayDefer
 	a.rehearsing = in.Rehearsing
-	if stream, ok := w.parts.Cluster.View().Incarnation(w.stream.Incarnation); ok {
-		a.stream = stream // a worker outlives a change of limits
-	}
 	if m.Force && a.asked {
 		a.asked = w.compare(asking) == nil
 	}
@@ -78,6 +78,9 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 		default:
 			return err
 		}
+	}
+	if m.Starts, err = w.planStarts(ctx, a, m); err != nil {
+		return err
 	}
 	in.CaughtUpAt = w.seen().caughtUpAt
 	in.Findings, m.Lift = a.run()
@@ -173,7 +176,8 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 		if err != nil {
 			return there, err
 		}
-		there = logState{point.Description.First, point.Description.Next, storedOffsets{}}
+		there = logState{first: point.Description.First, next: point.Description.Next, offsets: storedOffsets{}}
+		there.starts = backup.StartsOf(point.Description.Starts)
 		for _, o := range point.Offsets {
 			there.offsets[o.ConsumerName] = o.Offset
 		}

@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/client"
 )
 
 // managedRecords is a partition whose records a tool deletes. Its only producer is idempotent, so each record's number is
@@ -125,9 +127,35 @@ func (m *managedRecords) check(c *kafkaConn) (answered bool) {
 		}
 	}
 	if doomed < m.stored.Load() {
+		m.checkStreamPort(deleted, began)
 		_, answered = m.read(c, doomed)
 	}
 	return answered
+}
+
+// checkStreamPort checks where a new subscription begins. A fault may keep it from getting anything.
+func (m *managedRecords) checkStreamPort(deleted int64, began time.Time) {
+	k := m.app
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+	defer cancel()
+	c, err := client.Dial(ctx, k.config(ctx, kafkaMachine))
+	if err != nil {
+		return
+	}
+	defer c.Abort()
+	var first int64
+	subscription := client.ConsumerConfig{Stream: partitionName(managedTopic, int(m.partition.number)), Offset: client.First()}
+	err = receive(ctx, c, subscription, func(d *client.Delivery) bool {
+		first = int64(d.Header.BaseOffset)
+		return false
+	})
+	if err != nil {
+		return
+	}
+	k.events.add("subscriptions after deletions", 1)
+	if returned := first < deleted && k.calm.since(began); returned || first > m.doomed.Load() {
+		k.fail("K16: the stream port begins %v at %d, but its calls allow only %d to %d", m.partition, first, deleted, m.doomed.Load())
+	}
 }
 
 // read checks the records of one Fetch, and returns the offset after them.

@@ -14,6 +14,7 @@ import (
 //	change SITE COMMAND…           runs a command that changes definitions, and may fail
 //	run SITE CODE COMMAND… ["TEXT"] runs a command, and checks its exit code and output; FROM names the other site
 //	create|delete|publish STREAM   on the primary; publish also stores an offset
+//	trim STREAM                    deletes its oldest message on the primary
 //	sync                           lets the feed read its source, and compares the sites
 //	restart SITE                   kills and starts the leader of its metadata
 //	detach                         deletes the feed, and creates it again later
@@ -30,7 +31,7 @@ import (
 //	wait DURATION                  lets time pass
 //	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
-// The steps of workload.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
+// The steps of workload.go and sites_starts.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
 // With pack too, that topic packs their batches.
 // Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
@@ -45,6 +46,7 @@ type sites struct {
 	distance         time.Duration
 	backup           backup
 	witnesses        []witness // or nil
+	worker           purgingWorker
 	model
 }
 
@@ -81,6 +83,8 @@ func (p *sites) do(s step) {
 		p.delete(streamName(s.words[0]))
 	case "publish":
 		p.publish(streamName(s.words[0]))
+	case "trim":
+		p.trim(streamName(s.words[0]))
 	case "sync":
 		p.sync()
 	case "restart":
@@ -115,7 +119,7 @@ func (p *sites) do(s step) {
 	case "takeover":
 		p.takeOver()
 	default:
-		p.fail("the script has an unknown step: %s", s.line)
+		p.doForWorker(s)
 	}
 }
 

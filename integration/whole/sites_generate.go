@@ -41,6 +41,9 @@ func GenerateSites(seed uint64) Script {
 	g.add("distance", distance)
 	g.traffic(limit)
 	g.add("follow")
+	if seed%3 == 0 {
+		g.add("publish /:orders\ntrim /:orders")
+	}
 	streams := 1
 	recovery := g.IntN(siteMoves)
 	for move := range siteMoves {

@@ -62,11 +62,23 @@ func (p *sites) follow(flags string) {
 	p.synced = false
 }
 
-// swap makes the promoted standby the primary. It has kept the streams that the old one had deleted.
+// swap makes the promoted standby the primary. Unless that was planned, it has kept what the old one had deleted or trimmed.
 func (p *sites) swap(forced bool) {
 	p.primary, p.standby = p.standby, p.primary
-	for _, s := range p.streams {
-		s.deleted = false
+	for name, s := range p.streams {
+		_, exists := p.view(p.primary).Stream(name.split())
+		switch vhost, _ := name.split(); {
+		case forced || vhost == p.promoted:
+			s.deleted = false
+		case s.deleted && exists:
+			p.fail("R6: a switch has brought %s back", name)
+		case s.deleted:
+			p.succeed(p.primary, "stream undelete "+name.arguments())
+			s.deleted = false
+		default:
+			s.messages = s.messages[s.trimmed:]
+		}
+		s.trimmed = 0
 	}
 	p.promoted = ""
 	p.checkStreams(forced)
@@ -175,8 +187,8 @@ func (p *sites) switchOver() {
 		}
 	}
 	for name, s := range p.streams {
-		if _, stream := name.split(); s.deleted && !regexp.MustCompile(stream+` .*no longer has it`).MatchString(got.text) {
-			p.fail("R3: a switch brings %s back in silence: %v", name, got)
+		if _, stream := name.split(); s.deleted && !regexp.MustCompile(stream+` .*the switch deletes it`).MatchString(got.text) {
+			p.fail("R3: a switch deletes %s in silence: %v", name, got)
 		}
 		if p.isWritable(name) && !p.describe(p.primary, name).Mirror {
 			p.fail("R3: both sites take messages for %s", name)

@@ -40,6 +40,7 @@ func (n streamName) path() string {
 // streamModel is what a stream must hold.
 type streamModel struct {
 	messages []message // the consumer has stored the offset of the last one
+	trimmed  int       // so many of the oldest are deleted on the primary, but not on the standby
 	deleted  bool      // on the primary, so only the standby has it
 }
 
@@ -60,6 +61,16 @@ func (p *sites) delete(name streamName) {
 		p.sync()
 		p.succeed(p.primary, "stream delete --yes "+name.arguments())
 		p.streams[name].deleted = true
+		p.synced = false
+	}
+}
+
+// trim keeps the last message, whose offset the consumer has stored.
+func (p *sites) trim(name streamName) {
+	if s := p.streams[name]; p.isWritable(name) && s.trimmed+1 < len(s.messages) {
+		p.sync() // a mirror can't copy what has left the disk
+		s.trimmed++
+		p.succeed(p.primary, fmt.Sprint("stream trim --yes ", name.arguments(), " --before ", s.messages[s.trimmed].offset))
 		p.synced = false
 	}
 }
@@ -137,8 +148,8 @@ func (p *sites) checkStreams(forced bool) {
 		if want.deleted {
 			continue
 		}
-		if got := p.read(p.primary, name); !slices.Equal(got, want.messages) || p.describe(p.primary, name).Mirror {
-			p.fail("R3: %s is read-only, or has %v in place of %v", name, got, want.messages)
+		if got := p.read(p.primary, name); !slices.Equal(got, want.messages[want.trimmed:]) || p.describe(p.primary, name).Mirror {
+			p.fail("R3: %s is read-only, or has %v in place of %v", name, got, want.messages[want.trimmed:])
 		}
 		if len(want.messages) == 0 {
 			continue

@@ -334,7 +334,7 @@ func TestSwitch_forcedReturnUsesNoOffsetTwice(t *testing.T) {
 	}
 }
 
-// A switch keeps a raised replication factor and trims nothing. The switch back accepts the old site's own trim.
+// A switch keeps a raised replication factor, and applies the source's trim. The switch back has nothing to say about that.
 func TestSwitch_keepsReplicasAndNamesTrimmedMessages(t *testing.T) {
 	t.Parallel()
 	a, b := rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.StartCluster(t, 3).Nodes[0]}
@@ -351,9 +351,9 @@ func TestSwitch_keepsReplicasAndNamesTrimmedMessages(t *testing.T) {
 	a.Run("stream trim s --before 10 --yes")
 
 	b.Expect(0, "offsets 0 to 9, which the source has trimmed", "mirror switch dr")
-	same(t, "R3: the messages", len(messages(b, "s", 20)), 20)
+	same(t, "R6: the messages", len(messages(b, "s", 20)), 10)
 	rig.Eventually(t, "it has three replicas", func() bool { return len(describe(b, "s").Replicas) == 3 })
 	a.Run("mirror create back", from(b))
 	a.Expect(0, "it has 1 replica, and its source 3", "mirror switch back --dry-run")
-	a.Expect(0, "offsets 0 to 9, which were trimmed here", "mirror switch back")
+	same(t, "a finding about the trim", strings.Contains(a.Run("mirror switch back"), "trimmed"), false)
 }
