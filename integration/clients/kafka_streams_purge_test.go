@@ -28,17 +28,34 @@ const (
 // wantRepartitionBounded waits, under load, until no node keeps more than a third of what the topic has received.
 func (r *streamsRun) wantRepartitionBounded() {
 	r.t.Helper()
+	r.wantRepartitionBoundedOn(r.nodes, "node")
+}
+
+func (r *streamsRun) wantRepartitionBoundedOn(nodes []countingNode, kind string) {
+	r.t.Helper()
 	var written int64
 	var kept []int64
 	rig.Retry(r.t, countedWithin, func() error {
 		written = int64(r.producer.sent()) * repartitionRecordBytes
-		kept = r.repartitionBytes()
+		kept = r.repartitionBytes(nodes)
 		if written < 3*repartitionBytesMax || slices.Min(kept) == 0 || slices.Max(kept) > repartitionBytesMax {
 			return fmt.Errorf("the nodes keep %v of the %d bytes of %s, want at most %d", kept, written, repartitionTopic, repartitionBytesMax)
 		}
 		return nil
 	})
-	r.t.Logf("FIGURE %s: a node keeps at most %.1f MB of the repartition topic's %.1f MB", r.t.Name(), rig.MB(slices.Max(kept)), rig.MB(written))
+	r.t.Logf("FIGURE %s: a %s keeps at most %.1f MB of the repartition topic's %.1f MB", r.t.Name(), kind, rig.MB(slices.Max(kept)), rig.MB(written))
+}
+
+// awaitPurgeBeyondEnd waits until records that are yet to come have left the disks, in each partition.
+func (r *streamsRun) awaitPurgeBeyondEnd() {
+	r.t.Helper()
+	for partition := range streamsPartitions {
+		path := fmt.Sprint("/api/v1/streams/%2F/", repartitionTopic, "-", partition)
+		end := rig.GetJSON[admin.Stream](r.t, r.millrace.Nodes[0], path).NextOffset
+		rig.Within(r.t, "the application purges the records of an outage", countedWithin, func() bool {
+			return rig.GetJSON[admin.Retention](r.t, r.millrace.Nodes[0], path+"/retention").FirstOffset > end
+		})
+	}
 }
 
 // wantRepartitionPurged waits until each partition of an idle application's topic starts at its end.
@@ -51,7 +68,7 @@ func (r *streamsRun) wantRepartitionPurged() {
 		if err := errors.Join(startsErr, endsErr); err != nil {
 			return err
 		}
-		if kept := r.repartitionBytes(); starts != ends || slices.Max(kept) > repartitionBytesMax {
+		if kept := r.repartitionBytes(r.nodes); starts != ends || slices.Max(kept) > repartitionBytesMax {
 			return fmt.Errorf("%s starts at %v and ends at %v, and the nodes keep %v bytes", repartitionTopic, starts, ends, kept)
 		}
 		r.t.Logf("FIGURE %s: the repartition topic starts at its end, %v", r.t.Name(), ends)
@@ -76,8 +93,8 @@ func (r *streamsRun) repartitionOffsets(timestamp int64) (offsets [streamsPartit
 }
 
 // repartitionBytes returns the size of the topic's files on each node.
-func (r *streamsRun) repartitionBytes() (sizes []int64) {
-	for _, n := range r.nodes {
+func (r *streamsRun) repartitionBytes(nodes []countingNode) (sizes []int64) {
+	for _, n := range nodes {
 		var size int64
 		for partition := range streamsPartitions {
 			files, err := filepath.Glob(r.filesOf(n, fmt.Sprint(repartitionTopic, "-", partition)))

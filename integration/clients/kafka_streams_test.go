@@ -99,6 +99,30 @@ func TestKafkaStreams_switch(t *testing.T) {
 	r.wantRepartitionPurged()
 }
 
+// The application purges records that a stopped standby has not copied. The standby must step over them, and free its own
+// units. A switch then shows that it lacks nothing else.
+func TestKafkaStreams_standby(t *testing.T) {
+	r := startStreamsRun(t, platformWithStandby)
+	r.sites.createFeed("dr").Run("mirror status --wait dr")
+	standby := r.sites.standby
+	for range 2 {
+		for _, n := range standby.Nodes {
+			n.Kill()
+		}
+		r.awaitPurgeBeyondEnd()
+		standby.Restart(standby.Nodes...)
+		awaitHealthyCluster(t, standby)
+		rig.Site{T: t, Node: standby.Nodes[0]}.Run("mirror status --wait dr") // it fails for a halted mirror
+		r.wantRepartitionBounded()
+		r.wantRepartitionBoundedOn(millraceNodes(t, standby).nodes, "standby node")
+	}
+	r.sites.swap("dr")
+	r.use(r.sites.primary)
+	r.awaitSharedWork("the switch")
+	r.finish()
+	r.wantRepartitionPurged()
+}
+
 // Millrace has no transactions. The application must end with a clear error, and not hang or run without them.
 func TestKafkaStreams_exactlyOnce(t *testing.T) {
 	application := installStreams(t)
