@@ -35,7 +35,8 @@ const (
 	// the memory of a chunk.
 	timeReadsMax = 4
 	// estimatesMax estimated spans without a match end a search, which could otherwise download a whole history.
-	// Only the first and the last of a search can lack a match although their estimate is right.
+	// That takes old records in the parts of an older release. Of later parts, only a search's first and last one can
+	// lack a match.
 	estimatesMax = 3
 )
 

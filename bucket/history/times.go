@@ -13,9 +13,10 @@ import (
 	"github.com/millrace/millrace/segstore/recordtime"
 )
 
-// This file finds the parts that may have a record with a given timestamp. Each key has its part's highest one. Those
-// come in any order, so a search can't bisect the keys. It lists them page by page, and the node remembers the highest
-// time of each full page. Later searches then list one or two pages, however long the history is.
+// This file finds the parts that may have a record with a given timestamp. A part's highest one is in its
+// layout.TimeNote, or else close to the time in its key. Those come in any order, so a search can't bisect the keys. It
+// lists them page by page, and the node remembers the highest time of each full page. Later searches then list one or
+// two pages, however long the history is.
 
 // timePage stands for the parts of one list request, which have no gap.
 type timePage struct {
@@ -70,7 +71,7 @@ func (h *Stream) FindTimeSpan(ctx context.Context, from, below chunk.Offset, t c
 	l := labelOf(s)
 	for from = h.times.skip(l, from, t); from < below; from = h.times.skip(l, from, t) {
 		folder, err := h.service.folder(s)
-		var parts []layout.Part
+		var parts []timedPart
 		var more bool
 		if err == nil {
 			parts, more, err = h.service.cache.listPage(ctx, folder, l, from, below)
@@ -83,13 +84,13 @@ func (h *Stream) FindTimeSpan(ctx context.Context, from, below chunk.Offset, t c
 			switch {
 			case p.First > from:
 				return segstore.TimeSpan{From: from, Next: min(p.First, below)}, true, nil
-			case p.Highest() >= t:
-				return segstore.TimeSpan{From: from, Next: min(p.Next, below), Estimated: p.Skew == 0}, true, nil
+			case p.highest >= t:
+				return segstore.TimeSpan{From: from, Next: min(p.Next, below), Estimated: !p.noted}, true, nil
 			case p.Next >= below:
 				return segstore.TimeSpan{}, false, nil
 			}
 			from = p.Next
-			page.highest = max(page.highest, p.Highest())
+			page.highest = max(page.highest, p.highest)
 		}
 		if !more || len(parts) == 0 {
 			return segstore.TimeSpan{From: from, Next: below}, true, nil
@@ -100,10 +101,41 @@ func (h *Stream) FindTimeSpan(ctx context.Context, from, below chunk.Offset, t c
 	return segstore.TimeSpan{}, false, nil
 }
 
-func (c *cache) listPage(ctx context.Context, folder objects.Store, l label, from, below chunk.Offset) (_ []layout.Part, more bool, _ error) {
+// timedPart is a part with the highest timestamp of its records. Unless that is noted, it is the part's Time.
+type timedPart struct {
+	layout.Part
+	highest chunk.Timestamp
+	noted   bool
+}
+
+func (c *cache) listPage(ctx context.Context, folder objects.Store, l label, from, below chunk.Offset) (page []timedPart, more bool, _ error) {
 	if err := enter(ctx, c.requests); err != nil {
 		return nil, false, err
 	}
 	defer func() { <-c.requests }()
-	return listAll(c.settledBelow(ctx, l, below), folder, l.stream, from, pageKeysMax)
+	ctx = c.settledBelow(ctx, l, below)
+	parts, more, err := listAll(ctx, folder, l.stream, from, pageKeysMax)
+	if err != nil || len(parts) == 0 {
+		return nil, false, err
+	}
+	notes := map[layout.PartID]chunk.Timestamp{}
+	for object, err := range folder.List(ctx, layout.TimesOf(l.stream), layout.TimesAfter(l.stream, from), 0) {
+		if err != nil {
+			return nil, false, err
+		}
+		if object.Key > layout.TimesAfter(l.stream, parts[len(parts)-1].Next) {
+			break
+		}
+		if note, ours := layout.ParseTimeNote(object.Key); ours {
+			notes[note.Of] = note.Highest
+		}
+	}
+	for _, p := range parts {
+		highest, noted := notes[p.ID()]
+		if !noted {
+			highest = p.Time
+		}
+		page = append(page, timedPart{Part: p, highest: highest, noted: noted})
+	}
+	return page, more, nil
 }

@@ -9,10 +9,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// putKey adds a part of which only the key is real. Its chunks were stored at the time 1000.
+// putKey adds a part of which only the key is real. Its chunks were stored from the time 900 to 1000.
 func (w *world) putKey(first, next chunk.Offset, epoch chunk.Epoch, highest chunk.Timestamp) {
 	p := layout.Part{Stream: incarnation, First: first, Next: next, Time: 1000, Epoch: epoch, Seal: layout.Seal{Size: 1}}
-	p.SetHighest(highest)
+	if note, needed := layout.NoteFor(p, 900, highest); needed {
+		w.must(w.Put(w.Context(), cluster+"/"+note.Key(), []byte{0}))
+	}
 	w.must(w.Put(w.Context(), keyOf(p), []byte{0}))
 	w.known.Store(streamWith(0, next))
 }
@@ -29,7 +31,7 @@ func TestFindTimeSpan(t *testing.T) {
 	inWorld(t, 1<<20, func(w *world) {
 		w.putKey(0, 10, 1, 500)
 		w.putKey(10, 20, 1, 3000)
-		w.putKey(20, 30, 1, 1000) // as of an older release
+		w.putKey(20, 30, 1, 950)  // it has no note
 		w.putKey(30, 40, 1, 9000) // a later leader has given these offsets to other records
 		w.putKey(30, 45, 2, 700)
 		w.putKey(50, 60, 2, 4000)
@@ -58,7 +60,7 @@ func TestFindTimeSpan_listsALongHistoryOnce(t *testing.T) {
 		before := w.requests()
 		w.wantSpan(7, parts, 2000+parts-1, last)
 		w.wantSpan(0, parts, 4900, segstore.TimeSpan{From: early, Next: early + 1})
-		if lists := w.requests() - before; lists != 2 || w.store.Requests[objects.Get].Load() > 0 {
+		if lists := w.requests() - before; lists != 4 || w.store.Requests[objects.Get].Load() > 0 {
 			t.Errorf("two searches have made %d requests", lists)
 		}
 		w.wantSpan(early+1, parts, 4900, segstore.TimeSpan{From: 2900, Next: 2901})

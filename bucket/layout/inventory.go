@@ -13,6 +13,7 @@ import (
 type Inventory struct {
 	Claims    []catalog.Claim
 	Manifests []Manifest
+	Times     []TimeNote
 	// Flawed lists the manifests that can't be read, and Foreign the keys that Millrace does not write.
 	Flawed  []Flaw
 	Foreign []string
@@ -74,6 +75,11 @@ func (v *Inventory) Add(key string, size int64) {
 			if sound(m.Seal, &v.Flawed) {
 				v.Manifests = append(v.Manifests, m)
 			}
+			return
+		}
+	case TimesPrefix:
+		if n, ok := ParseTimeNote(key); ok {
+			v.Times = append(v.Times, n)
 			return
 		}
 	case LeftPrefix:

@@ -56,25 +56,12 @@ type Part struct {
 	Digest      chunk.Digest    // the log's running digest at Next
 	Epoch       chunk.Epoch     // of the leader that wrote it
 	Seal
-	// Skew is how far the highest timestamp of the part's records lies after Time. It is 0 in the parts of releases
-	// that did not note it. Use Highest and SetHighest.
-	Skew int64
 }
-
-// Highest returns the highest of the records' own timestamps, or 0 if all are negative.
-func (p Part) Highest() chunk.Timestamp { return p.Time + chunk.Timestamp(p.Skew) }
-
-// SetHighest must follow the last change of Time.
-func (p *Part) SetHighest(t chunk.Timestamp) { p.Skew = int64(max(t, 0) - p.Time) }
 
 // Key returns the part's key.
 func (p Part) Key() string {
-	key := fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%020d-%s",
+	return fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%020d-%s",
 		PartsOf(p.Stream), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.Epoch, p.text())
-	if p.Skew == 0 {
-		return key
-	}
-	return fmt.Sprintf("%s-%020d", key, p.Highest())
 }
 
 // PartsOf returns the prefix of a stream's parts.
@@ -149,9 +136,6 @@ func ParsePart(key string) (Part, bool) {
 	p := Part{
 		Stream: chunk.Incarnation(f.hex()), Next: chunk.Offset(f.count()), First: chunk.Offset(f.count()), Time: chunk.Timestamp(f.millis()),
 		Totals: catalog.Totals{Bytes: f.count(), Messages: f.count()}, Digest: chunk.Digest(f.hex()), Epoch: chunk.Epoch(f.count()), Seal: f.seal(),
-	}
-	if f.rest != "" {
-		p.SetHighest(chunk.Timestamp(f.count()))
 	}
 	return p, p.First < p.Next && p.Key() == key
 }

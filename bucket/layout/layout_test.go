@@ -2,7 +2,6 @@ package layout
 
 import (
 	"fmt"
-	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -28,7 +27,7 @@ func TestKeys_golden(t *testing.T) {
 	}
 	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
 	want := []any{
-		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}, 0}},
+		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}}},
 		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
 		[]catalog.Claim{{Serial: 7, Random: 0xff}},
@@ -38,25 +37,6 @@ func TestKeys_golden(t *testing.T) {
 	}
 	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
 		t.Error("a list does not find the part or the restore point")
-	}
-}
-
-// A part's key ends with the highest timestamp of its records, unless that is the time of its last chunk.
-func TestKeys_highestTime(t *testing.T) {
-	plain, _ := ParsePart(partKey)
-	for highest, suffix := range map[chunk.Timestamp]string{
-		plain.Time: "", plain.Time + 1: "-00000001772366400001", -5: "-00000000000000000000", math.MaxInt64: "-09223372036854775807",
-	} {
-		p := plain
-		p.SetHighest(highest)
-		if parsed, ok := ParsePart(p.Key()); p.Key() != partKey+suffix || !ok || parsed != p || p.Highest() != max(highest, 0) {
-			t.Errorf("with %d, the key %s is read as %+v", highest, p.Key(), parsed)
-		}
-	}
-	for _, suffix := range []string{"-", "-7", "-00000001772366400000", "-09223372036854775808", "-00000001772366400001-1"} {
-		if _, ok := ParsePart(partKey + suffix); ok {
-			t.Errorf("a key that ends with %s passes", suffix)
-		}
 	}
 }
 
@@ -223,6 +203,9 @@ func TestSweep(t *testing.T) {
 		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": point(2, 1, 869, 0),
 	}
 	const all = "manifest, restore point, part, orphan"
+	note := func(stream chunk.Incarnation, next chunk.Offset) string {
+		return TimeNote{Of: PartID{Stream: stream, Next: next}}.Key()
+	}
 	for _, row := range []struct {
 		name, lacks, truncated, adds string
 		after                        []catalog.Body
@@ -231,6 +214,11 @@ func TestSweep(t *testing.T) {
 		deletes, finds               string
 	}{
 		{name: "as it is", deletes: all},
+		{name: "an expired part has a note", adds: note(1, 10), deletes: all + ", added"},
+		{name: "a released part that stays has one", adds: note(1, 20), deletes: all},
+		{name: "a released part has gone without its note", adds: note(1, 15), deletes: all + ", added"},
+		{name: "a note precedes its part", adds: note(1, 40), deletes: all},
+		{name: "a deleted stream has left a note", adds: note(3, 40), deletes: all + ", added"},
 		{name: "a manifest names the deleted stream", named: map[chunk.Incarnation]bool{2: true}, deletes: "manifest, restore point, part"},
 		{name: "a manifest can't be read", unread: true, deletes: "manifest, restore point, part"},
 		{name: "a manifest is truncated", truncated: "last manifest", deletes: "restore point, part", finds: "has 1 bytes"},
@@ -255,7 +243,7 @@ func TestSweep(t *testing.T) {
 		{name: "the claim is missing", lacks: "claim"},
 		{name: "a rival has a claim", adds: ClaimKey(catalog.Claim{Serial: 3, Random: 1})},
 	} {
-		names, listed := map[string]string{}, []string{row.adds}
+		names, listed := map[string]string{row.adds: "added"}, []string{row.adds}
 		for name, key := range keys {
 			names[key] = name
 			if name != row.lacks {

@@ -54,6 +54,7 @@ func Sweep(s *Survey) (w Sweeping, ok bool) {
 			w.Delete = append(w.Delete, s.Inventory.Of(i).AllKeys()...)
 		}
 	}
+	s.sweepTimes(&w)
 	for _, i := range s.Inventory.Streams() {
 		undated := len(manifests) == 0 || manifests[len(manifests)-1].ClockMillis <= s.Inventory.Of(i).newestClock()
 		w.Manifest = w.Manifest || undated && !existsOrUndeletable(s.After, i)
@@ -72,7 +73,7 @@ func (w *Sweeping) Batches() (batches [][]string) {
 	var points [][]string
 	taken := map[chunk.Incarnation]int{}
 	for _, key := range w.Delete {
-		if strings.HasPrefix(key, PartsPrefix) {
+		if strings.HasPrefix(key, PartsPrefix) || strings.HasPrefix(key, TimesPrefix) {
 			parts = append(parts, key)
 		} else if c, is := ParseRestorePoint(key); is {
 			at := taken[c.Stream]

@@ -84,12 +84,18 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 	return nil, errMoved
 }
 
-// noteHighest puts the highest timestamp of a part's records into its key, once all nodes can read such keys.
-func (c *Config) noteHighest(p *layout.Part, highest chunk.Timestamp) {
-	p.Skew = 0
-	if c.Metadata.View().Agreed() >= catalog.Release011 {
-		p.SetHighest(highest)
+// noteBody is for people who come across a layout.TimeNote.
+const noteBody = "The key of this object has the highest timestamp of a part's records.\n"
+
+// putPart uploads a finished file as a part. Its note goes first, so that no search finds the part without it. While an
+// older node runs, there are no notes, because its sweep would report them as foreign.
+func (c *Config) putPart(f *file, data []byte, put func(key string, data []byte) error) error {
+	if note, needed := layout.NoteFor(f.part, f.oldest, f.highest); needed && c.Metadata.View().Agreed() >= catalog.Release011 {
+		if err := put(note.Key(), []byte(noteBody)); err != nil {
+			return err
+		}
 	}
+	return put(f.part.Key(), data)
 }
 
 func (f *file) empty() bool { return f.part.First == f.part.Next }

@@ -302,11 +302,9 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		return u, nil, err
 	}
 	f.part.Seal = sealOf(data)
-	r.config.noteHighest(&f.part, f.highest)
-	key := f.part.Key()
 	done := make(chan error, 1)
 	go func() {
-		err := r.put(ctx, key, data)
+		err := r.config.putPart(f, data, func(key string, data []byte) error { return r.put(ctx, key, data) })
 		if err != nil {
 			failed.Store(true)
 		}
