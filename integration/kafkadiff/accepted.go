@@ -135,10 +135,10 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): `LogAppendTime`, limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
+		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
 		reason: "It promises nothing that it doesn't do.",
 		matches: []match{{step: setsConfigs, path: code, kafka: "0", millrace: "40", diverges: true, when: sets(
-			`message.timestamp.type=LogAppendTime|(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
+			`(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
 				`(message.timestamp.*.max.ms|max.compaction.lag.ms)=[ +]*\d{1,10} *|max.decompressed.message.bytes=[ +]*\d{1,9} *|min.insync.replicas=[ +0]*([2-9]|\d\d+) *`,
 		)}},
 	},
@@ -164,12 +164,11 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB, as their producer has compressed them", millrace: "keeps them without a limit, in segments of 500 MB, and with the `compression.type` `uncompressed`",
+		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB", millrace: "keeps them without a limit, in segments of 500 MB",
 		reason: "All ports share a stream's defaults.",
 		matches: []match{
 			{step: showsConfigs, path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
 			{step: showsConfigs, path: `name\("segment.bytes"\) Value`, kafka: `"1073741824"`, millrace: `"500000000"`, when: isUndeclared},
-			{step: showsConfigs, path: `name\("compression.type"\) Value`, kafka: `"producer"`, millrace: `"uncompressed"`, when: isUndeclared},
 		},
 	},
 	{
@@ -224,16 +223,7 @@ var accepted = []row{
 		matches: []match{
 			{step: noted("Produce", "a future timestamp"), path: code, kafka: "32", millrace: "0", diverges: true},
 			{step: showsConfigs, path: `name\("message.timestamp.after.max.ms"\) Value`, kafka: `"3600000"`, millrace: `"9223372036854775807"`, when: isUndeclared},
-			{step: "Fetch", path: "timestamp", kafka: "-1", millrace: `\d{13}`},
-		},
-	},
-	{
-		title: "a search by time", kafka: "uses the records' timestamps, and may find nothing while it keeps a segment of deleted records", millrace: "uses the time of storing",
-		reason: "The log indexes only that.",
-		matches: []match{
-			{step: "ListOffsets", path: "Timestamp", millrace: `\d{13}`, when: searchesBetween(0, recordMillis*2)},
-			{step: "ListOffsets", path: "Offset", when: allOf(isLogStart, searchesBetween(recordMillis, recordMillis*2))},
-			{step: "ListOffsets", path: "Offset", kafka: "-1", millrace: `[1-9]\d*`, when: allOf(isLogStart, searchesBetween(0, 0))},
+			{step: "Fetch", path: "timestamp", kafka: "-1", millrace: storingTime},
 		},
 	},
 	{

@@ -116,7 +116,7 @@ func TestCompare(t *testing.T) {
 		{"a deleted offset stays", []exchange{committed("", 5), groupDeleted("0"), offsets(-1, 5)}, 1},
 		{"offset 0 moves without a deletion", []exchange{committed("", 0), offsets(0, 3)}, 1},
 		{"an offset 0 from nowhere", []exchange{offsets(-1, 0)}, 1},
-		{"a promise is refused", []exchange{altered("message.timestamp.type", "LogAppendTime", "40")}, 0},
+		{"a promise is refused", []exchange{altered("remote.storage.enable", "true", "40")}, 0},
 		{"a harmless config is refused", []exchange{altered("cleanup.policy", "delete", "40")}, 1},
 		{"a config reads back as written", []exchange{altered("flush.ms", "007", "0"), shown("7", "007")}, 0},
 		{"it has another text", []exchange{altered("flush.ms", "7", "0"), shown("7", "007")}, 1},

@@ -50,20 +50,6 @@ func repeatsName(d Difference) bool {
 	return len(slices.DeleteFunc(named, func(name string) bool { return !strings.Contains(d.Path, name) })) > 1
 }
 
-// searchesBetween holds if ListOffsets has asked for a time in that range.
-func searchesBetween(from, to int64) func(Difference) bool {
-	return func(d Difference) bool {
-		for _, t := range d.Step.request.(*kmsg.ListOffsetsRequest).Topics {
-			for _, p := range t.Partitions {
-				if isAbout(d.Path, subject("topic", t.Topic)+subject("partition", p.Partition)) {
-					return from <= p.Timestamp && p.Timestamp <= to
-				}
-			}
-		}
-		return false
-	}
-}
-
 // A commit is an offset that Kafka has stored.
 type commit struct {
 	path, member string

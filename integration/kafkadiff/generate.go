@@ -101,6 +101,8 @@ func Generate(seed uint64) Program {
 	g.readEverything()
 	g.useCompactTopic()
 	g.useLedGroups()
+	g.searchByTime("CreateTime")
+	g.searchByTime("LogAppendTime")
 	return g.program
 }
 

@@ -17,6 +17,7 @@ func (g *generator) deleteRecords() {
 		for _, p := range list {
 			offset := mostly(g, 2, g.Int64N(p.end+1), 0, p.start, p.end, p.end+1, latest, earliest, -3, math.MaxInt64)
 			t.Partitions = append(t.Partitions, kmsg.DeleteRecordsRequestTopicPartition{Partition: p.number, Offset: offset})
+			p.hasDeletions = true
 			if offset == latest {
 				p.start = p.end
 			} else if offset <= p.end {
@@ -39,7 +40,7 @@ func (g *generator) deleteRecords() {
 	for _, list := range byTopic {
 		t := kmsg.ListOffsetsRequestTopic{Topic: list[0].topic}
 		for _, p := range list {
-			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.number, CurrentLeaderEpoch: -1, Timestamp: mostly[int64](g, 4, earliest, 0)})
+			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.number, CurrentLeaderEpoch: -1, Timestamp: mostly[int64](g, 4, earliest, latest)})
 		}
 		starts.Topics = append(starts.Topics, t)
 	}

@@ -24,6 +24,8 @@ type partitionModel struct {
 	start     int64 // above 0 after a DeleteRecords
 	end       int64
 	producers []*producerModel
+	// hasDeletions is set once a DeleteRecords has named it, even if that has failed.
+	hasDeletions bool
 }
 
 // ordinaryTopics get no request at which the brokers' logs may part.

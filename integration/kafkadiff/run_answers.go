@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -70,10 +71,22 @@ func (s *session) meaning(field string, value reflect.Value) (string, bool) {
 		return strconv.FormatBool(!value.IsZero() && text != `""`), true
 	case "ProducerID", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch":
 		return "valid", value.Int() >= 0
+	case "Timestamp", "LogAppendTime":
+		return showTime(value.Int()), true
 	case "Generation", "SessionID":
 		return "valid", value.Int() > 0
 	}
 	return "", false
+}
+
+// storingTime stands for a timestamp that a broker has taken from its clock. No program sends one near the present.
+const storingTime = "the time of storing"
+
+func showTime(millis int64) string {
+	if time.Since(time.UnixMilli(millis)).Abs() < time.Hour {
+		return storingTime
+	}
+	return strconv.FormatInt(millis, 10)
 }
 
 func ifEqual(text, other, replacement string) string {

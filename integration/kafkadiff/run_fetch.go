@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -109,7 +108,7 @@ func addRecord(a Answer, path string, r *kgo.Record) {
 	}
 	a[path+"listed"] = "true"
 	a[path+"content"] = fmt.Sprintf("key=%s value=%s headers=[%s]", showBytes(r.Key), showBytes(r.Value), strings.Join(headers, " "))
-	a[path+"timestamp"] = strconv.FormatInt(r.Timestamp.UnixMilli(), 10)
+	a[path+"timestamp"] = showTime(r.Timestamp.UnixMilli())
 	if r.Attrs.TimestampType() != 0 || r.Attrs.IsControl() || r.Attrs.IsTransactional() {
 		a[path+"attributes"] = fmt.Sprint(r.Attrs.TimestampType(), r.Attrs.IsControl(), r.Attrs.IsTransactional())
 	}
