@@ -43,10 +43,18 @@ func (c *trialConn) newTopic(name string, partitions int, configs ...string) (lo
 
 // newStream lets the operator create a plain stream.
 func (c *trialConn) newStream(name, flags string) *expectedLog {
-	c.operate("stream create %s --vhost %s %s", name, c.vhost, flags)
+	c.operate("stream create %s --vhost %s %s %s", name, c.vhost, c.packingFlag(), flags)
 	log := &expectedLog{topicPartition: topicPartition{topic: name}}
 	c.awaitLeaders(log)
 	return log
+}
+
+// packingFlag keeps a new stream from packing, unless the trial's topics do.
+func (t *callTrial) packingFlag() string {
+	if t.packs {
+		return ""
+	}
+	return "--compression-type uncompressed"
 }
 
 func (c *trialConn) awaitLeaders(logs ...*expectedLog) {
@@ -69,6 +77,9 @@ func topicToCreate(name string, partitions int, configs ...string) kmsg.CreateTo
 }
 
 func (c *trialConn) createTopic(t kmsg.CreateTopicsRequestTopic, validateOnly bool) error {
+	if !c.packs { // first, so that a later value counts
+		t.Configs = append(topicToCreate("", 0, "compression.type=uncompressed").Configs, t.Configs...)
+	}
 	q := &kmsg.CreateTopicsRequest{Topics: []kmsg.CreateTopicsRequestTopic{t}, ValidateOnly: validateOnly, TimeoutMillis: 10_000}
 	if validateOnly {
 		q.Version = 1

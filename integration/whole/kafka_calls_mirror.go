@@ -12,7 +12,7 @@ func (t *callTrial) mirrors() {
 	origin := "origin-" + t.vhost
 	t.addVHost(origin)
 	t.operate("permission set %s %s --configure .* --write .* --read .*", t.vhost, origin)
-	t.operate("stream create copied --vhost %s", origin)
+	t.operate("stream create copied --vhost %s %s", origin, t.packingFlag())
 	source := t.connectAs(t.anyNode(), origin+":"+t.vhost)
 	log := &expectedLog{topicPartition: topicPartition{topic: "copied"}}
 	source.awaitLeaders(log)

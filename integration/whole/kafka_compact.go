@@ -15,7 +15,7 @@ func (w *world) addCompactTopic(name string) *flow {
 	if c := w.request(w.servingNode(), http.MethodPost, admin.PoliciesPath+"/set", policy); !accepted(w.await(c)) {
 		w.fail("M5: a policy can't be set: %s", c.body)
 	}
-	topic := topicToCreate(name, 1, "cleanup.policy=compact", fmt.Sprint("segment.bytes=", segmentBytes))
+	topic := topicToCreate(name, 1, k.topicConfigs("cleanup.policy=compact", fmt.Sprint("segment.bytes=", segmentBytes))...)
 	c := k.open()
 	defer c.Close()
 	w.createTopic(c, topic)

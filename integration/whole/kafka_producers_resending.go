@@ -31,6 +31,9 @@ func (k *kafkaApp) startResendingProducers() {
 		p.startOver()
 		k.startRover("a resending producer", p, number == 0)
 	}
+	if k.packs && k.route == nil {
+		k.startHeavyProducer()
+	}
 }
 
 func (p *resendingProducer) startOver() {
@@ -41,20 +44,23 @@ func (p *resendingProducer) startOver() {
 	*p = resendingProducer{app: p.app, id: p.app.ledger.addProducer(), partition: p.partition, next: sequence{producer: rand.Int64()}}
 }
 
-// send returns false if the answer is missing, or blames the node.
 func (p *resendingProducer) send(ctx context.Context, node kmsg.Requestor, b *numberedBatch) (_ produced, judged bool) {
-	q := b.request(p.partition)
+	return p.app.produceOnce(ctx, node, p.partition, b.request(p.partition))
+}
+
+// produceOnce returns false if the answer is missing, or blames the node.
+func (k *kafkaApp) produceOnce(ctx context.Context, node kmsg.Requestor, to topicPartition, q *kmsg.ProduceRequest) (_ produced, judged bool) {
 	a, err := q.RequestWith(ctx, node)
 	if err != nil {
 		return produced{}, false
 	}
 	all, err := readProduced(q, a)
 	if err != nil {
-		p.app.fail("K10: %v", err)
+		k.fail("K10: %v", err)
 		return produced{}, false
 	}
-	got := all[p.partition]
-	isStandby := p.app.route != nil && errors.Is(got.err, kerr.TopicAuthorizationFailed)
+	got := all[to]
+	isStandby := k.route != nil && errors.Is(got.err, kerr.TopicAuthorizationFailed)
 	return got, !isTemporary(got.err) && !errors.Is(got.err, kerr.UnknownTopicOrPartition) && !isStandby
 }
 
