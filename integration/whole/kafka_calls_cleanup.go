@@ -19,10 +19,14 @@ func (t *callTrial) cleanupBesidePolicies() {
 	t.operate("policy set --yes week .* --vhost %s --max-age 7d --max-bytes 7GB %s", t.vhost, []string{"", "--operator"}[rand.IntN(2)])
 	c := t.connect()
 	cleanups := []string{"cleanup.policy=delete", "cleanup.policy=compact", "cleanup.policy=compact,delete"}
-	for i, days := range []int64{1, 30} {
+	for i, days := range []int64{0, 1, 30} {
 		for j, from := range cleanups {
 			topic := fmt.Sprintf("cleaned%d.%d", i, j)
-			c.newTopic(topic, 1, from, fmt.Sprint("retention.ms=", days*86_400_000), fmt.Sprint("retention.bytes=", days*1e9))
+			configs := []string{from}
+			if days > 0 { // otherwise the policy gives the limits
+				configs = append(configs, fmt.Sprint("retention.ms=", days*86_400_000), fmt.Sprint("retention.bytes=", days*1e9))
+			}
+			c.newTopic(topic, 1, configs...)
 			for _, to := range rand.Perm(len(cleanups)) {
 				c.changeCleanup(topic, cleanups[to])
 			}

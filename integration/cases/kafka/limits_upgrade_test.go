@@ -75,6 +75,7 @@ func TestLimits_ofTheLastReleaseNeverFall(t *testing.T) {
 	rig.Retry(t, hangs, func() error { return checkKept(standby, "a feed", had) })
 	standby.Kill()
 
+	old.Stop()
 	harness.Must(t, old.TryUpgrade())
 	rig.Eventually(t, "the audit log names a kept limit", func() bool { return strings.Contains(old.Run("events"), "kept the limits of topic") })
 	harness.Must(t, checkKept(old, "the upgrade", had))
@@ -97,6 +98,7 @@ func TestLimits_thatAPolicyHasLengthenedOutlastTheUpgrade(t *testing.T) {
 	s.Run("user tags guest administrator kafka-alter")
 	s.Run("policy set big ^orders- --max-bytes 1GB")
 	dial(t, s.Node).createTable("orders", "retention.bytes=3000")
+	s.Stop()
 	harness.Must(t, s.TryUpgrade())
 	rig.Eventually(t, "the limit is set", func() bool {
 		return describe(t, s.Node, "orders-0").Sources["max-length-bytes"].Kind == catalog.BySetting
