@@ -67,7 +67,7 @@
 //   - At most one leader is ever recorded for an epoch of a stream (A1).
 //   - State.Agreed never falls, and a node that does not know that version can't
 //     apply the log from there on (RaiseVersion).
-//   - Stream.Retention alone decides a stream's limits. Stream.Policy and
+//   - Stream.Retention alone decides a stream's limits, and no rise of the version lowers one. Stream.Policy and
 //     Stream.OperatorPolicy are what Policies.Govern gives for its name.
 //   - A user's change and its Event in the audit log are one step, so neither exists alone.
 //   - No message and no stored offset is here: those are in the streams.
