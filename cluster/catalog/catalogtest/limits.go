@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -92,7 +93,7 @@ func sourcesOf(s *catalog.Stream) string {
 // WantAllKept is WantKept for each stream of an earlier catalog.
 func WantAllKept(t testing.TB, what string, before, after *catalog.State) {
 	t.Helper()
-	for had := range before.Streams() {
+	for _, had := range slices.Collect(before.Streams()) { // an iterator would hide the caller from t.Helper
 		has, exists := after.Stream(had.VHost, had.Name)
 		if !exists {
 			t.Fatalf("%s lacks %s", what, had.Name)
