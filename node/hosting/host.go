@@ -59,7 +59,9 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 		Node: node, Store: store, Replicas: replicas,
 		Settings: func(s *catalog.Stream) replication.Settings {
 			settings := Settings(s.InForce(), &c.Tracking)
-			settings.RetainAtLeast = s.Retention().BytesFloor
+			if settings.RetainAtLeast = s.Retention().BytesFloor; settings.RetainAtLeast {
+				settings.Log.SegmentBytes = retention.FloorUnitBytes(settings.Log.SegmentBytes, settings.RetainBytes)
+			}
 			settings.Trim = retention.Trim(s.Trim)
 			settings.Log.FirstOffset = s.Origin.FirstOffset
 			settings.Restoring = s.Restoring()

@@ -139,6 +139,9 @@ func (p *Past) clip(m Mark) Mark {
 	return last
 }
 
+// A bucket does not count chunks, so their heads are taken to be 1/headsShare of a floor. That is enough for chunks of 1.5 KB.
+const headsShare = 32
+
 // judge applies the limits of age and size to one part. A mirror keeps what its source still
 // has, unless the limit is a cap.
 func (p *Past) judge(before, after Mark) Decision {
@@ -147,7 +150,7 @@ func (p *Past) judge(before, after Mark) Decision {
 	bytes := p.EndBytes - min(before.Bytes, p.EndBytes)
 	tooMuch := bytes > uint64(p.Policy.BytesMax)
 	if p.Policy.AtLeast {
-		tooMuch = tooMuch && p.EndBytes-min(after.Bytes, p.EndBytes) >= uint64(p.Policy.BytesMax)
+		tooMuch = tooMuch && p.Policy.reachesFloor(int64(p.EndBytes-min(after.Bytes, p.EndBytes)), p.Policy.BytesMax/headsShare)
 	}
 	switch {
 	case p.Policy.TooOld(after.Time, p.Now) && (!spared || source.AgeCap):

@@ -41,6 +41,16 @@ func UnitBytes(segmentBytes, bytesMax int64) int64 {
 	return min(segmentBytes, max(bytesMax/unitsMin, unitBytesMin))
 }
 
+// FloorUnitBytes is UnitBytes for a floor. Its units are half as large, so that a stream exceeds it by at most a
+// quarter, with the heads that reachesFloor leaves out.
+func FloorUnitBytes(segmentBytes, floor int64) int64 { return UnitBytes(segmentBytes, (floor+1)/2) }
+
+// reachesFloor reports whether user bytes are enough without their chunks' heads. Kafka has no such heads, so counting them
+// would keep fewer records than it does.
+func (p *Policy) reachesFloor(bytes, heads int64) bool {
+	return bytes-min(heads, p.BytesMax/(2*unitsMin)) >= p.BytesMax
+}
+
 // oversized reports whether a unit has more than twice the size that BytesMax gives to new ones. It was written
 // under a higher limit, or by release 0.4 or earlier. Deleting it as soon as the stream exceeds the limit could leave a
 // single message, so it stays until the newer units alone reach the limit.
@@ -152,17 +162,21 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 		keep--
 	}
 	bytes := userBytes(in.Segments, starts, keep)
+	heads := headBytes(in.Segments, starts, keep)
 	for keep > 0 {
 		older := userBytes(in.Segments, starts, keep-1)
 		if expired(in, starts, keep-1) {
 			return keep, TooOld
 		}
-		needsNewer := in.Policy.AtLeast || in.Policy.oversized(older)
-		waits := needsNewer && bytes < in.Policy.BytesMax
+		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
+		if in.Policy.AtLeast {
+			waits = !in.Policy.reachesFloor(bytes, heads)
+		}
 		if in.Policy.BytesMax > 0 && bytes+older > in.Policy.BytesMax && !waits {
 			return keep, TooMuch
 		}
 		bytes += older
+		heads += headBytes(in.Segments, starts, keep-1)
 		keep--
 	}
 	return 0, Stays
@@ -190,6 +204,13 @@ func unitEnd(segments []manifest.Summary, starts []int, unit int) int {
 func userBytes(segments []manifest.Summary, starts []int, unit int) (n int64) {
 	for i := starts[unit]; i < unitEnd(segments, starts, unit); i++ {
 		n += segments[i].UserBytes
+	}
+	return n
+}
+
+func headBytes(segments []manifest.Summary, starts []int, unit int) (n int64) {
+	for i := starts[unit]; i < unitEnd(segments, starts, unit); i++ {
+		n += chunk.ClientHeaderLength * int64(segments[i].UserChunks)
 	}
 	return n
 }
