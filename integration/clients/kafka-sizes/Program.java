@@ -1,0 +1,31 @@
+// Sends the lines of a file once for each codec. ../kafka_sizes_test.go describes it.
+
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.util.ArrayList;
+import java.util.Map;
+import java.util.concurrent.Future;
+import org.apache.kafka.clients.producer.KafkaProducer;
+import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.serialization.StringSerializer;
+
+public class Program {
+  public static void main(String[] args) throws Exception {
+    var lines = Files.readAllLines(Path.of(System.getenv("RECORDS")));
+    for (var codec : System.getenv("CODECS").split(",")) {
+      Map<String, Object> settings = Map.of(
+          "bootstrap.servers", System.getenv("BROKERS"), "compression.type", codec, "batch.size", args[0], "linger.ms", 10_000);
+      try (var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer())) {
+        var sent = new ArrayList<Future<?>>();
+        for (var line : lines) {
+          var fields = line.split("\t");
+          sent.add(producer.send(new ProducerRecord<>(System.getenv("PREFIX") + codec, 0, Long.valueOf(fields[0]), fields[1], fields[2])));
+        }
+        producer.flush();
+        for (var result : sent) {
+          result.get();
+        }
+      }
+    }
+  }
+}
