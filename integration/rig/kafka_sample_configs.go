@@ -86,11 +86,17 @@ func WriteConfiguredSample(t *testing.T, n *harness.Node) {
 		defer producer.Close()
 		producers = append(producers, producer)
 	}
+	plain := KafkaClient(t, n, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ManualFlushing())
+	defer plain.Close()
 	c := producers[0]
 	for _, topic := range configuredTopics {
 		topic.create(ctx, t, c)
 		for i := range topic.batches {
-			topic.produce(ctx, t, producers[i%len(producers)], i*sampleBatch)
+			producer := producers[i%len(producers)]
+			if topic.name == LargeTable {
+				producer = plain
+			}
+			topic.produce(ctx, t, producer, i*sampleBatch)
 		}
 	}
 

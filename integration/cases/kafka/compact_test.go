@@ -198,7 +198,7 @@ func TestCompact_refusesARecordWithoutAKey(t *testing.T) {
 	keyless := &kgo.Record{Value: []byte(long), Timestamp: time.Now()}
 	tombstone := &kgo.Record{Key: []byte("k"), Timestamp: time.Now()}
 	c.create("control", 1, "compression.type=producer")
-	c.create("converted", 1, compact)
+	c.create("converted", 1, compact, unpacked)
 	c.create("packed", 1, compactDelete, "compression.type=producer")
 	codecs := []string{"none", "gzip", "zstd"}
 	for _, codec := range codecs {

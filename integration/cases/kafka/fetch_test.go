@@ -18,7 +18,7 @@ import (
 
 func TestFetch_waits(t *testing.T) {
 	n, c := start(t)
-	c.create("orders", 1)
+	c.create("orders", 1, unpacked)
 	reader := dial(t, n)
 	q := fetch("orders", 0)
 	reader.send(q)
@@ -49,7 +49,7 @@ func TestFetch_waits(t *testing.T) {
 
 func TestFetch_capsAnswersAndRotatesPartitions(t *testing.T) {
 	_, c := start(t)
-	c.create("orders", 3)
+	c.create("orders", 3, unpacked)
 	b := batch(filler(100, 10_000)...)
 	for range 12 {
 		c.want(0, produce("orders", b, b, b))

@@ -21,7 +21,7 @@ const nodeConnections = 12
 
 func TestOperators(t *testing.T) {
 	n, owner := start(t, fmt.Sprint("--stream-connections=", nodeConnections))
-	owner.create("orders", 1)
+	owner.create("orders", 1, unpacked)
 	t.Run("metrics", func(t *testing.T) { countsTraffic(t, n) })
 	t.Run("refused permissions", func(t *testing.T) { logsRefusedPermissions(t, n) })
 	t.Run("quotas", func(t *testing.T) { obeysQuotas(t, n) })

@@ -52,7 +52,7 @@ func manyStreamReaders(t *testing.T, shape func(size int) []*kgo.Record) {
 		for i := range batches {
 			c.want(0, produce("heavy", encodedBatch(t, []string{"zstd", "none"}[i%2], records...)))
 		}
-		same(t, "the batches", verdicts(t, n), fmt.Sprint("packed ", batches))
+		same(t, "the packed batches", metric(t, n, "kafka_batches_packed_total"), batches)
 		began := time.Now()
 		var first atomic.Pointer[chunkPrint]
 		together(t, readers, func(t *testing.T, _ int) {

@@ -21,6 +21,7 @@ import (
 
 const (
 	packing  = "compression.type=producer"
+	unpacked = "compression.type=uncompressed"
 	withAMQP = "--amqp-addr=localhost:0"
 )
 
@@ -92,21 +93,59 @@ func declareOverAMQP(t *testing.T, n *harness.Node, stream, compression string) 
 	awaitAMQP[*amqp091.QueueDeclareOK](t, openAMQP(t, n, &amqp091.QueueDeclare{Queue: stream, Durable: true, Arguments: arguments}))
 }
 
+// The default is no config, so a tool that compares or replaces configs does not meet it.
+func TestPackingSetting_byDefault(t *testing.T) {
+	n, c := start(t, withAMQP)
+	c.create("orders", 1, "retention.ms=60000")
+	c.want(0, &kmsg.MetadataRequest{Version: 9, AllowAutoTopicCreation: true, Topics: []kmsg.MetadataRequestTopic{{Topic: new("auto")}}})
+	run(t, n, "stream create single")
+	run(t, n, "stream create super --partitions 1")
+	harness.Must(t, streamClient(t, n).Create(bounded(t), "declared", nil))
+	queue := amqp091.Table(nil).With("x-queue-type", amqp091.Text("stream"))
+	awaitAMQP[*amqp091.QueueDeclareOK](t, openAMQP(t, n, &amqp091.QueueDeclare{Queue: "queue", Durable: true, Arguments: queue}))
+	wantPacking(t, n, false, "declared", "queue")
+	same(t, "a declared stream", c.compression("declared"), "uncompressed 5")
+
+	c.want(0, createPartitions("orders", 2))
+	c.want(0, alterConfigs("orders", "retention.ms=70000"))
+	c.want(0, editConfigs("orders", "compression.type"))
+	run(t, n, "stream delete single --yes")
+	run(t, n, "stream undelete single")
+	wantPacking(t, n, true, "orders-0", "orders-1", "auto-0", "single", "super-0")
+	same(t, "a topic", c.compression("orders"), "producer 5")
+	same(t, "its configs", c.declared("orders"), "retention.ms=70000")
+}
+
+// A consumer of a topic that names a codec may have no other.
+func TestPackingSetting_aCodecIsAPromise(t *testing.T) {
+	n, c := start(t)
+	c.create("before", 1)
+	c.storeBatches("before", sampleBatches(t)...)
+	c.want(0, editConfigs("before", "compression.type=gzip"))
+	c.create("after", 1, "compression.type=gzip")
+	run(t, n, "policy set p . --compression-type producer")
+	c.storeBatches("after", sampleBatches(t)...)
+	same(t, "the codecs of earlier batches", fmt.Sprint(c.fetchedCodecs("before", 12)), "[gzip none none none none]")
+	same(t, "the codecs of later ones", fmt.Sprint(c.fetchedCodecs("after", 12)), "[gzip gzip gzip gzip gzip]")
+	c.wantSample("before", 0)
+	c.wantSample("after", 0)
+}
+
 func TestPackingSetting_asATopicConfig(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 1, "compression.type=zstd")
 	c.want(0, createPartitions("orders", 2))
 	wantPacking(t, n, true, "orders-0", "orders-1")
 	c.want(0, editConfigs("orders", "compression.type"))
-	wantPacking(t, n, false, "orders-0", "orders-1")
-	same(t, "the default", c.compression("orders"), "uncompressed 5")
+	wantPacking(t, n, true, "orders-0", "orders-1")
+	same(t, "the default", c.compression("orders"), "producer 5")
 
 	// A policy shows only where it changes the effect. A tool can't declare what it would override.
-	run(t, n, "policy set p ^orders --compression-type producer")
-	same(t, "under a policy", c.compression("orders"), "producer 3")
+	run(t, n, "policy set p ^orders --compression-type gzip")
+	same(t, "under a policy", c.compression("orders"), "gzip 3")
 	says(t, c.want(44, editConfigs("orders", "compression.type=uncompressed")).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage, `policy "p"`)
 	c.want(0, alterConfigs("orders", "compression.type=lz4"))
-	same(t, "under a policy with the same effect", c.compression("orders"), "lz4 1")
+	same(t, "under a policy that packs too", c.compression("orders"), "lz4 1")
 	run(t, n, "policy set p ^orders --compression-type uncompressed")
 	same(t, "overridden", c.compression("orders"), "uncompressed 1")
 	c.want(0, alterConfigs("orders", "compression.type=lz4", "retention.ms=60000"))
@@ -141,8 +180,11 @@ func TestPackingSetting_travelsWithCopies(t *testing.T) {
 	a := rig.Site{T: t, Node: n}
 	c.create("config", 1, packing)
 	a.Run("stream create argument --compression-type producer")
-	a.Run("stream create governed")
-	a.Run("stream create plain")
+	c.create("default", 1)
+	for _, name := range []string{"governed", "plain"} {
+		harness.Must(t, streamClient(t, n).Create(bounded(t), name, nil))
+	}
+	a.Run("policy set off ^default --compression-type uncompressed")
 	a.Run("policy set p ^governed --compression-type producer")
 	folder := filepath.Join(t.TempDir(), "backup")
 	file := filepath.Join(t.TempDir(), "definitions.json")
@@ -157,6 +199,9 @@ func TestPackingSetting_travelsWithCopies(t *testing.T) {
 	standby.Run("mirror switch dr")
 	for _, s := range []rig.Site{restored, imported, standby} {
 		wantPacking(t, s.Node, true, "config-0", "argument", "governed")
-		wantPacking(t, s.Node, false, "plain")
+		wantPacking(t, s.Node, false, "plain", "default-0")
+		s.Run("policy delete off")
+		s.Run("stream grow default --partitions 2 --yes")
+		wantPacking(t, s.Node, true, "default-0", "default-1")
 	}
 }

@@ -44,8 +44,8 @@ func TestPacked_takesLittleMoreThanTheProducerSent(t *testing.T) {
 	n, c := start(t)
 	for _, codec := range codecNames {
 		twin := codec + ".twin"
-		c.create(codec, 1, packing)
-		c.create(twin, 1)
+		c.create(codec, 1)
+		c.create(twin, 1, unpacked)
 		random := rand.New(rand.NewPCG(1, 2))
 		var sent, read int
 		for i := range batches {
@@ -179,8 +179,8 @@ func (w twins) compareTools() {
 // startTwins has the twins on a development node.
 func startTwins(t *testing.T) (twins, *conn) {
 	n, c := start(t, withAMQP)
-	run(t, n, "stream create packed --compression-type producer")
-	run(t, n, "stream create plain")
+	run(t, n, "stream create packed")
+	run(t, n, "stream create plain --compression-type uncompressed")
 	storeTwins(c)
 	same(t, "the batches", verdicts(t, n), "packed 5")
 	return twins{t, n}, c
@@ -212,7 +212,7 @@ func TestPacked_isDecompressedForKafkasReadersWithoutTheSetting(t *testing.T) {
 	same(t, "V1: the last record", portrait(records[len(records)-1]), portrait(sampleRecord(sampleLast)))
 
 	for _, row := range []struct{ off, on func() }{
-		{func() { c.want(0, editConfigs("packed", "compression.type")) }, func() { c.want(0, editConfigs("packed", "compression.type=gzip")) }},
+		{func() { c.want(0, editConfigs("packed", unpacked)) }, func() { c.want(0, editConfigs("packed", "compression.type")) }},
 		{func() { run(t, w.n, "policy set p packed --compression-type uncompressed") }, func() { run(t, w.n, "policy delete p") }},
 	} {
 		row.off()
@@ -241,7 +241,7 @@ func TestPacked_hidesRecordsThatAreDeletedInsideABatch(t *testing.T) {
 func TestPacked_convertsOrRefusesTheOtherBatches(t *testing.T) {
 	n, c := start(t, "--stream-frame-max=1MiB")
 	c.create("packed", 1, packing, "max.message.bytes=100000")
-	c.create("plain", 1, "max.message.bytes=100000")
+	c.create("plain", 1, unpacked, "max.message.bytes=100000")
 	with := func(codec string, values []string, change func(*kmsg.RecordBatch)) kmsg.RecordBatch {
 		b := batch(values...)
 		if codec != "none" {
@@ -270,11 +270,12 @@ func TestPacked_convertsOrRefusesTheOtherBatches(t *testing.T) {
 		{"a usual batch", "packed", 0, with("zstd", usual, unchanged)},
 		{"a wrong highest time", "packed", 0, with("lz4", usual, func(b *kmsg.RecordBatch) { b.MaxTimestamp = -1 })},
 		{"one short record", "small", 0, batch("a")},
-		{"more than 2 MiB", "heavy", 0, with("zstd", filler(21, 100_000), unchanged)},
-		{"very many records", "heavy", 0, with("gzip", filler(38_000, 0), unchanged)},
-		{"two gzip members", "unusual", 0, inTwoParts("gzip")},
-		{"two zstd frames", "unusual", 0, inTwoParts("zstd")},
-		{"another attribute", "unusual", 0, with("zstd", usual, func(b *kmsg.RecordBatch) { b.Attributes |= logAppendTime })},
+		{"more than 2 MiB", "repacked", 0, with("zstd", filler(21, 100_000), unchanged)},
+		{"very many records", "repacked", 0, with("gzip", filler(38_000, 0), unchanged)},
+		{"two gzip members", "repacked", 0, inTwoParts("gzip")},
+		{"two zstd frames", "repacked", 0, inTwoParts("zstd")},
+		{"another attribute", "repacked", 0, with("zstd", usual, func(b *kmsg.RecordBatch) { b.Attributes |= logAppendTime })},
+		{"a record near the frame", "heavy", 0, with("zstd", filler(1, 1<<20-40), unchanged)},
 		{"a record above the frame", "", 10, with("zstd", filler(1, 1<<20), unchanged)},
 		{"a batch above the topic's limit", "", 10, with("none", filler(200, 1000), unchanged)},
 		{"more than 16 MiB", "", 10, with("zstd", filler(170, 100_000), unchanged)},
@@ -288,13 +289,14 @@ func TestPacked_convertsOrRefusesTheOtherBatches(t *testing.T) {
 		for _, topic := range []string{"plain", "packed"} {
 			same(t, "the code of "+topic+" for "+row.name, codeOf(c.ask(produce(topic, row.batch))), row.code)
 		}
-		if counts[row.verdict]++; row.verdict != "" && row.verdict != "packed" {
+		if counts[row.verdict]++; row.verdict == "small" || row.verdict == "heavy" {
 			same(t, row.name+" is converted", metric(t, n, `kafka_batches_converted_total{reason="`+row.verdict+`"}`), counts[row.verdict])
 		}
 		same(t, "packed batches after "+row.name, metric(t, n, "kafka_batches_packed_total"), counts["packed"])
+		same(t, "repacked batches after "+row.name, metric(t, n, "kafka_batches_repacked_total"), counts["repacked"])
 	}
-	same(t, "the log's lines, one for each cause", strings.Count(n.Log(), "compressed batch is stored uncompressed"), 2)
-	twins{t, n}.compare("the records", 5*len(usual)+1+21+38_000, func(stream string) (records []string) {
+	same(t, "the log's lines", strings.Count(n.Log(), "compressed batch is stored uncompressed"), 1)
+	twins{t, n}.compare("the records", 5*len(usual)+2+21+38_000, func(stream string) (records []string) {
 		c.each(stream, 0, func(r *kgo.Record) { records = append(records, fmt.Sprint(r.Offset, portrait(r))) })
 		return records
 	})
@@ -310,7 +312,7 @@ func TestPacked_inACluster(t *testing.T) {
 	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest, withAMQP, "--leaders-balance=off")
 	t.Run("on a node without a replica", func(t *testing.T) {
 		run(t, cluster.Nodes[0], "stream create packed --replicas 1 --leader-locator client-local --compression-type producer")
-		run(t, cluster.Nodes[0], "stream create plain --replicas 1 --leader-locator client-local")
+		run(t, cluster.Nodes[0], "stream create plain --replicas 1 --leader-locator client-local --compression-type uncompressed")
 		n := withoutReplica(t, cluster, "packed")
 		c := dialOnceOpen(t, n, "plain")
 		storeTwins(c)
@@ -321,6 +323,20 @@ func TestPacked_inACluster(t *testing.T) {
 		w.compareThePorts()
 		w.compareFilters()
 		w.compareTools()
+	})
+	t.Run("a heavy batch from a node without a replica", func(t *testing.T) {
+		run(t, cluster.Nodes[0], "stream create heavy --replicas 1 --leader-locator client-local")
+		c := dialOnceOpen(t, withoutReplica(t, cluster, "heavy"), "heavy")
+		records := orderRecords(rand.New(rand.NewPCG(1, 2)), 20_000)
+		first := numbered(encodedBatch(t, "zstd", records...), 0)
+		second := numbered(first, len(records))
+		c.storeBatches("heavy", first, second, first, second)
+		next := 0
+		c.each("heavy", 0, func(r *kgo.Record) {
+			same(t, "V1: a record", fmt.Sprint(r.Offset, portrait(r), r.Attrs.CompressionType()), fmt.Sprint(next, portrait(records[next%len(records)]), int(kgo.CodecZstd)))
+			next++
+		})
+		same(t, "V1: the records", next, 2*len(records))
 	})
 	t.Run("through a leader's death", func(t *testing.T) {
 		dial(t, cluster.Nodes[0]).create("orders", 1, packing)
