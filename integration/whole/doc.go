@@ -11,7 +11,7 @@
 // rules R1 to R5. Read sites.go first. GenerateSites draws such a script.
 //
 // Both kinds of script run one application (workload.go), whose checks add the rules P1 to P4, W2 and W3.
-// GenerateKafka draws a cluster's script that adds Kafka's clients (kafka.go), and the rules K1 to K20.
+// GenerateKafka draws a cluster's script that adds Kafka's clients (kafka.go), and the rules K1 to K21.
 // Half of the scripts for two sites have those clients too (sites_kafka.go), and add K8.
 //
 // The scheduler is not seeded, so two runs of one script can differ. A failure prints its script,

@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K20:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K21:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
@@ -63,6 +63,7 @@ type kafkaApp struct {
 	policyChanges int
 	topics        []*flow // the first one is kafkaTopic
 	ledger        kafkaLedger
+	searches      searchLog
 	bursts        []chan time.Duration // one for each lasting producer
 	readers       []*kafkaReader
 	rovers        []*roving
@@ -342,8 +343,9 @@ func (w *world) catchUpKafka() kafkaLogs {
 		w.sleep(promptly) // a batch that was given up may still be on its way
 	}
 	w.countStorage()
+	searches := w.searchAtRest()
 	logs := w.readTopics()
-	k.report(cmp.Or(k.ledger.compare(logs), k.ledger.untold()))
+	k.report(cmp.Or(k.ledger.compare(logs), k.ledger.untold(), checkSearches(searches, logs)))
 	for _, g := range k.runningGroups() {
 		w.checkKafkaGroup(g, logs)
 	}

@@ -42,7 +42,7 @@ func (b *numberedBatch) request(to topicPartition) *kmsg.ProduceRequest {
 	var samples []sample
 	for _, number := range b.numbers {
 		value := numberedValue(number)
-		samples = append(samples, sample{key: value[:numberBytes], value: value, millis: 1})
+		samples = append(samples, sample{key: value[:numberBytes], value: value, millis: recordMillis(number)})
 	}
 	return produceRequest(acksAll, to.gets(cheapFramings[rand.IntN(len(cheapFramings))].apply(b.at.batch(samples))))
 }

@@ -52,7 +52,6 @@ var callTrials = []struct {
 	{"K11", "full", (*callTrial).fullAnswers},
 	{"K11", "polls", (*callTrial).longPolls},
 	{"K11", "bounds", (*callTrial).fetchBounds},
-	{"K11", "search", (*callTrial).searchByTime},
 	{"K11", "again", (*callTrial).topicCreatedAgain},
 	{"K12", "size", (*callTrial).retentionBySize},
 	{"K12", "age", (*callTrial).retentionByAge},
@@ -74,6 +73,8 @@ var callTrials = []struct {
 	{"K15", "logins", (*callTrial).logins},
 	{"K15", "tenants", (*callTrial).virtualHosts},
 	{"K16", "cleanup", (*callTrial).cleanupBesidePolicies},
+	{"K21", "search", (*callTrial).searchByTime},
+	{"K21", "stamped", (*callTrial).searchByStoring},
 }
 
 // runCallTrials runs them at the same time.

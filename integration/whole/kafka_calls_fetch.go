@@ -178,37 +178,6 @@ func (c *trialConn) fetchSessions(log *expectedLog) {
 	c.expect("a Fetch in an unknown session", kerr.ErrorForCode(exchange[*kmsg.FetchResponse](c, q).ErrorCode), kerr.FetchSessionIDNotFound)
 }
 
-// searchByTime uses records whose own timestamps run backwards, because the search goes by the time of storing.
-func (t *callTrial) searchByTime() {
-	sizes := []int64{1, 3, 1, 4, 1} // a chunk of one record is the edge at either end
-	writer := t.connect()
-	logs := writer.newTopic("search", 2)
-	log := logs[0]
-	var before []int64
-	for i, size := range sizes {
-		before = append(before, time.Now().UnixMilli())
-		time.Sleep(time.Second)
-		writer.write(log, slices.Repeat([]sample{{value: noise(4), millis: int64(1000 - i)}}, int(size)))
-		time.Sleep(time.Second)
-	}
-	for _, c := range t.connectToAll() {
-		var first int64
-		for i, millis := range before {
-			found := c.expectOffsetAt(log.topicPartition, millis, first)
-			first += sizes[i]
-			t.check(found.millis > millis && found.millis < millis+2000, "a search for the time %d finds the time %d", millis, found.millis)
-			c.expectOffsetAt(log.topicPartition, found.millis, found.offset)
-			if i+1 < len(sizes) {
-				c.expectOffsetAt(log.topicPartition, found.millis+1, first)
-			} else {
-				c.expectOffsetAt(log.topicPartition, found.millis+1, -1)
-			}
-		}
-		c.expectOffsetAt(log.topicPartition, 0, 0)
-		c.expectOffsetAt(logs[1].topicPartition, before[0], -1)
-	}
-}
-
 // topicCreatedAgain keeps its connections, whose readers, producers and commits belong to the former topic.
 func (t *callTrial) topicCreatedAgain() {
 	c := t.connect()

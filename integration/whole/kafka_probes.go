@@ -26,6 +26,7 @@ type probe func(ctx context.Context, node kmsg.Requestor, end partitionOffset) (
 // startProbes gives each call a connection of its own, because a call that waits holds up the later ones.
 func (k *kafkaApp) startProbes(machine int) {
 	go k.repeat(machine, "ListOffsets", probeEvery, k.probeEnd)
+	go k.repeat(machine, "searches", 2*probeEvery, k.probeSearch)
 	go k.repeat(machine, "Fetch", probeEvery, k.probeFetch)
 	go k.replay(machine)
 	if k.packs {

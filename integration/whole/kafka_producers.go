@@ -133,7 +133,7 @@ func (p *kafkaProducer) send(partition topicPartition) {
 		k.events.add("records without a producer id", 1)
 	}
 	value := numberedValue(number)
-	record := &kgo.Record{Topic: partition.topic, Partition: partition.number, Key: value[:numberBytes], Value: value}
+	record := &kgo.Record{Topic: partition.topic, Partition: partition.number, Key: value[:numberBytes], Value: value, Timestamp: time.UnixMilli(recordMillis(number))}
 	p.client.Produce(context.Background(), record, func(r *kgo.Record, err error) {
 		if err != nil {
 			k.fail("K5: producer %d has given up record %d: %v", p.id, number, err)

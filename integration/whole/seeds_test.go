@@ -45,7 +45,7 @@ const (
 
 var (
 	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
-	ciSiteEvents = ledEvents("grow", "restore", "switch", "failover")
+	ciSiteEvents = append(ledEvents("grow", "restore", "switch", "failover"), "searches after a restore", "searches of tiered topics")
 )
 
 const (

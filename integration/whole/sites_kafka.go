@@ -18,6 +18,10 @@ import (
 func (p *sites) startKafka() {
 	p.kafka = newKafkaApp(p.workload.platform)
 	p.kafka.packs = p.packs
+	if p.primary.machines[0].settings.bucket != "" && !p.following { // a feed would copy the trial's virtual host
+		t := p.newCallTrial("K21", "search")
+		p.conduct(func() { t.runAlone((*callTrial).searchTiered) })
+	}
 	p.startMixedGroup(2)
 	p.startLedGroups(false)
 	p.addCompactTopic(narrowTopic)
