@@ -17,6 +17,7 @@
 #   relay     consumers on a node without a replica, beside their goals; ROUNDS (7) sets the length
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
+#   search    Kafka's search by time in MB (10000) beside that in a tenth of it
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
 #   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
@@ -181,6 +182,10 @@ bench_bucket() {
 
 bench_folder() {
   TMPDIR=$dir go test ./bucket/history -run '^TestSeek_speed$' -count 1 -timeout 0 -v -args -seek-parts "${PARTS:-500000}"
+}
+
+bench_search() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestSearch$' -count 1 -timeout 0 -v -args -search-mb "${MB:-10000}"
 }
 
 bench_takeover() {

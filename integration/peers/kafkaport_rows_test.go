@@ -27,7 +27,9 @@ var (
 	converting1   = &subject{name: "without packing", nodes: 1, start: startKafkaPort}
 	converting3   = &subject{name: "without packing", nodes: 3, start: startKafkaPort}
 	releasedPort1 = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleasedKafkaPort}
-	kafka3        = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
+	// besidePort1 is used through its stream port, while it indexes its segments for Kafka's search by time.
+	besidePort1 = &subject{name: "Millrace", nodes: 1, start: startBesideKafkaPort}
+	kafka3      = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
 )
 
 func startKafkaPort(t *testing.T, _ *run, s *subject) *broker {
@@ -35,6 +37,10 @@ func startKafkaPort(t *testing.T, _ *run, s *subject) *broker {
 		return kafkaPortOf(harness.Start(t, harness.WithKafka))
 	}
 	return kafkaPortOf(harness.StartCluster(t, s.nodes, harness.WithKafka, "--kafka-anonymous-user=guest").Nodes...)
+}
+
+func startBesideKafkaPort(t *testing.T, _ *run, _ *subject) *broker {
+	return millraceOf(harness.Start(t, harness.WithKafka))
 }
 
 func startReleasedKafkaPort(t *testing.T, _ *run, _ *subject) *broker {
@@ -105,6 +111,7 @@ var kafkaReleaseRows = []row{
 	{"RP5", "Kafka port: publish 1 KiB with zstd", converting1, warm(zstdRecords.publish), asReleased},
 	{"RP6", "Kafka port: read 100 B", converting1, warm(smallRecords.read), asReleased},
 	{"RP7", "Kafka port: read with a key and three headers", converting1, warm(keyedRecords.read), asReleased},
+	{"RP8", "stream port beside the Kafka port: publish 100 B", besidePort1, publish(small), []line{{rate, released1, ratioAtLeast(0.95)}}},
 }
 
 var kafkaHeadlines = []headline{
