@@ -84,6 +84,11 @@ func TestSearch_usesTheTimesThatFetchShows(t *testing.T) {
 	}
 	leader := cluster.Leader("tiered-0")
 	rig.Eventually(t, "only the bucket has the older half", func() bool { return describe(t, leader, "tiered-0").History.Messages > 320 })
+	awaitUploads(t, "file://"+bucket)
+	old := lastReleaseSite(t) // it knows nothing of the bucket's notes on timestamps
+	old.RunRelease(harness.LastRelease, "restore --only tiered-0", "file://"+bucket)
+	same(t, "V1: the records that the last release restores", describe(t, old.Node, "tiered-0").Messages, 642)
+
 	for i, topic := range []string{"packed", "plain", "tiered"} {
 		dial(t, cluster.Others(cluster.Leader(topic + "-0"))[i%2]).wantSearches(topic)
 		c.deleteBefore(topic, 34) // after the highest time of its batch
