@@ -31,8 +31,6 @@ type Trimmed struct {
 	Deletes     DeletionTotals `json:"goes"`
 	// Pending means that the trim is recorded, but the leader has not freed the units yet.
 	Pending bool `json:"pending"`
-	// OneUnit is never set.
-	OneUnit bool `json:"one_unit,omitempty"`
 }
 
 // trimTimeout is how long the answer to a recorded trim waits for the deletion.

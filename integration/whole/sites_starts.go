@@ -168,8 +168,12 @@ func (p *sites) endWorker(how string) {
 // expectStart checks that a reader gets exactly the records from an offset on.
 func (p *sites) expectStart(on *site, start uint64) {
 	got := p.read(on, workStream)
-	if want := p.worker.next - start; uint64(len(got)) != want || want > 0 && got[0].offset != start {
-		p.fail("R6: a reader gets %d records from %d on, want %d from %d on", len(got), p.describe(on, workStream).FirstOffset, want, start)
+	first := p.worker.next
+	if len(got) > 0 {
+		first = got[0].offset
+	}
+	if want := p.worker.next - start; uint64(len(got)) != want || first != start {
+		p.fail("R6: a reader gets %d records from %d on, want %d from %d on", len(got), first, want, start)
 	}
 }
 
