@@ -71,8 +71,11 @@ func (r *round) newTopic() string {
 	c := r.kafkaClient()
 	defer c.Close()
 	topic := kmsg.CreateTopicsRequestTopic{Topic: streamNames(1)[0], NumPartitions: 1, ReplicationFactor: int16(r.subject.nodes)}
-	if r.subject.packs {
+	switch {
+	case r.subject.packs: // the last release needs to be told
 		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "compression.type", Value: new("producer")}}
+	case r.subject.name == converting1.name:
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "compression.type", Value: new("uncompressed")}}
 	}
 	await(r.t, "a topic", func() error { // Kafka refuses while one of its nodes is starting
 		answer, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(r.ctx, c)
