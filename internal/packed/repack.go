@@ -1,6 +1,8 @@
 package packed
 
 import (
+	"bytes"
+
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire/kafka"
 )
@@ -35,6 +37,9 @@ func (r *Repacker) Append(data []byte, ends []uint32, space []byte) ([]byte, []u
 			return data, ends, outcome
 		}
 		data = piece.AppendCompressed(data, &s, r.Codec, func(dst []byte) []byte {
+			if reframed, ok := r.reframe(dst, piece.Records); ok {
+				return reframed
+			}
 			return Compress(dst, r.Codec, piece.Records, start+r.bytesWanted(pieces.BytesCut())-len(dst))
 		})
 		ends = append(ends, uint32(len(data)))
@@ -44,6 +49,16 @@ func (r *Repacker) Append(data []byte, ends []uint32, space []byte) ([]byte, []u
 		return data, ends, Small
 	}
 	return data, ends, Repack
+}
+
+// reframe keeps the producer's blocks of lz4 if only their frame is unusual. That is so for each batch of aiokafka, whose
+// encoder is slower than ours, and compresses better.
+func (r *Repacker) reframe(dst, records []byte) (_ []byte, ok bool) {
+	if r.Codec != chunk.CompressionLZ4 || r.Batch.Compression != r.Codec || !bytes.Equal(records, r.Records) {
+		return nil, false
+	}
+	all, ok := appendBareLZ4(dst, r.Batch.Records)
+	return all, ok && len(all)-len(dst) <= CompressedBytesMax(len(records)) && isUsualLZ4(all[len(dst):], records)
 }
 
 // bytesWanted returns the share of the batch that its first records take on Kafka. That is unknown for another codec.

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/pierrec/lz4/v4"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/internal/packed/packedtest"
@@ -130,7 +131,41 @@ func TestRepack(t *testing.T) {
 	}
 }
 
-func FuzzRepack(f *testing.F) {
+// lz4WithChecksums writes a frame as aiokafka does.
+func lz4WithChecksums(records []byte) []byte {
+	var frame bytes.Buffer
+	w := lz4.NewWriter(&frame)
+	_ = w.Apply(lz4.BlockSizeOption(lz4.Block64Kb), lz4.BlockChecksumOption(true), lz4.SizeOption(uint64(len(records))), lz4.CompressionLevelOption(lz4.Level9))
+	_, _ = w.Write(records) // the options are valid, and a buffer can't fail
+	_ = w.Close()
+	return frame.Bytes()
+}
+
+func TestRepack_keepsTheBlocksOfLZ4(t *testing.T) {
+	records := orders(1000)
+	plain := packedtest.Records(records...)
+	sent := packedtest.BatchOf(chunk.CompressionLZ4, lz4WithChecksums(plain), records...)
+	const sizeBytes, checksumBytes, blocks = 8, 4, 3
+	if _, size, _ := repack(t, repackerOf(t, sent, chunk.CompressionLZ4)); size != len(sent)-sizeBytes-(blocks+1)*checksumBytes {
+		t.Errorf("%d bytes became %d", len(sent), size)
+	}
+	twoFrames := append(lz4WithChecksums(plain[:100]), lz4WithChecksums(plain[100:])...)
+	if _, _, outcome := repack(t, repackerOf(t, packedtest.BatchOf(chunk.CompressionLZ4, twoFrames, records...), chunk.CompressionLZ4)); outcome != Repack {
+		t.Errorf("two frames: %s", outcome)
+	}
+}
+
+func FuzzRepack_lz4(f *testing.F) {
+	f.Add(lz4WithChecksums(packedtest.Records(orders(5)...)))
+	f.Fuzz(func(t *testing.T, frame []byte) {
+		b, _ := kafka.ParseBatch(packedtest.BatchOf(chunk.CompressionLZ4, frame, orders(5)...))
+		if records, err := Unpack(make([]byte, 0, 1<<16), b.Compression, frame); err == nil {
+			repack(t, &Repacker{Batch: &b, Records: records, Codec: b.Compression, MessageBytesMax: testMessageBytesMax})
+		}
+	})
+}
+
+func FuzzRepack_records(f *testing.F) {
 	f.Add(packedtest.Records(orders(20)...), uint8(20), int64(1700000000000), uint8(chunk.CompressionLZ4))
 	f.Add(packedtest.Records(alike(3, 500)...), uint8(3), int64(-1), uint8(chunk.CompressionSnappy))
 	f.Fuzz(func(t *testing.T, records []byte, count uint8, baseMillis int64, codec uint8) {

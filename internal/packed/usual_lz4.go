@@ -47,6 +47,22 @@ func isUsualLZ4(data, records []byte) bool {
 	return at == len(data)
 }
 
+// appendBareLZ4 appends a frame without its size and its optional checksums. ok is false if another frame follows.
+func appendBareLZ4(dst, frame []byte) (_ []byte, ok bool) {
+	flags := frame[4]
+	optional := func(flag byte, size int) int { return size * min(int(flags&flag), 1) }
+	head := []byte{flags &^ (lz4BlockChecksum | lz4Size | lz4Checksum), frame[5]}
+	dst = append(append(append(dst, lz4Magic...), head...), byte(xxh32(head)>>8))
+	for at := lz4HeadBytes + optional(lz4Size, 8); ; at += optional(lz4BlockChecksum, 4) {
+		length := binary.LittleEndian.Uint32(frame[at:])
+		end := at + 4 + int(length&^lz4Uncompressed)
+		dst = append(dst, frame[at:end]...)
+		if at = end; length == 0 {
+			return dst, at+optional(lz4Checksum, 4) == len(frame)
+		}
+	}
+}
+
 // isUsualLZ4Block wants a block that refers to no earlier one, and ends as the format demands: with at
 // least 5 literals, and with its last match at least 12 bytes before the end.
 func isUsualLZ4Block(block []byte, bytesMax int) bool {
