@@ -34,16 +34,22 @@ func TestKafkaSizes_againstKafka(t *testing.T) {
 	harness.Must(t, err)
 	defer reference.Close()
 	n := harness.Start(t, harness.WithKafka)
+	repacked := func() int {
+		count, err := n.Metric("/metrics", "millrace_kafka_batches_repacked_total")
+		harness.Must(t, err)
+		return int(count)
+	}
 	codecs := []string{"none", "gzip", "snappy", "lz4", "zstd"}
 	for _, row := range []struct {
 		name, dir string
 		command   []string
 		records   int
+		repacked  int // at least so many batches, or the row tests too little
 	}{
-		{"java-16KiB", javaDir, slices.Concat(java, []string{"16384"}), 40_000},
-		{"java-1MB", javaDir, slices.Concat(java, []string{"1000000"}), 250_000},
-		{"librdkafka", pythonDir, slices.Concat(python, []string{"librdkafka"}), 80_000},
-		{"aiokafka", pythonDir, slices.Concat(python, []string{"aiokafka"}), 40_000},
+		{"java-16KiB", javaDir, slices.Concat(java, []string{"16384"}), 40_000, 0},
+		{"java-1MB", javaDir, slices.Concat(java, []string{"1000000"}), 250_000, 25},
+		{"librdkafka", pythonDir, slices.Concat(python, []string{"librdkafka"}), 80_000, 0},
+		{"aiokafka", pythonDir, slices.Concat(python, []string{"aiokafka"}), 40_000, 100},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			prefix := row.name + "."
@@ -60,7 +66,11 @@ func TestKafkaSizes_againstKafka(t *testing.T) {
 				logs[codec] = fetchKafkaLog(t, reference, prefix+codec, int64(row.records))
 				harness.Must(t, rig.CreateTopic(t, rig.KafkaClient(t, n), prefix+codec, fmt.Sprint("retention.bytes=", logs[codec].BytesFrom(0)/2)))
 			}
+			before := repacked()
 			send(n.Kafka)
+			if got := repacked() - before; got < row.repacked {
+				t.Errorf("only %d batches were compressed again", got)
+			}
 			for _, codec := range codecs {
 				log := logs[codec]
 				t.Logf("FIGURE sizes: %s with %s: %s", row.name, codec, log.Compare(t, n, prefix+codec, log.BytesFrom(0)/2))
