@@ -21,7 +21,8 @@ import (
 //
 // The programs of kafka-sizes send the lines of the file RECORDS to a topic PREFIXcodec for each of CODECS. A line has a
 // timestamp, a key and a value. Each program writes to both brokers. Its batches on Kafka are also sent to Millrace as they
-// are, because only equal batches can be compared to the byte.
+// are, because only equal batches can be compared to the byte. With READ, a program reads the topics instead, so
+// each library meets the batches that Millrace has compressed again.
 func TestKafkaSizes_againstKafka(t *testing.T) {
 	harness.LongCase(t)
 	skipUnlessChosen(t, "kafka-applications")
@@ -40,7 +41,7 @@ func TestKafkaSizes_againstKafka(t *testing.T) {
 		return int(count)
 	}
 	codecs := []string{"none", "gzip", "snappy", "lz4", "zstd"}
-	for _, row := range []struct {
+	rows := []struct {
 		name, dir string
 		command   []string
 		records   int
@@ -50,13 +51,13 @@ func TestKafkaSizes_againstKafka(t *testing.T) {
 		{"java-1MB", javaDir, slices.Concat(java, []string{"1000000"}), 250_000, 25},
 		{"librdkafka", pythonDir, slices.Concat(python, []string{"librdkafka"}), 80_000, 0},
 		{"aiokafka", pythonDir, slices.Concat(python, []string{"aiokafka"}), 40_000, 100},
-	} {
+	}
+	for _, row := range rows {
 		t.Run(row.name, func(t *testing.T) {
 			prefix := row.name + "."
 			file := writeOrders(t, row.records)
-			send := func(addr string) {
-				run(t, row.dir, slices.Concat([]string{"env", "BROKERS=" + addr, "RECORDS=" + file, "PREFIX=" + prefix, "CODECS=" + strings.Join(codecs, ",")}, row.command)...)
-			}
+			env := []string{"env", "RECORDS=" + file, "PREFIX=" + prefix, "CODECS=" + strings.Join(codecs, ",")}
+			send := func(addr string) { run(t, row.dir, slices.Concat(env, []string{"BROKERS=" + addr}, row.command)...) }
 			for _, codec := range codecs {
 				rig.Retry(t, countedWithin, func() error { return rig.CreateTopic(t, reference, prefix+codec) })
 			}
@@ -75,6 +76,11 @@ func TestKafkaSizes_againstKafka(t *testing.T) {
 				log := logs[codec]
 				t.Logf("FIGURE sizes: %s with %s: %s", row.name, codec, log.Compare(t, n, prefix+codec, log.BytesFrom(0)/2))
 				t.Logf("FIGURE sizes: %s with %s, the same batches under the worst limit: %s", row.name, codec, log.Replay(t, n, "same."+prefix+codec))
+			}
+			for _, reader := range rows[1:] {
+				if row.repacked > 0 {
+					run(t, reader.dir, slices.Concat(env, []string{"BROKERS=" + n.Kafka, "READ=1"}, reader.command)...)
+				}
 			}
 		})
 	}
