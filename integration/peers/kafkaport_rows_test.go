@@ -22,11 +22,12 @@ const (
 )
 
 var (
-	port1         = &subject{name: "Millrace", nodes: 1, start: startKafkaPort, packs: true}
-	port3         = &subject{name: "Millrace", nodes: 3, start: startKafkaPort, packs: true}
-	converting1   = &subject{name: "without packing", nodes: 1, start: startKafkaPort}
-	converting3   = &subject{name: "without packing", nodes: 3, start: startKafkaPort}
-	releasedPort1 = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleasedKafkaPort}
+	port1            = &subject{name: "Millrace", nodes: 1, start: startKafkaPort, packs: true}
+	port3            = &subject{name: "Millrace", nodes: 3, start: startKafkaPort, packs: true}
+	converting1      = &subject{name: "without packing", nodes: 1, start: startKafkaPort}
+	converting3      = &subject{name: "without packing", nodes: 3, start: startKafkaPort}
+	releasedPort1    = &subject{name: "Millrace " + harness.LastRelease.Name, nodes: 1, start: startReleasedKafkaPort}
+	releasedPacking1 = &subject{name: releasedPort1.name, nodes: 1, start: startReleasedKafkaPort, packs: true}
 	// besidePort1 is used through its stream port, while it indexes its segments for Kafka's search by time.
 	besidePort1 = &subject{name: "Millrace", nodes: 1, start: startBesideKafkaPort}
 	kafka3      = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
@@ -104,7 +105,7 @@ var kafkaRows = []row{
 
 var asReleased = beside(releasedPort1, ratioAtLeast(0.95))
 
-// kafkaReleaseRows are among releaseRows. They show that a topic without packing is as fast as in the last release.
+// kafkaReleaseRows are among releaseRows. They show that a topic is as fast as in the last release.
 var kafkaReleaseRows = []row{
 	{"RP1", "Kafka port: publish 100 B", converting1, warm(smallRecords.publish), asReleased},
 	{"RP4", "Kafka port: publish with a key and three headers", converting1, warm(keyedRecords.publish), asReleased},
@@ -112,6 +113,8 @@ var kafkaReleaseRows = []row{
 	{"RP6", "Kafka port: read 100 B", converting1, warm(smallRecords.read), asReleased},
 	{"RP7", "Kafka port: read with a key and three headers", converting1, warm(keyedRecords.read), asReleased},
 	{"RP8", "stream port beside the Kafka port: publish 100 B", besidePort1, publish(small), []line{{rate, released1, ratioAtLeast(0.95)}}},
+	{"RP9", "Kafka port: publish 100 B, packed", port1, warm(smallRecords.publish), beside(releasedPacking1, ratioAtLeast(0.95))},
+	{"RP10", "Kafka port: publish 1 KiB with zstd, packed", port1, warm(zstdRecords.publish), beside(releasedPacking1, ratioAtLeast(0.95))},
 }
 
 var kafkaHeadlines = []headline{
