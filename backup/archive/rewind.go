@@ -74,13 +74,13 @@ func (s *Marks) Follow(c *Chunk) {
 	}
 }
 
-// rewind removes from the contents what refers to dropped messages.
+// rewind removes from the contents the later deletions, and what refers to dropped messages.
 func (r *rewinder) rewind(c *Contents) {
+	c.Starts = c.Starts.Until(r.until)
 	if r.dropped == nil {
 		return
 	}
 	c.Extent = r.kept.Extent()
-	c.Starts = c.Starts.Until(r.until)
 	c.RewindOffsets()
 	var sequences []Sequence
 	for _, s := range c.Sequences {

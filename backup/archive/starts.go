@@ -9,6 +9,9 @@ import "github.com/millrace/millrace/segstore/chunk"
 type Starts struct {
 	Kafka Start `json:"kafka,omitzero"`
 	Trim  Start `json:"trim,omitzero"`
+	// These say when each start last rose, or are 0.
+	KafkaRaised chunk.Timestamp `json:"kafka_raised_ms,omitempty"`
+	TrimRaised  chunk.Timestamp `json:"trim_raised_ms,omitempty"`
 }
 
 // Start names the messages before an offset, except those that were stored after Newest.
@@ -17,12 +20,16 @@ type Start struct {
 	Newest chunk.Timestamp `json:"newest_ms"`
 }
 
-// Until leaves out the deletions that must have come after a time, because they name a later message.
-func (s Starts) Until(at chunk.Timestamp) Starts {
-	for _, start := range []*Start{&s.Kafka, &s.Trim} {
-		if start.Newest > at {
-			*start = Start{}
-		}
+// Until leaves out the deletions that came after a time. Release 0.10 recorded no time, but a deletion is no older than the
+// last message that it names.
+func (s Starts) Until(at chunk.Timestamp) (kept Starts) {
+	if max(s.KafkaRaised, s.Kafka.Newest) <= at {
+		kept.Kafka = s.Kafka
+		kept.KafkaRaised = s.KafkaRaised
 	}
-	return s
+	if max(s.TrimRaised, s.Trim.Newest) <= at {
+		kept.Trim = s.Trim
+		kept.TrimRaised = s.TrimRaised
+	}
+	return kept
 }

@@ -60,6 +60,9 @@ func (p KafkaStartMove) apply(e *edit, vhost string) *Refusal {
 		return refuse(ErrBadArgument, "a trim before offset %d would delete more than the start %d", p.Trim.Before, p.Start.Before)
 	}
 	raises := s.KafkaStart.raise(p.Start)
+	if raises && e.Agreed() >= Release011 {
+		s.StartsRaised.Kafka = e.at
+	}
 	if frees := s.Trim.raise(p.Trim); frees || raises {
 		e.putStream(s)
 	}

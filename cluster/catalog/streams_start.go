@@ -1,6 +1,10 @@
 package catalog
 
-import "github.com/millrace/millrace/segstore/chunk"
+import (
+	"cmp"
+
+	"github.com/millrace/millrace/segstore/chunk"
+)
 
 // A deletion names an exact offset, but a log frees only whole units. So the catalog keeps that offset as the stream's
 // start, and every reader skips what lies below it:
@@ -12,8 +16,15 @@ import "github.com/millrace/millrace/segstore/chunk"
 
 // Starts are the two starts of a stream. A zero one deletes nothing.
 type Starts struct {
-	Kafka Trim `json:"kafka,omitzero"`
-	Trim  Trim `json:"trim,omitzero"`
+	Kafka  Trim       `json:"kafka,omitzero"`
+	Trim   Trim       `json:"trim,omitzero"`
+	Raised StartTimes `json:"raised,omitzero"`
+}
+
+// StartTimes say when each start was last raised, so that a restore up to an earlier time can undo that. Zero is unknown.
+type StartTimes struct {
+	Kafka chunk.Timestamp `json:"kafka,omitempty"`
+	Trim  chunk.Timestamp `json:"trim,omitempty"`
 }
 
 // Higher returns the start that deletes more.
@@ -25,12 +36,15 @@ func (s Starts) Higher() Trim {
 }
 
 // Starts returns where DeleteRecords and trims have made the stream begin.
-func (s *Stream) Starts() Starts { return Starts{Kafka: s.KafkaStart, Trim: s.TrimStart} }
+func (s *Stream) Starts() Starts {
+	return Starts{Kafka: s.KafkaStart, Trim: s.TrimStart, Raised: s.StartsRaised}
+}
 
 // WithStarts returns a copy of the stream that has other starts.
 func (s Stream) WithStarts(starts Starts) *Stream {
 	s.KafkaStart = starts.Kafka
 	s.TrimStart = starts.Trim
+	s.StartsRaised = starts.Raised
 	return &s
 }
 
@@ -78,7 +92,13 @@ func (c *RaiseStarts) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrBadArgument, "a trim before offset %d would delete more than the start %d", c.Units.Before, start))
 	}
 	raisesKafka := s.KafkaStart.raise(c.Starts.Kafka)
+	if raisesKafka {
+		s.StartsRaised.Kafka = cmp.Or(c.Starts.Raised.Kafka, e.at)
+	}
 	raisesTrim := s.TrimStart.raise(c.Starts.Trim)
+	if raisesTrim {
+		s.StartsRaised.Trim = cmp.Or(c.Starts.Raised.Trim, e.at)
+	}
 	if frees := s.Trim.raise(c.Units); frees || raisesKafka || raisesTrim {
 		e.putStream(s)
 	}

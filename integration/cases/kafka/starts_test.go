@@ -138,6 +138,20 @@ func TestStart_travelsWithExportsAndBuckets(t *testing.T) {
 	}
 }
 
+// A worker purges its old input after the time of --until, and the restore drops its results. So that input must return.
+func TestRestore_untilUndoesALaterDeletionOfOlderRecords(t *testing.T) {
+	a, c := startWithOrders(t)
+	a.Run("stream trim orders-0 --before 1 --yes")
+	until := time.Now().UnixMilli()
+	rig.Eventually(t, "the clock passes that time", func() bool { return time.Now().UnixMilli() > until })
+	c.deleteBefore("orders", 3)
+	folder := filepath.Join(t.TempDir(), "backup")
+	a.Run("backup", folder)
+	b := emptySite(t)
+	b.Run(fmt.Sprint("restore --until @", until), folder)
+	same(t, "R6: the restored messages", b.Node.Run(t, "consume", "orders-0").Out, "b\nc\nd\n")
+}
+
 // A planned switch deletes a topic that the source has deleted, unless no undelete would bring it back.
 func TestSwitch_deletesWhatTheSourceHasDeleted(t *testing.T) {
 	a, c := startWithOrders(t)
