@@ -52,16 +52,23 @@ func hasKafkaPort(view *catalog.State) bool {
 	return false
 }
 
-// guardLifting reports that a topic keeps less once a set limit is lifted. Nobody may have chosen the limit that returns:
-// a Kafka client can declare one while it has no effect, and the upgrade from 0.10 sets a limit to hide one.
+// guardLifting reports that a stream keeps less once a set limit is lifted. Nobody may have chosen the limit that returns:
+// a Kafka client can declare one while it has no effect, and the upgrade from 0.10 sets a limit to hide one. So does the
+// creation of a stream whose policy gives less than it declares.
 func (r *Request) guardLifting(before, after *catalog.Stream) error {
 	lowered := after.Retention().LoweredLimits(before.Retention())
-	if lowered == "" || after.Kafka == (catalog.KafkaConfigs{}) || r.fromPeer {
+	remedy := "first give the topic's configs the limit that is set now, with kafka-configs"
+	switch {
+	case lowered == "", r.fromPeer:
 		return nil
+	case after.Kafka != catalog.KafkaConfigs{}:
+	case after.KeepingDeclared() == catalog.RetentionChange{}: // it gets what it was created with, or more
+		return nil
+	default:
+		remedy = "first give the stream a longer policy, or set another limit instead"
 	}
 	r.alwaysGuarded = true
-	return r.Report(blocking(FindingRetention, "first give the topic's configs the limit that is set now, with kafka-configs",
-		"%q would get %s", after.Name, lowered).in(after.VHost, after.Name))
+	return r.Report(blocking(FindingRetention, remedy, "%q would get %s", after.Name, lowered).in(after.VHost, after.Name))
 }
 
 // guardCompact reports that a change deletes records, if the stream is compact. The advice for a full disk recommends
