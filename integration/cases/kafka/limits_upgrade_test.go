@@ -142,20 +142,22 @@ func TestLimits_retentionBytesIsAFloor(t *testing.T) {
 
 func TestLimits_aPolicyMissesNoTopic(t *testing.T) {
 	const pattern = `^audit(-\d+)?$`
-	n, c := start(t)
+	n, c := start(t, "--kafka-auto-create=true")
 	s := rig.Site{T: t, Node: n}
 	s.Run("policy set all .* --max-age 1h")
 	s.Run("policy set audit ^audit$ --max-age 365d --priority 1")
+	c.ask(autoCreate("audit"))
+	rig.Eventually(t, "status reports the refusal", func() bool { return strings.Contains(s.Run("status -o json"), "kafka_topic_refused") })
 	c.want(44, createTopic("audit", 2))
 	s.Expect(terminal.BadUsage, pattern, "stream create audit --partitions 2")
 	same(t, "the topics", c.topics(), "")
 
 	// A stream client behaves as on RabbitMQ, so only the status can tell.
 	harness.Must(t, s.Connect().CreateSuperStream(bounded(t), "audit", []string{"audit-0"}, []string{"0"}, nil))
-	rig.Eventually(t, "status reports the policy", func() bool { return strings.Contains(s.Run("status"), pattern) })
+	rig.Eventually(t, "status reports the policy", func() bool { return strings.Contains(s.Run("status"), "policies miss topics") })
 	s.Run("policy set audit ^audit$ --max-age 365d")
 	s.Run("policy set audit --max-age 365d", pattern)
 	same(t, "the limit", describe(t, n, "audit-0").Arguments["max-age"], "365D")
-	rig.Eventually(t, "the report ends", func() bool { return !strings.Contains(s.Run("status"), pattern) })
+	rig.Eventually(t, "the report ends", func() bool { return !strings.Contains(s.Run("status"), "policies miss topics") })
 	s.Expect(terminal.BadUsage, pattern, "policy set audit ^audit$ --max-age 365d --yes")
 }
