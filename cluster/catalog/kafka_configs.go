@@ -231,7 +231,10 @@ func (e *edit) configure(s *Stream, k KafkaConfigs) {
 // the new one was created.
 func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
 	from, exists := e.Stream(vhost, model)
-	if s, _ := e.Stream(vhost, name); exists && (s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression || s.Packing() != from.Packing()) {
+	if !exists {
+		return
+	}
+	if s, _ := e.Stream(vhost, name); s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression || s.CompressionAsKafka != from.CompressionAsKafka {
 		changed, _ := e.modify(s.Incarnation)
 		changed.Kafka = from.Kafka
 		changed.DefaultCompression = from.DefaultCompression
