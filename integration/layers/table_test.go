@@ -62,7 +62,7 @@ var layers = []layer{
 		reason: "mirrors, the bucket and the commands share its format, so it knows none of them"},
 	{path: "mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "backup/...", "internal/disks", "internal/wait", "internal/shell"},
 		testsMay: []string{"cluster/catalog/catalogtest"},
-		reason: "it is a client of another broker, and writes only through replicas and the catalog"},
+		reason:   "it is a client of another broker, and writes only through replicas and the catalog"},
 	{path: "bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/recordtime", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "backup/...", "node/config", "internal/usertext", "internal/wait"},
 		testsMay: []string{"internal/packed"}, libraries: []string{"bucket/objects/..."},
 		reason: "it reads replicas and changes the catalog, and no client waits for it"},

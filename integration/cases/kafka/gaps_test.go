@@ -63,7 +63,7 @@ func TestGap_ofAForcedPromotion(t *testing.T) {
 	warnsOfGap(t, standby.Node, true, "mirror", "promote", "dr", "--force")
 }
 
-// A switch leaves a gap only in a mirror whose source is deleted.
+// A switch leaves no gap in a stream that stays, because it deletes a mirror whose source is deleted.
 func TestGap_ofASwitch(t *testing.T) {
 	primary, c := start(t)
 	standby := rig.Site{T: t, Node: harness.Start(t, harness.WithKafka)}
@@ -74,8 +74,8 @@ func TestGap_ofASwitch(t *testing.T) {
 	standby.Run("mirror create dr --all --from-http", strings.Replace(primary.HTTP, "//", "//mover@", 1))
 	standby.Await("deleted", mirror.CaughtUp, 2)
 	run(t, primary, "stream delete deleted --now --yes")
-	warnsOfGap(t, standby.Node, true, "mirror", "switch", "dr", "--dry-run")
-	warnsOfGap(t, standby.Node, true, "mirror", "switch", "dr")
+	warnsOfGap(t, standby.Node, false, "mirror", "switch", "dr", "--dry-run")
+	warnsOfGap(t, standby.Node, false, "mirror", "switch", "dr")
 }
 
 func TestGap_ofATakeOver(t *testing.T) {
