@@ -111,6 +111,7 @@ func (w *worker) planStarts(ctx context.Context, a *streamAudit, m *mirrorState)
 	skip := func(start catalog.Trim) chunk.Offset { return replica.FirstKept(ctx, retention.Trim(start)) }
 	if !m.Force && w.takesStarts() {
 		starts.Kafka = a.there.starts.Kafka
+		starts.Raised.Kafka = a.there.starts.Raised.Kafka
 	}
 	a.readable = max(skip(a.stream.Start()), skip(starts.Kafka))
 	if a.asked && !a.fromRabbit {
@@ -118,7 +119,9 @@ func (w *worker) planStarts(ctx context.Context, a *streamAudit, m *mirrorState)
 		a.trimmed = max(skip(a.there.starts.Trim), min(a.trimmed, a.there.first))
 	}
 	a.trimmed = min(a.trimmed, a.here.next)
-	if a.takesTrims = m.Inspection.TakesTrims && a.asked; a.takesTrims {
+	a.takesTrims = m.Inspection.TakesTrims && a.asked
+	if a.takesTrims {
+		starts.Raised.Trim = a.there.starts.Raised.Trim
 		starts.Trim, err = admin.StartBefore(ctx, replica, a.readable, a.trimmed)
 	}
 	return starts, err

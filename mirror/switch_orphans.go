@@ -7,20 +7,21 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/disks"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // An orphan is a mirror whose stream the source has deleted. A feed keeps it, because the deletion may be a mistake. A
 // planned switch must not bring the stream back to its applications, so it deletes the orphan too. That may be the last
-// copy, so the switch refuses unless an undelete would work.
+// copy, so the switch refuses unless an undelete would work. It also refuses if the source seems to be set up anew.
 
 const lastCopy = "the source no longer has it, so this may be the last copy; delete it if nobody needs it"
 
-// orphans finds those among some mirrors.
-func (s *Service) orphans(ctx context.Context, f *catalog.Feed, mirrors []*catalog.Stream) (map[chunk.Incarnation]bool, error) {
+// orphans finds those among some mirrors. suspicion is a sign that the source has lost their streams instead.
+func (s *Service) orphans(ctx context.Context, f *catalog.Feed, mirrors []*catalog.Stream) (_ map[chunk.Incarnation]bool, suspicion string, _ error) {
 	from, err := s.newSource(f)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	defer from.close()
 	read := from.narrowOffer
@@ -29,7 +30,7 @@ func (s *Service) orphans(ctx context.Context, f *catalog.Feed, mirrors []*catal
 	}
 	o, err := read(ctx, f)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
 	there := map[qualifiedName]bool{}
 	for _, stream := range o.all.Streams {
@@ -39,7 +40,7 @@ func (s *Service) orphans(ctx context.Context, f *catalog.Feed, mirrors []*catal
 	for _, m := range mirrors {
 		orphans[m.Incarnation] = !there[qualifiedName{f.SourceVHost(m.VHost), m.Name}]
 	}
-	return orphans, nil
+	return orphans, suspicionOf(s.parts.Cluster.View(), f, o.all), nil
 }
 
 // followsDeletions reports whether the promotion applies the source's trims, and deletes the orphans. While a node runs
@@ -53,19 +54,24 @@ func (p *promotion) listOrphans() {
 	if len(p.orphanPromotions()) == 0 {
 		return
 	}
-	severity := Noted
-	text := lastCopy
-	if p.followsDeletions() {
-		text = "the source has deleted it, so the switch deletes it here; an undelete brings it back for undelete.window"
-		if err := p.parts.Cluster.DeleteOrphans(p.r.Context(), p.orphanPromotions(), true); errors.Is(err, catalog.ErrNotKept) {
-			severity = Refuses
-			text = "the source has deleted it, and an undelete here would not work, so this may be the last copy; " +
-				"delete it, or promote it with millrace mirror promote --force, or raise undelete.window"
-		}
-	}
+	const waysOut = ", so this may be the last copy; delete it, or promote it with millrace mirror promote --force"
+	unkept := p.followsDeletions() && errors.Is(p.parts.Cluster.DeleteOrphans(p.r.Context(), p.orphanPromotions(), true), catalog.ErrNotKept)
+	states := p.parts.Cluster.Disks()
+	// A node erases its copies of deleted streams as soon as it is short of space.
+	isShort := func(r catalog.Replica) bool { return states[r.Node].Is(disks.Full | disks.Tight) }
 	for _, s := range p.streams {
-		if p.orphaned[s.Incarnation] {
-			p.add(severity, KindMessages, qualifiedNameOf(s), "%s", text)
+		switch at := qualifiedNameOf(s); {
+		case !p.orphaned[s.Incarnation]:
+		case !p.followsDeletions():
+			p.add(Noted, KindMessages, at, lastCopy)
+		case p.suspicion != "":
+			p.add(Refuses, KindMessages, at, "the source may have lost it, because %s"+waysOut, p.suspicion)
+		case unkept:
+			p.add(Refuses, KindMessages, at, "the source has deleted it, and an undelete here would not work"+waysOut+", or raise undelete.window")
+		case slices.ContainsFunc(s.Replicas, isShort):
+			p.add(Refuses, KindMessages, at, "the source has deleted it, and a low disk here would erase it before any undelete"+waysOut+", or free space")
+		default:
+			p.add(Noted, KindMessages, at, "the source has deleted it, so the switch deletes it here; an undelete brings it back for undelete.window")
 		}
 	}
 }

@@ -176,3 +176,16 @@ func TestSwitch_deletesWhatTheSourceHasDeleted(t *testing.T) {
 	dialOnceOpen(t, b.Node, "gone").store("gone", "y")
 	same(t, "the undeleted topic", b.Node.Run(t, "consume", "gone-0").Out, "x\ny\n")
 }
+
+// A source that returns empty has deleted nothing, and the standby has the only copies.
+func TestSwitch_deletesNothingForASourceThatLacksEveryStream(t *testing.T) {
+	a, _ := startWithOrders(t)
+	a.Run("user add mover --tags administrator")
+	b := emptySite(t)
+	b.Run("mirror create dr", sourceFlag(a))
+	b.Await("orders-0", mirror.CaughtUp, 4)
+	a.Run("super delete orders --yes --now")
+	b.Expect(terminal.Unsafe, "the source has none of the mirrored streams", "mirror switch dr")
+	b.Run("mirror promote dr --force")
+	same(t, "V1: the messages", b.Node.Run(t, "consume", "orders-0").Out, "a\nb\nc\nd\n")
+}
