@@ -76,7 +76,7 @@ func (s *Marks) Follow(c *Chunk) {
 
 // rewind removes from the contents the later deletions, and what refers to dropped messages.
 func (r *rewinder) rewind(c *Contents) {
-	c.Starts = c.Starts.Until(r.until)
+	c.UndoDeletionsAfter(r.until)
 	if r.dropped == nil {
 		return
 	}

@@ -20,9 +20,19 @@ type Start struct {
 	Newest chunk.Timestamp `json:"newest_ms"`
 }
 
-// Until leaves out the deletions that came after a time. Release 0.10 recorded no time, but a deletion is no older than the
+// UndoDeletionsAfter drops the starts that have risen since a time, and sets UndeletedBefore.
+func (d *Description) UndoDeletionsAfter(at chunk.Timestamp) {
+	had := d.Starts.highest()
+	if d.Starts = d.Starts.until(at); had > max(d.Starts.highest(), d.First) {
+		d.UndeletedBefore = had
+	}
+}
+
+func (s Starts) highest() chunk.Offset { return max(s.Kafka.Before, s.Trim.Before) }
+
+// until leaves out the deletions that came after a time. Release 0.10 recorded no time, but a deletion is no older than the
 // last message that it names.
-func (s Starts) Until(at chunk.Timestamp) (kept Starts) {
+func (s Starts) until(at chunk.Timestamp) (kept Starts) {
 	if max(s.KafkaRaised, s.Kafka.Newest) <= at {
 		kept.Kafka = s.Kafka
 		kept.KafkaRaised = s.KafkaRaised

@@ -45,7 +45,7 @@ func (p *Plan) savedState(ctx context.Context) (_ *archive.Contents, err error) 
 		return nil, p.withEarlier(point.err)
 	}
 	err = p.limitOffsets(ctx, point.Contents)
-	point.Starts = point.Starts.Until(p.bounds.Until)
+	point.UndoDeletionsAfter(p.bounds.Until)
 	if p.Basis == NewStream { // its consumers begin at its first message
 		point.Starts = archive.Starts{}
 	}

@@ -148,7 +148,7 @@ func TestRestore_untilUndoesALaterDeletionOfOlderRecords(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "backup")
 	a.Run("backup", folder)
 	b := emptySite(t)
-	b.Run(fmt.Sprint("restore --until @", until), folder)
+	b.Expect(0, "gets messages below offset 3 back", fmt.Sprint("restore --until @", until), folder)
 	same(t, "R6: the restored messages", b.Node.Run(t, "consume", "orders-0").Out, "b\nc\nd\n")
 }
 
