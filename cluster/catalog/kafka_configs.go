@@ -99,6 +99,14 @@ func (k KafkaConfigs) Map() (configs map[string]string) {
 	return configs
 }
 
+// rawValue finds a config without decoding Text, for callers on a hot path. The value keeps its JSON escapes, and ends at
+// its first quote. No value can pass for a key, because a quote inside a JSON string follows a backslash.
+func (k KafkaConfigs) rawValue(name string) (_ string, found bool) {
+	before, rest, found := strings.Cut(k.Text, `"`+name+`":"`)
+	value, _, _ := strings.Cut(rest, `"`)
+	return value, found && !strings.HasSuffix(before, `\`)
+}
+
 // check repeats what the proposer should have checked, because it may run another release.
 func (k KafkaConfigs) check() *Refusal {
 	if k == (KafkaConfigs{}) {

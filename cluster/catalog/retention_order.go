@@ -1,9 +1,6 @@
 package catalog
 
-import (
-	"math"
-	"strings"
-)
+import "math"
 
 // In release 0.10 a policy beats a topic's configs, and since then the configs win. That order is a field of each stream,
 // and not a rule of the program, for two reasons. ChangePolicies refuses by the limits in force, so nodes of both releases
@@ -20,14 +17,11 @@ func (s *Stream) configuredLimits() LimitSet {
 	if !s.ConfigsFirst {
 		return LimitSet{}
 	}
-	liftsBoth := s.Kafka.names("cleanup.policy") && s.Kafka.HasEmptyCleanup()
-	return LimitSet{MaxLengthBytes: liftsBoth || s.Kafka.names("retention.bytes"), MaxAge: liftsBoth || s.Kafka.names("retention.ms")}
-}
-
-// names reports whether the configs have a key, without parsing them. A quote inside a JSON string follows a backslash, so
-// no value can pass for a key.
-func (k KafkaConfigs) names(config string) bool {
-	return strings.Contains(k.Text, `{"`+config+`":`) || strings.Contains(k.Text, `,"`+config+`":`)
+	_, hasBytes := s.Kafka.rawValue("retention.bytes")
+	_, hasAge := s.Kafka.rawValue("retention.ms")
+	_, hasCleanup := s.Kafka.rawValue("cleanup.policy")
+	liftsBoth := hasCleanup && s.Kafka.HasEmptyCleanup()
+	return LimitSet{MaxLengthBytes: hasBytes || liftsBoth, MaxAge: hasAge || liftsBoth}
 }
 
 // InOrder returns the stream with another ConfigsFirst. Where a limit would fall, the old one is set on the stream. Its
