@@ -28,7 +28,7 @@ const (
 	// indexTimesEvery is the pause between two looks for segments without a time index.
 	indexTimesEvery = 10 * time.Second
 	// IndexTimes works for 1/indexTimesShare of the time of all processors.
-	indexTimesShare = 32
+	indexTimesShare = 64
 )
 
 // timeIndex has the highest record timestamp of each span of one segment. A truncation, a compaction and a repair all
