@@ -34,7 +34,7 @@ func (a *auditor) audit(body Body) bool {
 		*JoinLedGroup, *EndLedJoins, *AssignLedGroup:
 		// These commands are the cluster's own, even if a user's request leads to one.
 	default:
-		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body)
+		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body) || a.auditSites(body)
 	}
 	return true
 }

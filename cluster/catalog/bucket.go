@@ -35,6 +35,8 @@ type Bucket struct {
 	Outages []Outage `json:"outages,omitempty" since:"7"`
 	// Replaced is when another cluster took the folder over, or 0. This cluster is then halted.
 	Replaced chunk.Timestamp `json:"replaced,omitempty" since:"7"`
+	// Fenced means that the cluster has learned of that under Release011 or later, and refuses publishers.
+	Fenced bool `json:"fenced,omitempty" since:"11"`
 	// ClockMillis is the time for which the cluster has held claims. It never goes back.
 	ClockMillis int64 `json:"clock-ms,omitempty"`
 	// IntervalMillis and Streams are settings of the node that wrote Held.
@@ -142,10 +144,14 @@ func (e *edit) changeBucket(cluster string, change func(*Bucket) *Refusal) []Out
 	}
 	b := *e.bucket
 	r := change(&b)
-	if r == nil {
-		e.bucket = &b
+	if r != nil {
+		return singleResult(r)
 	}
-	return singleResult(r)
+	wasFenced := e.Fenced()
+	if e.bucket = &b; b.Fenced != wasFenced {
+		e.fenceStreams()
+	}
+	return singleResult(nil)
 }
 
 // changeClaims is changeBucket for a command that has looked at the claims.
@@ -190,6 +196,7 @@ func (c *StopBucket) apply(e *edit) []Outcome {
 		return out
 	}
 	e.bucket = nil
+	e.fenceStreams()
 	before := e.State
 	for old := range before.Streams() {
 		if old.Saved() {
@@ -270,6 +277,7 @@ func (c *HaltBucket) apply(e *edit) []Outcome {
 	return e.changeClaims(c.Ref, supersedes, func(b *Bucket) *Refusal {
 		b.Halt = c.Why
 		b.Replaced = c.Replaced
+		b.Fenced = c.Replaced != 0 && e.Agreed() >= Release011
 		b.Temporary = c.Temporary
 		return nil
 	})
@@ -341,6 +349,7 @@ func (c *ResumeBucket) apply(e *edit) []Outcome {
 		b.Halt = ""
 		b.Temporary = false
 		b.Replaced = 0
+		b.Fenced = false
 		b.Findings = nil
 		b.ClockMillis = max(b.ClockMillis, c.ClockMillis)
 		return nil

@@ -206,6 +206,9 @@ func init() { // the registration table
 	enterSince[EndLedJoins](Release011)
 	enterSince[RaiseStarts](Release011)
 	enterSince[DeleteOrphans](Release011)
+	enterSince[RecordSourceVHosts](Release011)
+	enterSince[SwitchVHosts](Release011)
+	enterSince[PromoteVHost](Release011)
 }
 
 // Encode writes the command as JSON.

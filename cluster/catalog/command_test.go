@@ -212,6 +212,10 @@ func story() []Body {
 		&CreateStreams{Streams: []NewStream{{VHost: "/", Name: "orphan", Incarnation: 0xc20, Replicas: []protocol.NodeID{"n1"}, Mirror: true}}},
 		&ChangeMirror{Stream: 0xc20, Step: MirrorStepOver, StepTo: 7},
 		&DeleteOrphans{Promotions: []ChangeMirror{{Stream: 0xc20, Step: MirrorPromote, Epoch: 1, Next: 9, Forced: true, Orphaned: true}}, KeepMillis: 1000},
+		&RecordSourceVHosts{Feed: "whole", Created: 1_700_000_000_000, VHosts: []string{"/"}},
+		&PromoteVHost{Name: "/"},
+		&SwitchVHosts{By: 1_600_000_000_005, Undo: true},
+		&SwitchVHosts{By: 1_600_000_000_005},
 	}
 }
 

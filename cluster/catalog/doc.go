@@ -20,7 +20,7 @@
 //   - kafka: Kafka's topics, and its consumers as members of those groups. Read kafka_groups.go first.
 //     kafka_compression.go says which streams store Kafka's batches as they came.
 //   - vhosts, users, quotas, auditlog: who may do what and how much, and who has changed what.
-//   - bucket, mirrors: tiered storage and standbys.
+//   - bucket, mirrors: tiered storage and standbys. mirrors_sites.go says what a site refuses while another one is in use.
 //   - version: which commands all members know.
 //
 // # Changes and rolling upgrades

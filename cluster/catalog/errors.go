@@ -53,6 +53,11 @@ var (
 	// ErrNoMirror: the stream is an ordinary one.
 	ErrNoMirror = errors.New("stream is not a mirror")
 
+	// ErrStandby: the virtual host belongs to the cluster that this one mirrors.
+	ErrStandby = errors.New("this cluster is a standby")
+	// ErrMoved: a switch or a takeover has moved the virtual host to another cluster.
+	ErrMoved = errors.New("this site was replaced")
+
 	// ErrUserExists: the user is there already.
 	ErrUserExists = errors.New("user exists")
 	// ErrUserMissing: no user of that name.
@@ -154,6 +159,8 @@ var codes = []struct {
 	{"exchange-differs", ErrExchangeDiffers},
 	{"exchange-internal", ErrExchangeInternal},
 	{"last-serving", ErrLastServing},
+	{"standby", ErrStandby},
+	{"moved", ErrMoved},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

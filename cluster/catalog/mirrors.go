@@ -39,6 +39,8 @@ type Feed struct {
 	Switch   Switch   `json:"switch,omitzero" since:"5"`
 	// Revision counts the changes of Source.
 	Revision int `json:"revision,omitempty" since:"8"`
+	// SourceVHosts are the virtual hosts of the source at its last reading, in order, if CopiesSite holds.
+	SourceVHosts []string `json:"source-vhosts,omitempty" since:"11"`
 }
 
 // FeedSource says where a source is and how to log in. No answer, log or backup may show its
@@ -182,6 +184,7 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrLimit, "the cluster has %d feeds, which is the most", FeedsMax))
 	}
 	f.Promoted = nil
+	f.SourceVHosts = nil
 	if f.All {
 		f.Promoted = e.inheritPromoted(c.Adopt)
 	}
@@ -253,6 +256,7 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 		e.promoted = f.Promoted
 	}
 	if c.Promoted && f.All {
+		e.becomePrimary()
 		e.forgetItems()
 	}
 	return singleResult(nil)
@@ -340,6 +344,9 @@ func (c *ChangeMirror) apply(e *edit) []Outcome {
 		return singleResult(r)
 	}
 	e.putStream(s)
+	if c.Step == MirrorPromote && !c.Orphaned {
+		e.setSwitchedBy(s.VHost, 0)
+	}
 	if c.Step == MirrorPromote && feed != nil {
 		e.release(*feed, s, c.Orphaned)
 	}
@@ -390,10 +397,7 @@ func (c *ChangeMirror) demote(e *edit, s *Stream) *Refusal {
 	if !s.Mirrored() {
 		m.Since = max(e.at, 1)
 		m.Demoted = e.Agreed() >= Release04
-		// A new epoch ends the publishers' sessions. Its election prefers the present leader's node.
-		s.Preferred = s.place()
-		s.Epoch++
-		s.Leader = Leader{}
+		s.endPublishers()
 	}
 	// A switch moves the publishers to another cluster, which then continues this stream's offsets.
 	// A forced promotion here must know that, or it would give the same offsets out again. So a
@@ -466,6 +470,9 @@ func (e *edit) release(f Feed, promoted *Stream, orphaned bool) {
 		return
 	}
 	e.dropFeed(&f)
+	if f.All {
+		e.becomePrimary()
+	}
 }
 
 // RenameStream frees a stream's name for a mirror. It is a deletion and an undelete in one step, so

@@ -153,6 +153,9 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		}
 		return old, refuse(ErrStreamDiffers, "%q in virtual host %q", n.Name, n.VHost)
 	}
+	if r := e.checkClient(n.VHost); r != nil {
+		return nil, r
+	}
 	_, kept := e.deleted.get(n.Incarnation)
 	if _, taken := e.streams.get(n.Incarnation); taken || kept || n.Incarnation == 0 {
 		return nil, refuse(ErrBadArgument, "incarnation %s is taken", n.Incarnation)
@@ -176,7 +179,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 	stream := &Stream{
 		VHost: n.VHost, Name: n.Name, Incarnation: n.Incarnation, Arguments: n.Arguments, Kafka: n.Kafka,
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
-		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred, ConfigsFirst: e.ConfigsFirst(),
+		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred, ConfigsFirst: e.ConfigsFirst(), Fenced: e.Fenced(),
 	}
 	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
 		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)
@@ -251,6 +254,10 @@ func (c *DeleteStreams) apply(e *edit) []Outcome {
 		}
 		if c.OnlyIfNeverLed && !stream.NeverLed() {
 			out[i].Refusal = refuse(ErrUnsafe, "%q has had a leader", o.Name)
+			continue
+		}
+		if r := e.checkClient(o.VHost); r != nil && !c.OnlyIfNeverLed { // that one only takes back a failed creation
+			out[i].Refusal = r
 			continue
 		}
 		out[i].Incarnation = stream.Incarnation

@@ -353,6 +353,7 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 		s.Mirror = Mirror{} // the source has no stream of the new name
 	}
 	s.Name = name
+	s.Fenced = e.Fenced()
 	s.Preferred = s.place()
 	s.Target = ""
 	s.Epoch++

@@ -177,6 +177,9 @@ func (c *DeleteSuperStream) apply(e *edit) []Outcome {
 			return singleResult(refuse(ErrUnsafe, "its partition %q has had a leader", p.Stream))
 		}
 	}
+	if r := e.checkClient(c.VHost); r != nil && !c.OnlyIfNeverLed && !c.KeepStreams {
+		return singleResult(r)
+	}
 	before := e.State
 	e.dropExchange(c.VHost, c.Name)
 	for _, p := range super.Partitions {
