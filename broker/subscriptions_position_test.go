@@ -91,7 +91,7 @@ func TestPosition_creditDoesNotMeanProcessed(t *testing.T) {
 
 // The corrected filter gets its messages. Until then, the scan keeps them out of the lag.
 func TestAMQP_mistypedFilterStoresNothing(t *testing.T) {
-	for _, mistyped := range []string{"x-sql:region = eu", "x-sql:total > '100'", "europe"} {
+	for _, mistyped := range []string{"x-sql:region = eu", "x-sql:total > 'many'", "europe"} {
 		inTime(t, mistyped, func(t *testing.T) {
 			h, replica := serveStream(t, nil)
 			replica.store(plainChunk(american))

@@ -17,7 +17,7 @@
 //
 // Invariants:
 //
-//   - Match takes any bytes, allocates nothing, and stops before the body.
+//   - Match takes any bytes, and stops before the body. It allocates only to read over 32 bytes of text as a number.
 //   - Match walks the sections once, however many fields the expression names. Nothing backtracks,
 //     so its time is linear in the size of the properties.
 package sqlfilter

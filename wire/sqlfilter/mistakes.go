@@ -79,7 +79,7 @@ func (r *Review) expect(n *node, example value, row []value) {
 	if n.operator != opField || row[n.column].kind == kindNull || example.kind == kindNull {
 		return
 	}
-	if v := row[n.column]; v.isNumber() == example.isNumber() && v.isBoolean() == example.isBoolean() {
+	if v, example := besideNumber(row[n.column], example); v.isNumber() == example.isNumber() && v.isBoolean() == example.isBoolean() {
 		r.fitted[n.column] = true
 	} else {
 		r.misread[n.column] = true

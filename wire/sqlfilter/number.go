@@ -43,6 +43,8 @@ func (v value) magnitude() (high, low uint64) {
 }
 
 func calculate(op operator, a, b value) value {
+	a = a.asNumber()
+	b = b.asNumber()
 	if !a.isNumber() || !b.isNumber() {
 		return value{}
 	}

@@ -26,12 +26,13 @@ var examples = []value{
 func (n *node) results() kinds {
 	switch {
 	case n.isConstant():
-		k := n.eval(nil, &evaluation{}).kind
+		constant := n.eval(nil, &evaluation{})
+		k := constant.kind
 		quotedName := len(n.operands) > 0 && n.operands[0].eval(nil, &evaluation{}).kind == kindBytes // as in "region" = 'eu'
 		if booleans.has(k) && !quotedName {
 			return booleans
 		}
-		return 1 << k
+		return 1<<k | 1<<constant.asNumber().kind // '7' may be read as a number
 	case n.operator == opField:
 		return anything
 	case n.operator == opNow:

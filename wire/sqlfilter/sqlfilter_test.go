@@ -59,13 +59,13 @@ var truths = map[string][]string{
 		`m.routing_key = 'c-17' AND h.priority = 7`, `routing_key IS NULL AND message_annotations.routing_key LIKE 'c-%'`,
 		`h.priority = 7`, `p.content_type = 'text/plain' AND properties.subject > 'order'`, `p.creation_time = UTC() - 1000`,
 		`p.message_id = 18446744073709551615`, `p.message_id % 10 = 5`, `raw = 0xFF61`, `region = 0x6575`, `empty = ''`,
-		`1 + 2 * 3 = 7`, `10 - 3 - 2 = 5`, `7 / 2 = 3.5`, `-7 % 4 = -3`, `total = 120.0`, `total <> '120'`, `total != 1`, `total <= 120`,
+		`1 + 2 * 3 = 7`, `10 - 3 - 2 = 5`, `7 / 2 = 3.5`, `-7 % 4 = -3`, `total = 120.0`, `total = '120'`, `total != 1`, `total <= 120`,
 		`TRUE OR TRUE AND FALSE`, `NOT total = 1`, `x OR TRUE`, `(total >= 120) = paid`, `total IN ('a', x, 60 * 2)`, `total NOT IN (x)`,
 		`x IS NULL AND region = 'eu'`, `none IS NULL`, `list IS NULL`, `[nan] IS NULL`, `p.to IS NULL`, `[x-key] IS NULL`, `empty IS NOT NULL`,
 		`p.subject LIKE 'order.%'`, `note LIKE 'it''s_100!%' ESCAPE '!'`, `raw LIKE '%a'`, `region NOT LIKE 'e'`, `'%' LIKE '%%' ESCAPE '%'`,
 	},
 	"FALSE": {
-		`region = 'EU'`, `total = '120'`, `total < 'a'`, `total >= 'a'`, `TRUE > FALSE`, `paid = FALSE`, `x AND FALSE`, `NOT FALSE AND FALSE`,
+		`region = 'EU'`, `total <> '120'`, `total < 'a'`, `total >= 'a'`, `TRUE > FALSE`, `paid = FALSE`, `x AND FALSE`, `NOT FALSE AND FALSE`,
 		`p.message_id = 18446744073709551614`, `region IN ('us')`, `region LIKE 'eu%u'`, `total < 120`, `total > 120`,
 	},
 	"NULL": {
@@ -79,6 +79,63 @@ func TestMatch(t *testing.T) {
 		for _, text := range texts {
 			if got := truthOf(t, text, sample()); got != want {
 				t.Errorf("%s is %s, want %s", text, got, want)
+			}
+		}
+	}
+}
+
+// Kafka's headers are always text, and so is what `publish --properties` sends.
+func TestMatch_textBesideANumber(t *testing.T) {
+	for _, c := range []struct{ total, expression, want string }{
+		{"200", "total > 100", "TRUE"},
+		{"99", "total > 100", "FALSE"},
+		{"99", "total > '100'", "TRUE"}, // two texts still compare by their bytes
+		{"-12", "total = -12", "TRUE"},
+		{"+12", "12 = total", "TRUE"},
+		{"007", "total IN (1, 7)", "TRUE"},
+		{"007", "total IN ('7')", "FALSE"},
+		{"7", "total <> 7", "FALSE"},
+		{"7", "total LIKE '7'", "TRUE"},
+		{"3.50", "total * 2 = 7", "TRUE"},
+		{"3.50", "total + total = 7", "TRUE"},
+		{"7", "-total % 4 = -3", "TRUE"},
+		{"1.0E7", "total = 10000000", "TRUE"}, // Java prints a double so
+		{"1e-05", "total < 0.001", "TRUE"},    // and Python so
+		{"18446744073709551615", "total = 18446744073709551614", "FALSE"},
+		{"18446744073709551616", "total > 18446744073709551615", "TRUE"},
+		{"0.1000000000000000055511151231257827", "total = 0.1", "TRUE"},
+	} {
+		for _, total := range []any{c.total, []byte(c.total)} {
+			message := withProperties("total", total)
+			if got := truthOf(t, c.expression, message); got != c.want {
+				t.Errorf("%s is %s for %q, want %s", c.expression, got, total, c.want)
+			}
+			if e, err := Parse(c.expression); err != nil || new(Review).Add(e, message) {
+				t.Errorf("%s is taken for a mistake with %q: %v", c.expression, total, err)
+			}
+		}
+	}
+	for _, text := range []string{"", "-", ".", "1.", ".5", " 1", "1 ", "1,5", "--1", "0x10", "1_000", "1e", "1e+", "1e999", "NaN", "Inf", "1.2.3", strings.Repeat("9", 65)} {
+		if got := truthOf(t, "total + 0 >= 0 OR total + 0 < 0", withProperties("total", text)); got != "NULL" {
+			t.Errorf("%q counts as a number", text)
+		}
+	}
+}
+
+// A number and its text match the same expressions, however they are printed.
+func TestMatch_textAgreesWithItsNumber(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	for range scaletest.Pick(2_000, 20_000) {
+		whole := random.Int64()>>random.IntN(64) - random.Int64()>>random.IntN(64)
+		fraction := float64(whole) / 128
+		other := whole + random.Int64N(3) - 1
+		operator := []string{"=", "<>", "<", "<=", ">", ">="}[random.IntN(6)]
+		for text, number := range map[string]any{fmt.Sprint(whole): whole, fmt.Sprintf("%.7f", fraction): fraction, fmt.Sprintf("%.17E", fraction): fraction} {
+			for _, form := range []string{"x %s %d", "x * 128 %s %d", "x - 1 %s %d"} {
+				expression := fmt.Sprintf(form, operator, other)
+				if got, want := truthOf(t, expression, withProperties("x", text)), truthOf(t, expression, withProperties("x", number)); got != want {
+					t.Fatalf("%s is %s for the text %s, and %s for the number", expression, got, text, want)
+				}
 			}
 		}
 	}
@@ -119,7 +176,7 @@ func manyFields(count int) string {
 
 func TestMatch_allocatesNothing(t *testing.T) {
 	message := sample()
-	for _, text := range append([]string{manyFields(fieldsMax)}, truths["TRUE"]...) {
+	for _, text := range append([]string{manyFields(fieldsMax), "region > 1", "total < '99.5E99'"}, truths["TRUE"]...) {
 		e := mustParse(t, text)
 		if n := testing.AllocsPerRun(10, func() { e.Match(message, now) }); n > 0 {
 			t.Errorf("%s: %v allocations", text, n)
@@ -226,7 +283,7 @@ func TestParse_errors(t *testing.T) {
 func TestParse_refusesWhatIsNeverTrue(t *testing.T) {
 	for _, text := range []string{
 		`order-id = 'a'`, `order-id IN ('a', 'b')`, `order-id LIKE 'a%'`, `order-id NOT LIKE 'a%'`, `paid AND order-id > 'a'`, `"region" = 'eu'`,
-		`total + 1`, `paid > TRUE`, `a + 'b' = 1`, `UTC() > '2026'`,
+		`total + 1`, `paid > TRUE`, `a + 'b' = 1`, `UTC() > '2026-03-01'`,
 	} {
 		if _, err := Parse(text); !errors.Is(err, ErrInvalid) {
 			t.Errorf("%s: got %v", text, err)
@@ -258,7 +315,7 @@ func TestReview_expectsAFieldThatIsTestedForNullToBeAbsent(t *testing.T) {
 			t.Errorf("%s: mistaken is %v, and lacks a field %v", text, mistaken, r.LacksField(e))
 		}
 	}
-	if !new(Review).Add(mustParse(t, `total IS NOT NULL AND total > 5`), withProperties("total", "7")) {
+	if !new(Review).Add(mustParse(t, `total IS NOT NULL AND total > 5`), withProperties("total", "many")) {
 		t.Error("a test for NULL hides a wrong type")
 	}
 }
@@ -270,7 +327,7 @@ func TestParse_refusesNothingThatMatches(t *testing.T) {
 		return all[random.IntN(len(all))]
 	}
 	condition := func() string {
-		const operands = "1|2|2.0|'a'|TRUE|y|x + 1|UTC()|(x = 1)|(x IS NULL)|(x LIKE 'a')"
+		const operands = "1|2|2.0|'a'|'2'|'1' + 1|x * '2'|TRUE|y|x + 1|UTC()|(x = 1)|(x IS NULL)|(x LIKE 'a')"
 		return pick("|||NOT ") + pick("x|x|"+pick(operands)) + pick(" = | <> | < | <= | > | >= | IN | NOT IN ") + "(" + pick(operands) + ")"
 	}
 	for range scaletest.Pick(2_000, 10_000) {
@@ -279,7 +336,7 @@ func TestParse_refusesNothingThatMatches(t *testing.T) {
 			continue
 		}
 		e := mustParse(t, text)
-		for _, x := range []any{nil, true, false, int64(0), int64(1), 1.5, int64(2), 3.0, "", "a", "b"} {
+		for _, x := range []any{nil, true, false, int64(0), int64(1), 1.5, int64(2), 3.0, "", "a", "b", "1", "2.0"} {
 			if e.Match(withProperties("x", x, "y", int64(1)), now) {
 				t.Fatalf("%s is refused, and matches x = %v", text, x)
 			}
@@ -332,8 +389,8 @@ func FuzzMatch(f *testing.F) {
 }
 
 func BenchmarkMatch(b *testing.B) {
-	message := withProperties("customer", "c-1234", "region", "eu", "total", int64(120))
-	for _, text := range []string{"region = 'us'", "region = 'eu' AND total > 100", "customer LIKE '%2_4%'"} {
+	message := withProperties("customer", "c-1234", "region", "eu", "total", int64(120), "price", "3.50")
+	for _, text := range []string{"price > 3", "region = 'us'", "region = 'eu' AND total > 100", "customer LIKE '%2_4%'"} {
 		e := mustParse(b, text)
 		b.Run(text, func(b *testing.B) {
 			for b.Loop() {

@@ -57,6 +57,7 @@ func (v value) isBoolean() bool { return v.kind == kindFalse || v.kind == kindTr
 func (v value) isNumber() bool  { return v.kind == kindInteger || v.kind == kindFloat }
 
 func equal(a, b value) bool {
+	a, b = besideNumber(a, b)
 	if a.isNumber() && b.isNumber() {
 		return compareNumbers(a, b) == 0
 	}
@@ -65,6 +66,7 @@ func equal(a, b value) bool {
 
 // compare gives FALSE, not NULL, for two values that have no order.
 func compare(op operator, a, b value) value {
+	a, b = besideNumber(a, b)
 	var order int
 	switch {
 	case a.kind == kindNull, b.kind == kindNull:

@@ -91,11 +91,11 @@ func TestStatus_reportsMistakenFilters(t *testing.T) {
 	t.Parallel()
 	site := rig.Site{T: t, Node: harness.Start(t)}
 	site.Run("stream create orders")
-	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu", "--properties", "total=200").Finish().Want(0)
+	site.StartCommand(t, strings.NewReader("a\n"), "publish", "orders", "--properties", "region=eu", "--properties", "total=200", "--properties", "size=large").Finish().Want(0)
 	for _, c := range [][2]string{
-		{"sound", "region = 'us' OR error > 1"}, {"sound too", "old_region IS NOT NULL AND old_region <> region"}, {"matching", "total IN (200, '200')"},
-		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' OR total > 100"},
-		{"listed", "region IN ('eu', us-west)"}, {"computed", "total * 2 > 100"},
+		{"sound", "region = 'us' OR error > 1"}, {"sound too", "old_region IS NOT NULL AND old_region <> region"}, {"matching", "total > 100"},
+		{"unquoted", "region = eu"}, {"mistyped", "region = 'eu' OR size > 100"},
+		{"listed", "region IN ('eu', us-west)"}, {"computed", "size * 2 > 100"},
 	} {
 		_, err := site.Connect().Subscribe(t.Context(), client.ConsumerConfig{
 			Stream: "orders", Offset: wire.FromOffset(0), Deliver: func(*client.Delivery) {}, Properties: map[string]string{"name": c[0], "filter.0": "x-sql:" + c[1]},
