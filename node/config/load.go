@@ -27,8 +27,8 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 	if err != nil {
 		return Config{}, err
 	}
-	c.Warnings = append(misspeltVariables(environ), l.withoutPort(&c)...)
-	return c, l.located(c.Validate())
+	c.Warnings = l.withoutPort(&c)
+	return c, errors.Join(l.checkMisspelt(environ), l.located(c.Validate()))
 }
 
 // givenValue is what one source says about a setting.
@@ -148,9 +148,8 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 			prefix = defaultPrefix
 		}
 		s, ok := byName[envPrefix+strings.TrimPrefix(name, prefix)]
-		empty := strings.Trim(value, ", \t\r\n\"'") == "" // includes "$A,$B" with both unset
 		switch {
-		case ok && !empty:
+		case ok && !isEmptyVariable(value):
 			by := "variable " + name
 			into[s.key] = givenValue{texts: []string{s.unquoted(value)}, source: by, place: by}
 		case !ok && strings.Contains(name, "__"):
@@ -162,6 +161,9 @@ func readEnvironment(environ []string) (variables, defaults source, _ error) {
 	}
 	return variables, defaults, unknown.err()
 }
+
+// isEmptyVariable also holds for "$A,$B" with both unset.
+func isEmptyVariable(value string) bool { return strings.Trim(value, ", \t\r\n\"'") == "" }
 
 // unquoted strips the quotes, spaces and carriage returns that some readers of environment
 // files leave around a value. It keeps them if a path of that exact name exists.

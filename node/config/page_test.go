@@ -33,8 +33,8 @@ const settingsIntro = "# Settings\n\n" +
 	"For example, `stream.frame_max` is also `MILLRACE_STREAM__FRAME_MAX` and `--stream-frame-max`. Only `bootstrap.admin_password` has no flag.\n" +
 	"A node ignores empty variables, and refuses to start with an unknown setting. The systemd unit and the image change some defaults\n" +
 	"with variables such as `MILLRACE_DEFAULT_DATA__DIR`, which the file overrides.\n" +
-	"A variable that lacks its double underscore altogether, such as `MILLRACE_KAFKA_ADDR`, has no effect. The node warns of it at its start,\n" +
-	"and so does `millrace config show`. Both also warn of a Kafka setting whose port is not set.\n\n" +
+	"A variable that lacks its double underscore altogether, such as `MILLRACE_KAFKA_ADDR`, stops the start too, unless a flag, the file or\n" +
+	"the right variable gives that setting. `millrace config show` makes the same checks. Both warn of a Kafka setting whose port is not set.\n\n" +
 	"| type | syntax |\n" +
 	"|---|---|\n" +
 	"| duration | `250ms`, `1h30m`, `7d`, or a number of seconds |\n" +

@@ -9,24 +9,6 @@ import (
 // This file finds what a user has set without effect. None of it stops the start, because such a node works, and
 // may have run so for long.
 
-// misspeltVariables names the variables that would be settings with two underscores in place of one. readEnvironment
-// must ignore those. Their values stay out of the warning, because one may be a password.
-func misspeltVariables(environ []string) (warnings []string) {
-	meant := map[string]string{}
-	for _, s := range new(Config).settings() {
-		for _, name := range []string{s.variable(envPrefix), s.variable(defaultPrefix)} {
-			meant[strings.ReplaceAll(name, "__", "_")] = name
-		}
-	}
-	for _, line := range environ {
-		name, value, _ := strings.Cut(line, "=")
-		if right, near := meant[name]; near && right != name && value != "" {
-			warnings = append(warnings, fmt.Sprintf("the variable %s has no effect; did you mean %s?", name, right))
-		}
-	}
-	return warnings
-}
-
 // kafkaPortsOf has the settings that act only on Kafka's ports, each with the addresses of those ports.
 var kafkaPortsOf = map[string][]string{
 	"kafka.advertised":     {"kafka.addr"},

@@ -88,7 +88,10 @@ each setting comes from. It does not ask a running node.`,
 		}
 		c, err := config.Load(config.Server(), file, os.Environ(), cmd.Flags())
 		printWarnings(t, &c)
-		return err
+		if err != nil {
+			return configProblem(err)
+		}
+		return nil
 	}
 	return cmd
 }
