@@ -96,6 +96,9 @@ func (x exchanges) createSuperStream(r *admin.Request) (any, error) {
 	super := cluster.NewSuperStream{VHost: r.PathValue("vhost"), Name: r.PathValue("exchange"), Arguments: arguments, Creator: r.User}
 	rules := x.rules(r)
 	err = cmp.Or(rules.RequireNew(super.Name), rules.Require(catalog.Read, super.Name), keysErr, err)
+	if _, exists := r.View.SuperStream(super.VHost, super.Name); !exists {
+		err = cmp.Or(err, body.Declaration().CheckNew())
+	}
 	for _, key := range keys {
 		stream := super.Name + "-" + key
 		super.Partitions = append(super.Partitions, catalog.Partition{Stream: stream, Key: key})

@@ -105,9 +105,13 @@ func TestRules_queues(t *testing.T) {
 		{"queue a auto" + stream, 406, "auto-delete"},
 		{"queue amq.a" + stream, 403, "reserved"},
 		{`queue a {"x-queue-type": "stream", "x-max-age": "soon"}`, 406, "max-age"},
+		{`queue a {"x-queue-type": "stream", "x-message-ttl": 5}`, 406, "'x-message-ttl' for a stream; use x-max-age"},
+		{`queue a {"x-queue-type": "stream", "x-expires": 5}`, 406, "x-expires"},
+		{`queue a {"x-queue-type": "stream", "x-max-length": 5}`, 406, "x-max-length"},
 		{"queue? a", 404, ""},
 		{"delete-queue a", 404, ""},
 		{`queue a {"x-queue-type": "stream", "x-max-length-bytes": 5, "x-owner": 1}`, 0, ""},
+		{`queue a {"x-queue-type": "stream", "x-max-length-bytes": 5, "x-message-ttl": 5}`, 0, ""}, // it exists
 		{`queue a {"x-max-length-bytes": 5}`, 0, ""},
 		{"queue a" + stream, 406, "inequivalent arg 'x-max-length-bytes' for queue 'a' in vhost '/': received none but current is '5'"},
 		{`queue a {"x-queue-type": "classic"}`, 406, "inequivalent arg 'x-queue-type'"},

@@ -85,12 +85,25 @@ func (r Rules) DeclareStream(q Queue) (arguments catalog.Arguments, exists bool,
 	case exists && q.Kind(kind) != kind:
 		err = inequivalent(old, "x-queue-type", q.Kind(kind), kind)
 	case err != nil:
+	case !exists && q.CheckNew() != nil:
+		err = q.CheckNew()
 	case exists && !old.Agrees(old.Redeclared(arguments)):
 		err = firstDifference(old, old.Redeclared(arguments))
 	case r.StreamsPerNode > 0:
 		err = admission.CheckStreams(r.View, r.VHost, q.Name, 1, r.StreamsPerNode)
 	}
 	return arguments, exists, err
+}
+
+// CheckNew refuses the arguments that promise a deletion which streams don't make, as RabbitMQ does. It is only for new
+// streams: an existing one may have such an argument, and then its program repeats it.
+func (q Queue) CheckNew() error {
+	for _, key := range []string{"x-expires", "x-max-length", "x-message-ttl"} {
+		if _, given := q.Arguments[key]; given {
+			return fmt.Errorf("%w: invalid arg '%s' for a stream; use x-max-age or x-max-length-bytes", catalog.ErrBadArgument, key)
+		}
+	}
+	return nil
 }
 
 func firstDifference(old *catalog.Stream, asked catalog.Arguments) error {

@@ -51,9 +51,11 @@ func TestPolicies_onThreeNodes(t *testing.T) {
 func TestManagement_keepsUnknownArguments(t *testing.T) {
 	t.Parallel()
 	m := manager{t, harness.Start(t), "guest"}
-	const declared = `"arguments":{"x-message-ttl":5,"x-queue-type":"stream","x-team":{"name":"a"}}`
+	const declared = `"arguments":{"x-owner":5,"x-queue-type":"stream","x-team":{"name":"a"}}`
 	m.want(201, "PUT queues/%2F/http", "{"+declared+"}")
 	m.want(204, "PUT queues/%2F/http", streamQueue)
+	m.want(400, "PUT queues/%2F/ttl", `{"type": "stream", "arguments": {"x-message-ttl": 5}}`, "x-max-age")
+	m.want(400, "PUT stream/super-streams/%2F/ttl", `{"partitions": 1, "arguments": {"x-message-ttl": 5}}`, "x-max-age")
 	m.want(400, "PUT queues/%2F/large", `{"type": "stream", "arguments": {"a": "`+strings.Repeat("a", 1024-len(`{"a":""}`)+1)+`"}}`, "1024 bytes")
 	m.want(201, "PUT queues/%2F/large", `{"type": "stream", "arguments": {"a": "`+strings.Repeat("a", 1024-len(`{"a":""}`))+`"}}`)
 	conn := (&tenantsTest{t, m.node}).connect("guest", "/")
@@ -63,7 +65,7 @@ func TestManagement_keepsUnknownArguments(t *testing.T) {
 		t.Errorf("stream describe says:\n%s", out)
 	}
 	rig.Eventually(t, "the log names the arguments", func() bool {
-		return strings.Contains(m.node.Log(), "x-max-length") && strings.Contains(m.node.Log(), "x-message-ttl")
+		return strings.Contains(m.node.Log(), "x-max-length") && strings.Contains(m.node.Log(), "x-owner")
 	})
 	exported, backup := m.get("definitions"), t.TempDir()
 	m.command(0, "backup", backup)

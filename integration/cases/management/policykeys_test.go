@@ -68,7 +68,10 @@ func TestPolicies_keysWithoutEffect(t *testing.T) {
 	m.want(204, "DELETE policies/%2F/p", "")
 	advice.Ends()
 
-	m.want(201, "PUT queues/%2F/ttl", `{"type": "stream", "arguments": {"x-message-ttl": 5000}}`)
+	// A copy keeps an argument that a declaration may not have, and the stream's program may repeat it.
+	const ttl = `"durable": true, "arguments": {"x-queue-type": "stream", "x-message-ttl": 5000}`
+	m.want(204, "POST definitions", `{"queues": [{"vhost": "/", "name": "ttl", `+ttl+`}]}`)
+	m.want(204, "PUT queues/%2F/ttl", "{"+ttl+"}")
 	advice = rig.AwaitProblem(t, m.node, "arguments_idle")
 	advice.Run("stream retention ttl --set max-age=1h", "")
 	advice.Ends()

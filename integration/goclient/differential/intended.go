@@ -66,13 +66,6 @@ var intended = []row{
 		},
 	},
 	{
-		topic: "arguments that streams lack", rabbitmq: "refuses a stream with `x-message-ttl`, `x-max-length` or `x-expires`", millrace: "keeps them without effect, and logs a warning",
-		reason: "Existing programs may send them.",
-		matches: []match{
-			{step: "(amqp|http) declare-stream", field: "code", rabbitmq: "40[06] .*invalid arg 'x-(message-ttl|max-length|expires)'", millrace: "ok|201", parts: true},
-		},
-	},
-	{
 		topic: "invalid retention, such as a `max-age` of `7d` or a negative size", rabbitmq: "takes it on the stream port and for a super stream", millrace: "refuses it everywhere",
 		reason: "The stream would not have the intended retention.",
 		matches: []match{
