@@ -8,7 +8,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker"
-	"github.com/millrace/millrace/broker/admission"
 )
 
 // call is a kind of request that the port serves.
@@ -72,9 +71,7 @@ type handlers struct {
 	memory *charge
 	names  *offsetNames
 
-	// These are the node's.
-	skipLog *admission.LogLimiter
-	pacer   assignmentPacer
+	pacer assignmentPacer // the node's
 
 	connected      time.Time
 	renewed        time.Time // when a commit last counted as a heartbeat

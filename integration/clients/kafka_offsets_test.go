@@ -8,8 +8,8 @@ import (
 	"github.com/millrace/millrace/integration/rig"
 )
 
-// KafkaJS commits -1 with two meanings. In a copy of a group's offsets, it stands for a partition without an offset,
-// whose backlog the new group must read. In resetOffsets, it stands for the end.
+// KafkaJS commits -1 in a copy of a group's offsets, for a partition without an offset, and in resetOffsets. As on
+// Kafka, the group then has no offset, so it starts by fromBeginning.
 func TestKafkaOffsets_scriptOnKafkaJS(t *testing.T) {
 	needKafkaApplications(t)
 	p := countingClientNamed("kafka-js").install(t).with("fromBeginning=true")
@@ -53,7 +53,8 @@ func TestKafkaOffsets_scriptOnKafkaJS(t *testing.T) {
 
 	add()
 	script("latest")
-	wantRead("a reset to the end", add())
+	add()
+	wantRead("a reset that deletes the offsets", stored)
 
 	script("earliest")
 	wantRead("a reset to the start", stored)

@@ -249,11 +249,10 @@ var accepted = []row{
 		matches: []match{{step: aboutGroups, path: `group\("(|[^"]*…256B…[^"]*)"\) (\S+ )*` + code, millrace: "24", diverges: true}},
 	},
 	{
-		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and [−1 for the end](kafka.md#reading-and-offsets) if the group has an offset; it drops their metadata, and refuses lower ones",
-		reason: "KafkaJS means that, and the other ports need a real offset.",
+		title: "negative commits", kafka: "stores any number, so −1 reads back as no offset", millrace: "takes −2 for the first offset, and deletes the offset at −1; it drops their metadata, and refuses lower ones",
+		reason: "KafkaJS means that by −2, and the other ports need a real offset.",
 		matches: []match{
 			{step: "OffsetFetch", path: "Offset", kafka: "-2", when: isLogStart, diverges: true},
-			{step: "OffsetFetch", path: "Offset", kafka: "-1", millrace: offset, when: wasMovedToEnd, diverges: true},
 			{step: "OffsetFetch", path: "listed", millrace: absent, when: hasOnlyMinusOne},
 			{step: "OffsetFetch", path: "Metadata", kafka: `"note"`, millrace: `""`, when: followsNegativeCommit},
 			{step: "OffsetCommit .*Offset:-3 ", path: code, kafka: "0", millrace: "1", diverges: true},

@@ -59,7 +59,7 @@ type commit struct {
 }
 
 // commits returns those that were stored before the step for the field's subject, which is a group or one of its
-// partitions. It leaves out those that were deleted since, alone or with their group or topic.
+// partitions. It leaves out those that were deleted since: alone, with their group or topic, or by a commit of -1.
 func (d Difference) commits() (list []commit) {
 	for i, step := range d.program.Steps[:d.index] {
 		switch q := step.request.(type) {
@@ -83,6 +83,7 @@ func (d Difference) commits() (list []commit) {
 					}
 				}
 			}
+			list = slices.DeleteFunc(list, func(c commit) bool { return stored[c.path].offset == latest })
 			list = slices.AppendSeq(list, maps.Values(stored))
 		}
 	}
@@ -95,17 +96,6 @@ func hasOnlyMinusOne(d Difference) bool {
 }
 
 func (c commit) givesPosition() bool { return c.offset >= 0 || c.offset == earliest }
-
-// wasMovedToEnd holds if a commit of -1 has moved a group that had an offset to the end, which the next step has listed.
-func wasMovedToEnd(d Difference) bool {
-	list := d.commits()
-	if !slices.ContainsFunc(list, commit.givesPosition) {
-		return false
-	}
-	last := list[len(list)-1]
-	_, partition, _ := strings.Cut(last.path, " ")
-	return !last.givesPosition() && d.Millrace == d.answers[last.index+1][partition+"Offset"]
-}
 
 // followsNegativeCommit holds if the last commit stored another offset than its own.
 func followsNegativeCommit(d Difference) bool {

@@ -65,7 +65,7 @@ func (g *generator) commit() {
 	g.readOffsetsBack(q.Group, byTopic)
 }
 
-// listEnds follows a commit of -1, so that the comparison knows where Millrace may move the group.
+// listEnds follows a commit of -1, as a consumer without an offset asks for the end.
 func (g *generator) listEnds(commit *kmsg.OffsetCommitRequest) {
 	q := &kmsg.ListOffsetsRequest{ReplicaID: -1}
 	for _, t := range commit.Topics {

@@ -112,9 +112,11 @@ func (t *callTrial) commits() {
 			other.expectCommitted(group, log.at(offset))
 		}
 		t.connect().expectCommit(group, log.at(3), 3) // a connection's first commit takes another way
-		c.expectCommit(group, log.at(latestOffset), log.end())
+		c.expectCommit(group, log.at(latestOffset), -1)
 		c.expectCommit(group, log.at(earliestOffset), 0)
-		c.expectCommit(group, log.at(latestOffset), log.end())
+		c.expectCommit(group, log.at(latestOffset), -1)
+		other.expectCommitted(group, log.at(-1))
+		c.expectCommit(group, log.at(4), 4)
 	})
 	c.expectCommit("rewound", log.at(earliestOffset), 0)
 	t.expect("a commit that repeats its partition", c.commitAll("rewound", log.at(9), log.at(12), log.at(6))[log.topicPartition], nil)

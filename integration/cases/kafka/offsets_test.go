@@ -124,14 +124,21 @@ func TestOffsets_commitOfMinusOne(t *testing.T) {
 	commitAll("copy", 2, latest, 0)
 	same(t, "K3: the offsets of a copy", c.allPositions("copy"), "orders/0=2 orders/2=0")
 
-	commitAll("copy", latest, latest, latest)
-	same(t, "the offsets after a reset", c.allPositions("copy"), "orders/0=3 orders/2=4")
-	awaitLog(t, n, "a commit of -1", "group=copy", "stream=orders-0", "skipped=2..2")
-	awaitLog(t, n, "a commit of -1", "group=copy", "stream=orders-2", "skipped=0..3")
+	commitAll("copy", 3, 2, 4) // the group runs
+	commitAll("copy", 2, latest, 0)
+	same(t, "K3: the offsets after the saved ones were written back", c.allPositions("copy"), "orders/0=2 orders/2=0")
+	site := rig.Site{T: t, Node: n}
+	if events := site.Run("events"); !strings.Contains(events, "orders-1") || !strings.Contains(events, "deleted a stored offset") {
+		t.Errorf("the audit log lacks the deletion:\n%s", events)
+	}
 
-	commitAll("other", 1) // as KafkaJS does, in a request of its own
-	commitAll("other", latest)
-	awaitLog(t, n, "a commit of -1", "group=other", "stream=orders-0", "skipped=1..2")
+	const exempt = "18446744073709551615"
+	site.Run("tracking set orders-1 copy " + exempt + " --yes")
+	commitAll("copy", latest, latest, latest)
+	same(t, "the offsets after a reset", c.allPositions("copy"), "")
+	if stored := site.Run("tracking get orders-1 copy -o csv"); !strings.Contains(stored, exempt) {
+		t.Errorf("the partition is no longer exempt:\n%s", stored)
+	}
 }
 
 // Older releases of sarama send version 1 whatever the broker announces, and hide the error if it disconnects them.
