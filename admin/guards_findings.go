@@ -18,11 +18,11 @@ import (
 // the parameter accept decides what follows:
 //
 //	request              a finding that blocks      a note
-//	no accept            acts; header, audit log    acts; header
-//	?accept=             412                        acts; header
+//	any other            412                        acts; header
 //	?accept=THAT-KIND    acts; header, audit log    acts
 //
-// A request without accept acts, so that programs which know no findings keep working.
+// RabbitMQ's API is the exception, because its clients can't accept a finding. There a request without
+// the parameter acts as if it had accepted all that block.
 //
 // The node that a user asks runs the guards, not the one to which it forwards. So the link carries no findings.
 
@@ -51,7 +51,7 @@ const (
 	FindingResume    FindingKind = "resume"    // a user would lose that tag
 )
 
-// The kinds that block with or without the parameter accept. Their requests also have a field that accepts them.
+// The kinds that block, and that a field of their requests accepts too.
 const (
 	FindingRetention FindingKind = "retention" // streams would keep less
 	FindingGap       FindingKind = "gap"       // a mirror would skip messages
@@ -59,13 +59,13 @@ const (
 	FindingTakeOver  FindingKind = "take-over" // another cluster has taken the bucket's folder over
 )
 
-// The kinds that always block new partitions. A promotion has them too.
+// The kinds that block new partitions. A promotion has them too.
 const (
 	FindingPublisher FindingKind = "publisher" // deduplication would fail
 	FindingRights    FindingKind = "rights"    // a user's permissions would not suffice
 )
 
-// FindingCompact always blocks a change after which a compact topic's readers may miss a key's last value.
+// FindingCompact blocks a change after which a compact topic's readers may miss a key's last value.
 const FindingCompact FindingKind = "compact"
 
 // The kinds of notes.
@@ -148,7 +148,8 @@ func (r *Request) Accepts(kind FindingKind) bool { return slices.Contains(r.Acce
 
 // refuses reports whether a blocking finding of a kind stops the request.
 func (r *Request) refuses(kind FindingKind) bool {
-	guarded := r.alwaysGuarded || r.URL.Query().Has("accept")
+	isOurAPI := strings.HasPrefix(r.URL.Path, "/api/v1/") && !r.fromPeer
+	guarded := isOurAPI || r.URL.Query().Has("accept")
 	return guarded && !r.Accepts(kind)
 }
 

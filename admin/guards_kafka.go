@@ -67,17 +67,15 @@ func (r *Request) guardLifting(before, after *catalog.Stream) error {
 	default:
 		remedy = "first give the stream a longer policy, or set another limit instead"
 	}
-	r.alwaysGuarded = true
 	return r.Report(blocking(FindingRetention, remedy, "%q would get %s", after.Name, lowered).in(after.VHost, after.Name))
 }
 
 // guardCompact reports that a change deletes records, if the stream is compact. The advice for a full disk recommends
-// such changes, and scripts make them in all streams, so the finding blocks even without ?accept=.
+// such changes, and scripts make them in all streams.
 func (r *Request) guardCompact(s *catalog.Stream, change string) error {
 	if !s.IsCompact() || r.fromPeer {
 		return nil
 	}
-	r.alwaysGuarded = true
 	return r.Report(blocking(FindingCompact, "free space in other streams, or add some",
 		"%q belongs to a compact topic, so %s may delete a key's only record, such as a schema or a connector's config", s.Name, change).in(s.VHost, s.Name))
 }

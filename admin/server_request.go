@@ -105,7 +105,6 @@ type Request struct {
 	record   func(context.Context, catalog.AuditEntry)
 
 	findings        []Finding // that the handler has reported
-	alwaysGuarded   bool      // findings block even without ?accept=; only for calls or streams that no release had without guards
 	definitionsFile string    // of this node
 }
 

@@ -145,8 +145,8 @@ func (w *world) remove(via *machine, leaving []*machine) *call {
 	for _, m := range leaving[1:] {
 		with.Add("with", m.name())
 	}
-	if via.number%2 == 0 { // as the command line does; the server then takes another way
-		with.Set("accept", "")
+	if via.number%2 == 1 { // the server then takes another way
+		with.Set("accept", "last-node")
 	}
 	// A node that has not finished joining may join again as a new one, and an overlapping call may be an undrain.
 	certain := len(w.calls) == 0 && !slices.ContainsFunc(leaving, func(m *machine) bool { return !m.isMember() })

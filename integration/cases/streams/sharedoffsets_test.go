@@ -85,6 +85,15 @@ func TestTrackingSet_noticesASubscriptionWithoutAName(t *testing.T) {
 		t.Fatalf("%sthe stored offset: %v", rig.IfAnswered("V13", err), err)
 	}
 	site.Expect(terminal.Conflict, "--accept connected", "tracking set orders billing 1")
+
+	// A script that knows no findings is refused too, because the consumer would undo its change.
+	const path = "/api/v1/streams/%2F/orders/tracking/billing"
+	if a := site.Request("PUT", path, `{"offset": 1}`); a.Status != 412 || !strings.Contains(a.Body, `"connected"`) {
+		t.Errorf("without accept, the answer is %d %s", a.Status, a.Body)
+	}
+	site.Expect(0, "value,0", "tracking get orders billing -o csv")
+	harness.Must(t, site.Call("PUT", path+"?accept=connected", `{"offset": 1}`, nil))
+	site.Expect(0, "value,1", "tracking get orders billing -o csv")
 }
 
 func TestStatus_reportsMistakenFilters(t *testing.T) {
