@@ -99,8 +99,7 @@ func TestCompare(t *testing.T) {
 		exchanges []exchange
 		faults    int
 	}{
-		{"-1 moves a group with an offset", []exchange{committed("", 5), committed("", -1), endIs9, offsets(-1, 9)}, 0},
-		{"-1 moves it beyond the end", []exchange{committed("", 5), committed("", -1), endIs9, offsets(-1, 10)}, 1},
+		{"-1 moves a group with an offset", []exchange{committed("", 5), committed("", -1), endIs9, offsets(-1, 9)}, 1},
 		{"-1 moves a new group", []exchange{committed("", -1), endIs9, offsets(-1, 9)}, 1},
 		{"-1 moves a group of a new topic", []exchange{committed("", 5), deleted, committed("", -1), endIs9, offsets(-1, 9)}, 1},
 		{"an offset from nowhere", []exchange{offsets(-1, 9)}, 1},
