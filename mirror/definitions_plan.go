@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password"
 )
 
 // deletionsAtOnce is how many definitions one reading of the source may delete without an operator's consent.
@@ -66,7 +67,8 @@ type changes struct {
 
 // planChanges compares the definitions of a source with those here.
 func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *changes {
-	c := &changes{ownership: ownershipOf(view, f), file: *all.Definitions}
+	offered, _ := withoutDefaultGuest(view, all.Definitions)
+	c := &changes{ownership: ownershipOf(view, f), file: *offered}
 	here := c.here
 	live := c.live
 	file := &c.file
@@ -119,6 +121,15 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	c.deletions = deletable(view, f, all.Definitions, gone)
 	c.suspicion = suspicionOf(view, f, all)
 	return c
+}
+
+// withoutDefaultGuest returns a source's definitions without guest/guest, unless this cluster has a guest. The import
+// would leave that user out anyway, but the feed must not take it for a copied one, nor the promotion check miss it.
+func withoutDefaultGuest(view *catalog.State, source *definitions.File) (_ *definitions.File, leftOut bool) {
+	if _, exists := view.User(password.Guest); exists {
+		return source, false
+	}
+	return source.WithoutDefaultGuest()
 }
 
 // loginOnlyReads reports whether the feed's user on RabbitMQ may neither write nor configure. Such

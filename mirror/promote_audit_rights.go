@@ -18,9 +18,12 @@ import (
 // rights compares users and permissions. vhosts has the local names of the source's virtual hosts, and
 // resources the names that applications use in each.
 func (a *audit) rights(vhosts map[string]string, resources map[string][]string) {
-	file := a.there.all.Definitions
-	if file.Users == nil { // the definitions of one virtual host have none
+	if a.there.all.Definitions.Users == nil { // the definitions of one virtual host have none
 		return
+	}
+	file, lacksGuest := withoutDefaultGuest(a.here, a.there.all.Definitions)
+	if lacksGuest {
+		a.add(Noted, KindRights, qualifiedName{}, "the source's user guest has the password guest, so it is not copied; give its applications another user")
 	}
 	uncopied := loginOnlyReads(a.feed, file)
 	users := map[string]bool{}

@@ -179,7 +179,7 @@ func keepingAccess(file *definitions.File, view *catalog.State) *definitions.Fil
 	for i, u := range f.Users {
 		if old, exists := view.User(u.Name); exists {
 			f.Users[i].Tags = nil
-			if u.Name != guest || old.Hash != password.GuestHash {
+			if u.Name != password.Guest || old.Hash != password.GuestHash {
 				f.Users[i].Secret = admin.Secret{}
 			}
 		}

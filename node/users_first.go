@@ -21,10 +21,6 @@ import (
 	"github.com/millrace/millrace/node/config"
 )
 
-// guest is the name and the password of a new cluster's user, unless the settings give another
-// one. It may log in from loopback only.
-const guest = "guest"
-
 // firstUsers returns the users with which this node would found a cluster. A member of a
 // cluster founds none, so it does not need the password's file any more.
 func firstUsers(c *config.Config) ([]catalog.User, error) {
@@ -34,7 +30,7 @@ func firstUsers(c *config.Config) ([]catalog.User, error) {
 	}
 	name, given := c.FirstAdministrator()
 	if !given && !c.Image.LacksPassword {
-		return []catalog.User{{Name: guest, Hash: password.GuestHash, Tags: tags}}, nil
+		return []catalog.User{{Name: password.Guest, Hash: password.GuestHash, Tags: tags}}, nil
 	}
 	if id, err := identity.Load(c.DataDir); err == nil && id.Cluster != "" && !id.Founding {
 		return nil, nil
@@ -90,7 +86,7 @@ type guestWatch struct {
 
 // hasFirstPassword reports whether guest still has its initial password. It never blocks.
 func (g *guestWatch) hasFirstPassword(view *catalog.State) bool {
-	user, exists := view.User(guest)
+	user, exists := view.User(password.Guest)
 	return exists && (user.Hash == password.GuestHash || g.proven.Load() == user.Hash)
 }
 
@@ -105,16 +101,16 @@ func (g *guestWatch) run(ctx context.Context, c *cluster.Cluster, exposed bool, 
 	}
 	var logged time.Time
 	for running := true; running; running = wait.Sleep(ctx, guestCheckEvery) {
-		if user, exists := c.View().User(guest); exists && user.Hash != checked { // checking a password is expensive
+		if user, exists := c.View().User(password.Guest); exists && user.Hash != checked { // checking a password is expensive
 			checked = user.Hash
-			if prover.Proves(checked, []byte(guest)) {
+			if prover.Proves(checked, []byte(password.Guest)) {
 				g.proven.Store(checked)
 			}
 		}
 		if g.hasFirstPassword(c.View()) && time.Since(logged) >= guestWarningEvery {
 			logged = time.Now()
 			log.Log(level, "the user guest still has its default password, and a proxy on this machine can let strangers use it: "+
-				"give it another one (millrace user passwd guest) or delete it", "user", guest)
+				"give it another one (millrace user passwd guest) or delete it", "user", password.Guest)
 		}
 	}
 }

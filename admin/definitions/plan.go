@@ -135,7 +135,7 @@ func NewPlan(f *File, view *catalog.State, options Options) *Plan {
 		p.note(Entry{Kind: "section", Name: "all"}, Skipped, "the file has several virtual hosts, and this import is into one")
 		return p
 	}
-	p.access(f)
+	p.access(p.keepGuestOut(f))
 	if options.AccessOnly {
 		if n := len(f.Queues) + len(f.Exchanges) + len(f.Bindings) + len(f.Policies) + len(f.Parameters); n > 0 {
 			p.note(Entry{Kind: "section", Name: "queues, exchanges, policies and others"}, Ignored, "use millrace import definitions for them")

@@ -58,6 +58,10 @@ const (
 // b64 is the base64 of argon2's usual text form: without padding.
 var b64 = base64.RawStdEncoding
 
+// Guest is the name and the password of a new cluster's user, unless the settings give another
+// one. It may log in from loopback only.
+const Guest = "guest"
+
 // GuestHash is the hash of the password "guest", which is no secret. It is precomputed to
 // shorten a node's first start.
 const GuestHash = "$argon2id$v=19$m=19456,t=2,p=1$bWlsbHJhY2UuZ3Vlc3QuMQ$QNFiRqo+CqhOjNHl/atvi2k8b91/VH7bobNXqpltOxE"

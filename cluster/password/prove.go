@@ -43,7 +43,7 @@ func NewProver() *Prover {
 // takes as long, so timing does not reveal whether a user exists.
 func (p *Prover) Proves(stored string, password []byte) bool {
 	defer p.freeLater()
-	if stored == GuestHash && string(password) == "guest" { // no secret, and the login of every development and test node
+	if stored == GuestHash && string(password) == Guest { // no secret, and the login of every development and test node
 		return true
 	}
 	h, err := parseHash(stored)
@@ -53,6 +53,15 @@ func (p *Prover) Proves(stored string, password []byte) bool {
 		p.decoy.proves(password)
 	}
 	return ok
+}
+
+// IsGuest reports whether a stored hash is one of the password guest. Unless it is GuestHash, that costs as much as a login.
+func IsGuest(stored string) bool {
+	if stored == GuestHash {
+		return true
+	}
+	h, err := parseHash(stored)
+	return err == nil && h.proves([]byte(Guest))
 }
 
 // freeLater frees the memory of password checks once none has run for a while. That memory is most
