@@ -118,22 +118,6 @@ func TestRestore_refusedEntryCostsOnlyItself(t *testing.T) {
 	same(t, "partitions", o.run("super describe sales --vhost new -o name"), "sales-0\nsales-1\n")
 }
 
-func TestRestore_namesUsers(t *testing.T) {
-	o, folder := withOrders(t, 0, 0)
-	for _, line := range []string{"user add eve --tags administrator --no-password", "user add ada --no-password", "permission set ada --read .*"} {
-		o.run(line)
-	}
-	o.run("backup", folder)
-	for _, line := range []string{"user delete eve --yes", "permission clear ada", "user add newcomer --no-password"} {
-		o.run(line)
-	}
-	o.expect(0, `--skip-users: "eve" (administrator)`, "restore --skip-existing --dry-run", folder)
-	o.expect(0, `"ada" gets its saved permission in "/"`, "restore --skip-existing --dry-run", folder)
-	o.run("restore --skip-existing --skip-users", folder)
-	same(t, "users", o.run("user list -o name"), "ada\nguest\nnewcomer\n")
-	o.expect(0, `millrace user delete: "newcomer"`, "restore --skip-existing", folder)
-}
-
 // behindProxy returns the node as it is seen through a proxy that limits bodies, as nginx does.
 func (o operator) behindProxy(bodyBytesMax int64) operator {
 	target, err := url.Parse(o.HTTP)

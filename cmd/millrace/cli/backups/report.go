@@ -114,6 +114,7 @@ type clusterReport struct {
 	Definitions []definitions.Entry `json:"definitions,omitempty"`         // that a restore creates
 	Skipped     []archive.Skipped   `json:"skipped_streams,omitempty"`     // that the backup lacks
 	Refused     []definitions.Entry `json:"refused,omitempty"`             // by the cluster
+	Withheld    []definitions.Entry `json:"withheld,omitempty"`            // users and permissions that need --accept rights
 	Strangers   []string            `json:"users_not_in_backup,omitempty"` // that the cluster keeps
 	Stale       bool                `json:"stale_metadata,omitempty"`      // the metadata had no majority, so the newest streams may be missing
 	// Complete is the time up to which a bucket is known to have every change.
@@ -143,6 +144,8 @@ func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 	case len(r.Refused) > 0:
 		return terminal.Fail(terminal.Failed, "the cluster refuses %d of the backup's entries, such as %v", len(r.Refused), r.Refused[0]).
 			Suggest("remove the cause, and run the same command again; it adds what is missing")
+	case len(r.Withheld) > 0 && !r.incomplete:
+		return withheldProblem(r.Withheld)
 	case !r.incomplete:
 		return nil
 	case r.fromBucket:
