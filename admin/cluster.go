@@ -38,6 +38,10 @@ type Cluster struct {
 	RemovalAwaits []string `json:"removal_awaits,omitempty"`
 	// Balancing is set while the cluster carries out an operator's request to rebalance the replicas.
 	Balancing bool `json:"balancing,omitempty"`
+	// StandbyVHosts and MovedVHosts belong to another site, so clients can't create or delete streams in them. A switch or a
+	// takeover has moved the latter.
+	StandbyVHosts []string `json:"standby_vhosts,omitempty"`
+	MovedVHosts   []string `json:"moved_vhosts,omitempty"`
 	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
 	BlockedStreams int             `json:"blocked_streams,omitempty"`
 	Blocked        []BlockedStream `json:"blocked,omitempty"`
@@ -189,6 +193,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	c.misses = findMisses(view)
 	c.Balancing = view.Balancing().Order != 0
 	c.bucket = bucketReportOf(view)
+	c.StandbyVHosts, c.MovedVHosts = findOtherSites(view)
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {

@@ -1,8 +1,11 @@
 package admin
 
 import (
+	"errors"
 	"fmt"
 	"strings"
+
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // FeedHealth sums up the mirrors that one node leads for a feed, the link to one source cluster.
@@ -48,6 +51,19 @@ func (h *Health) detachedText() string {
 		}
 	}
 	return ""
+}
+
+// findOtherSites returns the virtual hosts that belong to another site.
+func findOtherSites(view *catalog.State) (standby, moved []string) {
+	for v := range view.VHosts() {
+		switch err := view.CheckSite(v.Name); {
+		case errors.Is(err, catalog.ErrStandby):
+			standby = append(standby, v.Name)
+		case err != nil:
+			moved = append(moved, v.Name)
+		}
+	}
+	return standby, moved
 }
 
 var mirrorMetrics = []metric[Health]{
