@@ -415,7 +415,11 @@ func (a *auditor) permission(vhost, user string) {
 		return
 	}
 	p := now.AsWritten()
-	a.add(true, AuditEntry{AccessEvent, "set the permission of user", vhost, user, listed("configure "+Quoted(p.Configure), "write "+Quoted(p.Write), "read "+Quoted(p.Read))})
+	patterns := []string{"configure " + Quoted(p.Configure), "write " + Quoted(p.Write), "read " + Quoted(p.Read)}
+	if now.Groups != "" {
+		patterns = append(patterns, "groups "+Quoted(string(now.Groups)))
+	}
+	a.add(true, AuditEntry{AccessEvent, "set the permission of user", vhost, user, listed(patterns...)})
 }
 
 // differs reports whether something is new, gone or different. It compares what a snapshot would

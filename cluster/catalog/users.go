@@ -195,6 +195,10 @@ type SetPermission struct {
 	Read      string `json:"read"`
 	// Written holds the patterns as a tool gave them, if they had to be translated.
 	Written Patterns `json:"written,omitzero" since:"4"`
+	// Without Groups, an existing permission keeps its pattern. A new one allows every group, or with OwnGroupIfNew only
+	// that of the user's name.
+	Groups        GroupPattern `json:"groups,omitempty" since:"11"`
+	OwnGroupIfNew bool         `json:"own-group-if-new,omitempty" since:"11"`
 }
 
 func (*SetPermission) kind() string { return "permission.set" }
@@ -205,6 +209,7 @@ func (c *SetPermission) apply(e *edit) []Outcome {
 	}
 	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
 	p.FormerWrite = e.formerWrite(p)
+	p.Groups = c.groups(&e.State)
 	if r := p.compile(); r != nil {
 		return singleResult(r)
 	}
@@ -235,7 +240,7 @@ func (p *Permission) compile() *Refusal {
 		}
 		p.compiled[a] = re
 	}
-	return nil
+	return p.compileGroups()
 }
 
 // ClearPermission takes a user's access to a virtual host away.
