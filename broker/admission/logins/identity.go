@@ -81,6 +81,15 @@ func (id Identity) Allowed(view *catalog.State, vhost string, action catalog.Act
 	return view.Allowed(vhost, id.Name, action, name)
 }
 
+// MayUseGroup reports whether the user may join a Kafka group, and change or delete its offsets.
+func (id Identity) MayUseGroup(view *catalog.State, vhost, group string) bool {
+	if id.ByToken() {
+		return id.token.AllowsGroup(vhost, group)
+	}
+	p, exists := view.Permission(vhost, id.Name)
+	return exists && p.AllowsGroup(group)
+}
+
 // MayRoute reports whether the user may use a routing key of a topic exchange: Write to publish, and
 // Read to bind. Ask Allowed too.
 func (id Identity) MayRoute(view *catalog.State, vhost string, action catalog.Action, exchange, routingKey string) bool {

@@ -12,17 +12,23 @@ import (
 // This file reads scopes. After its prefix, a scope is one of
 //
 //	tag:TAG
+//	groups:VHOST/GROUP
 //	ACTION:VHOST/NAME
 //	ACTION:VHOST/NAME/ROUTING-KEY
 //
 // ACTION is configure, write or read. The other parts are percent-encoded patterns, in which *
 // matches any text. {vhost} stands for the virtual host in question, and {CLAIM} for a claim's text.
 
-// Rights is what the scopes of a token allow. The zero value allows nothing.
+// Rights is what the scopes of a token allow. The zero value can't enter any virtual host.
 type Rights struct {
 	Tags   []string
 	grants []grant
+
+	groups       []groupGrant
+	limitsGroups bool // there is a groups scope, if only a malformed one
 }
+
+type groupGrant struct{ vhost, id pattern }
 
 type grant struct {
 	action                  catalog.Action
@@ -55,13 +61,22 @@ func (r *Rights) AllowsKey(vhost string, action catalog.Action, exchange, routin
 	return !limited && r.Allows(vhost, action, exchange)
 }
 
+// AllowsGroup reports whether the token may use a Kafka group. It may use all unless it has a groups scope.
+//
+// A write scope for amq.group.ID adds that group, but limits nothing. Connect's tokens have one for the workers' group,
+// and none for the groups of their sinks.
+func (r *Rights) AllowsGroup(vhost, group string) bool {
+	matches := func(g groupGrant) bool { return g.vhost.matches(vhost, vhost) && g.id.matches(group, vhost) }
+	return !r.limitsGroups || slices.ContainsFunc(r.groups, matches) || r.Allows(vhost, catalog.Write, catalog.GroupResource(group))
+}
+
 func (g grant) covers(vhost string, action catalog.Action, name string) bool {
 	return g.action == action && g.vhost.matches(vhost, vhost) && g.name.matches(name, vhost)
 }
 
 var actions = map[string]catalog.Action{"configure": catalog.Configure, "write": catalog.Write, "read": catalog.Read}
 
-// add reads a scope without its prefix. A malformed scope adds nothing, and add returns false.
+// add reads a scope without its prefix. A malformed scope grants nothing, and add returns false.
 func (r *Rights) add(scope string, claims claims) bool {
 	kind, rest, _ := strings.Cut(scope, ":")
 	if kind == "tag" && rest != "" {
@@ -69,6 +84,9 @@ func (r *Rights) add(scope string, claims claims) bool {
 			r.Tags = append(r.Tags, rest)
 		}
 		return true
+	}
+	if kind == "groups" {
+		return r.addGroups(rest, claims)
 	}
 	action, known := actions[kind]
 	parts := strings.Split(rest, "/")
@@ -83,6 +101,20 @@ func (r *Rights) add(scope string, claims claims) bool {
 		}
 	}
 	r.grants = append(r.grants, grant{action, patterns[0], patterns[1], patterns[2]})
+	return true
+}
+
+func (r *Rights) addGroups(scope string, claims claims) bool {
+	r.limitsGroups = true
+	parts := strings.Split(scope, "/")
+	if len(parts) != 2 {
+		return false
+	}
+	g := groupGrant{vhost: patternOf(parts[0], claims), id: patternOf(parts[1], claims)}
+	if g.vhost == nil || g.id == nil {
+		return false
+	}
+	r.groups = append(r.groups, g)
 	return true
 }
 

@@ -52,6 +52,31 @@ func TestRights(t *testing.T) {
 	}
 }
 
+func TestRights_groups(t *testing.T) {
+	for _, row := range []struct{ scopes, allowed string }{
+		{"read:*/*", "ann-1 connect connect-sink"},
+		{"write:*/amq.group.connect", "ann-1 connect connect-sink"}, // a worker's token from before there were groups scopes
+		{"read:*/amq.group.*", "ann-1 connect connect-sink"},
+		{"groups:shop/{sub}-*", "ann-1"},
+		{"groups:*/connect-* write:*/amq.group.connect", "connect connect-sink"},
+		{"groups:*/connect-* read:*/* configure:*/*", "connect-sink"},
+		{"groups:*/connect write:*/*", "ann-1 connect connect-sink"},
+		{"groups:other/*", ""},
+		{"groups:*", ""},
+		{"groups:*/*/*", ""},
+		{"groups:*/%zz*", ""},
+	} {
+		var r Rights
+		for scope := range strings.FieldsSeq(row.scopes) {
+			r.add(scope, claims{"sub": "ann"})
+		}
+		allowed := slices.DeleteFunc([]string{"ann-1", "connect", "connect-sink"}, func(group string) bool { return !r.AllowsGroup("shop", group) })
+		if got := strings.Join(allowed, " "); got != row.allowed {
+			t.Errorf("%s allows %q, want %q", row.scopes, got, row.allowed)
+		}
+	}
+}
+
 func TestRights_routingKeys(t *testing.T) {
 	var r Rights
 	r.add("write:*/events/eu.*", nil)
@@ -121,6 +146,7 @@ func FuzzScope(f *testing.F) {
 	f.Add("read:*/{sub}-*/k", "shop", "*-1", "*")
 	f.Add("read:{vhost}/%7Bsub}{vhost}", "v", "{sub}v", "%")
 	f.Add("tag:x", "", "", "")
+	f.Add("groups:*/{sub}-*", "shop", "ann-1", "ann")
 	f.Fuzz(func(t *testing.T, scope, vhost, name, user string) {
 		var r Rights
 		valid := r.add(scope, claims{"sub": user})
@@ -128,6 +154,10 @@ func FuzzScope(f *testing.F) {
 		rest, isRead := strings.CutPrefix(scope, "read:")
 		if reads && (!enters || !isRead) || enters && !valid {
 			t.Fatalf("valid %t, enters %t, reads %t", valid, enters, reads)
+		}
+		limits := strings.HasPrefix(scope+":", "groups:")
+		if uses := r.AllowsGroup(vhost, name); limits && (enters || uses && !valid) || !limits && !uses {
+			t.Fatalf("valid %t, enters %t, uses the group %t", valid, enters, uses)
 		}
 		plain, _ := url.PathUnescape(rest)
 		if !valid || !isRead || strings.Contains(scope, "{") || !utf8.ValidString(plain+" "+vhost+" "+name) || len(scope) > 1000 {
