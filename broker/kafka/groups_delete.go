@@ -24,7 +24,10 @@ func (h *handlers) deleteGroups(q *kmsg.DeleteGroupsRequest, a *kmsg.DeleteGroup
 		}
 		names = append(names, name)
 		results[name] = cmp.Or(refusal, checkGroupID(name))
-		if len(running[name].kafka) > 0 {
+		if results[name] == nil {
+			results[name] = h.checkMayDelete(name)
+		}
+		if results[name] == nil && len(running[name].kafka) > 0 {
 			results[name] = errGroupInUse
 		}
 		if results[name] == nil {

@@ -16,7 +16,7 @@ var ledStates = map[catalog.LedPhase]string{catalog.LedJoining: stateRebalancing
 // visibleLedMembers returns the members that the user may see. isVisible tells whether it may read a topic's partition.
 func (h *handlers) visibleLedMembers(g *catalog.KafkaGroup, isVisible func(topic string) bool) []catalog.KafkaMember {
 	if g.Led.Type != catalog.ConsumerType {
-		if h.client.May(catalog.Read, groupResource(g.Name)) {
+		if h.client.May(catalog.Read, catalog.GroupResource(g.Name)) {
 			return g.Members
 		}
 		return nil

@@ -37,7 +37,7 @@ func (h *handlers) checkHeartbeat(q *kmsg.HeartbeatRequest) error {
 		return errOutOfContact
 	}
 	c := h.caller(q.Group, parseMemberID(q.MemberID))
-	view, m, err := c.findAfterJoin(q.Generation)
+	view, m, err := h.findPermitted(c, q.Generation)
 	switch {
 	case err != nil:
 		return err

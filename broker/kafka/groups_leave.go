@@ -20,17 +20,32 @@ func (h *handlers) leaveGroup(q *kmsg.LeaveGroupRequest, a *kmsg.LeaveGroupRespo
 		id := parseMemberID(named.MemberID)
 		c := h.caller(q.Group, id)
 		c.catchUp = catchUp
+		var err error
 		if id == (memberID{}) {
-			h.aimAsTool(c, named)
+			err = h.leaveAsTool(c, named)
+		} else {
+			err = h.leave(c)
 		}
-		code := groupCodeOf(h.leave(c))
-		if code == notCoordinator || code == invalidGroupID { // clients expect only a member's own faults on the member
+		code := groupCodeOf(err)
+		if code == notCoordinator || code == invalidGroupID || code == groupAuthorizationFailed { // clients expect only a member's own faults on the member
 			a.ErrorCode = code
 			a.Members = nil
 			return
 		}
 		a.Members = append(a.Members, kmsg.LeaveGroupResponseMember{MemberID: named.MemberID, InstanceID: named.InstanceID, ErrorCode: code})
 	}
+}
+
+// leaveAsTool needs the right to the group, whereas a member may always leave.
+func (h *handlers) leaveAsTool(c *caller, named kmsg.LeaveGroupRequestMember) error {
+	if err := checkGroupID(c.ref.Group); err != nil {
+		return err
+	}
+	if err := h.checkSurelyMayUse(c); err != nil {
+		return err
+	}
+	h.aimAsTool(c, named)
+	return h.leave(c)
 }
 
 // aimAsTool points c at a member that a tool names by its instance id, or by the id that DescribeGroups shows. Neither has
@@ -45,7 +60,7 @@ func (h *handlers) aimAsTool(c *caller, named kmsg.LeaveGroupRequestMember) {
 	if byInstance {
 		c.ref.ID = staticID(h.client.Login().Identity().Name, *named.InstanceID)
 	}
-	if !h.client.May(catalog.Write, groupResource(c.ref.Group)) || c.catchUp() != nil { // findNow returns that error
+	if !h.client.May(catalog.Write, catalog.GroupResource(c.ref.Group)) || c.catchUp() != nil { // findNow returns that error
 		return
 	}
 	view := h.client.Directory().View()

@@ -16,20 +16,6 @@ import (
 //	b: SyncGroup     wait
 //	a: SyncGroup     AssignLedGroup              the group is Stable; both get their assignments
 
-// groupResource is the name that the permissions on a led group match. The group's id won't do, because it often names
-// a topic too. No stream or exchange can have this name.
-func groupResource(group string) string { return "amq.group." + group }
-
-// checkMayLead demands the permission of every member of a led group, because any may become its leader. A leader
-// can starve the others, and Connect's workers forward passwords to it.
-func (h *handlers) checkMayLead(group string) error {
-	if name := groupResource(group); !h.client.May(catalog.Write, name) {
-		h.client.ReportRefusedGroup(group, name)
-		return refuse(groupAuthorizationFailed, "the user lacks the write permission for %q, which a group needs if a client assigns its work", name)
-	}
-	return nil
-}
-
 // ledGroup returns a member's group if that is led, or nil.
 func ledGroup(view *catalog.State, ref catalog.KafkaMemberRef) *catalog.KafkaGroup {
 	if g, exists := view.KafkaGroup(ref.VHost, ref.Group); exists && g.IsLed() {

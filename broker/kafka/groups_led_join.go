@@ -17,13 +17,13 @@ func (h *handlers) needsLeader(view *catalog.State, j *joining, id memberID) boo
 	return j.offer.protocolType != catalog.ConsumerType || view.KafkaNeedsLeader(h.client.VHost(), j.group, &consumer)
 }
 
-// checkNewcomer refuses a member that does not fit a led group before it gets an id, as Kafka does. It tries the join on
+// checkNewcomer refuses a member that may not use its group, or does not fit a led one, before it gets an id, as Kafka does. It tries the join on
 // this node's view, and catches up before it believes a refusal.
 func (h *handlers) checkNewcomer(j *joining, id memberID) error {
 	try := func() error {
 		view := h.client.Directory().View()
 		if !h.needsLeader(view, j, id) {
-			return h.checkBeforeHandover(j)
+			return h.checkMayJoinAlone(j)
 		}
 		command, err := h.ledJoinCommand(view, j, id)
 		if err != nil {
@@ -41,13 +41,13 @@ func (h *handlers) checkNewcomer(j *joining, id memberID) error {
 	return try()
 }
 
-// checkBeforeHandover refuses a member that can't wait under a known assignor until its group is led.
+// checkMayJoinAlone checks a member of a group that the catalog assigns.
 //
-// One that prefers a custom assignor needs a leader's permission already. So a deploy that lacks it fails at its first
-// instance, and not at the handover, when no old instance is left.
-func (h *handlers) checkBeforeHandover(j *joining) error {
+// One that prefers a custom assignor must be able to wait under a known one until its group is led, and needs a leader's
+// permission already. So a deploy that lacks it fails at its first instance, and not at the handover, when no old instance is left.
+func (h *handlers) checkMayJoinAlone(j *joining) error {
 	if j.offer.preferredCustom == 0 {
-		return nil
+		return h.checkMayUse(j.group)
 	}
 	return cmp.Or(h.checkMayLead(j.group), j.unassignable)
 }

@@ -67,7 +67,7 @@ func (q *syncing) eachAssignment(use func(memberID string, assignment []byte)) e
 func (h *handlers) syncGroup(q *syncing, a *kmsg.SyncGroupResponse) {
 	a.MemberAssignment = []byte{}
 	c := h.caller(q.group, parseMemberID(q.memberID))
-	view, m, err := c.findAfterJoin(q.generation)
+	view, m, err := h.findPermitted(c, q.generation)
 	switch {
 	case err != nil:
 	case ledGroup(view, c.ref) != nil:

@@ -51,25 +51,35 @@ type committer struct {
 
 func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "" || q.Generation > 0, generation: q.Generation, err: checkGroupID(q.Group)}
-	if c.err != nil || !c.isMember {
-		return c
+	switch {
+	case c.err != nil:
+	case c.isMember:
+		c.err = h.checkCommittingMember(c)
+	default:
+		c.err = h.checkSurelyMayUse(c.caller)
 	}
-	view, m, err := c.findAfterJoin(q.Generation)
+	if c.err != nil && groupCodeOf(c.err) == groupAuthorizationFailed {
+		h.client.Warn(c.err, "group", q.Group) // the answer has only a code
+	}
+	return c
+}
+
+func (h *handlers) checkCommittingMember(c committer) error {
+	view, m, err := h.findPermitted(c.caller, c.generation)
 	if err == nil && ledGeneration(view, c.ref) != 0 {
 		if ledGroup(view, c.ref).Led.Phase == catalog.LedSyncing { // the member may have its assignment from another node
 			view, m, err = c.findNow()
 		}
-		err = cmp.Or(err, h.checkMayLead(q.Group))
+		err = cmp.Or(err, h.checkMayLead(c.ref.Group))
 	}
 	if err == nil {
 		err = c.checkLedCommit(view)
 	}
-	c.err = err
 	if err == nil && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
 		h.renewed = time.Now()
 		h.keepAlive(view, c.ref, m)
 	}
-	return c
+	return err
 }
 
 // checkLedCommit takes a member's commits from its assignment until the end of the next rebalance's joins. So it can

@@ -54,6 +54,9 @@ func (h *handlers) deleteOffsets(q *kmsg.OffsetDeleteRequest) (refused map[topic
 	if err := checkGroupID(q.Group); err != nil {
 		return nil, err
 	}
+	if err := h.checkMayDelete(q.Group); err != nil {
+		return nil, err
+	}
 	if hasOtherThanConsumers(h.client.Directory().View(), h.client.VHost(), q.Group) {
 		return nil, errGroupInUse
 	}
@@ -94,6 +97,15 @@ func (h *handlers) checkDeleter(call kmsg.Key) error {
 		return err
 	}
 	return h.client.CatchUp()
+}
+
+// checkMayDelete follows checkDeleter.
+func (h *handlers) checkMayDelete(group string) error {
+	err := h.checkMayUse(group)
+	if err != nil {
+		h.client.Warn(err, "group", group) // the answers have only a code
+	}
+	return err
 }
 
 func (h *handlers) partitionsToDelete(q *kmsg.OffsetDeleteRequest) (readable map[topicPartition]*catalog.Stream, refused map[topicPartition]error) {
