@@ -112,7 +112,7 @@ func TestEvents_whoSeesWhat(t *testing.T) {
 		{"tenant", "?vhost=/", ""},
 		{"watcher", "?limit=3", own + mine + theirs},
 		{"root", "?limit=2", theirs + "root drained node “n1”\n"},
-		{"root", "?name=tenant", "root set the permission of user “tenant” configure “”, write “”, read “.*”\n"},
+		{"root", "?name=tenant", "root set the permission of user “tenant” configure “”, write “”, read “.*”, groups “^tenant$”\n"},
 		{"root", "?vhost=/&user=root", theirs},
 		{"root", "?user=tenant", ""},
 		{"root", "?since_ms=99999999999999", ""},

@@ -78,6 +78,13 @@ type Permission struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
 	Read      string `json:"read"`
+	// Groups is searched for in the ids of Kafka groups. A permission without it allows all.
+	Groups catalog.GroupPattern `json:"groups,omitempty"`
+}
+
+// LimitsGroups reports whether the permission keeps its user out of any Kafka group.
+func (p Permission) LimitsGroups() bool {
+	return p.Groups.Limits() && !catalog.WritesEveryGroup(p.Write)
 }
 
 // Patterns is the request to set a Permission.
@@ -85,6 +92,8 @@ type Patterns struct {
 	Configure string `json:"configure"`
 	Write     string `json:"write"`
 	Read      string `json:"read"`
+	// Without Groups, an existing permission keeps its pattern, and a new one allows the group of the user's name.
+	Groups catalog.GroupPattern `json:"groups,omitempty"`
 }
 
 // NewVHost is the request to create a virtual host.
@@ -279,15 +288,16 @@ func (usersAPI) listPermissions(r *Request) (any, error) {
 		if !selects(p.VHost, p.User) {
 			continue
 		}
-		list = append(list, Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read})
+		list = append(list, Permission{User: p.User, VHost: p.VHost, Configure: p.Configure, Write: p.Write, Read: p.Read, Groups: p.Groups})
 	}
 	return list, nil
 }
 
 func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
-	vhost := r.PathValue("vhost")
-	user := r.PathValue("user")
-	return nil, a.cluster.SetPermission(r.Context(), catalog.SetPermission{VHost: vhost, User: user, Configure: p.Configure, Write: p.Write, Read: p.Read})
+	set := catalog.SetPermission{VHost: r.PathValue("vhost"), User: r.PathValue("user"), Configure: p.Configure, Write: p.Write, Read: p.Read}
+	set.OwnGroupIfNew = r.View.Agreed() >= catalog.Release011
+	set.Groups = r.View.KeptGroups(p.Groups)
+	return nil, a.cluster.SetPermission(r.Context(), set)
 }
 
 func (a usersAPI) clearPermission(r *Request) (any, error) {

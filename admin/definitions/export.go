@@ -100,7 +100,7 @@ func UserOf(u *catalog.User) User {
 // PermissionOf describes a permission with its patterns as they were written.
 func PermissionOf(p *catalog.Permission) admin.Permission {
 	written := p.AsWritten()
-	return admin.Permission{User: p.User, VHost: p.VHost, Configure: written.Configure, Write: written.Write, Read: written.Read}
+	return admin.Permission{User: p.User, VHost: p.VHost, Configure: written.Configure, Write: written.Write, Read: written.Read, Groups: p.Groups}
 }
 
 // QueueOf describes a stream. Its arguments stay as they were declared, because tools such as

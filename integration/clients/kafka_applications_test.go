@@ -205,7 +205,7 @@ func countOnMillrace(t *testing.T, c *harness.Cluster, partitions int) countingC
 			pattern = "^" + countedTopic + `(-\d+)?$`
 		}
 		for _, n := range c.Nodes { // so that all of them know
-			n.Run(t, "permission", "set", countingUser, "--read", pattern).Want(0)
+			n.Run(t, "permission", "set", countingUser, "--read", pattern, "--groups", ".*").Want(0)
 		}
 	}
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)

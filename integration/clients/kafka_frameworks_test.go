@@ -25,7 +25,7 @@ func askNestJS(t *testing.T, start platformStarter) {
 	needKafkaApplications(t)
 	nest := language{name: "kafka-nest", build: javascript.build, command: javascript.command}.install(t)
 	p := start(t,
-		platformUser{name: "prices", permissions: []string{"--read", `^quotes(-\d+)?$`, "--write", `^quotes\.reply(-\d+)?$`}},
+		platformUser{name: "prices", permissions: []string{"--read", `^quotes(-\d+)?$`, "--write", `^quotes\.reply(-\d+)?$`, "--groups", "^prices-server$"}},
 		platformUser{name: "shop", permissions: []string{"--read", `^quotes\.reply(-\d+)?$`, "--write", `^(quotes(-\d+)?|amq\.group\.shop-client)$`}})
 	p.createTopic("quotes", 2)
 	p.createTopic("quotes.reply", 2)

@@ -67,7 +67,7 @@ func createBothTopics(t *testing.T, n *harness.Node, partitions int) {
 	operator := rig.Site{T: t, Node: n}
 	operator.StartCommand(t, strings.NewReader(countingPassword+"\n"), "user", "add", countingUser).Finish().Want(0)
 	pattern := "^(" + strings.Join(bothTopics, "|") + `)(-\d+)?$`
-	operator.Run("permission set "+countingUser, "--read", pattern, "--write", pattern)
+	operator.Run("permission set "+countingUser, "--read", pattern, "--write", pattern, "--groups", ".*")
 	for _, topic := range bothTopics {
 		operator.Run(fmt.Sprint("super create ", topic, " --timeout 1m --partitions ", partitions))
 	}

@@ -20,6 +20,12 @@ type right struct {
 	suffix     string // of the stream's name, or "" for the topic
 }
 
+// Each of these lets a user use the groups whose ids begin with "stopped" or "joined".
+var (
+	groupsMatch = right{permission: "groups"}
+	groupsWrite = right{permission: "write", suffix: "group"}
+)
+
 // rights is what a user may do.
 type rights []right
 
@@ -29,16 +35,26 @@ func (r rights) has(permission string, suffixes ...string) bool {
 
 func (r rights) sees() bool { return r.has("read", "") || r.has("write", "") }
 
+func (r rights) usesGroups() bool {
+	return slices.Contains(r, groupsMatch) || slices.Contains(r, groupsWrite)
+}
+
 func (r rights) owns() bool {
 	return r.has("configure", "", "-0", "-1") && r.has("read", "") && r.has("write", "-0", "-1")
 }
 
 // flags returns those of permission set.
 func (r rights) flags() (flags string) {
-	for _, permission := range []string{"configure", "write", "read"} {
+	for _, permission := range []string{"configure", "write", "read", "groups"} {
 		names := []string{"nothing"}
 		for _, one := range r {
-			if one.permission == permission {
+			switch {
+			case one.permission != permission:
+			case one == groupsMatch:
+				names = append(names, "stopped.*", "joined")
+			case one == groupsWrite:
+				names = append(names, "amq.group.stopped.*", "amq.group.joined")
+			default:
 				names = append(names, "old"+one.suffix, "new"+one.suffix)
 			}
 		}
@@ -59,7 +75,10 @@ func someRights() []rights {
 	for i := range all {
 		sets = append(sets, slices.Delete(slices.Clone(all), i, i+1), all[i:i+1])
 	}
-	return sets
+	for i := range sets {
+		sets[i] = append(slices.Clone(sets[i]), groupsMatch)
+	}
+	return append(sets, all, append(slices.Clone(all), groupsWrite))
 }
 
 // rightsTrial has a user whose connections outlast each change of its rights.
@@ -125,7 +144,13 @@ func (r *rightsTrial) tryPartition(c *trialConn, number int) {
 	r.owner.expectCommit(group, log.at(2), 2)
 	stored, _ := c.committed(group, log.topicPartition)
 	r.expectAccess("OffsetFetch of "+suffix, stored[log.topicPartition].err, reads)
-	r.expectAccess("OffsetCommit of "+suffix, c.commitAll(group, log.at(0))[log.topicPartition], reads)
+	committed := c.commitAll(group, log.at(0))[log.topicPartition]
+	if reads && !r.may.usesGroups() {
+		r.expect("OffsetCommit without the group", committed, kerr.GroupAuthorizationFailed)
+		c.expectAllCommitted(group, log.at(2))
+		return
+	}
+	r.expectAccess("OffsetCommit of "+suffix, committed, reads)
 	if !reads {
 		r.check(stored[log.topicPartition].offset < 0 && listed.offset < 0, "a refusal tells an offset")
 		r.owner.expectCommitted(group, log.at(2))
@@ -173,7 +198,7 @@ func (r *rightsTrial) tryGroups(c *trialConn) {
 	_, err := c.join(joinRequest("joined", rangeAssignor, "hidden"))
 	r.expect("a join for a missing topic without any right", err, kerr.GroupAuthorizationFailed)
 	m, err := c.join(joinRequest("joined", rangeAssignor, "old"))
-	if r.may.has("read", "-0", "-1") {
+	if r.may.has("read", "-0", "-1") && r.may.usesGroups() {
 		r.expect(fmt.Sprint("a join with the rights ", r.may), err, nil)
 		r.expect("a leave", c.leave(m), nil)
 	} else {
@@ -208,7 +233,7 @@ func (r *rightsTrial) tryChanges(c *trialConn) {
 	_ = r.owner.deleteTopic("new")
 }
 
-// revocations takes rights from a Fetch that waits with records, and then from a whole connection.
+// revocations takes rights from a member, from a Fetch that waits with records, and then from a whole connection.
 func (t *callTrial) revocations() {
 	owner := t.connect()
 	log := owner.newTopic("revoked", 1)[0]
@@ -218,6 +243,10 @@ func (t *callTrial) revocations() {
 	t.operate("permission set %s %s --read .* --write .*", user, t.vhost)
 	c := t.connectAs(t.anyNode(), t.vhost+":"+user)
 	t.staticMembersOfTwoUsers(owner, c, log)
+	m := c.enter(joinRequest("withdrawn", rangeAssignor, log.topic), log)
+	t.operate("permission set %s %s --read .* --write ^revoked --groups ^$", user, t.vhost)
+	t.expect("a heartbeat without the group", c.heartbeat(m), kerr.GroupAuthorizationFailed)
+	t.expect("a leave of its successor", owner.leave(owner.enter(joinRequest("withdrawn", rangeAssignor, log.topic), log)), nil)
 	limits := usualLimits
 	limits.wait = 5 * promptly
 	limits.bytesMin = 100_000

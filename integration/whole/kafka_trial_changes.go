@@ -21,7 +21,7 @@ import (
 func (w *world) tryPermissions() {
 	const user = "tenant"
 	permit := func(pattern string) {
-		if got := w.runCommand(w.servingNode(), "permission set "+user+" / --read "+pattern, nil); got.code != 0 {
+		if got := w.runCommand(w.servingNode(), "permission set "+user+" / --groups ^permitted- --read "+pattern, nil); got.code != 0 {
 			w.fail("M5: %v", got)
 		}
 		w.sleep(spreadTime)

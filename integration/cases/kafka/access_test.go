@@ -33,7 +33,7 @@ func rights(letters string) admin.Patterns {
 		}
 		return alternatives
 	}
-	return admin.Patterns{Configure: pattern("C", "c"), Write: pattern("W", "w"), Read: pattern("R", "r")}
+	return admin.Patterns{Configure: pattern("C", "c"), Write: pattern("W", "w"), Read: pattern("R", "r"), Groups: ".*"}
 }
 
 // Each call meets all 64 sets of rights on one connection, so each change must also apply at once.

@@ -24,7 +24,7 @@ func TestLedGroups_areClosedAndHiddenWithoutTheRight(t *testing.T) {
 	running.sync()
 	addUser(t, n, "app")
 	bareID := `^connect-cluster$`
-	permit(t, n, "/", "app", admin.Patterns{Configure: bareID, Write: bareID, Read: bareID})
+	permit(t, n, "/", "app", admin.Patterns{Configure: bareID, Write: bareID, Read: bareID, Groups: ".*"})
 	c := login(t, n, "app")
 	intruder := c.worker()
 	c.want(30, intruder.joinRequest())
@@ -162,7 +162,7 @@ func TestLedGroups_areEmptiedByATool(t *testing.T) {
 		c := owner.described("plain").Members[0]
 		owner.want(25, &kmsg.HeartbeatRequest{Version: 4, Group: "plain", MemberID: c.MemberID, Generation: plain.generation})
 
-		permit(t, n, "/", "tool", admin.Patterns{Read: ".*"})
+		permit(t, n, "/", "tool", admin.Patterns{Read: ".*", Groups: ".*"})
 		tool := login(t, n, "tool")
 		remove(tool, "app", 25)
 		permit(t, n, "/", "tool", admin.Patterns{Write: ".*", Read: ".*"})

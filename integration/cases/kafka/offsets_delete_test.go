@@ -27,7 +27,7 @@ func TestDeleteOffsets_needsTheTagAndIsAudited(t *testing.T) {
 	const all = "hidden/0=9 orders/0=5 orders/1=0 orders/2=7"
 
 	addUser(t, n, "app")
-	permit(t, n, "/", "app", admin.Patterns{Read: "^orders(-[01])?$"})
+	permit(t, n, "/", "app", admin.Patterns{Read: "^orders(-[01])?$", Groups: ".*"})
 	run(t, n, "user tags app administrator")
 	c := login(t, n, "app")
 	c.want(30, deleteGroups("app"))

@@ -133,7 +133,9 @@ export async function userActions() {
   await act(button("Add virtual host"), "vhost add shop", { fill: { Name: "shop" } });
   await row("virtual hosts", "shop").waitFor();
   await act(button("Grant permission"), "permission set ann shop --read '.*'", { choose: { User: "ann", "Virtual host": "shop" }, fill: { Read: ".*" } });
-  assert.deepEqual(await api("permissions?user=ann"), [{ user: "ann", vhost: "shop", configure: "", write: "", read: ".*" }]);
+  assert.deepEqual(await api("permissions?user=ann"), [{ user: "ann", vhost: "shop", configure: "", write: "", read: ".*", groups: "^ann$" }]);
+  await act(button("Change", row("permissions", "ann")), "permission set ann shop --read '.*' --groups billing", { fill: { "Kafka groups": "billing" } });
+  await row("permissions", "billing").waitFor();
   await act(button("Clear", row("permissions", "ann")), "permission clear ann shop");
   assert.deepEqual(await api("permissions?user=ann"), []);
   await act(button("Limit keys"), "permission topic set ann shop --exchange amq.topic --read '.*'", {

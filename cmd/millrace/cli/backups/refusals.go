@@ -5,8 +5,10 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // This file deals with entries that the cluster refuses, for example because of a limit. Such
@@ -14,9 +16,34 @@ import (
 
 // importDefinitions returns the entries that are new, and those that the cluster refuses.
 func (s *session) importDefinitions(ctx context.Context, f *definitions.File, dryRun bool) (created, refused []definitions.Entry, err error) {
+	if f, refused, err = s.withoutWidened(ctx, f); err != nil {
+		return nil, nil, err
+	}
 	var report definitions.Report
 	err = s.retry(ctx, "POST", fmt.Sprint("/api/v1/definitions?dry_run=", dryRun), f, &report)
-	return report.With(definitions.Created), report.With(definitions.Skipped), err
+	return report.With(definitions.Created), append(refused, report.With(definitions.Skipped)...), err
+}
+
+// withoutWidened leaves out the permissions that a node of release 0.10 would widen, because it ignores their groups patterns.
+func (s *session) withoutWidened(ctx context.Context, f *definitions.File) (_ *definitions.File, refused []definitions.Entry, _ error) {
+	if len(f.LimitedToGroups()) == 0 {
+		return f, nil, nil
+	}
+	var cluster admin.Cluster
+	if err := s.retry(ctx, "GET", "/api/v1/cluster", nil, &cluster); err != nil || catalog.KnownBy(cluster.CommonVersion) >= catalog.Release011 {
+		return f, nil, err
+	}
+	rest := *f
+	rest.Permissions = nil
+	for _, p := range f.Permissions {
+		if !p.LimitsGroups() {
+			rest.Permissions = append(rest.Permissions, p)
+			continue
+		}
+		reason := "it limits the user's Kafka groups, which needs release 0.11 on all nodes"
+		refused = append(refused, definitions.Entry{Kind: "permission", VHost: p.VHost, Name: p.User, Outcome: definitions.Skipped, Reason: reason})
+	}
+	return &rest, refused, nil
 }
 
 // apply imports definitions, and records the refused ones.

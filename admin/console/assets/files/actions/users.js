@@ -54,6 +54,8 @@ export const deleteUser = ({ name }) => ({
   run: (_, guard) => guard.call("DELETE", url("/api/v1/user", { user: name })),
 });
 
+const groupsHint = "A regular expression for group ids: .* for all, or ^$ for none. If it is empty, a permission keeps its pattern, and a new one gets the user's name.";
+
 // setPermission takes the names to choose from, and the permission to change, if any.
 export const setPermission = (users, vhosts, current) => ({
   label: current ? "Change" : "Grant permission",
@@ -64,9 +66,10 @@ export const setPermission = (users, vhosts, current) => ({
     { key: "configure", label: "Configure", value: current?.configure },
     { key: "write", label: "Write", value: current?.write },
     { key: "read", label: "Read", value: current?.read, hint: "Each is a regular expression for stream names. Use .* for all. An empty one allows nothing." },
+    { key: "groups", label: "Kafka groups", value: current?.groups, hint: groupsHint },
   ],
   command: ({ user, vhost, ...patterns }) => command("permission set", [user, vhost], patterns) + (patterns.read ? "" : " --read ''"),
-  run: ({ user, vhost, ...patterns }, guard) => guard.call("PUT", url("/api/v1/permission", { vhost, user }), patterns),
+  run: ({ user, vhost, groups, ...patterns }, guard) => guard.call("PUT", url("/api/v1/permission", { vhost, user }), { ...patterns, ...(groups && { groups }) }),
 });
 
 export const clearPermission = ({ user, vhost }) => ({

@@ -24,6 +24,7 @@ const permissionColumns = [
   text("Configure", (p) => p.configure, pattern, "Streams that the user may create and delete"),
   text("Write", (p) => p.write, pattern, "Streams that the user may publish to"),
   text("Read", (p) => p.read, pattern, "Streams that the user may consume"),
+  text("Kafka groups", (p) => p.groups ?? ".*", pattern, "Groups that the user may join, commit to and delete"),
   buttons((p) => [actionButton(setPermission([p.user], [p.vhost], p)), actionButton(clearPermission(p))]),
 ];
 const topicColumns = [
