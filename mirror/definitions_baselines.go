@@ -5,6 +5,7 @@ import (
 	"encoding/base64"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -19,11 +20,19 @@ type digests map[catalog.Item]string
 func digestsOf(file *definitions.File) digests {
 	all := digests{}
 	visitItems(file, func(i catalog.Item, value string) {
-		sum := sha256.Sum256([]byte(value))
-		all[i] = base64.RawStdEncoding.EncodeToString(sum[:12])
+		var lines []string
+		for line := range strings.SplitSeq(value, "\n") {
+			sum := sha256.Sum256([]byte(line))
+			lines = append(lines, base64.RawStdEncoding.EncodeToString(sum[:12]))
+		}
+		all[i] = strings.Join(lines, " ")
 	})
 	return all
 }
+
+// agrees reports whether an import of the source's value would leave the one here as it is. A source's permission
+// without a groups pattern, such as RabbitMQ's, keeps the pattern here.
+func agrees(here, source string) bool { return here == source || strings.HasPrefix(here, source+" ") }
 
 func digestsHere(view *catalog.State) digests {
 	return digestsOf(definitions.ExportWithoutStreams(view))
@@ -77,7 +86,7 @@ func firstBaseline(own ownership, source *definitions.File, now catalog.Baseline
 func isIgnored(old, now catalog.Baseline) bool {
 	// Nobody can tell whether two passwords are equal, so any new one here counts as the source's.
 	newPassword := now.Item.Kind == catalog.PasswordItem && now.Here != old.Here && now.Source != ""
-	if now.Source == now.Here || newPassword {
+	if agrees(now.Here, now.Source) || newPassword {
 		return false
 	}
 	return now.Source != old.Source || old.Ignored

@@ -31,6 +31,25 @@ func TestPlanBaselines_comparesTheSourceWithItsEarlierSelf(t *testing.T) {
 	}
 }
 
+// The feed leaves "ops" alone. An operator repeats the source's change here, where the permission has a groups pattern.
+func TestPlanBaselines_groups(t *testing.T) {
+	for later, want := range map[string]string{
+		`"read": "^a"`:                    "",
+		`"read": "^a", "groups": "^ops$"`: "",
+		`"read": "^a", "groups": "^$"`:    `permission "ops"`,
+	} {
+		view, f := standby(t)
+		view, _, _ = view.Do(catalog.Command{Body: &catalog.SetPermission{VHost: "/", User: "ops", Read: "^a", Groups: "^ops$"}})
+		for _, patterns := range []string{`"read": ".*"`, later} {
+			source := catalogOf(t, `"users": [{"name": "ops"}], "permissions": [{"vhost": "/", "user": "ops", `+patterns+`}]`)
+			view, _, _ = view.Do(catalog.Command{Body: &catalog.RecordBaselines{Feed: f.Name, Baselines: planBaselines(ownershipOf(view, f), source.Definitions)}})
+		}
+		if got := titlesOf(notCopied(view)); got != want {
+			t.Errorf("%s: got %q, want %q", later, got, want)
+		}
+	}
+}
+
 func TestIsIgnored_untilTheSameChangeIsMade(t *testing.T) {
 	old := catalog.Baseline{Item: permissionItem("/", "app"), Source: "none", Here: "all", Ignored: true}
 	for here, want := range map[string]bool{"all": true, "some": true, "none": false} {

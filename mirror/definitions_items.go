@@ -17,11 +17,11 @@ func itemsOf(file *definitions.File) (list []catalog.Item) {
 	return list
 }
 
-// visitItems also gives each item's value. Baselines hold digests of these, so their form must not change.
+// visitItems also gives each item's value. Baselines hold digests of these, so their form must not change. A value has a
+// second line for what a source may leave open; see agrees.
 func visitItems(file *definitions.File, visit func(_ catalog.Item, value string)) {
 	add := func(kind catalog.ItemKind, vhost, name, part string, values ...any) {
-		text, _ := json.Marshal(values) // they come from JSON
-		visit(catalog.Item{Kind: kind, VHost: vhost, Name: name, Part: part}, string(text))
+		visit(catalog.Item{Kind: kind, VHost: vhost, Name: name, Part: part}, itemValue(values...))
 	}
 	addLimits := func(vhost string, limits definitions.Values) {
 		for _, name := range limits.Keys() {
@@ -39,7 +39,11 @@ func visitItems(file *definitions.File, visit func(_ catalog.Item, value string)
 		}
 	}
 	for _, p := range file.Permissions {
-		add(catalog.PermissionItem, p.VHost, p.User, "", p.Configure, p.Write, p.Read)
+		value := itemValue(p.Configure, p.Write, p.Read)
+		if p.Groups != "" {
+			value += "\n" + itemValue(p.Groups)
+		}
+		visit(permissionItem(p.VHost, p.User), value)
 	}
 	for _, p := range file.TopicPermissions {
 		add(catalog.TopicItem, p.VHost, p.User, *cmp.Or(p.Exchange, new("")), p.Write, p.Read)
@@ -61,6 +65,11 @@ func visitItems(file *definitions.File, visit func(_ catalog.Item, value string)
 	for _, b := range file.Bindings {
 		visit(bindingItem(b), "")
 	}
+}
+
+func itemValue(values ...any) string {
+	text, _ := json.Marshal(values) // they come from JSON
+	return string(text)
 }
 
 func valuesOf(object []byte) (values definitions.Values) {

@@ -49,7 +49,7 @@ func (o ownership) undoes(i catalog.Item, value string) bool {
 	case last.Source == "":
 		return value != "" && o.view.Copied(i)
 	default:
-		return value != last.Source
+		return !agrees(value, last.Source)
 	}
 }
 

@@ -185,12 +185,31 @@ func (a *audit) permission(vhost string, there admin.Permission, resources []str
 			a.add(Noted, KindRights, at, "user %q has the %s pattern %q here, and %q on the source", there.User, action, ours[i], theirs)
 		}
 	}
+	a.groups(here, there.Groups, set.Write, resources)
 	if former := here.FormerWrite; here.Write == set.Write && former.Counts(chunk.Timestamp(a.now.UnixMilli())) {
 		if names := noLongerAllowed(former.Pattern, resources, func(name string) bool { return here.Allows(catalog.Write, name) }); len(names) > 0 {
 			a.add(Refuses, KindRights, at, "user %q could write to %s until %s, and can't here; give the permission back on the source if it only stopped publishers",
 				there.User, quoted(names), time.UnixMilli(int64(former.Until)).UTC().Format(time.RFC3339))
 		}
 	}
+}
+
+// groups compares a user's limits on Kafka groups. A stopped consumer's group is not tied to a user, so any limit that
+// differs from the source's may lock a reader out. RabbitMQ has no such groups.
+func (a *audit) groups(here *catalog.Permission, groupsThere catalog.GroupPattern, writeThere string, resources []string) {
+	limit := func(groups catalog.GroupPattern, write string) catalog.GroupPattern {
+		if groups == "" || catalog.WritesEveryGroup(write) {
+			return catalog.AllGroups
+		}
+		return groups
+	}
+	ours, theirs := limit(here.Groups, here.Write), limit(groupsThere, writeThere)
+	if ours == theirs || len(a.feed.Source.Rabbit) > 0 || !admin.UsesKafka(a.here) {
+		return
+	}
+	reads := slices.ContainsFunc(resources, func(name string) bool { return here.Allows(catalog.Read, name) })
+	a.add(refusesIf(reads && ours.Limits() && theirs != catalog.NoGroups), KindRights, qualifiedName{vhost: here.VHost},
+		"user %q may use the Kafka groups %q here, and %q on the source; make them equal with millrace permission set and --groups", here.User, ours, theirs)
 }
 
 // noLongerAllowed returns the names that a pattern of a permission matches, and that are no longer allowed.

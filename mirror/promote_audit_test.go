@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -197,6 +198,36 @@ func TestAudit(t *testing.T) {
 		orders, _ := a.here.Stream("/", "orders")
 		a.promoted = []*catalog.Stream{orders}
 		wantFindings(t, name, a.run(), c.want...)
+	}
+}
+
+func TestAudit_groups(t *testing.T) {
+	const refusal = `refuses rights: may use the Kafka groups "^app$" here`
+	for name, c := range map[string]struct {
+		here, there          admin.Permission
+		rabbit, withoutKafka bool
+		want                 []string
+	}{
+		"equal":               {here: admin.Permission{Groups: "^app$"}, there: admin.Permission{Groups: "^app$"}},
+		"all in two ways":     {here: admin.Permission{Groups: ".*"}},
+		"made by hand here":   {here: admin.Permission{Groups: "^app$"}, want: []string{refusal}},
+		"other groups":        {here: admin.Permission{Groups: "^app$"}, there: admin.Permission{Groups: "^billing$"}, want: []string{refusal}},
+		"wider":               {there: admin.Permission{Groups: "^app$"}, want: []string{`note rights: groups ".*" here`}},
+		"writes to all":       {here: admin.Permission{Groups: "^app$", Write: ".*"}, there: admin.Permission{Write: ".*"}},
+		"a move":              {here: admin.Permission{Groups: "^app$"}, rabbit: true},
+		"only stream clients": {here: admin.Permission{Groups: "^app$"}, withoutKafka: true},
+	} {
+		node := &catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(catalog.Version)}
+		if !c.withoutKafka {
+			node.Endpoints.Kafka = "n1:9092"
+		}
+		here := &catalog.SetPermission{VHost: "/", User: "app", Write: c.here.Write, Read: "^orders$", Groups: c.here.Groups}
+		a := &audit{here: auditedCluster(t, node, here), feed: &catalog.Feed{}, now: time.Now().Add(48 * time.Hour)}
+		if c.rabbit {
+			a.feed.Source.Rabbit = []string{"rabbit:5552"}
+		}
+		a.permission("/", admin.Permission{User: "app", Write: c.there.Write, Read: "^orders$", Groups: c.there.Groups}, []string{"orders"})
+		wantFindings(t, name, a.findingList, c.want...)
 	}
 }
 
