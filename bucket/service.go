@@ -148,7 +148,11 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 			m.Streams = append(m.Streams, archive.Entry{VHost: s.VHost, Name: s.Name, Incarnation: s.Incarnation, MayLack: s.Stored.Halt})
 		}
 	}
-	m.Definitions, err = json.Marshal(definitions.Export(view))
+	file := definitions.Export(view)
+	if len(file.LimitedToGroups()) > 0 {
+		m.Version = archive.Version5
+	}
+	m.Definitions, err = json.Marshal(file)
 	return m, err
 }
 

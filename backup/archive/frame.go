@@ -38,6 +38,7 @@ const (
 	Version2 Version = 2 // of release 0.3
 	Version3 Version = 3 // of release 0.4
 	Version4 Version = 4 // of release 0.10
+	Version5 Version = 5 // of release 0.11
 )
 
 // The kinds of records.
@@ -117,9 +118,9 @@ func newDecoder(r io.Reader) (*decoder, error) {
 		return nil, err
 	}
 	d.version = Version(be.Uint32(head[len(magic):]))
-	if d.version < Version1 || d.version > Version4 {
+	if d.version < Version1 || d.version > Version5 {
 		d.start = int64(len(magic))
-		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version4)
+		return nil, d.bad("the format has version %d, and this release reads versions %d to %d", d.version, Version1, Version5)
 	}
 	return d, nil
 }

@@ -49,6 +49,9 @@ func TestGroupAccess_travelsInEveryCopy(t *testing.T) {
 
 	// The last release would drop the pattern.
 	old := lastReleaseSite(t)
+	for _, from := range []string{folder, url} {
+		old.ExpectRefusal(harness.LastRelease, "the format has version 5", "restore", from)
+	}
 	old.Expect(terminal.Failed, "needs release 0.11", "import definitions", file)
 	old.Expect(terminal.Failed, "needs release 0.11", "restore", folder)
 	same(t, "K15: the last release's copy", groupsPattern(old, "app"), "no permission")
