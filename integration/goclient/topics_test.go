@@ -94,7 +94,7 @@ func TestTopicPermissions_surviveExportAndBackup(t *testing.T) {
 	restored := startTenantNode(t)
 	restored.run("restore " + folder)
 	restored.wantConfined("after a restore", "shop")
-	restored.run("restore " + folder + " --only-vhost shop --into-vhost copy")
+	restored.run("restore " + folder + " --only-vhost shop --into-vhost copy --accept rights")
 	restored.wantConfined("after a restore under another name", "copy")
 
 	restored.run("permission topic set acme shop --exchange amq.topic --read ^newer")

@@ -206,7 +206,7 @@ func (w *world) checkRewind(m *managedRecords) {
 	const group = "rewound"
 	stream := partitionName(managedTopic, int(m.partition.number))
 	w.demand("K5", func() string {
-		return unless(w.administer(http.MethodPut, "streams", stream+"/tracking/"+group, `{"at":"first"}`), "no node moves a group in "+stream)
+		return unless(w.administer(http.MethodPut, "streams", stream+"/tracking/"+group+"?accept=connected", `{"at":"first"}`), "no node moves a group in "+stream)
 	})
 	c := w.kafka.open()
 	defer c.Close()

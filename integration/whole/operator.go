@@ -126,7 +126,7 @@ func (w *world) operate(s step) {
 	case "remove":
 		c = w.remove(via, w.named(s.nodes))
 	case "drain":
-		c = w.change(via, http.MethodPut, memberPath(w.machine(s.nodes[0]))+"/drain", "", func(int) {})
+		c = w.change(via, http.MethodPut, memberPath(w.machine(s.nodes[0]))+"/drain?accept=last-node", "", func(int) {})
 	case "undrain":
 		c = w.undrain(via, w.machine(s.nodes[0]))
 	case "define":

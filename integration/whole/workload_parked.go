@@ -31,7 +31,7 @@ func (w *world) parkOffset() {
 	if !w.setOffset(o.stream, o.name, `{"offset":1}`) {
 		return
 	}
-	if o.deleted = len(l.parked)%2 == 1; !o.deleted || w.administer(http.MethodDelete, "streams", o.stream+"/tracking/"+o.name, "") {
+	if o.deleted = len(l.parked)%2 == 1; !o.deleted || w.administer(http.MethodDelete, "streams", o.stream+"/tracking/"+o.name+"?accept=connected", "") {
 		o.changed = time.Now()
 		l.parked = append(l.parked, o)
 	}

@@ -49,7 +49,7 @@ func (w *world) administer(method, kind, path, body string) bool {
 }
 
 func (w *world) setOffset(stream, name, body string) bool {
-	return w.administer(http.MethodPut, "streams", stream+"/tracking/"+name, body)
+	return w.administer(http.MethodPut, "streams", stream+"/tracking/"+name+"?accept=connected", body)
 }
 
 // storeAbsent gives the consumers that are away their offsets, and tells whether that has succeeded.

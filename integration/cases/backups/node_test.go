@@ -233,7 +233,7 @@ func TestBackup_names(t *testing.T) {
 		return err
 	}))
 	same(t, "files", files, len(names)+2)
-	same(t, "R3: digests", o.report("restore --only-vhost / --into-vhost ..", folder).digests(), saved.digests())
+	same(t, "R3: digests", o.report("restore --only-vhost / --skip-users --into-vhost ..", folder).digests(), saved.digests())
 }
 
 // Scheduled backups go on after a disaster.

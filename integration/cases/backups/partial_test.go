@@ -36,7 +36,7 @@ func TestBackup_savesNoPartOfASuperStream(t *testing.T) {
 	o.run("stream delete smaller-1 --yes")
 	close(release)
 	reportOf(t, command)
-	o.run("restore --only-vhost / --into-vhost new", folder)
+	o.run("restore --only-vhost / --into-vhost new --accept rights", folder)
 	same(t, "super streams", o.run("super list --vhost new -o name"), "smaller\n")
 }
 
@@ -81,7 +81,7 @@ func TestRestore_bindsPartitionsBeforeUsersReturn(t *testing.T) {
 	o.run("backup", folder)
 	o.run("user delete ada --yes")
 	o.run("super delete sales --yes")
-	o.run("restore --skip-existing", folder)
+	o.run("restore --skip-existing --accept rights", folder)
 	_, restore, _ := strings.Cut(o.run("events"), "deleted super stream")
 	earlier, later, found := strings.Cut(restore, "created user “ada”")
 	same(t, "the user is back", found, true)

@@ -108,7 +108,7 @@ func TestRestore_refusedEntryCostsOnlyItself(t *testing.T) {
 		o.run(line)
 	}
 	o.run("backup", folder)
-	const restore = "restore --only-vhost / --into-vhost new"
+	const restore = "restore --only-vhost / --into-vhost new --accept rights"
 	o.expect(terminal.Failed, `refuses stream "sales-1"`, restore+" --dry-run", folder)
 	o.expect(terminal.Failed, `refuses stream "sales-1"`, restore, folder)
 	same(t, "streams", o.run("stream list --vhost new -o name"), "orders\nsales-0\n")

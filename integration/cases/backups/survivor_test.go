@@ -92,7 +92,7 @@ func TestBackup_readsADamagedSoleReplica(t *testing.T) {
 			o.run("stream create healthy")
 			saved := o.incomplete(row.says, "backup", folder)
 			same(t, "streams", len(saved.Streams), 2)
-			same(t, "R3: digests", o.incomplete(row.says, "restore --only-vhost / --into-vhost new", folder).digests(), saved.digests())
+			same(t, "R3: digests", o.incomplete(row.says, "restore --only-vhost / --into-vhost new --accept rights", folder).digests(), saved.digests())
 			o.run("restore --only healthy --as whole", folder)
 			copied := o.incomplete(row.says, "restore --only orders --as copy", folder).Streams[0]
 			after := o.consume("copy", copied.Next, nil)

@@ -105,7 +105,7 @@ func openReleased(t *testing.T, release *harness.Release) {
 	for _, stream := range plan.Streams {
 		restored.restore(store, "", "--no-gap --incarnation "+stream.Incarnation).Want(0)
 	}
-	restored.restore(store, "", "").Want(0)
+	restored.restore(store, "", "--accept rights").Want(0)
 	restored.wantReleased(release)
 
 	harness.Must(t, n.TryRestart())
