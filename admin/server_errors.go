@@ -131,6 +131,8 @@ var statuses = []struct {
 	{catalog.ErrFeedMissing, http.StatusNotFound, "feed_missing", "see millrace mirror list"},
 	{catalog.ErrNoMirror, http.StatusConflict, "no_mirror", "see millrace mirror status"},
 	{replication.ErrMirror, http.StatusConflict, "mirror", "publish to its source, or use millrace mirror promote"},
+	{catalog.ErrStandby, http.StatusConflict, "standby", ""},
+	{catalog.ErrMoved, http.StatusConflict, "moved", ""},
 	{catalog.ErrUserExists, http.StatusConflict, "user_exists", "millrace user passwd and millrace user tags change a user"},
 	{catalog.ErrUserMissing, http.StatusNotFound, "user_missing", "see millrace user list"},
 	{errNoReplica, http.StatusNotFound, "no_replica", ""},

@@ -68,13 +68,13 @@ func (f *Front) answer(w http.ResponseWriter, req *http.Request) {
 func alive(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprintln(w, "ok") }
 
 // readiness answers /readyz, which shows whether the node serves clients. Only a balancer's probe
-// fails on a drained node: an orchestrator would stop its rollout there.
+// fails on a drained node or a replaced cluster: an orchestrator would stop its rollout there.
 func readiness(w http.ResponseWriter, req *http.Request, h Health) {
 	why := h.unready()
 	switch req.URL.Query().Get("for") {
 	case "":
 	case "balancer":
-		why = cmp.Or(why, when(h.Drained, "it is drained"))
+		why = cmp.Or(why, when(h.Drained, "it is drained"), when(h.Fenced, "another cluster has taken over this one's bucket"))
 	default:
 		http.Error(w, "for must be balancer", http.StatusBadRequest)
 		return

@@ -219,6 +219,9 @@ func (c *Client) Declare(stream chunk.Incarnation) (route.Publisher, chunk.Epoch
 	if now.Mirrored() {
 		return nil, 0, replication.ErrMirror
 	}
+	if now.Fenced {
+		return nil, 0, catalog.ErrFenced
+	}
 	streams := c.streams.inBackground()
 	streams.waiter.Stopping = nil // a stopped connection still passes on what it has read
 	leader, err := streams.leader(now.Name)

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
@@ -58,6 +59,8 @@ var codes = []struct {
 	{catalog.ErrStreamDiffers, wire.CodePreconditionFailed},
 	{catalog.ErrBadArgument, wire.CodePreconditionFailed},
 	{catalog.ErrLimit, wire.CodePreconditionFailed},
+	{catalog.ErrStandby, wire.CodePreconditionFailed},
+	{catalog.ErrMoved, wire.CodeStreamNotAvailable}, // clients retry, and their address may lead to the other site by then
 	{catalog.ErrVHostMissing, wire.CodeVirtualHostAccessFailure},
 
 	{errSubscriptionInUse, wire.CodeSubscriptionIDExists},
@@ -108,6 +111,12 @@ func codeOf(err error) wire.ResponseCode {
 		}
 	}
 	return wire.CodeInternalError
+}
+
+// needsOperator reports whether the node logs a refusal, because its code does not tell the reason or the way out.
+func needsOperator(err error) bool {
+	reasons := []error{admission.ErrQuota, admission.ErrStreamsFull, catalog.ErrLimit, cursor.ErrFilter, catalog.ErrStandby, catalog.ErrMoved}
+	return slices.ContainsFunc(reasons, func(reason error) bool { return errors.Is(err, reason) })
 }
 
 // alarmCodeOf is codeOf for a client with wire.PropertyAlarms.

@@ -6,6 +6,7 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -25,6 +26,8 @@ func (b *Broker) PublishOne(ctx context.Context, id chunk.Incarnation, message [
 		return replication.ErrNotLeader
 	case stream.Mirrored():
 		return replication.ErrMirror
+	case stream.Fenced:
+		return catalog.ErrFenced
 	case b.flow.stopsLeaders():
 		return ErrAlarm
 	}

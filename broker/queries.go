@@ -90,6 +90,9 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 		if stream.Mirrored() {
 			stats = append(stats, wire.Stat{Name: wire.StatMirror, Value: 1})
 		}
+		if stream.Fenced {
+			stats = append(stats, wire.Stat{Name: wire.StatFenced, Value: 1})
+		}
 	}
 	return &wire.StreamStatsResponse{Correlation: q.Correlation, Code: wire.CodeOK, Stats: wire.StatsOf(stats...)}, err
 }

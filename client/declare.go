@@ -84,7 +84,7 @@ func (c *Client) declare(ctx context.Context, name string, written map[string]st
 	case err == nil, code == wire.CodeStreamAlreadyExists:
 		return nil
 	case code == wire.CodePreconditionFailed && errors.Unwrap(err) == nil:
-		problem = cmp.Or(problem, "it exists with other arguments, or its name or an argument is not allowed, or a quota is reached")
+		problem = cmp.Or(problem, "it exists with other arguments, or its name or an argument is not allowed, or a quota is reached, or the cluster is a standby")
 		return fmt.Errorf("declare %q: %s: %w", name, problem, err)
 	}
 	return fmt.Errorf("declare %q: %w", name, err)

@@ -55,6 +55,8 @@ const (
 	StatIncarnation = "incarnation"
 	// StatMirror is 1 for a mirror, which takes no publishers. Other streams lack it.
 	StatMirror = "mirror"
+	// StatFenced is 1 on a cluster that takes no publishers, because another one has taken its bucket over.
+	StatFenced = "fenced"
 	// StatReadTo is the offset up to which the node has read the stream for the asking connection's slowest
 	// subscription, or -1 without one. The deliveries below it come before the answer. So a consumer
 	// with a filter can tell the stream's end from a slow read.

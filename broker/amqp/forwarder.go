@@ -204,7 +204,8 @@ func (f *forwarder) hold() {
 		if errors.Is(err, route.ErrAlarm) || errors.Is(err, replication.ErrStarved) {
 			f.postpone(deadline.Add(holdMax))
 		}
-		if errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || !f.sleep(pause, nil) {
+		final := errors.Is(err, route.ErrStreamMissing) || errors.Is(err, replication.ErrMirror) || errors.Is(err, catalog.ErrMoved)
+		if final || !f.sleep(pause, nil) {
 			deadline = deadline.Add(holdMax)
 		}
 		f.expire(deadline, cmp.Or(err, route.ErrUnavailable))

@@ -175,6 +175,12 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 	if at := slices.IndexFunc(streams, (*catalog.Stream).Mirrored); at >= 0 {
 		return raise(amqp091.AccessRefused, "stream %q is a mirror: publish to its source, or promote it", streams[at].Name)
 	}
+	// A message without a route may have one at the other site, so it must not be confirmed and dropped here.
+	if view := s.routes.view; len(streams) == 0 || view.Fenced() {
+		if err := view.CheckMoved(s.client.VHost()); err != nil {
+			return err
+		}
+	}
 	if body, err = s.reserveForwarders(m, body, streams); err != nil {
 		return err
 	}

@@ -34,6 +34,8 @@ var codes = []struct {
 }{
 	{ErrRefused, 403},
 	{catalog.ErrExchangeInternal, 403},
+	{catalog.ErrStandby, 403}, // as for a message to a mirror
+	{catalog.ErrMoved, 403},
 	{catalog.ErrStreamMissing, 404},
 	{catalog.ErrExchangeMissing, 404},
 	{catalog.ErrSuperStreamMissing, 404},

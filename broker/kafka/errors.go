@@ -105,6 +105,8 @@ var codes = []struct {
 	{catalog.ErrMemberReplaced, fencedInstanceID},
 	{catalog.ErrBadArgument, invalidConfig},
 	{catalog.ErrLimit, policyViolation},
+	{catalog.ErrStandby, notController},
+	{catalog.ErrMoved, notController},
 	{admission.ErrQuota, policyViolation},
 	{admission.ErrStreamsFull, policyViolation},
 }

@@ -28,6 +28,15 @@ func (h *handlers) followSwitch(a kmsg.Response) error {
 	return nil
 }
 
+// sendAwayAfter ends the connection after its answer, if the change of a topic was refused because it belongs to another
+// site. Clients retry at that code, and only a new connection follows their address there.
+func (h *handlers) sendAwayAfter(topic string, err error) {
+	if codeOf(err, 0) == notController {
+		h.refusedForSite = true
+		h.client.Warn(err, "vhost", h.client.VHost(), "topic", topic)
+	}
+}
+
 // switchedReadTime is how long one connection may fetch from a former primary.
 const switchedReadTime = 10 * time.Second
 

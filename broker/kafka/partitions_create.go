@@ -43,6 +43,7 @@ func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.Cre
 			err = refuse(invalidRequest, "the request names the topic more than once")
 			mentions[t.Topic] = 0
 		}
+		h.sendAwayAfter(t.Topic, err)
 		if !q.ValidateOnly {
 			h.reportRefusal(kmsg.CreatePartitions, t.Topic, int(t.Count), err)
 		}
@@ -69,6 +70,9 @@ func (h *handlers) checkGrowth(asked *kmsg.CreatePartitionsRequestTopic, catchUp
 		return refuse(policyViolation, "%q is a single stream, and only a super stream can grow", asked.Topic)
 	case t.Keyed:
 		return refuse(policyViolation, "the super stream %q routes by binding keys, so new partitions need keys too: use millrace stream grow", asked.Topic)
+	}
+	if err := h.client.Directory().View().CheckSite(h.client.VHost()); err != nil {
+		return err
 	}
 	t, err := h.toAlter(kmsg.CreatePartitions, asked.Topic)
 	switch {

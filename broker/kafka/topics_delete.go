@@ -13,6 +13,7 @@ func (h *handlers) deleteTopics(q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopic
 	catchUp := sync.OnceValue(h.client.CatchUp)
 	for _, name := range q.TopicNames {
 		err := h.deleteTopic(name, catchUp)
+		h.sendAwayAfter(name, err)
 		a.Topics = append(a.Topics, kmsg.DeleteTopicsResponseTopic{Topic: &name, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
 	}
 }

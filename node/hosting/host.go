@@ -67,6 +67,7 @@ func New(c *config.Config, store *segstore.Store, replicas *replication.Node, st
 			settings.Restoring = s.Restoring()
 			settings.Restored = max(s.Origin.Finished, s.Promotion.AgeFrom)
 			settings.Mirror = s.Mirrored()
+			settings.Fenced = s.Fenced
 			settings.Gaps = s.Gaps
 			if s.Saved() {
 				settings.Floor = new(s.Stored.First)

@@ -352,29 +352,35 @@ func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 	return cmp.Or(p.each(func(out *forwarder) error { return out.Drain(ctx) }), flushed, err)
 }
 
-// askMirrorAfter is how long a declaration may take before the command asks whether the stream is a
-// mirror. The question costs a connection, which most runs don't need.
-const askMirrorAfter = 200 * time.Millisecond
+// askClosedAfter is how long a declaration may take before the command asks whether the stream takes messages
+// at all. The question costs a connection, which most runs don't need.
+const askClosedAfter = 200 * time.Millisecond
 
-var errMirror = errors.New("the stream is a mirror")
-
-// isMirror is false if the broker does not say, as for a user without the read permission.
-func isMirror(ctx context.Context, cfg client.Config, stream string) bool {
+// whyClosed returns a problem if the stream is a mirror, or its cluster was replaced. It returns nil if the broker does
+// not say, as for a user without the read permission.
+func whyClosed(ctx context.Context, cfg client.Config, stream string) error {
 	conn, err := client.Dial(ctx, cfg)
 	if err != nil {
-		return false
+		return nil
 	}
 	defer conn.Close()
-	stats, err := conn.Stats(ctx, stream)
-	return err == nil && stats[wire.StatMirror] == 1
+	switch stats, _ := conn.Stats(ctx, stream); {
+	case stats[wire.StatMirror] == 1:
+		return terminal.Fail(terminal.Conflict, "stream %q is a mirror, so it takes no messages", stream).
+			Suggest("publish to its source", "millrace mirror promote --help    how to open it to publishers")
+	case stats[wire.StatFenced] == 1:
+		return terminal.Fail(terminal.Conflict, "another cluster has taken over this one's bucket, so stream %q takes no messages", stream).
+			Suggest("publish to that cluster", "millrace status    how to reuse this one")
+	}
+	return nil
 }
 
 func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer time.AfterFunc(askMirrorAfter, func() {
-		if isMirror(ctx, p.cfg, stream) {
-			cancel(errMirror)
+	defer time.AfterFunc(askClosedAfter, func() {
+		if why := whyClosed(ctx, p.cfg, stream); why != nil {
+			cancel(why)
 		}
 	}).Stop()
 	// The publisher gets twice the timeout to reconnect, so that the command's watchdog always fires first. The
@@ -388,9 +394,8 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, er
 			p.refusedWith.Store(uint32(list[0].Code))
 		},
 	})
-	if err != nil && errors.Is(context.Cause(ctx), errMirror) {
-		return nil, terminal.Fail(terminal.Conflict, "stream %q is a mirror, so it takes no messages", stream).
-			Suggest("publish to its source", "millrace mirror promote --help    how to open it to publishers")
+	if closed, ok := errors.AsType[*terminal.Problem](context.Cause(ctx)); ok && err != nil {
+		return nil, closed
 	}
 	if client.Code(err) == wire.CodeStreamDoesNotExist {
 		return nil, explainMissing(ctx, p.cfg, stream, err)
