@@ -118,7 +118,7 @@ func bucketReportOf(view *catalog.State) (r bucketReport) {
 	}
 	r.url = b.URL
 	if b.Replaced != 0 { // the folder is another cluster's now, so nobody here must repair it
-		r.replaced = b.Halt
+		r.replaced = b.Halt + when(b.Fenced, "; it refuses publishers and new streams") + when(!b.Fenced, "; it still takes messages")
 		return r
 	}
 	r.halt = b.WhyNotSaving()

@@ -207,7 +207,7 @@ folder.`,
 		what := terminal.Sprintf("%s/%s with %s of messages", status.URL, status.Folder, output.Size(bytes))
 		what += onlyThere(status)
 		if !status.ReplacedAt.IsZero() {
-			what += "; the cluster that has taken the folder over keeps all of it"
+			what += "; the cluster that has taken the folder over keeps all of it, and streams here that are no mirrors take publishers again"
 		}
 		if len(status.Configured) > 0 {
 			what += terminal.Sprintf("; bucket.url is set on %s, so uploads begin again in a new folder", strings.Join(status.Configured, ", "))

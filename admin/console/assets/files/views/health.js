@@ -80,6 +80,15 @@ const banner = (level, verdict, text, listed = undefined) => html`
     <${Silence} />
   </div>`;
 
+/**
+ * Says that some virtual hosts belong to another site.
+ * @param {string} role of this cluster
+ * @param {string} where
+ * @param {string[]} [vhosts]
+ */
+const otherSite = (role, where, vhosts) => vhosts && html`
+  <span class="site" title="Clients can't create or delete streams in ${vhosts.join(", ")}"> ${badge("plain", role)} ${counted(vhosts.length, "virtual host")} ${where}</span>`;
+
 const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", error.message.replace(/^not ready: /, ""));
 
 export function ClusterHealth() {
@@ -94,7 +103,8 @@ export function ClusterHealth() {
   const problems = data.problem_details;
   const up = data.members.filter((m) => m.state === "up").length;
   const text = html`
-    <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated</span>`;
+    <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated</span>
+    ${otherSite("Standby", "copied from the primary", data.standby_vhosts)}${otherSite("Replaced", "moved to another site", data.moved_vhosts)}`;
   const listed = html`<${Problems} problems=${problems} advice=${data.advice ?? []} applications=${applications} />`;
   if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, listed);
   return problems.length > 0 ? banner("warning", "Degraded", text, listed) : banner("good", "Healthy", text, listed);
