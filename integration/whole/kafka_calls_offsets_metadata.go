@@ -51,8 +51,8 @@ func (t *callTrial) commitMetadata() {
 	other.eachVersion(kmsg.OffsetFetch, func(int16) { other.expectPosition("a commit at another node", "one", log.at(7), "at 7") })
 	t.expect("a commit with null metadata", c.commitWith("one", log.at(7), nil), nil)
 	c.expectPosition("a commit with null metadata", "one", log.at(7), "")
-	for special, offset := range map[int64]int64{latestOffset: log.end(), earliestOffset: 0} {
-		c.expectKept("a commit", "one", log.at(offset), "before")
+	for special, offset := range map[int64]int64{latestOffset: -1, earliestOffset: 0} {
+		c.expectKept("a commit", "one", log.at(7), "before")
 		t.expect("a commit of a special value", c.commitWith("one", log.at(special), new("special")), nil)
 		c.expectPosition(fmt.Sprint("a commit of ", special), "one", log.at(offset), "")
 	}

@@ -41,7 +41,7 @@ func (p *sites) factsOf(s *site) facts {
 		all[fact{"password", "", u.Name}] = u.Hash
 	}
 	for right := range view.Permissions() {
-		all[fact{"permission", right.VHost, right.User}] = fmt.Sprintf("%q", right.AsWritten())
+		all[fact{"permission", right.VHost, right.User}] = fmt.Sprintf("%q %q", right.AsWritten(), right.Groups)
 	}
 	for v := range view.VHosts() {
 		for _, limit := range v.Limits {
