@@ -396,7 +396,7 @@ func (a *auditor) user(name string) {
 	old, was := a.before.User(name)
 	now, is := a.after.User(name)
 	if !is {
-		a.add(was, AuditEntry{AccessEvent, "deleted user", "", name, ""})
+		a.add(was, AuditEntry{AccessEvent, UserDeletion, "", name, ""})
 		return
 	}
 	tags := either(len(now.Tags) > 0, "tags "+strings.Join(now.Tags, ", "), "no tags")

@@ -67,7 +67,7 @@ func TestRestore_skipsDamagedFiles(t *testing.T) {
 	o.run("user delete ada --yes")
 	o.run("super delete sales --yes")
 	o.run("stream delete orders --yes")
-	o.expect(terminal.Degraded, files[0]+", byte ", "restore --skip-damaged", folder)
+	o.expect(terminal.Degraded, files[0]+", byte ", "restore --skip-damaged --accept rights", folder)
 	same(t, "streams", o.run("stream list -o name"), "orders\nsales-3\n")
 	same(t, "super streams", o.run("super list -o name"), "")
 	same(t, "the user is back", strings.Contains(o.run("user list"), "ada"), true)

@@ -46,6 +46,17 @@ func TestRestore_revivesNoRights(t *testing.T) {
 	o.expect(0, `millrace user delete: "newcomer"`, "restore --skip-existing", folder)
 }
 
+// The cluster has one user and no streams, like a new one.
+func TestRestore_revivesNoIntruder(t *testing.T) {
+	o, folder := withUsers(t)
+	for _, line := range []string{"stream delete orders --yes", "stream delete other --yes", "user delete ada --yes", "user delete eve --yes"} {
+		o.run(line)
+	}
+	o.expect(terminal.Degraded, `"eve" (administrator)`, "restore", folder)
+	o.run("stream describe orders")
+	o.wantRights("guest", false)
+}
+
 func TestRestore_revivesNoUserThatIsDeletedMeanwhile(t *testing.T) {
 	o, folder := withUsers(t)
 	o.run("stream delete orders --yes")
