@@ -24,10 +24,12 @@ const (
 	machinesMax         = 250
 	firstServiceMachine = 220
 
-	streamPort = 5552
-	httpPort   = 7080
-	nodePort   = 7081
-	gossipPort = 7946
+	streamPort     = 5552
+	amqpPort       = 5672
+	managementPort = 15672
+	httpPort       = 7080
+	nodePort       = 7081
+	gossipPort     = 7946
 
 	allInterfaces = "0.0.0.0"
 )

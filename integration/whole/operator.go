@@ -40,11 +40,15 @@ func refused(status int) bool  { return status >= 400 && status < 500 }
 func accepted(status int) bool { return status >= 200 && status < 300 }
 
 func (w *world) request(to *machine, method, path, body string) *call {
+	return w.requestAt(to, httpPort, method, path, body)
+}
+
+func (w *world) requestAt(to *machine, port int, method, path, body string) *call {
 	c := &call{done: make(chan struct{})}
 	client := http.Client{Timeout: callTimeout, Transport: &http.Transport{
 		DialContext: sockets{&w.network, 0, context.Background()}.DialContext, DisableKeepAlives: true,
 	}}
-	request, err := http.NewRequest(method, "http://"+address(to.number, httpPort)+path, strings.NewReader(body))
+	request, err := http.NewRequest(method, "http://"+address(to.number, port)+path, strings.NewReader(body))
 	w.must(err)
 	request.SetBasicAuth("guest", "guest")
 	request.Header.Set("Content-Type", "application/json")

@@ -45,7 +45,8 @@ const (
 
 var (
 	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
-	ciSiteEvents = append(ledEvents("grow", "restore", "switch", "failover"), "searches after a restore", "searches of tiered topics")
+	ciSiteEvents = append(ledEvents("grow", "restore", "switch", "failover"), "searches after a restore", "searches of tiered topics",
+		"refused strays", "restarts of a former primary", "returns of a replaced cluster")
 )
 
 const (

@@ -31,7 +31,7 @@ import (
 //	wait DURATION                  lets time pass
 //	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
-// The steps of workload.go and sites_starts.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
+// The steps of workload.go, sites_starts.go and sites_strays.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
 // With pack too, that topic packs their batches.
 // Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
@@ -111,7 +111,7 @@ func (p *sites) do(s step) {
 	case "drill":
 		p.drill()
 	case "switch":
-		p.switchOver()
+		p.switchOver(s.words...)
 	case "failover":
 		p.failOver()
 	case "rebuild":
@@ -119,7 +119,9 @@ func (p *sites) do(s step) {
 	case "takeover":
 		p.takeOver()
 	default:
-		p.doForWorker(s)
+		if !p.doForStrays(s) {
+			p.doForWorker(s)
+		}
 	}
 }
 

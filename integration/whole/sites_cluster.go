@@ -29,6 +29,7 @@ func (p *sites) newSite(first, nodes int, parts []string) *site {
 	if nodes > 1 {
 		shared = settings{join: numbersOf(s.machines), expect: nodes}
 	}
+	shared.allPorts = true
 	shared.kafka = slices.Contains(parts, "kafka")
 	if slices.Contains(parts, "bucket") {
 		shared.bucket = "file://" + p.newDir()

@@ -69,8 +69,14 @@ func GenerateSites(seed uint64) Script {
 			g.add(g.pick(procedures))
 		}
 	}
+	if strings.Contains(procedures, "takeover") && seed%9 == 0 { // the draws alone give CI's seeds none
+		g.add("takeover")
+	}
 	if g.IntN(6) == 0 {
 		g.loseEarlierResults()
+	}
+	if seed%4 < 2 {
+		return Script(strings.Replace(g.script.String(), "\nswitch\n", "\nswitch restart\n", 1))
 	}
 	return Script(g.script.String())
 }

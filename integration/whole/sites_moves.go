@@ -55,6 +55,7 @@ func (p *sites) follow(flags string) {
 		}
 	}
 	p.dropReplaced()
+	p.checkFollower()
 	p.following = true
 	p.promoted = ""
 	p.seen = p.factsOf(p.primary)
@@ -158,7 +159,8 @@ func (p *sites) refuseReplacement(on *site, flags string) {
 	}
 }
 
-func (p *sites) switchOver() {
+func (p *sites) switchOver(how ...string) {
+	checkFormer := p.watchSwitch(how)
 	p.sync()
 	p.publish(orders)
 	flags := ""
@@ -197,6 +199,7 @@ func (p *sites) switchOver() {
 	back := p.failbackFlags()
 	p.swap(false)
 	endSwitch()
+	checkFormer()
 	p.follow(back)
 }
 
@@ -271,8 +274,10 @@ func (p *sites) takeOver() {
 	time.Sleep(3 * uploadEvery)
 	folder := p.primary.machines[0].settings.bucket + "/" + p.view(p.primary).Bucket().Cluster
 	p.network.setCut(numbersOf(p.primary.machines)) // so the feed sees no half of the restore
+	oldDisks := p.disksOf(p.primary)
 	p.found(p.primary)
 	p.succeed(p.primary, "restore --take-over --yes "+folder)
+	p.bringBackReplaced(oldDisks)
 	p.network.setCut(nil)
 	p.checkStreams(true)
 	p.recoverWorkload(disaster{saved: time.Now(), lossless: true})
