@@ -44,6 +44,8 @@ type Entry struct {
 	Restored bool `json:"restored,omitempty"`
 	// Aligned means that the stream's stored offsets were read before the end of any stream of the backup.
 	Aligned bool `json:"aligned_offsets,omitempty"`
+	// AtCutoff means that the stream ends at the same moment as the others that have this mark.
+	AtCutoff bool `json:"at_cutoff,omitempty"`
 	// MayLack is set in a bucket's manifest if the stream is no longer saved. It says why.
 	MayLack string `json:"may_lack,omitempty"`
 }

@@ -10,6 +10,8 @@ import (
 type Writer struct {
 	encoder  *encoder
 	digester *Digester
+	marks    Marks   // of the prefix that it continues
+	cutter   *cutter // or nil
 }
 
 // NewWriter starts the file of a stream whose messages begin at first. Only the finished file shows
@@ -17,7 +19,7 @@ type Writer struct {
 func NewWriter(w io.Writer, version Version, source chunk.Incarnation, first chunk.Offset) *Writer {
 	e := newEncoder(w, version)
 	e.record(kindBegin, be.AppendUint64(be.AppendUint64(nil, uint64(source)), uint64(first)), nil)
-	return &Writer{e, NewDigester(first)}
+	return &Writer{encoder: e, digester: NewDigester(first)}
 }
 
 // SetVersion changes the version of a file. No checksum covers it.
@@ -32,8 +34,18 @@ func (w *Writer) Next() chunk.Offset { return w.digester.extent.Next }
 // Messages counts the messages so far.
 func (w *Writer) Messages() uint64 { return w.digester.extent.Messages() }
 
-// Add writes the next chunk.
+// EndAt makes the file end at a cutoff, unless that is nil. Call it before Add.
+func (w *Writer) EndAt(cutoff *Cutoff) {
+	if cutoff != nil {
+		w.cutter = &cutter{Cutoff: *cutoff, marks: w.marks}
+	}
+}
+
+// Add writes the next chunk. After ErrAfterCutoff, only Finish may follow.
 func (w *Writer) Add(c *Chunk) error {
+	if w.cutter != nil && !w.cutter.keeps(c, w.Next()) {
+		return ErrAfterCutoff
+	}
 	if err := w.digester.Add(c); err != nil {
 		return err
 	}
@@ -41,13 +53,17 @@ func (w *Writer) Add(c *Chunk) error {
 	return w.encoder.err
 }
 
-// Finish completes the file with the stored offsets, sequences and description of a restore point.
+// Finish completes the file with the stored offsets, sequences and description of a restore point. It moves the
+// sequences back to the cutoff. The caller must choose stored offsets that are older.
 func (w *Writer) Finish(point *Batch) (*Contents, error) {
 	description := *point.Description
 	description.Extent = w.digester.Extent()
 	end := Batch{Offsets: point.Offsets, Sequences: point.Sequences, Description: &description}
+	if w.cutter != nil {
+		end.Sequences = w.cutter.sequences(point.Sequences)
+	}
 	end.encode(w.encoder)
-	return &Contents{Description: description, Offsets: point.Offsets, Sequences: point.Sequences, Checksum: w.encoder.crc}, w.encoder.err
+	return &Contents{Description: description, Offsets: end.Offsets, Sequences: end.Sequences, Checksum: w.encoder.crc}, w.encoder.err
 }
 
 // Prefix is the start of a stream file, up to its last intact chunk.
@@ -58,6 +74,7 @@ type Prefix struct {
 
 	crc      uint32
 	digester *Digester
+	marks    Marks
 }
 
 // ReadPrefix returns the part of an interrupted export that can be kept, or nil.
@@ -66,12 +83,14 @@ func ReadPrefix(file io.Reader) (prefix *Prefix) {
 	if err != nil {
 		return nil
 	}
+	var marks Marks
 	for {
 		c, err := r.next()
 		if err != nil || c == nil {
 			return prefix
 		}
-		prefix = &Prefix{r.source, c, r.decoder.position, r.decoder.crc, r.digester}
+		marks.Follow(c)
+		prefix = &Prefix{Source: r.source, Last: c, Length: r.decoder.position, crc: r.decoder.crc, digester: r.digester, marks: marks}
 	}
 }
 
@@ -80,5 +99,5 @@ func (p *Prefix) First() chunk.Offset { return p.digester.extent.First }
 
 // Continue returns a Writer for the bytes that follow the prefix.
 func (p *Prefix) Continue(w io.Writer) *Writer {
-	return &Writer{&encoder{w: w, crc: p.crc}, p.digester}
+	return &Writer{encoder: &encoder{w: w, crc: p.crc}, digester: p.digester, marks: p.marks}
 }
