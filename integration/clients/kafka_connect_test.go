@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os"
 	"strconv"
@@ -68,6 +69,28 @@ func TestKafkaConnect_restore(t *testing.T) {
 	r.finish()
 }
 
+// PostgreSQL keeps its log here, so the source continues at its restored offset, and nobody moves it. It would skip
+// rows if that offset were newer than the topic. The backup gets to the topic long before the offsets.
+func TestKafkaConnect_restoreUnderLoad(t *testing.T) {
+	r := prepareConnect(t, platformOnMillrace)
+	r.properties = "offset.storage.topic=shop.x-offsets\noffset.flush.interval.ms=100\n"
+	r.startConnectors(map[string]string{"lsn.flush.mode": "manual"})
+	r.addBallast("shop.w-ballast")
+	folder := r.backUp()
+	saved := r.label
+	r.catchUp("the backup")
+	for _, w := range r.workers {
+		w.kill()
+	}
+	r.restore(folder)
+	for _, w := range r.workers {
+		r.startWorker(w)
+	}
+	r.label = saved
+	r.catchUp("the restore")
+	r.finish()
+}
+
 // The workers follow a planned switch without a restart, while the former primary still answers them.
 func TestKafkaConnect_switch(t *testing.T) {
 	r := startConnect(t, platformWithStandby)
@@ -88,19 +111,34 @@ type connectRun struct {
 	file     string // that the sink writes
 	label    string // in the sink's config
 	since    time.Time
+	// properties override those of the guide.
+	properties string
 }
 
 func startConnect(t *testing.T, start platformStarter) *connectRun {
+	r := prepareConnect(t, start)
+	r.startConnectors(nil)
+	return r
+}
+
+// prepareConnect starts no worker.
+func prepareConnect(t *testing.T, start platformStarter) *connectRun {
 	needKafkaApplications(t)
 	worker := language{name: "kafka-connect", build: mavenBuild, command: javaServer("org.apache.kafka.connect.cli.ConnectDistributed")}.install(t)
 	r := &connectRun{platform: start(t, guideUser(t, connectUser)), database: startOrdersDatabase(t), file: rig.WriteFile(t, "rows", ""), since: time.Now()}
 	for _, name := range []string{"worker-1", "worker-2"} {
-		w := newRESTService(t, name, worker)
+		r.workers = append(r.workers, newRESTService(t, name, worker))
+	}
+	return r
+}
+
+// startConnectors starts the workers, the sink, and the source with some more configs.
+func (r *connectRun) startConnectors(more map[string]string) {
+	for _, w := range r.workers {
 		r.startWorker(w)
-		r.workers = append(r.workers, w)
 	}
 	r.awaitLeader()
-	r.must(http.MethodPut, "/connectors/source/config", map[string]string{
+	source := map[string]string{
 		"connector.class":   "io.debezium.connector.postgresql.PostgresConnector",
 		"plugin.name":       "pgoutput",
 		"database.hostname": r.database.host,
@@ -111,14 +149,15 @@ func startConnect(t *testing.T, start platformStarter) *connectRun {
 
 		"topic.creation.default.partitions":         "4",
 		"topic.creation.default.replication.factor": "3",
-	})
+	}
+	maps.Copy(source, more)
+	r.must(http.MethodPut, "/connectors/source/config", source)
 	r.configureSink("first")
 	r.catchUp("the start")
-	return r
 }
 
 func (r *connectRun) startWorker(w *restService) {
-	w.start(r.guideProperties(connectUser) + connectHurry)
+	w.start(r.guideProperties(connectUser) + connectHurry + r.properties)
 }
 
 // must repeats a call until it succeeds, because a worker refuses calls during a rebalance.

@@ -127,6 +127,20 @@ func (p *platform) backUp() (folder string) {
 	return folder
 }
 
+// addBallast adds a topic that keeps a backup busy for a while. A backup gets to it after the topics whose names
+// sort before the given one.
+func (p *platform) addBallast(topic string) {
+	const partitions, records = 8, 400
+	p.createTopic(topic, partitions)
+	producer := p.dial(kgo.DefaultProduceTopic(topic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	defer producer.Close()
+	var ballast []*kgo.Record
+	for range records {
+		ballast = append(ballast, &kgo.Record{Value: make([]byte, 256<<10)})
+	}
+	harness.Must(p.t, producer.ProduceSync(p.t.Context(), ballast...).FirstErr())
+}
+
 // restore kills all nodes, and restores a backup into a new cluster, which has other addresses.
 func (p *platform) restore(folder string) {
 	for _, n := range p.nodes {

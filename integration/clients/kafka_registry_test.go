@@ -8,10 +8,15 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"strconv"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/millrace/millrace/admin"
+	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/internal/wait"
 )
@@ -19,6 +24,8 @@ import (
 const (
 	registryUser  = "registry"
 	registryGroup = "schema-registry"
+	// registryRecords is a topic whose records have a schema as their key, and its id as their value.
+	registryRecords = "records"
 )
 
 func TestKafkaRegistry_kills(t *testing.T)   { killUnderRegistry(t, platformOnMillrace) }
@@ -36,22 +43,57 @@ func killUnderRegistry(t *testing.T, start platformStarter) {
 	r.finish()
 }
 
-// The instances find the schemas of the backup, and register new ones beyond the offset gap.
+// A backup is made while a client registers schemas, and writes a record with each new id. The restored registry
+// knows the schema of every restored record, and registers new ones beyond the offset gap.
 func TestKafkaRegistry_restore(t *testing.T) {
 	r := startRegistry(t, platformOnMillrace)
 	r.halt()
+	r.addBallast("ballast")
+	r.createTopic(registryRecords, 1)
+	r.producer = r.dial(kgo.DefaultProduceTopic(registryRecords), kgo.ProducerLinger(0))
+	r.flow()
+	r.catchUp("the first record")
 	saved := r.registered()
 	folder := r.backUp()
-	r.flow()
 	r.catchUp("the backup")
 	r.halt()
 	r.killInstances()
 	r.restore(folder)
+	r.producer = nil
+	used := r.usedIDs()
+	t.Logf("FIGURE %s: %d of %d schemas were registered before the backup began, and %d have a restored record", t.Name(), len(saved), len(r.ids), len(used))
+	maps.Copy(saved, used)
 	r.ids = saved
 	r.startInstances()
+	r.awaitKnown()
 	r.flow()
 	r.catchUp("the restore")
 	r.finish()
+}
+
+// usedIDs returns the ids in the topic's records, by schema.
+func (r *registryRun) usedIDs() map[string]int {
+	r.t.Helper()
+	count := rig.GetJSON[admin.Stream](r.t, r.millrace.Nodes[0], "/api/v1/streams/%2F/"+registryRecords+"-0").Messages
+	if count == 0 {
+		r.t.Fatal("R9: the backup lacks the records from before it began")
+	}
+	ctx, cancel := context.WithTimeout(r.t.Context(), hangs)
+	defer cancel()
+	reader := r.dial(kgo.ConsumeTopics(registryRecords), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
+	defer reader.Close()
+	used := map[string]int{}
+	for read := uint64(0); read < count; {
+		fetches := reader.PollFetches(ctx)
+		harness.Must(r.t, fetches.Err())
+		for _, record := range fetches.Records() {
+			id, err := strconv.Atoi(string(record.Value))
+			harness.Must(r.t, err)
+			used[string(record.Key)] = id
+			read++
+		}
+	}
+	return used
 }
 
 // The instances follow a planned switch without a restart, so that the sites never have a leader each.
@@ -69,8 +111,9 @@ func TestKafkaRegistry_switch(t *testing.T) {
 type registryRun struct {
 	*platform
 	instances []*restService
-	halt      func() // returns when the client has stopped
-	next      int    // the number of the schema that the client sends
+	halt      func()      // returns when the client has stopped
+	next      int         // the number of the schema that the client sends
+	producer  *kgo.Client // if set, the client writes a record with each new schema
 
 	mu  sync.Mutex     // guards ids
 	ids map[string]int // that the registry has answered, by schema
@@ -116,6 +159,9 @@ func (r *registryRun) flow() {
 			r.mu.Lock()
 			r.ids[schema] = id
 			r.mu.Unlock()
+			if r.producer != nil { // only halt makes it fail
+				r.producer.ProduceSync(ctx, kgo.KeyStringRecord(schema, strconv.Itoa(id)))
+			}
 		}
 	})
 	r.halt = func() {

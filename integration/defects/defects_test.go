@@ -98,8 +98,8 @@ func notice(root, overlay, test string) (string, error) {
 		return failure(`seed \d+: `+name, "integration/sim", "-run", "^TestSeeds$", ".", "-args", "-once", "-failures", "1", "-seeds", among)
 	case "whole": // the scheduler is not seeded, so one run can miss a narrow window
 		return failure(`script \S+: `, "integration/whole", "-tags=synctests", "-count=10", "-run", "^TestScripts$/^"+name+"$", ".", "-args", "-all-scripts")
-	case "seeds", "sites", "starts":
-		function := map[string]string{"seeds": "^TestSeeds$", "sites": "^TestSites$", "starts": "^TestStarts$"}[kind]
+	case "seeds", "sites", "starts", "cuts":
+		function := map[string]string{"seeds": "^TestSeeds$", "sites": "^TestSites$", "starts": "^TestStarts$", "cuts": "^TestCuts$"}[kind]
 		return failure(`seed \d+: `+name, "integration/whole", "-tags=synctests", "-run", function, ".", "-args", "-seeds", "1..150", "-first-failure")
 	case "kafka": // only CI's seeds, so that a change can't bring these defects in
 		return failure(`seed \d+: `+name, "integration/whole", "-tags=synctests", "-run", "^TestKafkaSeeds$", ".", "-args", "-kafka-seeds", "1..6", "-first-failure")

@@ -31,7 +31,7 @@ import (
 //	wait DURATION                  lets time pass
 //	distance DURATION              is the standby's delay during switches, so that its mirrors are behind; it precedes traffic
 //
-// The steps of workload.go, sites_starts.go and sites_strays.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
+// The steps of workload.go, sites_starts.go, sites_cuts.go and sites_strays.go work too. With kafka, the application includes Kafka's clients, and grow k COUNT adds to their topic.
 // With pack too, that topic packs their batches.
 // Every run ends with sync and check. The operator uses the real command line, as docs/disaster.md does.
 
@@ -47,6 +47,7 @@ type sites struct {
 	backup           backup
 	witnesses        []witness // or nil
 	worker           purgingWorker
+	busy             *busyLoad // or nil
 	model
 }
 

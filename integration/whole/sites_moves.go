@@ -128,7 +128,7 @@ func (p *sites) promotePart() {
 
 func (p *sites) drill() {
 	p.sync()
-	p.succeed(p.standby, "mirror promote dr --force")
+	p.expectPromoted(p.command(p.standby, "mirror promote dr --force"))
 	p.publish(orders)
 	tester, _ := p.send(p.standby, orders)
 	application, sent := p.send(p.primary, orders)
@@ -226,10 +226,20 @@ func (p *sites) failOver() {
 	p.promoteAndFailBack(d)
 }
 
-func (p *sites) promoteAndFailBack(d disaster) {
-	if got := p.rehearsed(p.standby, "mirror promote dr --force"); got.code != 0 {
-		p.fail("R3: a failover fails: %v", got)
+// expectPromoted checks the exit code of a forced promotion. That is 8 exactly if it names a compact topic or an overtaken consumer.
+func (p *sites) expectPromoted(got outcome) outcome {
+	want := 0
+	if got.says("these compact topics") || got.says("can't repeat records") {
+		want = terminal.Degraded
 	}
+	if got.code != want {
+		p.fail("R3: a failover should exit with %d: %v", want, got)
+	}
+	return got
+}
+
+func (p *sites) promoteAndFailBack(d disaster) {
+	p.expectPromoted(p.rehearsed(p.standby, "mirror promote dr --force"))
 	back := p.failbackFlags()
 	p.swap(true)
 	p.recoverWorkload(d)

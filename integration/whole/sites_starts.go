@@ -86,7 +86,7 @@ func (p *sites) doForWorker(s step) {
 	case "end":
 		p.endWorker(s.words[0])
 	default:
-		p.fail("the script has an unknown step: %s", s.line)
+		p.doForCuts(s)
 	}
 }
 
@@ -148,7 +148,7 @@ func (p *sites) endWorker(how string) {
 	case "crash":
 		p.kill(p.primary.machines...)
 		p.network.delay[p.standby.machines[0].number].Store(0)
-		p.checkRewind(p.succeed(p.standby, "mirror promote dr --force"))
+		p.checkRewind(p.expectPromoted(p.command(p.standby, "mirror promote dr --force")))
 		p.following = false
 		return
 	case "switch":

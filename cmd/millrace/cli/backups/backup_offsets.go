@@ -16,6 +16,7 @@ type earlyOffsets map[chunk.Incarnation]*streamOffsets
 
 type streamOffsets struct {
 	known  bool
+	led    bool // its leader has given them
 	list   []archive.Offset
 	first  chunk.Offset   // of the stream at that time
 	starts archive.Starts // from before list
@@ -24,12 +25,8 @@ type streamOffsets struct {
 }
 
 // readEarlyOffsets passes over a stream that fails, because its export deals with that.
-func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOffsets, error) {
-	all, err := s.catalogOrStale(ctx)
-	if err != nil {
-		return nil, err
-	}
-	skip = withPartitions(&all, skip)
+func (s *session) readEarlyOffsets(ctx context.Context, all *backup.Catalog, skip []string) (earlyOffsets, error) {
+	skip = withPartitions(all, skip)
 	early := earlyOffsets{}
 	for _, stream := range all.Streams {
 		early[stream.Incarnation] = new(streamOffsets)
@@ -39,25 +36,30 @@ func (s *session) readEarlyOffsets(ctx context.Context, skip []string) (earlyOff
 		if stream.Restoring || slices.Contains(skip, shortName(stream)) || slices.Contains(skip, fullName(stream)) {
 			return nil
 		}
-		var point *archive.Batch
-		from, err := s.awaitSource(ctx, stream)
-		if err == nil && from == nil {
-			point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
-		} else if err == nil {
-			point, err = s.survivorRestorePoint(ctx, stream, from)
-		}
+		point, from, err := s.earlyRestorePoint(ctx, stream)
 		if errors.Is(err, errNoAnswer) {
 			return about(stream.VHost, stream.Name, err)
 		}
 		if err == nil {
 			checkpoint := point.Description.Checkpoint
 			*early[stream.Incarnation] = streamOffsets{
-				known: true, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, starts: stream.Starts,
+				known: true, led: from == nil, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, starts: stream.Starts,
 				checkpointed: checkpoint.Complete(),
 			}
 		}
 		return nil
 	})
+}
+
+// earlyRestorePoint asks the leader, or else the surviving copy that it returns too.
+func (s *session) earlyRestorePoint(ctx context.Context, stream *backup.Stream) (point *archive.Batch, from *survivor, err error) {
+	from, err = s.awaitSource(ctx, stream)
+	if err == nil && from == nil {
+		point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
+	} else if err == nil {
+		point, err = s.survivorRestorePoint(ctx, stream, from)
+	}
+	return point, from, err
 }
 
 // lower returns the stored offsets for a file that begins at first. The export of a single stream has
@@ -71,6 +73,18 @@ func (e earlyOffsets) lower(stream *backup.Stream, newest []archive.Offset, firs
 		return archive.Lower(newest, early.list, first)
 	}
 	return newest
+}
+
+// overtaken names the consumers that lower can't move back far enough.
+func (e earlyOffsets) overtaken(stream *backup.Stream, newest []archive.Offset, first chunk.Offset) []string {
+	switch early := e[stream.Incarnation]; {
+	case e == nil:
+	case early == nil:
+		return archive.Overtaken(newest, nil, 0, first)
+	case early.known:
+		return archive.Overtaken(newest, early.list, early.first, first)
+	}
+	return nil
 }
 
 // starts returns the starts that go with the result of lower. They were read before those offsets, so they hide no record

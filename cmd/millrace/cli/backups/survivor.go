@@ -2,6 +2,7 @@ package backups
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/url"
 	"os"
@@ -56,6 +57,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 		return nil, err
 	}
 	w := archive.NewWriter(buffer, point.Description.Version(), 0, point.Description.First)
+	w.EndAt(s.cutoff.of(stream))
 	end := point.Description.Next
 	var last chunk.LSN
 	for w.Next() < end {
@@ -78,7 +80,10 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 				c.Hole = c.BaseOffset - w.Next()
 				c.MarksLost = true
 			}
-			if err := w.Add(&c); err != nil {
+			if err := w.Add(&c); errors.Is(err, archive.ErrAfterCutoff) {
+				end = w.Next()
+				break
+			} else if err != nil {
 				return nil, err
 			}
 			last = c.LSN
