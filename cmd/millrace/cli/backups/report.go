@@ -124,6 +124,8 @@ type clusterReport struct {
 	Lagging  []laggingStream        `json:"lagging_streams,omitempty"`
 	// Overtaken can't be rewound far enough.
 	Overtaken []overtakenConsumer `json:"consumers_overtaken,omitempty"`
+	// CompactAhead may have records that are newer than what the bucket has of other streams.
+	CompactAhead []compactStream `json:"compact_ahead,omitempty"`
 	// Tiered counts the streams of which only the bucket has some messages after a take-over.
 	Tiered int `json:"tiered_streams,omitempty"`
 	// Rehearsal says why this cluster could not carry out the take-over that a dry run has checked.
@@ -134,6 +136,8 @@ type clusterReport struct {
 	fromBucket, fromFolder bool
 	// incomplete means that this run has made a backup or a restore that lacks, or may lack, more than it was told to leave out.
 	incomplete bool
+	// skipsWork means that the programs behind Overtaken or CompactAhead may never write some lost results again.
+	skipsWork bool
 }
 
 func (r *clusterReport) print(s *session, elapsed time.Duration) error {
@@ -146,6 +150,8 @@ func (r *clusterReport) print(s *session, elapsed time.Duration) error {
 			Suggest("remove the cause, and run the same command again; it adds what is missing")
 	case len(r.Withheld) > 0 && !r.incomplete:
 		return withheldProblem(r.Withheld)
+	case r.skipsWork && !r.incomplete:
+		return output.SkipsWork()
 	case !r.incomplete:
 		return nil
 	case r.fromBucket:

@@ -65,13 +65,23 @@ func (r *restore) makesCopies() bool { return r.chosen.as != "" || r.chosen.into
 func (r *restore) adviseConsumers() {
 	jobs := unfinishedJobs(r.jobs)
 	r.noteRewinds(jobs)
-	if r.makesCopies() || len(jobs)+len(r.empties) == 0 {
+	if len(jobs)+len(r.empties) == 0 {
+		return
+	}
+	r.noteOvertaken()
+	if r.chosen.as == "" { // a single stream under another name has no program that goes on with it
+		r.noteCompactAhead()
+		r.report.skipsWork = len(r.report.Overtaken)+len(r.report.CompactAhead) > 0
+	}
+	if r.makesCopies() {
 		return
 	}
 	r.note("stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group; start consumers before the publishers")
 	if !r.ready.WithoutKafka || slices.ContainsFunc(jobs, func(j *importJob) bool { return j.need.compact }) {
 		r.note("%s", output.StopStateful)
-		r.note("%s", output.RewindStateful)
+		if !r.endsAtOneMoment() {
+			r.note("%s", output.RewindStateful)
+		}
 	}
 	r.note("%s", output.ResendFirst)
 	var atStart []string

@@ -68,6 +68,8 @@ type bucketStream struct {
 	*restoring.Plan
 	source *restoring.Source
 	origin restoring.Origin // without the offsets
+	// allComplete is the time up to which the bucket has all its streams.
+	allComplete chunk.Timestamp
 	// adoption is set in a take-over.
 	adoption *restoring.Adoption
 }
@@ -292,7 +294,8 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 		plan.LimitOffsets(alignment.Time)
 		origin := restoring.Origin{Cluster: source.Cluster, FlagsChecksum: flagsChecksum, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{
-			path: source.String(), vhost: to.vhost, name: to.name, until: r.until, bucket: &bucketStream{Plan: plan, source: source, origin: origin},
+			path: source.String(), vhost: to.vhost, name: to.name, until: r.until,
+			bucket:  &bucketStream{Plan: plan, source: source, origin: origin, allComplete: alignment.Time},
 			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,
 		})
 	}

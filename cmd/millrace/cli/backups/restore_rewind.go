@@ -67,7 +67,6 @@ func (names ignoredStreams) in(state *restoring.State) (found []chunk.Incarnatio
 // noteRewinds names the consumers that go back furthest, and the causes.
 func (r *restore) noteRewinds(jobs []*importJob) {
 	var rewound []rewoundConsumer
-	var overtaken []overtakenConsumer
 	var earlier, checkpoint, mirrors bool
 	for _, j := range jobs {
 		if j.bucket == nil {
@@ -75,9 +74,6 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 		}
 		for _, c := range j.bucket.Offsets.Rewound {
 			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.ConsumerName, From: c.From, To: c.To, Messages: c.Messages})
-		}
-		for _, name := range j.bucket.Offsets.Overtaken {
-			overtaken = append(overtaken, overtakenConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: name})
 		}
 		earlier = earlier || j.bucket.Offsets.Earlier
 		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint
@@ -94,7 +90,6 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	if more := len(rewound) - notesMax; more > 0 {
 		r.note("%d more go back; -o json lists all", more)
 	}
-	r.noteOvertaken(overtaken)
 	if checkpoint {
 		r.note("consumers go back to the last point that all running mirrors had reached")
 	}
@@ -103,7 +98,17 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	}
 }
 
-func (r *restore) noteOvertaken(overtaken []overtakenConsumer) {
+// noteOvertaken includes the streams that an interrupted run has finished, because that run has given no result.
+func (r *restore) noteOvertaken() {
+	var overtaken []overtakenConsumer
+	for _, j := range r.jobs {
+		if j.bucket == nil {
+			continue
+		}
+		for _, name := range j.bucket.Offsets.Overtaken {
+			overtaken = append(overtaken, overtakenConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: name})
+		}
+	}
 	r.report.Overtaken = overtaken
 	for _, c := range overtaken[:min(len(overtaken), notesMax)] {
 		r.note("%s can't go back far enough, because the messages that it had just processed are gone; their results may be missing",

@@ -18,13 +18,29 @@ const StopConsumers = "stop running consumers first, unless they use Millrace's 
 
 // StopStateful must follow every advice that exempts the members of Kafka groups. These programs are members too, but
 // remember records that are lost.
-const StopStateful = "in any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and delete the local state of the last two"
+const StopStateful = "in any case, stop Kafka Connect, schema registries, Kafka Streams and Faust, and delete the local state of the last two; " +
+	"read \"After a restore or a switch\" in docs/reference/kafka-applications.md before you start them"
 
-// RewindStateful follows StopStateful. These programs keep their progress as records, which no command can rewind: a
-// registry's topic looks the same, and must keep its newest records. The advice orders no reset, because that discards state.
-const RewindStateful = "compact topics may be newer than the other streams, so Connect's sources, and Streams applications that emit " +
-	"a result only once, may never write the lost records again; read \"After a restore or a switch\" in " +
-	"docs/reference/kafka-applications.md before you start them"
+// RewindStateful follows StopStateful where nobody knows which streams are ahead. These programs keep their progress as records,
+// which no command can rewind: a registry's topic looks the same, and must keep its newest records. The advice orders no
+// reset, because that discards state.
+const RewindStateful = "compact topics may be newer than the other streams, " + neverWrittenAgain
+
+const neverWrittenAgain = "so Connect's sources, and Streams applications that emit a result only once, may never write the lost records again"
+
+// CompactAhead is RewindStateful for the partitions that are known to have later records.
+func CompactAhead(streams []string) string {
+	return "these compact topics have records that may be newer than the other streams, " + neverWrittenAgain + ": " + ListConsumers(streams)
+}
+
+// SkipsWork is the result of a recovery that has named compact topics that are ahead, or consumers that can't go back far enough.
+func SkipsWork() error {
+	return terminal.Fail(terminal.Degraded, "some programs may not write their lost results again; the output names their topics or consumers").
+		Suggest("follow \"After a restore or a switch\" in docs/reference/kafka-applications.md before you start them")
+}
+
+// StreamIn names a stream for CompactAhead.
+func StreamIn(vhost, stream string) string { return fmt.Sprintf("%q in %q", stream, vhost) }
 
 // The surviving state knows nothing of consumers and streams that are newer than it, so a command can only warn of them.
 const (
