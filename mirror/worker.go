@@ -65,6 +65,8 @@ type progress struct {
 	doubt      error     // why that may be untrue
 	newest     time.Time // of the last copied message, or else when the stream became a mirror
 	movedAt    time.Time
+	copiedAt   time.Time // when the last chunk was handed to the replica
+	others     watermark // the last one that it has needed
 	failedAt   time.Time
 	failure    error // of the last attempt, until another one gets an answer
 	next       chunk.Offset
@@ -257,6 +259,9 @@ func (w *worker) append(ctx context.Context, t *tail) error {
 	}
 	if disk, _ := w.parts.Replicas.Running.Disk(); len(batch.Chunks) > 0 && disk.Level == disks.LevelAlarm {
 		return errDiskAlarm
+	}
+	if len(batch.Chunks) > 0 {
+		w.note(func(p *progress) { p.copiedAt = time.Now() })
 	}
 	t.committing = append(t.committing, w.apply(batch, bytes))
 	t.chunks += len(batch.Chunks)

@@ -1,0 +1,17 @@
+package mirror
+
+// Connect's sources and Kafka Streams note in compact topics what they have written to other topics. A forced promotion
+// rewinds stored offsets, but not those notes. Nor does it cut all mirrors where the slowest one ends, because every application
+// would lose confirmed messages. It names the compact topics that may be ahead instead.
+
+// isCompactAhead reports whether the mirror is a compact topic's, and other mirrors may lack what came before its last record.
+func (w *worker) isCompactAhead() bool {
+	p := w.seen()
+	return w.current().IsCompact() && p.mayBeAhead()
+}
+
+// mayBeAhead compares two times of this node's clock: the source had each copied record before it arrived, and the other
+// mirrors have all that the source had at the watermark. An earlier worker's records arrived before this one started.
+func (p *progress) mayBeAhead() bool {
+	return p.others.partial || p.others.at.Before(latest(p.started, p.copiedAt))
+}
