@@ -194,13 +194,15 @@ func TestDeleteOffsets_onAStandby(t *testing.T) {
 	b := dial(t, standby.Node)
 	rig.Eventually(t, "the offset is copied", func() bool { return b.allPositions("app") == "orders/0=1" })
 
-	b.create("own", 1)
+	standby.Run("super create own --partitions 1")
 	b.want(0, commit("app", "own", 0))
 	b.want(0, commit("local", "orders", 2))
 	b.want(29, offsetDelete("app", "orders", 0))
 	same(t, "codes", b.deletionCodes(deleteGroups("app", "local")), "app!29 local!0")
 	same(t, "K4: offsets", b.allPositions("app"), "orders/0=1 own/0=0")
-	b.refusesGrowth(44, createPartitions("orders", 2), "mirror")
+	tool := dial(t, standby.Node)
+	tool.want(41, createPartitions("orders", 2))
+	tool.wantClosed()
 
 	a.want(0, createPartitions("orders", 2)) // the standby is no client that would miss a partition
 	standby.Run("mirror switch dr")
