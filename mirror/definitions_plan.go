@@ -10,7 +10,6 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/cluster/password"
 )
 
 // deletionsAtOnce is how many definitions one reading of the source may delete without an operator's consent.
@@ -126,7 +125,7 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 // withoutDefaultGuest returns a source's definitions without guest/guest, unless this cluster has a guest. The import
 // would leave that user out anyway, but the feed must not take it for a copied one, nor the promotion check miss it.
 func withoutDefaultGuest(view *catalog.State, source *definitions.File) (_ *definitions.File, leftOut bool) {
-	if _, exists := view.User(password.Guest); exists {
+	if _, exists := view.User(definitions.Guest); exists {
 		return source, false
 	}
 	return source.WithoutDefaultGuest()
