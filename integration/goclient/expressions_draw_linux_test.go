@@ -12,10 +12,10 @@ import (
 
 // This file draws messages and filter expressions from the same few values, so that they often meet.
 // It avoids the differences that docs/reference/expressions.md lists: huge numbers are only compared, and no
-// text has a line break.
+// text has a line break or is a number.
 
 func drawText(r *rand.Rand) string {
-	return pick(r, "", "a", "ab", "abab", "Ab", "b_a", "50%", "é", "aéb", "語a", "it's", "a.b", "2")
+	return pick(r, "", "a", "ab", "abab", "Ab", "b_a", "50%", "é", "aéb", "語a", "it's", "a.b", "2a")
 }
 
 func drawNumber(r *rand.Rand) any {
@@ -71,7 +71,7 @@ var expressionGrammar = map[string][]string{
 	"$calculates":  {"+", "-", "*", "/", "%"},
 	"$operand":     {"$numberField", "$numberField", "$numberField", "0", "1", "2", "03", "0.1", "2.0", "25.0E-1"},
 	"$numberField": {"n", "a.n", "application_properties.m", "mixed", "h.priority", "header.priority", "p.group_sequence", "p.creation_time", "p.message_id"},
-	"$text":        {"'ab'", "''", `"a"`, "'é'", "'it''s'", `"a""b"`, "'2'", "0x6162", "0x61FF", "$textField"},
+	"$text":        {"'ab'", "''", `"a"`, "'é'", "'it''s'", `"a""b"`, "'2a'", "0x6162", "0x61FF", "$textField"},
 	"$textField": {"s", "s", "[t[[1]] é]", "mixed", "p.message_id", "p.user_id", "p.to", "properties.subject", "p.reply_to", "p.correlation_id",
 		"p.content_type", "p.content_encoding", "p.group_id", "p.reply_to_group_id"},
 	"$pattern": {"'a%'", "'%b'", "'a%b'", "'ab%ab'", "'%'", "'%%'", "''", "'ab'", "'_'", "'_a'", "'a_b'", "'%a%'", "'%_b%'", "'_._'", "'%!%'", "'b!_%'", `"%é%"`},
