@@ -10,6 +10,14 @@ func (w *worker) isCompactAhead() bool {
 	return w.current().IsCompact() && p.mayBeAhead()
 }
 
+// takeWatermark keeps the last one from before a failure. A watermark passes over the streams that the source lacks, so
+// it would jump to the present when a lost source returns empty.
+func (p *progress) takeWatermark(mark watermark) {
+	if p.failure == nil {
+		p.others = mark
+	}
+}
+
 // mayBeAhead compares two times of this node's clock: the source had each copied record before it arrived, and the other
 // mirrors have all that the source had at the watermark. An earlier worker's records arrived before this one started.
 func (p *progress) mayBeAhead() bool {

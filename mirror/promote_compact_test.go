@@ -19,3 +19,13 @@ func TestProgress_mayBeAhead(t *testing.T) {
 		}
 	}
 }
+
+func TestProgress_staysAheadIfTheSourceReturnsEmpty(t *testing.T) {
+	p := progress{copiedAt: atSecond(6)}
+	p.takeWatermark(watermark{at: atSecond(5)})
+	p.failure = errMissing
+	p.takeWatermark(watermark{at: atSecond(60)})
+	if !p.mayBeAhead() {
+		t.Error("the mirror counts as passed by the others")
+	}
+}
