@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file checks R7: a replaced site takes nothing new from the clients that have stayed with it. Each switch and takeover
+// This file checks R8: a replaced site takes nothing new from the clients that have stayed with it. Each switch and takeover
 // does so, and so does each new feed. Scripts have these steps too:
 //
 //	expect SITE VHOST open|standby|moved  checks what the clients of every port can do there
@@ -71,7 +71,7 @@ func (p *sites) openStrays(on *site, name streamName) []stray {
 		p.sent++
 		body := fmt.Sprint("message ", p.sent)
 		if err := cmp.Or(s.declare(stream), s.publish(stream, body)); err != nil {
-			p.fail("R7: %s is refused on %v: %v", name, s, err)
+			p.fail("R8: %s is refused on %v: %v", name, s, err)
 		}
 		if model := p.streams[name]; model != nil && on == p.primary {
 			model.messages = append(model.messages, message{p.describe(on, name).NextOffset - 1, body})
@@ -90,24 +90,24 @@ func (p *sites) refuseStrays(on *site, name streamName, role string, strays []st
 	before := p.view(on)
 	for _, s := range strays {
 		if s.publish(stream, "lost") == nil {
-			p.fail("R7: the old site confirms a message to %s on %v", name, s)
+			p.fail("R8: the old site confirms a message to %s on %v", name, s)
 		}
 		if err := s.declare(stream); err != nil {
-			p.fail("R7: a repeated declaration of %s is refused on %v: %v", name, s, err)
+			p.fail("R8: a repeated declaration of %s is refused on %v: %v", name, s, err)
 		}
 		if s.declare(strayName) == nil || s.delete(stream) == nil {
-			p.fail("R7: the old site creates or deletes a stream in %q on %v", vhost, s)
+			p.fail("R8: the old site creates or deletes a stream in %q on %v", vhost, s)
 		}
 		// A standby may be in use for its own streams, so it drops AMQP's messages without a route as any broker does.
 		if role == roleMoved && s.publish(strayName, "lost") == nil {
-			p.fail("R7: the old site confirms a message to a missing stream on %v", s)
+			p.fail("R8: the old site confirms a message to a missing stream on %v", s)
 		}
 		if k, isKafka := s.(*kafkaStray); isKafka && !k.automatic {
 			p.refuseTopics(k, before)
 		}
 	}
 	if s, created := p.view(on).Stream(vhost, strayName); created {
-		p.fail("R7: a refused client has created %q", s.Name)
+		p.fail("R8: a refused client has created %q", s.Name)
 	}
 	p.events.add("refused strays", len(strays))
 }
@@ -116,12 +116,12 @@ func (p *sites) refuseTopics(k *kafkaStray, view *catalog.State) {
 	for x := range view.SuperStreamsOf(k.vhost) {
 		for _, err := range []error{k.grow(x.Name, len(x.Partitions)+1), k.delete(x.Name)} {
 			if err == nil || !strings.Contains(err.Error(), "NOT_CONTROLLER") {
-				p.fail("R7: the old site answers a change of the topic %q with %v", x.Name, err)
+				p.fail("R8: the old site answers a change of the topic %q with %v", x.Name, err)
 			}
 		}
 	}
 	if !k.isSentAway(strayName) {
-		p.fail("R7: the old site keeps a Kafka client that creates a topic")
+		p.fail("R8: the old site keeps a Kafka client that creates a topic")
 	}
 }
 
@@ -140,7 +140,7 @@ func (p *sites) checkStatus(on *site, vhost, role string) {
 	var c admin.Cluster
 	p.get(on.machines[0], "/api/v1/cluster", &c)
 	if slices.Contains(c.StandbyVHosts, vhost) != (role == roleStandby) || slices.Contains(c.MovedVHosts, vhost) != (role == roleMoved) {
-		p.fail("R7: %q should be %s, but the status has %q as standby and %q as moved", vhost, role, c.StandbyVHosts, c.MovedVHosts)
+		p.fail("R8: %q should be %s, but the status has %q as standby and %q as moved", vhost, role, c.StandbyVHosts, c.MovedVHosts)
 	}
 }
 
@@ -158,11 +158,11 @@ func (p *sites) expectRole(on *site, vhost, role string) {
 		if role == roleOpen {
 			for range 2 {
 				if err := cmp.Or(s.declare(strayName), s.publish(strayName, "kept"), s.delete(strayName)); err != nil {
-					p.fail("R7: a client is refused in %q on %v: %v", vhost, s, err)
+					p.fail("R8: a client is refused in %q on %v: %v", vhost, s, err)
 				}
 			}
 		} else if err := s.declare(strayName); err == nil || explains(s) && !strings.Contains(err.Error(), "millrace ") {
-			p.fail("R7: a creation in %q on %v gets %v, and no refusal that names the way out", vhost, s, err)
+			p.fail("R8: a creation in %q on %v gets %v, and no refusal that names the way out", vhost, s, err)
 		}
 		s.close()
 	}
@@ -229,7 +229,7 @@ func (p *sites) raceSwitch() (end func()) {
 		racing.Wait()
 		for _, name := range confirmed {
 			if _, exists := p.view(p.primary).Stream("/", name); !exists || len(p.read(p.primary, streamName("/:"+name))) != 1 {
-				p.fail("R7: the new primary lacks the message that the old one has confirmed in %q", name)
+				p.fail("R8: the new primary lacks the message that the old one has confirmed in %q", name)
 			}
 		}
 	}
@@ -278,7 +278,7 @@ func (p *sites) bringBackReplaced(oldDisks []string) {
 	p.checkBalancer(old, http.StatusOK)
 	p.must(cmp.Or(os.RemoveAll(bucket), os.Rename(bucket+".away", bucket)))
 	if why := p.eventually(siteTimeout, func() string { return unless(p.reports(old.machines[0], "cluster_replaced"), "no problem") }); why != "" {
-		p.fail("R7: the old cluster does not notice the takeover")
+		p.fail("R8: the old cluster does not notice the takeover")
 	}
 	p.refuseStrays(old, orders, roleMoved, strays)
 	held := p.read(old, orders)
@@ -288,7 +288,7 @@ func (p *sites) bringBackReplaced(oldDisks []string) {
 	p.checkClosed(old, roleMoved)
 	p.checkBalancer(old, http.StatusServiceUnavailable)
 	if got := p.read(old, orders); len(got) == 0 || !slices.Equal(got, held) {
-		p.fail("R7: the replaced cluster has %v in place of %v", got, held)
+		p.fail("R8: the replaced cluster has %v in place of %v", got, held)
 	}
 	p.succeed(old, "bucket off --yes")
 	closeAll(p.openStrays(old, orders))
@@ -304,7 +304,7 @@ func (p *sites) checkBalancer(on *site, want int) {
 	for _, m := range on.machines {
 		for path, want := range map[string]int{"/readyz": http.StatusOK, "/readyz?for=balancer": want} {
 			if c := p.request(m, http.MethodGet, path, ""); p.await(c) != want {
-				p.fail("R7: %s answers %s with %d %s", m.name(), path, c.status, c.body)
+				p.fail("R8: %s answers %s with %d %s", m.name(), path, c.status, c.body)
 			}
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func wantCreation(s rig.Site, stream string, want wire.ResponseCode) {
 	s.T.Helper()
 	if err := s.Connect().Create(s.T.Context(), stream, nil); (err == nil) != (want == wire.CodeOK) || err != nil && client.Code(err) != want {
-		s.T.Fatalf("R7: the creation of %s gets %v, want %v", stream, err, want)
+		s.T.Fatalf("R8: the creation of %s gets %v, want %v", stream, err, want)
 	}
 }
 
