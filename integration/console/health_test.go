@@ -80,3 +80,18 @@ func TestHealth_agrees(t *testing.T) {
 	agree(b, low, "Degraded", true, "disk_low")
 	b.do("readOnly")
 }
+
+// TestHealth_namesTheOtherSite shows a standby, and its primary after a switch.
+func TestHealth_namesTheOtherSite(t *testing.T) {
+	t.Parallel()
+	b, primary, standby := startBrowser(t), rig.Site{T: t, Node: harness.Start(t)}, rig.Site{T: t, Node: harness.Start(t)}
+	primary.Run("user add mover --tags administrator")
+	standby.Run("mirror create dr --all --from-http", strings.Replace(primary.HTTP, "//", "//mover@", 1))
+	b.do("connect", standby.HTTP)
+	b.do("signIn", "guest", "guest")
+	b.do("otherSite", "Standby")
+	standby.Run("mirror switch dr")
+	b.do("connect", primary.HTTP)
+	b.do("signIn", "guest", "guest")
+	b.do("otherSite", "Replaced")
+}

@@ -230,3 +230,11 @@ export async function applicationProblems() {
   await rows("billing").getByRole("link", { name: "billing" }).first().click();
   await page.locator(".notice.warning", { hasText: "give each filter its own consumer name" }).waitFor();
 }
+
+// The cluster has the given role in its only virtual host.
+export async function otherSite(role) {
+  const mark = page.locator("#health .site", { hasText: role });
+  await mark.waitFor();
+  assert.match(await mark.innerText(), /1 virtual host /);
+  assert.match(await mark.getAttribute("title"), /can't create or delete streams in \/$/);
+}
