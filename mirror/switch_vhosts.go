@@ -31,7 +31,8 @@ func (w *definitionsSync) recordVHosts(ctx context.Context) error {
 	for _, v := range w.offer.all.Definitions.VHosts {
 		names = append(names, v.Name)
 	}
-	if slices.Sort(names); slices.Equal(names, f.SourceVHosts) {
+	slices.Sort(names)
+	if slices.Equal(names, f.SourceVHosts) {
 		return nil
 	}
 	return propose(ctx, w.parts, &catalog.RecordSourceVHosts{Feed: f.Name, Created: w.feed.Created, VHosts: names})
@@ -76,7 +77,7 @@ func (p *promotion) emptyVHost() string {
 	switch {
 	case len(p.streams) > 0:
 		return ""
-	case p.feed == nil && p.q.Force:
+	case p.feed == nil && p.q.Force && p.r.View.WholeFeed() == nil: // otherwise the feed's name was forgotten
 		vhost = cmp.Or(vhost, "/")
 	case p.feed == nil || !p.feed.All:
 		return ""

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"regexp/syntax"
 	"slices"
+	"strings"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -200,10 +201,12 @@ func (c *CreateFeed) apply(e *edit) []Outcome {
 // inheritPromoted returns the streams that the last feed of a whole cluster has promoted, so that the next one
 // leaves them and their users alone too. A feed that adopts everything starts afresh, unless mirrors wait for it.
 func (e *edit) inheritPromoted(adopts bool) []string {
-	promoted := e.promoted
+	// What PromoteVHost has noted ends with its feed. It names no stream, so no later mirror would end it.
+	promoted := slices.DeleteFunc(slices.Clone(e.promoted), func(name string) bool { return strings.HasSuffix(name, keySeparator) })
 	e.promoted = nil
 	waits := func(s *Stream) bool { return s.isCopy() && e.FeedOf(s) == nil }
-	if adopts && !slices.ContainsFunc(slices.Collect(e.Streams()), waits) {
+	startsAfresh := adopts && !slices.ContainsFunc(slices.Collect(e.Streams()), waits)
+	if startsAfresh || len(promoted) == 0 {
 		return nil
 	}
 	return promoted

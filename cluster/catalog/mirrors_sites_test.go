@@ -116,6 +116,9 @@ func TestSite_standbyEndsWithItsFirstPromotion(t *testing.T) {
 	w.belongs("empty", nil)
 	w.ok(&DeleteFeed{Name: "f"})
 	w.belongs("/", nil)
+	w.ok(wholeFeed("f")) // after the drill
+	w.ok(&RecordSourceVHosts{Feed: "f", Created: w.now, VHosts: []string{"/", "empty"}})
+	w.belongs("empty", ErrStandby)
 }
 
 func TestSite_otherFeedsNeverBeginIt(t *testing.T) {
