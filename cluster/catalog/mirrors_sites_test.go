@@ -75,7 +75,7 @@ func TestSite_refusesOnlyClientsAndOnlyChanges(t *testing.T) {
 		w.belongs("empty", c.want)
 		again := newStream("own", "n1")
 		again.Incarnation++
-		changes := []Body{&CreateStreams{[]NewStream{newStream("new", "n1")}}, superOf("new"), w.deletion("own"), &DeleteSuperStream{VHost: "/", Name: "topic"}}
+		changes := []Body{&CreateStreams{[]NewStream{newStream("new", "n1")}}, superOf("new"), w.deletion("own"), &DeleteSuperStream{VHost: "/", Name: "topic"}, &DeleteVHost{Name: "empty"}}
 		try := func(port string, b Body, want error) {
 			if _, result, _ := w.state.Do(Command{By: Actor{User: "u", Port: port}, Body: b}); !errors.Is(result.Err(), want) {
 				t.Errorf("%s, %s through %q: %v, want %v", role, b.kind(), port, result.Err(), want)

@@ -55,6 +55,9 @@ func (c *DeleteVHost) apply(e *edit) []Outcome {
 	} else if v.Metadata.Protected {
 		return singleResult(refuse(ErrUnsafe, "virtual host %q is protected from deletion; millrace vhost unprotect allows it", c.Name))
 	}
+	if r := e.checkClient(c.Name); r != nil { // the client could create it again, and it would be open
+		return singleResult(r)
+	}
 	before := e.State // the loops below iterate over the old state
 	for _, x := range within(before.exchanges, c.Name) {
 		e.removeExchange(x.VHost, x.Name)
