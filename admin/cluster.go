@@ -74,6 +74,9 @@ type Cluster struct {
 	copies  copyReport
 }
 
+// AllKnow reports whether all nodes know a version of the metadata, such as catalog.Release011.
+func (c *Cluster) AllKnow(version int) bool { return catalog.KnownBy(c.CommonVersion) >= version }
+
 // namedMax bounds the streams that a problem names.
 const namedMax = 5
 

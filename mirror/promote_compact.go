@@ -10,6 +10,14 @@ func (w *worker) isCompactAhead() bool {
 	return w.current().IsCompact() && p.mayBeAhead()
 }
 
+// isChainedCompact reports whether the mirror copies another standby's mirror of a compact topic. A watermark then only
+// tells that this cluster has all that the other standby has, whose own mirrors may lag.
+func (w *worker) isChainedCompact() bool {
+	s := w.current()
+	f := w.parts.Cluster.View().FeedOf(s)
+	return s.IsCompact() && f != nil && f.Site != "" && s.Mirror.Home != "" && s.Mirror.Home != f.Site
+}
+
 // takeWatermark keeps the last one from before a failure. A watermark passes over the streams that the source lacks, so
 // it would jump to the present when a lost source returns empty.
 func (p *progress) takeWatermark(mark watermark) {

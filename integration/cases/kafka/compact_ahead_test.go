@@ -109,6 +109,23 @@ func TestForcedPromotion_namesNoCompactTopicThatAllMirrorsHavePassed(t *testing.
 	wantRowsAndPositions(standby, 1, 1)
 }
 
+// Neither a standby's standby nor one of the last release knows how far the mirrors were.
+func TestForcedPromotion_warnsWhereItCannotTell(t *testing.T) {
+	primary, standby, _ := startSourceWithStandby(t)
+	old := rig.Site{T: t, Node: harness.LastRelease.Start(t, harness.WithKafka)}
+	old.Run("mirror create dr --all", sourceFlag(primary))
+	chained := emptySite(t)
+	chained.Run("mirror create dr --all", sourceFlag(standby))
+	for _, site := range []rig.Site{old, chained} {
+		site.Await("positions-0", mirror.CaughtUp, 1)
+	}
+	old.Expect(0, "compact topics may be newer", "mirror promote dr --force --dry-run")
+	rig.Eventually(t, "the chained standby has a checkpoint", func() bool {
+		return !strings.Contains(chained.Node.Run(t, "mirror", "promote", "dr", "--force", "--dry-run").Text(), "would be rewound")
+	})
+	chained.Expect(terminal.Degraded, namesPositions, "mirror promote dr --force --dry-run")
+}
+
 // The position counts a row of a topic that has no mirror yet.
 func TestForcedPromotion_namesACompactTopicThatIsAhead(t *testing.T) {
 	url := "file://" + t.TempDir()

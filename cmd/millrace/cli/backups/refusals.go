@@ -30,7 +30,7 @@ func (s *session) withoutWidened(ctx context.Context, f *definitions.File) (_ *d
 		return f, nil, nil
 	}
 	var cluster admin.Cluster
-	if err := s.retry(ctx, "GET", "/api/v1/cluster", nil, &cluster); err != nil || catalog.KnownBy(cluster.CommonVersion) >= catalog.Release011 {
+	if err := s.retry(ctx, "GET", "/api/v1/cluster", nil, &cluster); err != nil || cluster.AllKnow(catalog.Release011) {
 		return f, nil, err
 	}
 	rest := *f
