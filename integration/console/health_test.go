@@ -93,5 +93,5 @@ func TestHealth_namesTheOtherSite(t *testing.T) {
 	standby.Run("mirror switch dr")
 	b.do("connect", primary.HTTP)
 	b.do("signIn", "guest", "guest")
-	b.do("otherSite", "Replaced")
+	b.do("otherSite", "Moved")
 }

@@ -104,7 +104,7 @@ export function ClusterHealth() {
   const up = data.members.filter((m) => m.state === "up").length;
   const text = html`
     <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated</span>
-    ${otherSite("Standby", "copied from the primary", data.standby_vhosts)}${otherSite("Replaced", "moved to another site", data.moved_vhosts)}`;
+    ${otherSite("Standby", "copied from the primary", data.standby_vhosts)}${otherSite("Moved", "switched or taken over by another site", data.moved_vhosts)}`;
   const listed = html`<${Problems} problems=${problems} advice=${data.advice ?? []} applications=${applications} />`;
   if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, listed);
   return problems.length > 0 ? banner("warning", "Degraded", text, listed) : banner("good", "Healthy", text, listed);
