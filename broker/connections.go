@@ -8,14 +8,15 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/route"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // The protocols of a Connection.
 const (
-	ProtocolStream = "stream"
-	ProtocolAMQP   = "amqp"
-	ProtocolKafka  = "kafka"
+	ProtocolStream = catalog.StreamPort
+	ProtocolAMQP   = catalog.AMQPPort
+	ProtocolKafka  = catalog.KafkaPort
 )
 
 // Connection is an open connection, as operators see it.

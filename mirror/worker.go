@@ -66,7 +66,7 @@ type progress struct {
 	newest     time.Time // of the last copied message, or else when the stream became a mirror
 	movedAt    time.Time
 	copiedAt   time.Time // when the last chunk was handed to the replica
-	others     watermark // the last one that it has needed
+	others     watermark // the last watermark from before a failure; see takeWatermark
 	failedAt   time.Time
 	failure    error // of the last attempt, until another one gets an answer
 	next       chunk.Offset

@@ -85,12 +85,13 @@ func (r Rules) DeclareStream(q Queue) (arguments catalog.Arguments, exists bool,
 	case exists && q.Kind(kind) != kind:
 		err = inequivalent(old, "x-queue-type", q.Kind(kind), kind)
 	case err != nil:
-	case !exists && q.CheckNew() != nil:
-		err = q.CheckNew()
 	case exists && !old.Agrees(old.Redeclared(arguments)):
 		err = firstDifference(old, old.Redeclared(arguments))
 	case r.StreamsPerNode > 0:
 		err = admission.CheckStreams(r.View, r.VHost, q.Name, 1, r.StreamsPerNode)
+	}
+	if !exists {
+		err = cmp.Or(err, q.CheckNew())
 	}
 	return arguments, exists, err
 }

@@ -148,7 +148,8 @@ func (e *edit) changeBucket(cluster string, change func(*Bucket) *Refusal) []Out
 		return singleResult(r)
 	}
 	wasFenced := e.Fenced()
-	if e.bucket = &b; b.Fenced != wasFenced {
+	e.bucket = &b
+	if b.Fenced != wasFenced {
 		e.fenceStreams()
 	}
 	return singleResult(nil)

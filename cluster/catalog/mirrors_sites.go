@@ -25,13 +25,7 @@ import (
 const (
 	standbyRemedy  = "use its primary, a virtual host that the primary lacks, or millrace mirror promote"
 	switchedRemedy = "use the new primary, or bring it back with millrace mirror switch or mirror promote"
-	replacedRemedy = "use that cluster; millrace status says how to reuse this one"
 )
-
-// ErrFenced is the refusal of a cluster that has learned of its takeover. It is an ErrMoved.
-var ErrFenced error = fencedRefusal
-
-var fencedRefusal = refuse(ErrMoved, "another cluster has taken over this one's bucket; %s", replacedRemedy)
 
 // CheckSite returns an ErrStandby or an ErrMoved if a virtual host belongs to another site.
 func (s *State) CheckSite(vhost string) error {
@@ -84,7 +78,7 @@ func (s *State) hasPromotedIn(f *Feed, vhost string) bool {
 
 // clientPorts are the values of Actor.Port through which applications create and delete streams. RabbitMQ's management
 // API is among them whatever the user's tags are, because its clients are programs that know nothing about sites.
-var clientPorts = []string{"stream", "amqp", "kafka", "management"}
+var clientPorts = []string{StreamPort, AMQPPort, KafkaPort, ManagementPort}
 
 // checkClient refuses a client's creation or deletion of a stream in a virtual host that belongs to another site.
 func (e *edit) checkClient(vhost string) *Refusal {
@@ -178,33 +172,6 @@ func (c *PromoteVHost) apply(e *edit) []Outcome {
 		e.feeds = e.feeds.put(f.Name, &f)
 	}
 	return singleResult(nil)
-}
-
-// Fenced reports whether the cluster refuses all publishers, because it has learned of its takeover.
-func (s *State) Fenced() bool { return s.bucket != nil && s.bucket.Fenced }
-
-// fenceStreams makes all streams follow Bucket.Fenced. The new epoch ends the publishers' sessions, even on a leader that
-// has not seen this command.
-func (e *edit) fenceStreams() {
-	before := e.State
-	for old := range before.Streams() {
-		if old.Fenced == e.Fenced() {
-			continue
-		}
-		s := *old
-		s.Fenced = e.Fenced()
-		if s.Fenced && !s.Mirrored() && !s.Restoring() {
-			s.endPublishers()
-		}
-		e.putStream(&s)
-	}
-}
-
-// endPublishers starts a new epoch, whose election prefers the present leader's node.
-func (s *Stream) endPublishers() {
-	s.Preferred = s.place()
-	s.Epoch++
-	s.Leader = Leader{}
 }
 
 // auditSites covers the commands of this file.

@@ -91,6 +91,6 @@ func (r *restore) adviseConsumers() {
 		}
 	}
 	if len(atStart) > 0 {
-		r.note("%s: %s", output.StartAtFirst, output.ListConsumers(atStart))
+		r.note("%s: %s", output.StartAtFirst, output.ListNames(atStart))
 	}
 }

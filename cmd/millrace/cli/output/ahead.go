@@ -30,7 +30,7 @@ const neverWrittenAgain = "so Connect's sources, and Streams applications that e
 
 // CompactAhead is RewindStateful for the partitions that are known to have later records.
 func CompactAhead(streams []string) string {
-	return "these compact topics have records that may be newer than the other streams, " + neverWrittenAgain + ": " + ListConsumers(streams)
+	return "these compact topics have records that may be newer than the other streams, " + neverWrittenAgain + ": " + ListNames(streams)
 }
 
 // SkipsWork is the result of a recovery that has named compact topics that are ahead, or consumers that can't go back far enough.
@@ -60,13 +60,13 @@ const ResendFirst = "a named publisher must resend lost messages before it sends
 const StartAtFirst = "a consumer that is moved to the start gets no stored offset when it asks for one; " +
 	"to miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next"
 
-// ConsumerIn names a consumer for ListConsumers.
+// ConsumerIn names a consumer for ListNames.
 func ConsumerIn(vhost, stream, consumerName string) string {
 	return fmt.Sprintf("%q of %q in %q", consumerName, stream, vhost)
 }
 
-// ListConsumers joins the first names, and counts the rest.
-func ListConsumers(names []string) string {
+// ListNames joins the first names, and counts the rest.
+func ListNames(names []string) string {
 	if more := len(names) - aheadShownMax; more > 0 {
 		return fmt.Sprintf("%s and %d more", strings.Join(names[:aheadShownMax], ", "), more)
 	}
