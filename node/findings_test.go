@@ -72,9 +72,10 @@ func TestFindings_ofEachRoute(t *testing.T) {
 		{"PUT " + offset + "old?accept=", `{"offset":0}`, "200 note new-name"},
 		{"PUT " + offset + "old?accept=", `{"offset":1}`, "200 note beyond-end"},
 		{"PUT " + offset + "old?accept=beyond-end", `{"offset":2}`, "200"},
-		{"PUT " + offset + "billing?accept=", `{"offset":0}`, "412 refuses connected"},
-		{"PUT " + offset + "billing?dry_run=true", `{"offset":0}`, "200 accepted connected note new-name"},
-		{"PUT " + offset + "billing", `{"offset":0}`, "200 accepted connected note new-name"},
+		{"PUT " + offset + "billing", `{"offset":0}`, "412 refuses connected"},
+		{"PUT " + offset + "billing?dry_run=true", `{"offset":0}`, "412 refuses connected"},
+		{"PUT " + offset + "billing?dry_run=true&accept=connected", `{"offset":0}`, "200 accepted connected note new-name"},
+		{"PUT " + offset + "billing?accept=connected", `{"offset":0}`, "200 accepted connected note new-name"},
 		{"POST " + offset + "copy?accept=resume,unknown", `{"from":"old","to":"billing","overwrite":true}`, "412 refuses connected"},
 		{"DELETE " + offset + "billing?accept=&dry_run=true", "", "412 refuses connected"},
 		{"DELETE " + offset + "billing?accept=resume,connected", "", "204 accepted connected"},
@@ -82,11 +83,11 @@ func TestFindings_ofEachRoute(t *testing.T) {
 		{"PUT /api/v1/streams/%2F/quiet/tracking/x?accept=new-name,beyond-end", `{"offset":0}`, "200 note connected"},
 
 		{"PUT /api/v1/users/a/tags?accept=", `{"tags":["resume","monitoring"]}`, "204"},
-		{"PUT /api/v1/users/a/tags?accept=", `{"tags":[]}`, "412 refuses resume"},
-		{"PUT /api/v1/users/a/tags", `{"tags":[]}`, "204 accepted resume"},
+		{"PUT /api/v1/users/a/tags", `{"tags":[]}`, "412 refuses resume"},
+		{"PUT /api/v1/users/a/tags?accept=resume", `{"tags":[]}`, "204 accepted resume"},
 		{"PUT /api/users/b?accept=", `{"tags":"monitoring"}`, "412 refuses resume"},
 		{"PUT /api/users/b", `{"tags":"monitoring"}`, "204 accepted resume"},
-		{"POST /api/v1/definitions?accept=", `{"vhosts":[{"name":"new"}],"users":[{"name":"c","tags":""}]}`, "412 refuses resume"},
+		{"POST /api/v1/definitions", `{"vhosts":[{"name":"new"}],"users":[{"name":"c","tags":""}]}`, "412 refuses resume"},
 		{"POST /api/v1/definitions?accept=resume", `{"users":[{"name":"c","tags":""}]}`, "200 accepted resume"},
 		{"POST /api/definitions", `{"users":[{"name":"d","tags":""}]}`, "204 accepted resume"},
 
@@ -177,8 +178,8 @@ func TestFindings_revealNothingToATenant(t *testing.T) {
 	n.must("POST /api/v1/super-streams", `{"vhost":"own","name":"mine","partitions":2}`)
 	n.must("POST /api/v1/users", `{"name":"tenant","password":"tenant-password","tags":["policymaker"]}`)
 	n.must("PUT /api/v1/permissions/own/tenant", `{"configure":".*","write":".*","read":".*"}`)
-	n.must("PUT /api/v1/users/a/tags", `{"tags":[]}`)
-	n.must("PUT /api/v1/streams/%2F/s/tracking/billing", `{"offset":0}`)
+	n.must("PUT /api/v1/users/a/tags?accept=resume", `{"tags":[]}`)
+	n.must("PUT /api/v1/streams/%2F/s/tracking/billing?accept=connected", `{"offset":0}`)
 	n.login = "tenant:tenant-password"
 	for call, want := range map[string]int{
 		"DELETE /api/v1/streams/%2F/s/tracking/billing?accept=": http.StatusForbidden,
