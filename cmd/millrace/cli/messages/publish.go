@@ -356,6 +356,9 @@ func (p *publishRun) publishAll(ctx context.Context, in *lineReader) error {
 // at all. The question costs a connection, which most runs don't need.
 const askClosedAfter = 200 * time.Millisecond
 
+// closedError tells the result of whyClosed from the watchdog's, which cancels the same context.
+type closedError struct{ error }
+
 // whyClosed returns a problem if the stream is a mirror, or its cluster was replaced. It returns nil if the broker does
 // not say, as for a user without the read permission.
 func whyClosed(ctx context.Context, cfg client.Config, stream string) error {
@@ -380,7 +383,7 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, er
 	defer cancel(nil)
 	defer time.AfterFunc(askClosedAfter, func() {
 		if why := whyClosed(ctx, p.cfg, stream); why != nil {
-			cancel(why)
+			cancel(closedError{why})
 		}
 	}).Stop()
 	// The publisher gets twice the timeout to reconnect, so that the command's watchdog always fires first. The
@@ -394,8 +397,8 @@ func (p *publishRun) declare(ctx context.Context, stream string) (*forwarder, er
 			p.refusedWith.Store(uint32(list[0].Code))
 		},
 	})
-	if closed, ok := errors.AsType[*terminal.Problem](context.Cause(ctx)); ok && err != nil {
-		return nil, closed
+	if closed, ok := errors.AsType[closedError](context.Cause(ctx)); ok && err != nil {
+		return nil, closed.error
 	}
 	if client.Code(err) == wire.CodeStreamDoesNotExist {
 		return nil, explainMissing(ctx, p.cfg, stream, err)
