@@ -48,9 +48,9 @@ func TestRestore_interruptedShowsAndFinishes(t *testing.T) {
 	o.expect(terminal.Degraded, `"sales-0" in "/" is not in this backup, because it was still being restored`, "restore --dry-run --skip-existing", newestIn(t, folder))
 
 	// A repeat that is killed after the last message still leaves its trace.
-	o.killAt("catalog", 2, "restore", folder)
+	o.killAt("catalog", 2, "restore --accept rights", folder)
 	o.expect(terminal.Degraded, "still being restored", "backup", folder)
-	repeat := o.report("restore", folder)
+	repeat := o.report("restore --accept rights", folder)
 	same(t, "backup", repeat.Backup, saved.Backup)
 	same(t, "R3: digests", repeat.digests(), saved.digests())
 	o.expect(0, "ada", "user list")

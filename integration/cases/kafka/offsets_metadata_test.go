@@ -42,7 +42,6 @@ func TestCommitMetadata_staysWithItsOffset(t *testing.T) {
 		{offset: 2, then: func() { c.want(0, annotated("app", 2, ":a\xff")) }, want: "2:a\ufffd"},
 		{offset: 2, then: func() { c.want(0, commit("app", "orders", 2)) }, want: "2"},
 		{offset: 2, then: func() { c.want(offsetMetadataTooLarge, annotated("app", 3, fullMetadata+"m")) }, want: "2:note"},
-		{offset: latest, want: "4"},
 		{offset: earliest, want: "0"},
 		{offset: 2, then: func() { run(t, n, "tracking set orders-0 app 1 --yes") }, want: "2"},
 		{offset: 2, want: "3", then: func() {

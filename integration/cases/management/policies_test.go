@@ -100,7 +100,7 @@ func TestManagement_readsBackWhatItWrote(t *testing.T) {
 	m.want(204, "PUT permissions/shop/ann", "{"+patterns+"}")
 	exported, backup := m.get("definitions"), t.TempDir()
 	m.command(0, "backup", backup)
-	for _, bringBack := range []func(){func() {}, func() { m.want(204, "POST definitions", exported) }, func() { m.command(0, "restore", backup) }} {
+	for _, bringBack := range []func(){func() {}, func() { m.want(204, "POST definitions", exported) }, func() { m.command(0, "restore", "--accept", "rights", backup) }} {
 		bringBack()
 		m.get("vhosts/shop?columns=description,tags,default_queue_type", `{"default_queue_type":"stream","description":"The shop","tags":["live","eu"]}`)
 		m.get("users/ann", tags, limits)

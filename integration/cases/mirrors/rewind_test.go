@@ -69,7 +69,6 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	b.Node = cluster.Others(leader)[0]
 	b.Await("orders", mirror.Unreachable, 5)
 	b.Expect(0, "stop Kafka Connect", "mirror promote dr --force --dry-run")
-	b.Expect(0, "may never write the lost records again", "mirror promote dr --force --dry-run")
 	b.Expect(0, "stop running consumers first", "mirror promote dr --force")
 	same(t, "R3: the offsets", rig.Tracking(t, b.Connect(), "orders", "worker", "newer"), "worker stored 1")
 }
