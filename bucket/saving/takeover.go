@@ -97,21 +97,33 @@ func replacedError(at chunk.Timestamp) error {
 }
 
 // replacedAt returns when another cluster took the folder over, or 0. A clone's claim states the same outages as
-// this cluster's, and a successor's claim has one more.
+// this cluster's, and a successor's claim has one more. A predecessor that has taken the folder back has one fewer,
+// and a later claim than this cluster's. That claim's time then stands for the takeover's.
 func (c *Config) replacedAt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) (chunk.Timestamp, error) {
 	if _, rival := layout.Rival(b, listed); !rival || b.TakingOver || b.Replaced != 0 {
 		return b.Replaced, nil
 	}
-	_, statement, err := newestStatement(ctx, c.folder(b))
+	newest, statement, err := newestStatement(ctx, c.folder(b))
 	if err != nil {
 		return 0, err
 	}
-	for _, o := range statement.Outages {
-		if !slices.ContainsFunc(b.Outages, func(own catalog.Outage) bool { return o.To <= own.To && o.From >= own.From }) {
-			return o.To, nil
-		}
+	if o, isNew := outageBeyond(statement.Outages, b.Outages); isNew {
+		return o.To, nil
+	}
+	if _, lacksOne := outageBeyond(b.Outages, statement.Outages); lacksOne && newest.Serial > b.Newest().Serial {
+		return statement.Time, nil // 0 if the claim is corrupt
 	}
 	return 0, nil
+}
+
+// outageBeyond returns the first outage of a list that no known one covers.
+func outageBeyond(list, known []catalog.Outage) (_ catalog.Outage, found bool) {
+	for _, o := range list {
+		if !slices.ContainsFunc(known, func(k catalog.Outage) bool { return o.To <= k.To && o.From >= k.From }) {
+			return o, true
+		}
+	}
+	return catalog.Outage{}, false
 }
 
 var errNested = errors.New("bucket.url names the folder of one cluster")

@@ -31,6 +31,23 @@ func TestReplaced_takesMessagesOnlyAfterBucketOff(t *testing.T) {
 	old.Node.StartCommand(t, strings.NewReader("kept\n"), "publish", "orders").Finish().Want(0)
 }
 
+// The takeover was a mistake, so the old cluster takes its folder back. Its successor is now the replaced one.
+func TestReplaced_byTheClusterThatItHadReplaced(t *testing.T) {
+	t.Parallel()
+	old, successor := replace(t)
+	successor.Node.Kill()
+	rig.Eventually(t, "the old cluster takes its folder back", func() bool {
+		return old.Node.Run(t, "bucket", "resume", "--accept", "take-over,loss", "--yes").Code == 0
+	})
+	old.create("later")
+	old.fill("later", 1) // it waits for an upload, which needs a fresh claim
+	successor.Restart(func() {})
+	rig.AwaitProblem(t, successor.Node, "cluster_replaced")
+	successor.Node.StartCommand(t, strings.NewReader("lost\n"), "publish", "orders").Finish().Want(4, "has taken over")
+	successor.Node.Request("GET", "/readyz?for=balancer", nil).Want(t, 503)
+	old.fill("later", 1)
+}
+
 // A rehearsal and a restore into a test cluster are no takeover, so production goes on.
 func TestReplaced_notByADrill(t *testing.T) {
 	t.Parallel()
