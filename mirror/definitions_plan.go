@@ -91,6 +91,11 @@ func planChanges(view *catalog.State, f *catalog.Feed, all *backup.Catalog) *cha
 	})
 	file.Users = without(file.Users, func(u definitions.User) bool { return c.leavesAlone(userItem(u.Name)) })
 	file.Permissions = without(file.Permissions, func(p admin.Permission) bool { return c.leavesAlone(permissionItem(p.VHost, p.User)) })
+	for i, p := range file.Permissions {
+		if old, exists := view.Permission(p.VHost, p.User); exists && old.Groups.Limits() && all.KnowsGroups {
+			file.Permissions[i].Groups = cmp.Or(p.Groups, catalog.AllGroups) // an import would keep the pattern here
+		}
+	}
 	file.TopicPermissions = without(file.TopicPermissions, func(p definitions.TopicPermission) bool { return c.leavesAlone(permissionItem(p.VHost, p.User)) })
 	file.Bindings = without(file.Bindings, func(b definitions.Binding) bool { return c.leavesAlone(bindingItem(b)) })
 	for _, i := range itemsOf(file) {

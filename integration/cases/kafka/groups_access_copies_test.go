@@ -74,6 +74,12 @@ func TestGroupAccess_followsASwitchAndAFailback(t *testing.T) {
 	b.Run("permission set app --read ^orders --groups ^app$")
 	a.Run("mirror create back --all --replace", sourceFlag(b))
 	awaitPattern(a, "^app$")
+
+	// RabbitMQ's API makes a permission without a pattern, and the feed may never see the old one go.
+	b.Run("permission clear app")
+	harness.Must(t, b.Call("PUT", b.Management+"/api/permissions/%2F/app", `{"configure": "", "write": "", "read": "^orders"}`, nil))
+	a.Run("mirror switch back")
+	same(t, "K15: the groups without a pattern", login(t, a.Node, "app").usableGroups("app billing"), "app billing")
 }
 
 // A feed of one virtual host copies no users, so the standby's are made by hand.
