@@ -57,6 +57,18 @@ func TestGroupAccess_travelsInEveryCopy(t *testing.T) {
 	same(t, "K15: the last release's copy", groupsPattern(old, "app"), "no permission")
 }
 
+// The new cluster's definitions.file has the permission from before it was limited.
+func TestGroupAccess_returnsToAPermissionThatLacksIt(t *testing.T) {
+	a, _ := startWithOrders(t)
+	addReader(a, "app", "--groups", "^billing$")
+	folder := t.TempDir()
+	a.Run("backup", folder)
+	file := rig.WriteFile(t, "definitions.json", `{"users": [{"name": "app"}], "permissions": [{"user": "app", "vhost": "/", "read": "^orders"}]}`)
+	b := emptySite(t, "--definitions-file", file)
+	b.Run("restore --accept rights", folder)
+	same(t, "K15: the pattern", groupsPattern(b, "app"), "^billing$")
+}
+
 func TestGroupAccess_followsASwitchAndAFailback(t *testing.T) {
 	a, _ := startWithOrders(t)
 	addReader(a, "app", "--groups", "^billing$")
