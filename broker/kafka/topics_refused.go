@@ -13,6 +13,7 @@ func (h *handlers) reportRefusal(call kmsg.Key, topic string, partitions int, er
 	case err == nil, code == requestTimedOut: // the client tries again
 	case code == topicAlreadyExists, code == invalidPartitions && call == kmsg.CreatePartitions: // there was nothing to do
 	case errors.Is(err, errLacksTag): // that has a report of its own
+	case h.client.Directory().View().CheckSite(h.client.VHost()) != nil: // the report would advise creating the topic on the wrong site
 	default:
 		h.client.ReportRefusedTopic(call.Name(), shorten(topic), shorten(err.Error()), partitions)
 	}

@@ -24,7 +24,7 @@ import (
 // The ways out, for the texts of refusals.
 const (
 	standbyRemedy  = "use its primary, a virtual host that the primary lacks, or millrace mirror promote"
-	switchedRemedy = "use the new primary, or bring it back with millrace mirror switch or mirror promote"
+	switchedRemedy = "use the new primary, or make this site its standby and switch back; millrace mirror promote --force --vhost NAME opens it at once"
 )
 
 // CheckSite returns an ErrStandby or an ErrMoved if a virtual host belongs to another site.
