@@ -126,7 +126,7 @@ func TestMatch_textBesideANumber(t *testing.T) {
 func TestMatch_textAgreesWithItsNumber(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 1))
 	for range scaletest.Pick(2_000, 20_000) {
-		whole := random.Int64()>>random.IntN(64) - random.Int64()>>random.IntN(64)
+		whole := int64(random.Uint64()) >> (1 + random.IntN(63))
 		fraction := float64(whole) / 128
 		other := whole + random.Int64N(3) - 1
 		operator := []string{"=", "<>", "<", "<=", ">", ">="}[random.IntN(6)]
