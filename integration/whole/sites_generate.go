@@ -179,7 +179,7 @@ func (g *sitesGenerator) change(quota string) string {
 		"policy set --yes narrow ^(orders|carts)$ --priority 1 --max-age " + age + " --vhost " + vhost,
 		"policy set --yes wide .* --max-age " + age + " --vhost " + vhost,
 		"policy delete --yes " + g.pick("narrow wide") + " --vhost " + vhost,
-		"vhost limit set " + vhost + " --" + quota + "=" + g.pick("3 4 50"),
+		"vhost limit set " + vhost + " --" + quota + "=" + g.pick("3 4 50") + unless(quota == "max-queues", "00"), // the checks keep many connections open
 		"stream retention orders --yes --set max-age=" + age,
 	}
 	return commands[g.IntN(len(commands))]
