@@ -104,6 +104,7 @@ func TestCompare(t *testing.T) {
 		{"-1 moves a group of a new topic", []exchange{committed("", 5), deleted, committed("", -1), endIs9, offsets(-1, 9)}, 1},
 		{"an offset from nowhere", []exchange{offsets(-1, 9)}, 1},
 		{"another member's commit is dropped", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 5)}, 0},
+		{"so is its -1", []exchange{committed(holder, 5), committed(nonHolder, -1), offsets(-1, 5)}, 0},
 		{"it stores something else", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 6)}, 1},
 		{"the holder's commit is dropped", []exchange{committed(nonHolder, 5), committed(holder, 7), offsets(7, 5)}, 1},
 		{"a diverged offset", []exchange{committed("", -2), offsets(-2, 0), offsets(3, 4)}, 0},

@@ -59,7 +59,8 @@ type commit struct {
 }
 
 // commits returns those that were stored before the step for the field's subject, which is a group or one of its
-// partitions. It leaves out those that were deleted since: alone, with their group or topic, or by a commit of -1.
+// partitions. It leaves out those that were deleted since: alone, with their group or topic, or by a commit of -1
+// that Millrace does not drop.
 func (d Difference) commits() (list []commit) {
 	for i, step := range d.program.Steps[:d.index] {
 		switch q := step.request.(type) {
@@ -83,7 +84,7 @@ func (d Difference) commits() (list []commit) {
 					}
 				}
 			}
-			list = slices.DeleteFunc(list, func(c commit) bool { return stored[c.path].offset == latest })
+			list = slices.DeleteFunc(list, func(c commit) bool { return stored[c.path].offset == latest && step.member != nonHolder })
 			list = slices.AppendSeq(list, maps.Values(stored))
 		}
 	}
