@@ -103,8 +103,7 @@ func (b *BucketHealth) unreadableText() string {
 
 // ReplacedRemedy is the advice for a cluster whose bucket another one has taken over.
 const ReplacedRemedy = "keep applications away from this cluster, and delete its feeds; here, millrace mirror create FEED --all --replace makes it " +
-	"the new cluster's standby and names the messages that only it has; then run millrace bucket off, so that it uploads to a folder of its own; " +
-	"if the takeover was a mistake, stop the other cluster instead, and run millrace bucket resume --accept take-over"
+	"the new cluster's standby and names the messages that only it has; then run millrace bucket off, so that it uploads to a folder of its own"
 
 // bucketReport is what the catalog says is wrong with the bucket.
 type bucketReport struct {
