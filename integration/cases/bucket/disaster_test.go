@@ -220,13 +220,16 @@ func TestDisaster_forcedResumeIsUndone(t *testing.T) {
 	old.Node.Kill()
 
 	s.Restart(func() {})
-	remedy := rig.AwaitProblem(t, s.Node, "bucket_halted")
+	rig.AwaitProblem(t, s.Node, "cluster_replaced")
 	before := s.keys("")
-	s.run(0, "bucket resume --dry-run")
+	rig.Eventually(t, "the claims are quiet", func() bool {
+		return s.Node.Run(t, "bucket", "resume", "--dry-run", "--accept", "take-over").Code == 0
+	})
 	if !slices.Equal(s.keys(""), before) {
 		t.Error("the dry run has changed the bucket")
 	}
-	remedy.Run("bucket resume --yes", "")
+	s.run(7, "bucket resume --yes")
+	s.run(0, "bucket resume --yes --accept take-over")
 	wantLines(t, s.run(0, "consume orders"), s.Next["orders"])
 	s.awaitSaved("orders")
 	s.run(0, "bucket verify --read")

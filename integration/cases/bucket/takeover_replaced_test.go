@@ -27,6 +27,7 @@ func TestReplaced_takesMessagesOnlyAfterBucketOff(t *testing.T) {
 	standby.Expect(7, "bucket off", "mirror promote dr --force")
 	s.Publish("orders", 1)
 	standby.Run("bucket off --yes")
+	old.awaitSaved("orders") // the mirror gets a new leader when its uploads begin, and a switch needs one
 	standby.Run("mirror switch dr --accept rights --accept retention")
 	old.Node.StartCommand(t, strings.NewReader("kept\n"), "publish", "orders").Finish().Want(0)
 }
