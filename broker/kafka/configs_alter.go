@@ -119,6 +119,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		arguments catalog.Arguments
 		limits    catalog.Retention
 		policies  [2]catalog.Rule
+		cleaned   bool
 	}
 	replicas := min(streams[0].WantedCopies(), max(view.StayingNodes(), 1))
 	limits, err := limitsNamedBy(edits, streams)
@@ -127,7 +128,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 	}
 	indexes := map[start]int{}
 	for _, s := range streams {
-		key := start{configs: s.Kafka, arguments: s.AsDeclared(), limits: s.Retention(), policies: [2]catalog.Rule{s.Policy, s.OperatorPolicy}}
+		key := start{configs: s.Kafka, arguments: s.AsDeclared(), limits: s.Retention(), policies: [2]catalog.Rule{s.Policy, s.OperatorPolicy}, cleaned: s.Cleaned()}
 		at, known := indexes[key]
 		if !known {
 			to, err := limits.spare(s, edits).appliedTo(s, replicas)
@@ -136,14 +137,14 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 			}
 			at = len(changes)
 			indexes[key] = at
-			changes = append(changes, catalog.KafkaConfigsChange{From: s.Kafka, To: to})
+			changes = append(changes, catalog.KafkaConfigsChange{From: s.Kafka, To: to, Cleaning: view.Cleans(to)})
 		}
 		changes[at].Streams = append(changes[at].Streams, s.Incarnation)
 		if s.DefaultCompression != "" && edits.setsCompression() {
 			changes[at].EndsDefaultCompression = true
 		}
-		after := s.WithKafka(changes[at].To)
-		if err := cmp.Or(checkKeepsRecords(s, after), limits.checkUncoversNoLimit(streams[0], s, after), limits.checkInForce(s, after)); err != nil {
+		after := changes[at].AppliedTo(s)
+		if err := cmp.Or(checkCleaning(view, s.Kafka, after), checkKeepsRecords(s, after), limits.checkUncoversNoLimit(streams[0], s, after), limits.checkInForce(s, after)); err != nil {
 			return nil, err
 		}
 		if err := checkCompressionInForce(s, changes[at].To); err != nil {

@@ -2,19 +2,17 @@ package kafka
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/topicconfig"
 )
 
-// This file has the port's rules for compact topics, which keep every record. catalog.Cleanup explains their limits.
-
-var errCompactRefused = errors.New("topics are never compacted by key; with the setting kafka.compact_topics=keep, " +
-	"Millrace accepts such a topic and keeps every record, so no space is reclaimed and a tombstone erases nothing")
+// This file has the port's rules for compact topics. catalog.Cleanup explains their limits.
 
 var errNeverDeletes = refuse(policyViolation, "the topic's cleanup.policy does not include delete")
 
-// checkNewCleanup refuses a cleanup.policy or a message.timestamp.type that the cluster or the node does not allow.
+// checkNewCleanup refuses a cleanup.policy or a message.timestamp.type that the cluster does not allow yet.
 func (h *handlers) checkNewCleanup(from, to catalog.KafkaConfigs) error {
 	if upgrading := h.client.Directory().View().CheckEmptyCleanup(from, to); upgrading != nil {
 		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, "", upgrading))
@@ -22,17 +20,31 @@ func (h *handlers) checkNewCleanup(from, to catalog.KafkaConfigs) error {
 	if upgrading := h.client.Directory().View().CheckAppendTime(from, to); upgrading != nil {
 		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.TimestampType, "LogAppendTime", upgrading))
 	}
-	return h.checkBecomesCompact(from, to)
+	return nil
 }
 
-// checkBecomesCompact applies kafka.compact_topics. A topic that is compact already stays usable whatever the setting is,
-// because a restore or a feed may have brought it.
-func (h *handlers) checkBecomesCompact(from, to catalog.KafkaConfigs) error {
-	if from.Cleanup != "" || to.Cleanup == "" || h.config.CompactTopics {
+// checkCleaning takes a partition's configs before a change or a creation, and the partition afterwards.
+func checkCleaning(view *catalog.State, from catalog.KafkaConfigs, after *catalog.Stream) error {
+	was := topicconfig.CleaningOf(from.Map())
+	now := topicconfig.CleaningOf(after.Kafka.Map())
+	if now.LagMinMillis > now.LagMaxMillis && now != was {
+		return refuse(invalidConfig, "%s is %d, which exceeds the %s of %d",
+			topicconfig.MinCompactionLagMillis, now.LagMinMillis, topicconfig.MaxCompactionLagMillis, now.LagMaxMillis)
+	}
+	if !now.HasDeadline() || now.LagMaxMillis == was.LagMaxMillis {
 		return nil
 	}
-	return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.CleanupPolicy, to.Map()[topicconfig.CleanupPolicy], errCompactRefused))
+	why := view.Requires(catalog.Release011)
+	if why == nil && after.KeepsAllRecords() {
+		why = errKeepsAllRecords
+	}
+	if why != nil {
+		return refuse(invalidConfig, "%v", topicconfig.Refusal(topicconfig.MaxCompactionLagMillis, fmt.Sprint(now.LagMaxMillis), why))
+	}
+	return nil
 }
+
+var errKeepsAllRecords = errors.New("the topic keeps all records, as it did on release 0.10; ask an operator to end that (see millrace topic compact)")
 
 // checkKeepsRecords refuses a new cleanup.policy that promises to keep more, while a limit that an operator has set would delete its records.
 func checkKeepsRecords(before, after *catalog.Stream) error {
@@ -53,8 +65,8 @@ func (l retentionLimit) isRemembered(s *catalog.Stream) bool {
 	if s.Kafka.HasEmptyCleanup() {
 		return true
 	}
-	if l.config == topicconfig.RetentionBytes {
-		return s.IsCompact()
+	if l.config == topicconfig.RetentionBytes && s.KeepsAllRecords() {
+		return true
 	}
 	return s.Kafka.Cleanup == catalog.CleanupCompact
 }

@@ -91,7 +91,7 @@ func stateOf(streams []*catalog.Stream, messageBytes int) configState {
 	state.compression = overridingCompression(first)
 	state.packsByDefault = first.PacksByDefault()
 	for i, l := range retentionLimits {
-		if lowest := l.lowest(streams); lowest != l.own(&catalog.Stream{Kafka: state.declared}) {
+		if lowest := l.lowest(streams); lowest != l.own(&catalog.Stream{Kafka: state.declared, Cleaning: first.Cleaning}) {
 			state.inForce[i] = limitText(lowest)
 		}
 	}

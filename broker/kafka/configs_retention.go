@@ -59,7 +59,7 @@ func (l retentionLimit) inForce(s *catalog.Stream) int64 {
 }
 
 func (l retentionLimit) own(s *catalog.Stream) int64 {
-	return l.inForce(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka})
+	return l.inForce(&catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka, Cleaning: s.Cleaning})
 }
 
 // written is the partition's own limit, even if that is only remembered.

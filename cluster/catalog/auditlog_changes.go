@@ -147,6 +147,8 @@ func (a *auditor) auditStreams(body Body) bool {
 		a.deletedOrphans(c)
 	case *SetKafkaConfigs:
 		a.kafkaConfigs(c)
+	case *StartCleaning:
+		a.cleaning(c)
 	case *DeleteKafkaRecords:
 		for _, t := range c.Topics {
 			a.kafkaDeletion(c.VHost, t)

@@ -205,6 +205,7 @@ func init() { // the registration table
 	enterSince[DeleteKafkaRecords](Release010)
 	enterSince[EndLedJoins](Release011)
 	enterSince[RaiseStarts](Release011)
+	enterSince[StartCleaning](Release011)
 	enterSince[DeleteOrphans](Release011)
 	enterSince[RecordSourceVHosts](Release011)
 	enterSince[SwitchVHosts](Release011)

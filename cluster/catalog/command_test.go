@@ -36,6 +36,7 @@ func golden(t *testing.T, name string, got []byte) {
 
 // story is one command of each kind, in an order in which all are carried out.
 func story() []Body {
+	table := KafkaConfigs{Text: `{"cleanup.policy":"compact"}`, Cleanup: CleanupCompact}
 	consumer := KafkaConsumer{
 		ID: "static-1", Nonce: "n", User: "ada", ByToken: true, Topics: []string{"full", "restored"}, Assignor: "range",
 		SessionMS: 45_000, RebalanceMS: 300_000, InstanceID: "pod-1", ClientID: "worker", Host: "10.0.0.7", Node: "n1",
@@ -212,6 +213,14 @@ func story() []Body {
 		&CreateStreams{Streams: []NewStream{{VHost: "/", Name: "orphan", Incarnation: 0xc20, Replicas: []protocol.NodeID{"n1"}, Mirror: true}}},
 		&ChangeMirror{Stream: 0xc20, Step: MirrorStepOver, StepTo: 7},
 		&DeleteOrphans{Promotions: []ChangeMirror{{Stream: 0xc20, Step: MirrorPromote, Epoch: 1, Next: 9, Forced: true, Orphaned: true}}, KeepMillis: 1000},
+		&CreateStreams{Streams: []NewStream{
+			{VHost: "/", Name: "table", Incarnation: 0xc30, Replicas: []protocol.NodeID{"n1"}, Kafka: table, Cleaning: true},
+			{VHost: "/", Name: "old-table", Incarnation: 0xc31, Replicas: []protocol.NodeID{"n1"}, Kafka: table},
+			{VHost: "/", Name: "new-table", Incarnation: 0xc32, Replicas: []protocol.NodeID{"n1"}},
+		}},
+		&StartCleaning{Streams: []chunk.Incarnation{0xc31}},
+		&SetKafkaConfigs{VHost: "/", Changes: []KafkaConfigsChange{{Streams: []chunk.Incarnation{0xc32}, To: table, Cleaning: true}}},
+		&FollowSource{Stream: 0xc09, Cleaning: new(true)},
 		&RecordSourceVHosts{Feed: "whole", Created: 1_700_000_000_000, VHosts: []string{"/"}},
 		&PromoteVHost{Name: "/"},
 		&SwitchVHosts{By: 1_600_000_000_005, Undo: true},

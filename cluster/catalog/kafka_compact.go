@@ -1,13 +1,16 @@
 package catalog
 
-import "strings"
+import (
+	"strconv"
+	"strings"
+)
 
-// A compact topic holds a table, of which Kafka keeps the last record of each key. Millrace does not compact by key, so
-// any record may be a key's only one, and the topic keeps them all:
+// A compact topic holds a table, of which the cleaner keeps the last record of each key. Any record may be a key's only one,
+// so few limits apply:
 //
 //	                            compact      compact,delete
 //	retention.ms                remembered   applied
-//	retention.bytes             remembered   remembered, because old values would push a quiet key's only one out
+//	retention.bytes             remembered   applied once it is cleaned, or old values would push a quiet key's only one out
 //	policies, operator policies ignored      ignored, because their patterns are meant for streams of events
 //	a limit set on the stream   applied      applied
 //
@@ -39,7 +42,7 @@ func (e *edit) countSwitched(s *Stream, sign int) {
 	}
 }
 
-// withCleanup reads a cleanup.policy, and drops the limits that are only remembered under it.
+// withCleanup reads a cleanup.policy, and drops the limits that may be only remembered under it.
 func (k KafkaConfigs) withCleanup(policy string) KafkaConfigs {
 	named := map[string]bool{}
 	for item := range strings.SplitSeq(policy, ",") {
@@ -66,14 +69,32 @@ func (k KafkaConfigs) checkCleanup() *Refusal {
 	return nil
 }
 
+// rememberedBytes returns the retention.bytes of a compact topic, or 0 for none. MaxLengthBytes can't hold it, because
+// release 0.10 refuses that.
+func (k KafkaConfigs) rememberedBytes() int64 {
+	if _, given := k.rawValue("retention.bytes"); !given {
+		return 0
+	}
+	n, err := strconv.ParseInt(strings.TrimSpace(k.Map()["retention.bytes"]), 10, 64)
+	if err != nil || n < 0 {
+		return 0
+	}
+	return max(n, 1)
+}
+
 // compactRetention is the Retention of a compact stream. A limit that is not set counts as altered by the Kafka configs
 // even if it is the declared one.
 func (s *Stream) compactRetention() Retention {
 	own := Source{Kind: ByArgument, Kafka: true}
 	r := Retention{MaxAge: s.Kafka.MaxAge, BytesFrom: own, AgeFrom: own}
+	if s.Cleaned() && s.Kafka.Cleanup == CleanupCompactDelete {
+		r.MaxLengthBytes = s.Kafka.rememberedBytes()
+		r.BytesFloor = r.MaxLengthBytes > 0
+	}
 	set := s.setLimits()
 	if set.MaxLengthBytes {
 		r.MaxLengthBytes = s.Arguments.MaxLengthBytes.Value
+		r.BytesFloor = false
 		r.BytesFrom = Source{Kind: BySetting}
 	}
 	if set.MaxAge {

@@ -177,6 +177,17 @@ type KafkaConfigsChange struct {
 	// EndsDefaultCompression means that the request has set compression.type. That ends the streams' DefaultCompression
 	// even if they have had the same value as their own, because the request would otherwise succeed without effect.
 	EndsDefaultCompression bool `json:"ends-copied-compression,omitempty"`
+	// Cleaning lets the cleaner work on the streams that this change makes compact.
+	Cleaning bool `json:"cleaning,omitempty" since:"11"`
+}
+
+// AppliedTo returns a copy of one of the change's streams, with its new configs.
+func (c *KafkaConfigsChange) AppliedTo(s *Stream) *Stream {
+	after := s.WithKafka(c.To)
+	if !s.IsCompact() {
+		after.Cleaning = c.Cleaning && after.IsCompact()
+	}
+	return after
 }
 
 func (*SetKafkaConfigs) kind() string { return "kafka.configs" }
@@ -211,10 +222,13 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 				return refuse(ErrStaleVersion, "the cluster has been upgraded, so the configs of %q would beat its policy", s.Name)
 			case change.EndsDefaultCompression && s.DefaultCompression != "":
 				s.DefaultCompression = ""
-				e.configure(s, change.To)
+				r = e.configure(s, &change)
 			case s.Kafka == change.To: // a repetition
 			default:
-				e.configure(s, change.To)
+				r = e.configure(s, &change)
+			}
+			if r != nil {
+				return r
 			}
 			named[s.Name] = true
 		}
@@ -229,10 +243,10 @@ func (c *SetKafkaConfigs) set(e *edit) *Refusal {
 	return nil
 }
 
-func (e *edit) configure(s *Stream, k KafkaConfigs) {
-	after := s.WithKafka(k)
+func (e *edit) configure(s *Stream, change *KafkaConfigsChange) *Refusal {
+	after := change.AppliedTo(s)
 	e.noteCompression(after, s.ownCompression(), after.ownCompression())
-	e.putStream(after)
+	return e.putCleaning(after)
 }
 
 // inheritKafkaConfigs gives a new partition the configs that another one has at this moment. They may have changed since
@@ -242,9 +256,10 @@ func (e *edit) inheritKafkaConfigs(vhost, name, model string) {
 	if !exists {
 		return
 	}
-	if s, _ := e.Stream(vhost, name); s.Kafka != from.Kafka || s.DefaultCompression != from.DefaultCompression || s.CompressionAsKafka != from.CompressionAsKafka {
+	if s, _ := e.Stream(vhost, name); s.Kafka != from.Kafka || s.Cleaning != from.Cleaning || s.DefaultCompression != from.DefaultCompression || s.CompressionAsKafka != from.CompressionAsKafka {
 		changed, _ := e.modify(s.Incarnation)
 		changed.Kafka = from.Kafka
+		changed.Cleaning = from.Cleaning
 		changed.DefaultCompression = from.DefaultCompression
 		changed.CompressionAsKafka = from.CompressionAsKafka
 		e.putStream(changed)

@@ -23,6 +23,7 @@ func (s *Stream) KafkaLimits() (c RetentionChange) {
 func (s Stream) WithKafka(k KafkaConfigs) *Stream {
 	before := s.ownCompression()
 	s.Kafka = k
+	s.Cleaning = s.Cleaning && s.IsCompact()
 	switch own := s.ownCompression(); {
 	case own == before:
 	case own == "" && s.CompressionAsKafka:

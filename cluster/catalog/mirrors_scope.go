@@ -115,6 +115,8 @@ type FollowSource struct {
 	Compression *string `json:"compression.type,omitempty" since:"10"`
 	// Packing is the source's. It counts only with Compression.
 	Packing Packing `json:"packing,omitzero" since:"11"`
+	// Cleaning says whether the source is cleaned.
+	Cleaning *bool `json:"cleaning,omitempty" since:"11"`
 }
 
 func (*FollowSource) kind() string { return "mirror.follow" }
@@ -139,6 +141,8 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 		}
 		s.Kafka = *c.Kafka
 	}
+	assign(&s.Cleaning, c.Cleaning)
+	s.Cleaning = s.Cleaning && s.IsCompact()
 	if c.Compression != nil {
 		if r := cmp.Or(checkDerivedCompression(*c.Compression), c.Packing.check()); r != nil {
 			return singleResult(r)

@@ -244,7 +244,7 @@ func diffGroups(before, after *State) []Change {
 func (s *Stream) equal(t *Stream) bool {
 	return s.VHost == t.VHost && s.Name == t.Name && s.Incarnation == t.Incarnation &&
 		s.Arguments == t.Arguments && s.Trim == t.Trim && s.Starts() == t.Starts() && s.Origin == t.Origin && s.Promotion == t.Promotion && s.Created == t.Created && s.Creator == t.Creator &&
-		s.Kafka == t.Kafka && s.DefaultCompression == t.DefaultCompression && s.CompressionAsKafka == t.CompressionAsKafka &&
+		s.Kafka == t.Kafka && s.Cleaning == t.Cleaning && s.DefaultCompression == t.DefaultCompression && s.CompressionAsKafka == t.CompressionAsKafka &&
 		s.Mirror == t.Mirror && slices.Equal(s.Gaps, t.Gaps) && s.Set == t.Set && s.ConfigsFirst == t.ConfigsFirst && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
 		s.LaterTimeline == t.LaterTimeline && s.Stored.equal(t.Stored) && s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.Fenced == t.Fenced && s.Replaced == t.Replaced && s.KeptLimits == t.KeptLimits && s.Settled == t.Settled && s.Recovered == t.Recovered &&

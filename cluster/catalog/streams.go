@@ -38,6 +38,8 @@ type NewStream struct {
 	Replaces Replacement `json:"replaces,omitzero" since:"8"`
 	// Kafka, if set, holds the configs of the stream's topic.
 	Kafka KafkaConfigs `json:"kafka,omitzero" since:"10"`
+	// Cleaning lets the cleaner work on the stream if its topic is compact.
+	Cleaning bool `json:"cleaning,omitempty" since:"11"`
 	// OriginalCompression, if set, is the compression.type in force for the stream of which this one is a copy.
 	OriginalCompression string `json:"original-compression,omitempty" since:"10"`
 	// Packing is nil if a client of the stream protocol or of AMQP declares the stream.
@@ -181,6 +183,7 @@ func (e *edit) newStream(n NewStream) (*Stream, *Refusal) {
 		Created: e.at, Creator: n.Creator, Origin: n.Origin, Copies: e.copiesOf(&n), Mirror: e.mirrorSince(&n),
 		Epoch: 1, Replicas: replicas, ConfigVersion: 1, Preferred: n.Preferred, ConfigsFirst: e.ConfigsFirst(), Fenced: e.Fenced(),
 	}
+	stream.Cleaning = n.Cleaning && stream.IsCompact()
 	if n.Origin.ID == "" && !n.Mirror && n.Arguments.InitialOffset.Given { // a copy begins where its source does
 		stream.Origin.FirstOffset = chunk.Offset(n.Arguments.InitialOffset.Value)
 	}

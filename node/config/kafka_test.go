@@ -8,20 +8,29 @@ import (
 )
 
 func TestKafka_onlyDevIsLenient(t *testing.T) {
-	strict, err := Load(Dev(), "", []string{"MILLRACE_KAFKA__AUTO_CREATE=false", "MILLRACE_KAFKA__ANONYMOUS_USER=none", "MILLRACE_KAFKA__COMPACT_TOPICS=refuse"}, new(pflag.FlagSet))
+	strict, err := Load(Dev(), "", []string{"MILLRACE_KAFKA__AUTO_CREATE=false", "MILLRACE_KAFKA__ANONYMOUS_USER=none"}, new(pflag.FlagSet))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, row := range map[string]struct {
 		Config
-		create, user, compact string
+		create, user string
 	}{
-		"server":     {Config: Server(), create: "off", compact: "refuse"},
-		"dev":        {Config: Dev(), create: "on", user: "guest", compact: "keep"},
-		"strict dev": {Config: strict, create: "off", compact: "refuse"},
+		"server":     {Config: Server(), create: "off"},
+		"dev":        {Config: Dev(), create: "on", user: "guest"},
+		"strict dev": {Config: strict, create: "off"},
 	} {
-		if row.KafkaAutoCreate != row.create || row.KafkaAnonymousUser != row.user || row.KafkaCompactTopics != row.compact {
-			t.Errorf("%s: auto_create is %q, anonymous_user is %q, and compact_topics is %q", name, row.KafkaAutoCreate, row.KafkaAnonymousUser, row.KafkaCompactTopics)
+		if row.KafkaAutoCreate != row.create || row.KafkaAnonymousUser != row.user {
+			t.Errorf("%s: auto_create is %q, and anonymous_user is %q", name, row.KafkaAutoCreate, row.KafkaAnonymousUser)
+		}
+	}
+}
+
+func TestKafka_compactTopicsIsIgnored(t *testing.T) {
+	for _, value := range []string{"keep", "refuse"} {
+		c, err := Load(Server(), "", []string{"MILLRACE_KAFKA__COMPACT_TOPICS=" + value}, new(pflag.FlagSet))
+		if err != nil || len(c.Warnings) != 1 || !strings.Contains(c.Warnings[0], "MILLRACE_KAFKA__COMPACT_TOPICS") {
+			t.Errorf("%s: %v, with the warnings %q", value, err, c.Warnings)
 		}
 	}
 }

@@ -27,7 +27,7 @@ func Load(defaults Config, path string, environ []string, flags *pflag.FlagSet) 
 	if err != nil {
 		return Config{}, err
 	}
-	c.Warnings = l.withoutPort(&c)
+	c.Warnings = append(l.ignored(), l.withoutPort(&c)...)
 	return c, errors.Join(l.checkMisspelt(environ), l.located(c.Validate()))
 }
 
