@@ -94,7 +94,7 @@ func TestHostile_leadersChunks(t *testing.T) {
 			return bent(g.user("x"), func(h []byte) { h[6] = 0x80 })
 		}},
 		{"a newer format", func(g *forger) *segstore.Chunk {
-			return bent(g.user("x"), func(h []byte) { h[3] = chunk.PackedVersion + 1 })
+			return bent(g.user("x"), func(h []byte) { h[3] = chunk.ThinnedVersion + 1 })
 		}},
 		{"a time before the last one", func(g *forger) *segstore.Chunk { g.meta.Timestamp = 1; return g.user("x") }},
 		{"a trailer that is no tracking", func(g *forger) *segstore.Chunk {

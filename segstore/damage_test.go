@@ -173,7 +173,7 @@ func TestDamage_newerVersion(t *testing.T) {
 		h, err := chunk.Decode(testIncarnation, head)
 		f.must(err)
 		head = head[:h.HeadLength()]
-		head[3] = chunk.PackedVersion + 1
+		head[3] = chunk.ThinnedVersion + 1
 		table := crc32.MakeTable(crc32.Castagnoli)
 		crc := crc32.Update(chunk.CRC(testIncarnation, head[:44]), table, head[48:])
 		binary.BigEndian.PutUint32(head[44:], crc)

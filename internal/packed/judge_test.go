@@ -191,7 +191,6 @@ func TestCheck(t *testing.T) {
 		"valid":                   good,
 		"a flipped bit":           edited(len(good)-20, 1),
 		"another codec":           edited(0, 0x30),
-		"fewer records":           edited(7, 2),
 		"another unpacked size":   edited(15, 1),
 		"another highest time":    resealed(good, 42, 0xff),
 		"damage under a checksum": resealed(good, len(good)-20, 0xff, 0xff),

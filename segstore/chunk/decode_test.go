@@ -24,7 +24,7 @@ func TestVerify_namesTheCheck(t *testing.T) {
 		{"magic", "user", func(b []byte) { b[1] ^= 1 }, false, ErrMagic},
 		{"zeroes", "user", func(b []byte) { clear(b) }, false, ErrMagic},
 		{"version 0", "user", func(b []byte) { b[3] = 0 }, true, ErrMagic},
-		{"version 4, intact", "user", func(b []byte) { b[3] = 4 }, true, ErrVersion},
+		{"version 5, intact", "user", func(b []byte) { b[3] = 5 }, true, ErrVersion},
 		{"version 3 without need", "hole-shared", func(b []byte) { b[3] = 3 }, true, ErrMalformed},
 		{"version 2 with a packed entry", "packed", func(b []byte) { b[3] = 2 }, true, ErrReserved},
 		{"packed and shared", "packed", func(b []byte) { b[7] |= byte(FlagShared) }, true, ErrMalformed},

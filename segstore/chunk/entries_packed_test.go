@@ -12,6 +12,7 @@ import (
 func packedEntry(c Compression, records, unpacked, bodyBytes int) []byte {
 	e := make([]byte, packedBodyAt+bodyBytes)
 	binary.BigEndian.PutUint32(e[packedLengthAt:], uint32(len(e)-packedUnpackedAt))
+	binary.BigEndian.PutUint32(e[packedCountAt:], uint32(records))
 	PutPackedHead(e, c, records, unpacked)
 	return e
 }
@@ -27,21 +28,22 @@ func TestParsePacked(t *testing.T) {
 		entry []byte
 		want  error
 	}{
-		"valid":                    {good, nil},
-		"the heaviest":             {packedEntry(CompressionGzip, 1, PackedWeightMax-recordWeight, 20), nil},
-		"heavier":                  {packedEntry(CompressionGzip, 1, PackedWeightMax-recordWeight+1, 20), ErrEntries},
-		"heavy by its records":     {packedEntry(CompressionGzip, 43000, 43000*7, 20), ErrEntries},
-		"a size of 4 GiB":          {edited(packedUnpackedAt, 0xff), ErrEntries},
-		"four billion records":     {edited(packedRecordsAt, 0xff), ErrEntries},
-		"no records":               {packedEntry(CompressionGzip, 0, 500, 20), ErrEntries},
-		"uncompressed, wrong size": {packedEntry(CompressionNone, 1, 21, 20), ErrEntries},
-		"an unknown codec":         {packedEntry(CompressionUser, 10, 500, 20), ErrReserved},
-		"a reserved byte":          {edited(2, 1), ErrReserved},
-		"a reserved bit":           {edited(0, good[0]|2), ErrReserved},
-		"a simple entry":           {AppendSimple(nil, make([]byte, 100)), ErrReserved},
-		"cut off":                  {good[:len(good)-1], ErrShort},
-		"cut in its head":          {good[:20], ErrShort},
-		"shorter than a batch":     {edited(packedLengthAt+3, 10), ErrShort},
+		"valid":                      {good, nil},
+		"the heaviest":               {packedEntry(CompressionGzip, 1, PackedWeightMax-recordWeight, 20), nil},
+		"heavier":                    {packedEntry(CompressionGzip, 1, PackedWeightMax-recordWeight+1, 20), ErrEntries},
+		"heavy by its records":       {packedEntry(CompressionGzip, 43000, 43000*7, 20), ErrEntries},
+		"a size of 4 GiB":            {edited(packedUnpackedAt, 0xff), ErrEntries},
+		"four billion records":       {edited(packedRecordsAt, 0xff), ErrEntries},
+		"no records":                 {packedEntry(CompressionGzip, 0, 500, 20), ErrEntries},
+		"fewer offsets than records": {edited(packedRecordsAt+3, 9), ErrEntries},
+		"uncompressed, wrong size":   {packedEntry(CompressionNone, 1, 21, 20), ErrEntries},
+		"an unknown codec":           {packedEntry(CompressionUser, 10, 500, 20), ErrReserved},
+		"a reserved byte":            {edited(2, 1), ErrReserved},
+		"a reserved bit":             {edited(0, good[0]|2), ErrReserved},
+		"a simple entry":             {AppendSimple(nil, make([]byte, 100)), ErrReserved},
+		"cut off":                    {good[:len(good)-1], ErrShort},
+		"cut in its head":            {good[:20], ErrShort},
+		"shorter than a batch":       {edited(packedLengthAt+3, 10), ErrShort},
 	} {
 		if e, err := ParsePacked(row.entry); !errors.Is(err, row.want) || err == nil && (!e.Packed || len(e.Raw) != len(row.entry)) {
 			t.Errorf("%s: got %v, want %v", name, err, row.want)
