@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/journal"
@@ -58,7 +59,7 @@ func (l *Log) Stamp(c *Chunk) {
 // must not change any more. They are durable once Sync says so. After an error, Tail is the
 // last chunk in the log and in the file. Mutator.
 //
-// Errors: ErrNotContiguous before anything is written, I/O errors,
+// Errors: ErrNotContiguous and chunk.ErrTombstonePurged before anything is written, I/O errors,
 // ErrPoisoned, ErrDamaged, ErrClosed.
 func (l *Log) Append(chunks ...*Chunk) error {
 	if err := l.Err(); err != nil {
@@ -100,6 +101,22 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 		digest = h.DigestAfter()
 		last = h.Timestamp
 	}
+	return w.checkPurges(chunks)
+}
+
+// checkPurges refuses a chunk that has lost a tombstone whose value the log may hold.
+func (w *writer) checkPurges(chunks []*Chunk) error {
+	if !slices.ContainsFunc(chunks, func(c *Chunk) bool { return c.Header.Thin.Purge > 0 }) {
+		return nil
+	}
+	cleaned := w.segments.cleaned()
+	for _, c := range chunks {
+		h := &c.Header
+		if !cleaned.Admits(h.Start(), h.Thin.Purge) {
+			return w.folder.wrap(fmt.Sprintf("append chunk %d", h.LSN), chunk.ErrTombstonePurged)
+		}
+		cleaned.Add(h.Start(), h.Records, h.Thin)
+	}
 	return nil
 }
 
@@ -107,7 +124,7 @@ func (w *writer) checkContinues(chunks []*Chunk) error {
 // get such a chunk before it learns that all nodes know the format. The chunk proves that they
 // do, because its leader knew that first.
 func (w *writer) raiseFor(h *chunk.Header, payload []byte) error {
-	if j := w.progress.journal; !j.InForce(journal.Format10) && tracking.NeedsFormat10(h, payload) {
+	if j := w.progress.journal; !j.InForce(journal.Format10) && (h.Has(chunk.FlagThinned) || tracking.NeedsFormat10(h, payload)) {
 		return j.Raise(journal.Format10)
 	}
 	return nil

@@ -65,6 +65,8 @@ type Stats struct {
 	DiskBytes     int64
 	IndexBytes    int64 // in files beside the segments, and in memory for the active one
 	Compaction    CompactionStats
+	// Cleaned is what Log.Cleaned tells.
+	Cleaned chunk.Cleaned
 	// Damaged counts segments that are known to be damaged, Repaired those
 	// that were fetched from another replica since the log was opened.
 	Damaged  int
@@ -110,6 +112,7 @@ func (l *Log) Stats() Stats {
 		st.DiskBytes += s.Size
 		st.IndexBytes += segments[i].indexSize()
 	}
+	st.Cleaned = manifest.Cleaned(summaries)
 	st.TrackingBound = plan.TrackingBound(summaries)
 	return st
 }

@@ -90,6 +90,13 @@ func (ls *segmentList) summaries() []manifest.Summary {
 	return append(slices.Clip(ls.state.Segments), ls.progress.summary)
 }
 
+// cleaned sums up what cleaners have done to all segments. Mutator.
+func (ls *segmentList) cleaned() chunk.Cleaned {
+	all := manifest.Cleaned(ls.state.Segments)
+	all.Merge(ls.progress.summary.Cleaned())
+	return all
+}
+
 // epochs returns the epoch table (rule C1 in replication/PROTOCOL.md), ascending. It has one
 // line for each leader epoch, which says where that begins. Mutator.
 func (ls *segmentList) epochs() []manifest.EpochLine {
