@@ -61,6 +61,14 @@ func (r *Reader) Find(c *chunk.Content, from chunk.Offset, t chunk.Timestamp) (f
 // each visits an entry's records. Those that can't be unpacked have the time of storing, so that a search does not hide
 // them from a consumer, whose Fetch then reports them.
 func (r *Reader) each(e *chunk.Entry, stored chunk.Timestamp, visit func(Record)) {
+	if e.Packed {
+		visitRecord := func(r *kafka.StoredRecords) {
+			visit(Record{Offset: e.Offset + r.Delta, Time: chunk.Timestamp(r.Millis)})
+		}
+		if packed.EachRecord(e, visitRecord) == nil {
+			return
+		}
+	}
 	offset := e.Offset
 	visitMessage := func(message []byte) {
 		visit(Record{Offset: offset, Time: chunk.Timestamp(kafka.TimeOf(message, int64(stored)))})
@@ -79,14 +87,9 @@ func (r *Reader) each(e *chunk.Entry, stored chunk.Timestamp, visit func(Record)
 	}
 }
 
-// unpack returns the messages of a sub-batch or a packed entry, as simple entries.
+// unpack returns the messages of a sub-batch, as simple entries.
 func (r *Reader) unpack(e *chunk.Entry) (plain []byte, err error) {
-	if e.Packed {
-		plain, _, _, err = packed.Entries(e)
-	} else {
-		plain, err = r.unpacker.Unpack(e.Compression, e.Body, int(e.Uncompressed))
-	}
-	if err != nil {
+	if plain, err = r.unpacker.Unpack(e.Compression, e.Body, int(e.Uncompressed)); err != nil {
 		return nil, err
 	}
 	return plain, chunk.Messages(plain, e.Records, func([]byte) {})

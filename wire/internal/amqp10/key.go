@@ -34,6 +34,16 @@ func Key(annotations Value) []byte {
 	return key
 }
 
+// HasExchange reports whether a message's annotations say that it came by AMQP 0-9-1.
+func HasExchange(annotations Value) bool {
+	for pairs := annotations.Items(); pairs.More(); {
+		if name, _ := pairs.Next().Text(), pairs.Next(); string(name) == ExchangeAnnotation {
+			return true
+		}
+	}
+	return false
+}
+
 // AppendText appends a string if text is UTF-8, a null if it is nil, and otherwise a binary.
 func AppendText(dst, text []byte) []byte {
 	switch {
