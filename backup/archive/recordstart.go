@@ -55,6 +55,8 @@ func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 		c = readChunk(&f, false)
 	case kindAfterGap:
 		c = readChunkAfterGap(&f)
+	case kindThinned:
+		c = readThinnedChunk(&f)
 	default:
 		return c, p, p.bad("the chunks end too early")
 	}
