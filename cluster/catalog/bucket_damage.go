@@ -62,10 +62,12 @@ func (b *Bucket) FaultOf(s *Stream) string {
 // NoteBucketDamage records what a sweep, a verification or a resume has found.
 type NoteBucketDamage struct {
 	Stream chunk.Incarnation `json:"stream"`
-	// Since and Was are those of the Stored that the proposer has seen.
+	// Since, Was and Generation are those of the Stored that the proposer has seen.
 	Since  chunk.Epoch  `json:"since"`
 	Was    BucketDamage `json:"was,omitzero"`
 	Damage BucketDamage `json:"damage,omitzero"`
+
+	Generation Generation `json:"generation,omitzero" since:"11"`
 }
 
 func (*NoteBucketDamage) kind() string { return "bucket.damage" }
@@ -75,7 +77,7 @@ func (c *NoteBucketDamage) apply(e *edit) []Outcome {
 	if r != nil {
 		return singleResult(r)
 	}
-	if !s.Saved() || s.Stored.Since != c.Since || !s.Stored.Damage().Equal(c.Was) {
+	if !s.Saved() || s.Stored.Since != c.Since || s.Stored.Generation != c.Generation || !s.Stored.Damage().Equal(c.Was) {
 		return singleResult(refuse(ErrStaleVersion, "stream %q has changed since it was compared with the bucket", s.Name))
 	}
 	s.Stored.SetDamage(c.Damage)

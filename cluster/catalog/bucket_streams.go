@@ -30,6 +30,11 @@ type Stored struct {
 	// Packed is set before the first object with a packed entry is uploaded, and stays set. Restore points repeat it,
 	// so that no cluster takes over parts that it can't read.
 	Packed bool `json:"packed,omitempty" since:"10"`
+	// Generation is that of the parts, and Thinning what the cleaner had done to them.
+	Generation Generation `json:"generation,omitzero" since:"11"`
+	Thinning   Thinning   `json:"thinning,omitzero" since:"11"`
+	// Evicted means that the leader's log starts after First. Read it with Stream.Tiered.
+	Evicted bool `json:"evicted,omitempty" since:"11"`
 }
 
 // Totals count messages, and their bytes as max-bytes counts them.
@@ -130,6 +135,11 @@ type StoreStep struct {
 	Dropped Totals       `json:"dropped,omitzero"`
 	Halt    string       `json:"halt,omitempty"`
 	Packed  bool         `json:"packed,omitempty" since:"10"`
+	// Generation is the one that Parts, RestorePoint and Dropped belong to. Switch makes it the stream's, with Thinning.
+	Generation Generation `json:"generation,omitzero" since:"11"`
+	Switch     bool       `json:"switch,omitempty" since:"11"`
+	Thinning   Thinning   `json:"thinning,omitzero" since:"11"`
+	Evicted    *bool      `json:"evicted,omitempty" since:"11"`
 }
 
 // NewParts says that the bucket has every offset from From up to Next.
@@ -152,6 +162,9 @@ func (c *StoreStreams) apply(e *edit) []Outcome {
 	for i := range c.Streams {
 		step := &c.Streams[i]
 		s, r := e.modifySaved(step.Stream, step.Epoch)
+		if r == nil {
+			r = s.checkGeneration(step)
+		}
 		if r == nil && step.Parts.From > s.Stored.Next {
 			r = refuse(ErrUnsafe, "the parts of %q end at %d, and not at %d", s.Name, s.Stored.Next, step.Parts.From)
 		}
@@ -166,6 +179,9 @@ func (c *StoreStreams) apply(e *edit) []Outcome {
 }
 
 func (s *Stored) take(step *StoreStep) {
+	if step.Switch {
+		s.switchTo(step)
+	}
 	if p := &step.Parts; p.Next > s.Next {
 		s.Next = p.Next
 		s.Digest = p.Digest
@@ -184,6 +200,7 @@ func (s *Stored) take(step *StoreStep) {
 	}
 	s.Halt = cmp.Or(s.Halt, step.Halt)
 	s.Packed = s.Packed || step.Packed
+	assign(&s.Evicted, step.Evicted)
 }
 
 // modifySaved is modify for a command of a saved stream's leader.
@@ -219,9 +236,13 @@ func (c *ResumeStream) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrBadArgument, "stream %q needs a new epoch, and offsets in order", s.Name))
 	}
 	s.beginEpoch(c.Stored.Since)
-	packed := s.Stored.Packed // the leader compares only keys, which don't show it
+	old := s.Stored
 	s.Stored = c.Stored
-	s.Stored.Packed = packed
+	// The leader compares only keys, which don't show these.
+	s.Stored.Packed = old.Packed
+	s.Stored.Generation = old.Generation
+	s.Stored.Thinning = old.Thinning
+	s.Stored.Evicted = old.Evicted
 	e.putStream(s)
 	return singleResult(nil)
 }

@@ -89,6 +89,7 @@ func (e *edit) putStream(s *Stream) {
 	if before != nil {
 		e.shift(before, -1)
 		e.countSwitched(before, -1)
+		s.WasCleaned = s.WasCleaned || before.Cleaned() && !s.Cleaned()
 	}
 	e.shift(s, +1)
 	e.countSwitched(s, +1)

@@ -55,6 +55,9 @@ func (e *edit) startCleaning(incarnation chunk.Incarnation) *Refusal {
 
 // putCleaning stores a stream after a user's change that may have started its cleaning.
 func (e *edit) putCleaning(s *Stream) *Refusal {
+	if r := e.checkNotTiered(s); r != nil {
+		return r
+	}
 	e.putStream(s)
 	return nil
 }

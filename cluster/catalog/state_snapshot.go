@@ -247,7 +247,7 @@ func (s *Stream) equal(t *Stream) bool {
 		s.Kafka == t.Kafka && s.Cleaning == t.Cleaning && s.DefaultCompression == t.DefaultCompression && s.CompressionAsKafka == t.CompressionAsKafka &&
 		s.Mirror == t.Mirror && slices.Equal(s.Gaps, t.Gaps) && s.Set == t.Set && s.ConfigsFirst == t.ConfigsFirst && s.Policy == t.Policy && s.OperatorPolicy == t.OperatorPolicy &&
 		s.LaterTimeline == t.LaterTimeline && s.Stored.equal(t.Stored) && s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
-		s.Fenced == t.Fenced && s.Replaced == t.Replaced && s.KeptLimits == t.KeptLimits && s.Settled == t.Settled && s.Recovered == t.Recovered &&
+		s.WasCleaned == t.WasCleaned && s.Fenced == t.Fenced && s.Replaced == t.Replaced && s.KeptLimits == t.KeptLimits && s.Settled == t.Settled && s.Recovered == t.Recovered &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)
 }
