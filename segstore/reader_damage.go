@@ -13,11 +13,25 @@ import (
 //	                       from      until   end of Spare
 //
 // Nothing is deleted or replaced. If the History fails too, the Reader reports the damage, as it does without one.
+//
+// In a thinned log, the detour goes on to the highest horizon. The History may have a value that the log has removed, and
+// only the History still has its tombstone.
 
 // detour is a range of the log that a Reader takes from the History.
 type detour struct {
 	from, until chunk.Offset
+	horizon     chunk.Offset // the Reader must not return to the log before it
 	damage      *DamageError
+}
+
+// horizon returns the highest one of the sealed segments.
+func (r *Reader) horizon() (highest chunk.Offset) {
+	for _, s := range r.segments.layout.Load().segments {
+		if sum := s.summary.Load(); sum != nil {
+			highest = max(highest, sum.Thinned.Horizon)
+		}
+	}
+	return highest
 }
 
 // Detour returns the damage because of which the Reader takes chunks of the log from the History, or nil.
@@ -44,17 +58,19 @@ func (r *Reader) beginDetour(s *segment, from chunk.Offset, err error) (began bo
 	if !damaged || s == nil {
 		return false
 	}
-	h, until := r.spareAt(from)
+	h, spare := r.spareAt(from)
+	horizon := r.horizon()
+	until := spare
 	helps := from < until
 	if sum := s.summary.Load(); sum != nil && sum.NextOffset <= until {
-		until = sum.NextOffset
+		until = max(sum.NextOffset, horizon)
 		helps = true // even if only a control chunk is left
 	}
-	if h == nil || !helps {
+	if h == nil || !helps || spare < horizon {
 		return false
 	}
 	r.offset = from
-	r.detour = &detour{from, until, damage}
+	r.detour = &detour{from: from, until: until, horizon: horizon, damage: damage}
 	r.enter(h)
 	return true
 }
@@ -88,6 +104,9 @@ func (r *Reader) checkDetour(commit chunk.LSN) error {
 	}
 	if _, next := r.spareAt(r.offset); r.offset < min(r.detour.until, next) {
 		return nil
+	}
+	if r.offset < r.detour.horizon {
+		return r.detour.damage
 	}
 	spec := Spec{Kind: AtOffset, Offset: r.offset}
 	place := &Reader{progress: r.progress, segments: r.segments, cache: r.cache}

@@ -268,7 +268,7 @@ func (r *Reader) fromHistory(commit chunk.LSN) (v View, ok bool, err error) {
 			v, ok, err = r.awaitCursor()
 		}
 		if d := r.detour; d != nil && errors.Is(err, ErrHistory) {
-			if r.offset == d.from {
+			if r.offset == d.from || r.offset < d.horizon {
 				return View{}, false, d.damage
 			}
 			d.until = r.offset // the log may be intact from here on
