@@ -56,7 +56,7 @@ func (s *Service) planEviction(bytes int64) map[string][]eviction {
 	var logs []retention.Cached
 	s.parts.Replicas.Running.EachReplica(func(r *replication.Replica) {
 		stream, exists := view.Incarnation(r.Incarnation())
-		if !exists || !stream.Led() || !s.parts.Cluster.Up(stream.Leader.Node) || smallerThanParts(stream) {
+		if !exists || !stream.Led() || !s.parts.Cluster.Up(stream.Leader.Node) || stream.StaysOnDisk() || smallerThanParts(stream) {
 			return
 		}
 		if log, ok := r.Cached(); ok {

@@ -77,7 +77,7 @@ func (e *expirer) survey(ctx context.Context) (raises []expiryStep) {
 		if !runs || replica.ElectionState().Leads != s.Epoch {
 			continue
 		}
-		r := expiryStep{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch}, replica: replica}
+		r := expiryStep{step: catalog.StoreStep{Stream: s.Incarnation, Epoch: s.Epoch, Generation: s.Stored.Generation}, replica: replica}
 		past := replica.Past()
 		logFirst := replica.LogFirst()
 		older := history.Empty(s, view.Bucket()) && logFirst > s.Stored.First

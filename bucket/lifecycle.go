@@ -84,7 +84,7 @@ func (w *lifecycleWatch) survey(ctx context.Context, view *catalog.State) (found
 	}
 	slices.SortFunc(streams, func(a, b *catalog.Stream) int { return cmp.Compare(a.Created, b.Created) })
 	for _, s := range streams[:min(len(streams), probedMax)] {
-		for o, err := range w.store.List(ctx, folder+layout.PartsOf(s.Incarnation), folder+layout.PartsAfter(s.Incarnation, s.Stored.First), 1) {
+		for o, err := range w.store.List(ctx, folder+layout.PartsOf(s.Incarnation), folder+layout.PartsAfter(s.Incarnation, s.Stored.Generation, s.Stored.First), 1) {
 			if err == nil {
 				err = probe(o.Key)
 			}

@@ -7,6 +7,7 @@ import (
 	"iter"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
@@ -17,7 +18,17 @@ import (
 // replicaLog implements saving.Log.
 type replicaLog struct{ replica *replication.Replica }
 
-func (l replicaLog) Progress() saving.Progress { return saving.Progress(l.replica.Progress()) }
+func (l replicaLog) Progress() saving.Progress {
+	p := l.replica.Progress()
+	return saving.Progress{Epoch: p.Epoch, Changes: p.Changes, Bytes: p.Bytes, Expired: p.Expired, Evicting: p.Evicting, First: l.replica.LogFirst()}
+}
+
+func (l replicaLog) Cleaning() layout.Cleaning {
+	c := l.replica.CleanedLog()
+	return layout.Cleaning{Thinning: layout.ThinningOf(c.Cleaned), Bytes: uint64(c.UserBytes), UnitStart: c.UnitStart}
+}
+
+func (l replicaLog) PauseCleaner(ctx context.Context) (resume func()) { return func() {} }
 
 func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, error) {
 	var point *replication.RestorePoint
@@ -146,7 +157,7 @@ func (l replicaLog) count(from chunk.Offset, s *segstore.DetailedSegmentStats) (
 		if !ok {
 			return t, cmp.Or(err, errNotLocal)
 		}
-		t = t.Plus(catalog.Totals{Bytes: uint64(view.Header.UserBytes()), Messages: uint64(view.Header.Records)})
+		t = t.Plus(catalog.Totals{Bytes: uint64(view.Header.UserBytes()), Messages: uint64(view.Header.Messages())})
 		view.Release()
 	}
 	return t, nil

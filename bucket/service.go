@@ -139,6 +139,9 @@ func (s *Service) Claimed() bool { return s.saving.Claimed() }
 func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
 	for s := range view.Streams() {
+		if s.Saved() && s.StaysOnDisk() { // release 0.10 would overlook its generations
+			m.Version = archive.Version5
+		}
 		switch {
 		case s.Restoring() && !s.Origin.AwaitsOffsets:
 			m.Skipped = append(m.Skipped, archive.Skipped{VHost: s.VHost, Name: s.Name, Reason: layout.ReasonRestoring})

@@ -13,7 +13,7 @@ import (
 func (r *Replica) Cached() (c retention.Cached, ok bool) {
 	log := r.log.Load()
 	saved, ok := r.core.saved()
-	if log == nil || !ok || !saved.MayEvict(log.First(), 0) {
+	if log == nil || !ok || !saved.MayEvict(log.First(), 0) || log.Stats().Cleaned.Horizon > 0 {
 		return c, false
 	}
 	c.Saved = saved.Next.Offset

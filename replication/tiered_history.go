@@ -139,7 +139,7 @@ func (r *retainer) localPolicies(expired chunk.Offset) (policies []timedPolicy) 
 	c := r.core
 	s := &c.stream.Settings
 	saved, ok := c.saved()
-	if !ok {
+	if !ok || c.run.log.Cleaned().Horizon > 0 { // a reader that came from the parts could miss a tombstone
 		return nil
 	}
 	if eviction, wanted := r.eviction(&saved, expired); wanted {

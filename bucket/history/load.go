@@ -209,11 +209,15 @@ func (l *load) add(c *archive.Chunk, space []byte) {
 		Incarnation: l.part.Stream, LSN: max(c.LSN, 1), Epoch: 1, Timestamp: c.Timestamp, BaseOffset: c.BaseOffset, Hole: c.Hole,
 		Filter: filter[:copy(filter[:], c.Filter)],
 	}
-	head := chunk.HeadLengthMin + len(c.Filter)
+	shape := chunk.Header{FilterLength: uint8(len(c.Filter))}
 	if c.Hole > 0 {
-		head += chunk.HoleLength
+		shape.Flags |= chunk.FlagAfterHole
 	}
-	if l.encodeMarks(c) && len(l.trailer) <= min(len(space)-head-len(c.Data), chunk.TrailerLengthMax-chunk.HoleLength) {
+	if c.Thinned() {
+		shape.Flags |= chunk.FlagThinned
+	}
+	head := shape.HeadLength()
+	if l.encodeMarks(c) && len(l.trailer) <= min(len(space)-head-len(c.Data), chunk.TrailerLengthMax-shape.FixedLength()) {
 		meta.Trailer = l.trailer
 		head += len(l.trailer)
 	} else {

@@ -38,11 +38,14 @@ const (
 // label is the cache key of a stream's parts. It includes an epoch, because other parts may hold
 // an offset after `bucket resume`, or after saving was turned on again.
 type label struct {
-	stream chunk.Incarnation
-	since  chunk.Epoch
+	stream     chunk.Incarnation
+	since      chunk.Epoch
+	generation catalog.Generation
 }
 
-func labelOf(s *catalog.Stream) label { return label{s.Incarnation, s.Stored.Since} }
+func labelOf(s *catalog.Stream) label {
+	return label{stream: s.Incarnation, since: s.Stored.Since, generation: s.Stored.Generation}
+}
 
 // partIndex caches the recently listed parts of a stream. An evicted index or part still serves the cursors that
 // hold it.
@@ -171,7 +174,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 	ctx = c.settledBelow(ctx, l, below)
 	defer func() { c.noteMiss(l, err) }()
 	for _, limit := range []int{pageKeys, pageKeysMax} {
-		page, more, err := listParts(ctx, folder, l.stream, o, limit)
+		page, more, err := listParts(ctx, folder, l, o, limit)
 		if err != nil {
 			return nil, fmt.Errorf("offset %d: %w", o, err)
 		}
@@ -197,7 +200,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 // settledBelow tells the store that the parts before the log's start are complete.
 func (c *cache) settledBelow(ctx context.Context, l label, below chunk.Offset) context.Context {
 	version := [2]uint64{uint64(l.since), c.missesOf(l).Load()}
-	return objects.WithSettled(ctx, objects.Settled{Through: path.Base(layout.PartsAfter(l.stream, below)), Version: version})
+	return objects.WithSettled(ctx, objects.Settled{Through: path.Base(layout.PartsAfter(l.stream, l.generation, below)), Version: version})
 }
 
 // noteMiss withdraws that promise if a part is missing or corrupt, because it may be put back or replaced.
@@ -261,18 +264,21 @@ func (c *cache) listAhead(s *partIndex, o, below chunk.Offset) {
 }
 
 // listParts returns the first parts that end after an offset, and up to spareKeys more. more is false if no others follow.
-func listParts(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ *layout.Objects, more bool, _ error) {
+func listParts(ctx context.Context, folder objects.Store, l label, o chunk.Offset, limit int) (_ *layout.Objects, more bool, _ error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, silenceMax, errSilent)
 	defer cancel()
 	var page layout.Inventory
 	count := 0
 	limit += spareKeys
-	for object, err := range folder.List(ctx, layout.PartsOf(stream), layout.PartsAfter(stream, o), limit) {
+	for object, err := range folder.List(ctx, layout.PartsIn(l.stream, l.generation), layout.PartsAfter(l.stream, l.generation, o), limit) {
 		if err != nil {
 			return nil, false, err
+		}
+		if p, ours := layout.ParsePart(object.Key); ours && p.Generation != l.generation {
+			break
 		}
 		page.Add(object.Key, object.Size)
 		count++
 	}
-	return page.Of(stream), count == limit, nil
+	return page.Of(l.stream).In(l.generation), count == limit, nil
 }

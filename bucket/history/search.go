@@ -28,7 +28,7 @@ func (c *cache) search(ctx context.Context, folder objects.Store, l label, from 
 	ctx = c.settledBelow(ctx, l, below)
 	last = from
 	for last.Offset < below {
-		parts, more, err := listAll(ctx, folder, l.stream, last.Offset, pageKeys)
+		parts, more, err := listAll(ctx, folder, l, last.Offset, pageKeys)
 		if err != nil {
 			return from, next, err
 		}
@@ -49,7 +49,7 @@ func (c *cache) search(ctx context.Context, folder objects.Store, l label, from 
 		// testing the second one needs its start, which the first one's key supplies.
 		for page, high := last.Offset-began, below; high > last.Offset && high-last.Offset > page; {
 			middle := last.Offset + (high-last.Offset)/2
-			pair, _, err := listAll(ctx, folder, l.stream, middle, 2)
+			pair, _, err := listAll(ctx, folder, l, middle, 2)
 			if err != nil {
 				return from, next, err
 			}
@@ -65,8 +65,8 @@ func (c *cache) search(ctx context.Context, folder objects.Store, l label, from 
 
 // listAll is like listParts but includes the unreadable parts, because their keys still tell what they
 // held. It leaves out the spareKeys extra parts, and those whose end a higher epoch has written anew.
-func listAll(ctx context.Context, folder objects.Store, stream chunk.Incarnation, o chunk.Offset, limit int) (_ []layout.Part, more bool, _ error) {
-	page, more, err := listParts(ctx, folder, stream, o, limit)
+func listAll(ctx context.Context, folder objects.Store, l label, o chunk.Offset, limit int) (_ []layout.Part, more bool, _ error) {
+	page, more, err := listParts(ctx, folder, l, o, limit)
 	if err != nil {
 		return nil, false, err
 	}
@@ -147,7 +147,7 @@ func (h *Stream) MarkAt(ctx context.Context, o chunk.Offset) (retention.Mark, er
 		if c.Start() < o {
 			at = retention.Mark{Offset: c.Next(), Time: c.Timestamp}
 		} else {
-			totals = totals.Minus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)})
+			totals = totals.Minus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())})
 		}
 		return nil
 	})

@@ -114,16 +114,16 @@ func (c *cache) listPage(ctx context.Context, folder objects.Store, l label, fro
 	}
 	defer func() { <-c.requests }()
 	ctx = c.settledBelow(ctx, l, below)
-	parts, more, err := listAll(ctx, folder, l.stream, from, pageKeysMax)
+	parts, more, err := listAll(ctx, folder, l, from, pageKeysMax)
 	if err != nil || len(parts) == 0 {
 		return nil, false, err
 	}
 	notes := map[layout.PartID]chunk.Timestamp{}
-	for object, err := range folder.List(ctx, layout.TimesOf(l.stream), layout.TimesAfter(l.stream, from), 0) {
+	for object, err := range folder.List(ctx, layout.TimesIn(l.stream, l.generation), layout.TimesAfter(l.stream, l.generation, from), 0) {
 		if err != nil {
 			return nil, false, err
 		}
-		if object.Key > layout.TimesAfter(l.stream, parts[len(parts)-1].Next) {
+		if object.Key > layout.TimesAfter(l.stream, l.generation, parts[len(parts)-1].Next) {
 			break
 		}
 		if note, ours := layout.ParseTimeNote(object.Key); ours {

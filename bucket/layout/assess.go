@@ -19,9 +19,13 @@ type Assessment struct {
 	Damage catalog.BucketDamage
 }
 
-// Assess compares a stream's objects with the catalog. before is the stream as it was before the list
-// began, and after as it was in view, when the list had ended. Condemn the corrupt objects first.
+// Assess compares the objects of a stream's present generation with the catalog. before is the stream as it was before
+// the list began, and after as it was in view, when the list had ended. Condemn the corrupt objects first.
 func (o *Objects) Assess(before, after *catalog.Stream, view *catalog.State) (a Assessment) {
+	if before.Stored.Generation != after.Stored.Generation { // the list may be older than the new one
+		return Assessment{Damage: after.Stored.Damage()}
+	}
+	o = o.In(after.Stored.Generation)
 	accepted := after.Stored.Damage().Accepted
 	for _, gap := range slices.Concat(o.earlierGaps(after.Stored.First, view), gapsOf(o.Parts, after.Stored.First, before.Stored.Next)) {
 		a.addGap(gap, accepted)
@@ -35,6 +39,9 @@ func (o *Objects) Assess(before, after *catalog.Stream, view *catalog.State) (a 
 		a.Damage.Next = gap.Next
 	}
 	for _, f := range o.Flawed {
+		if generationOf(f.Key) != o.Generation {
+			continue
+		}
 		if p, is := ParsePart(f.Key); !is || a.Damage.Accepted.Between(p.First, p.Next) == 0 {
 			a.Faults = append(a.Faults, f.String())
 		}
@@ -79,7 +86,7 @@ func (o *Objects) earlierGaps(below chunk.Offset, view *catalog.State) (gaps []R
 	for _, gap := range gapsOf(o.Parts, 0, below) {
 		needed := Range{gap.Next, gap.First}
 		for _, c := range kept {
-			if first, next := max(c.First, gap.First), min(c.From, gap.Next); first < next {
+			if first, next := max(c.First, gap.First), min(c.From, gap.Next); first < next && c.Generation == o.Generation {
 				needed = Range{min(needed.First, first), max(needed.Next, next)}
 			}
 		}
@@ -99,5 +106,5 @@ func (a *Assessment) Note(s *catalog.Stream) *catalog.NoteBucketDamage {
 	if a.Damage.Equal(s.Stored.Damage()) {
 		return nil
 	}
-	return &catalog.NoteBucketDamage{Stream: s.Incarnation, Since: s.Stored.Since, Was: s.Stored.Damage(), Damage: a.Damage}
+	return &catalog.NoteBucketDamage{Stream: s.Incarnation, Since: s.Stored.Since, Generation: s.Stored.Generation, Was: s.Stored.Damage(), Damage: a.Damage}
 }

@@ -26,10 +26,13 @@ type Inventory struct {
 }
 
 // Objects are those of one stream. Parts are files of chunks, and RestorePoints are snapshots of
-// the stream's state. Both lists leave out the objects that can't be read.
+// the stream's state. Only Flawed has the objects that can't be read.
 type Objects struct {
-	Stream        chunk.Incarnation
+	Stream chunk.Incarnation
+	// Parts are those of Generation, which is the first one unless In has chosen another.
+	Generation    catalog.Generation
 	Parts         []Part
+	OtherParts    []Part
 	RestorePoints []RestorePoint
 	Flawed        []Flaw
 }
@@ -59,7 +62,7 @@ func (v *Inventory) Add(key string, size int64) {
 	case PartsPrefix:
 		if p, ok := ParsePart(key); ok {
 			if o := v.enter(p.Stream); sound(p.Seal, &o.Flawed) {
-				o.Parts = append(o.Parts, p)
+				o.addPart(p)
 			}
 			return
 		}
@@ -156,7 +159,7 @@ func (o *Objects) Keys() (keys []string) {
 	for _, c := range o.RestorePoints {
 		keys = append(keys, c.Key())
 	}
-	for _, p := range o.Parts {
+	for _, p := range o.AllParts() {
 		keys = append(keys, p.Key())
 	}
 	return keys
@@ -174,17 +177,20 @@ func (o *Objects) AllKeys() []string {
 // Condemn moves the listed objects among some keys to the flawed ones, because reading them has shown damage.
 func (o *Objects) Condemn(keys []string) {
 	for _, key := range keys {
-		listed := len(o.Parts) + len(o.RestorePoints)
+		listed := o.count()
 		if part, is := ParsePart(key); is {
 			o.Parts = slices.DeleteFunc(o.Parts, func(p Part) bool { return p == part })
+			o.OtherParts = slices.DeleteFunc(o.OtherParts, func(p Part) bool { return p == part })
 		} else if point, is := ParseRestorePoint(key); is {
 			o.RestorePoints = slices.DeleteFunc(o.RestorePoints, func(c RestorePoint) bool { return c == point })
 		}
-		if len(o.Parts)+len(o.RestorePoints) < listed {
+		if o.count() < listed {
 			o.Flawed = append(o.Flawed, Flaw{Key: key, Why: "is damaged", Corrupt: true})
 		}
 	}
 }
+
+func (o *Objects) count() int { return len(o.Parts) + len(o.OtherParts) + len(o.RestorePoints) }
 
 // flawed returns what the keys of the flawed objects say.
 func (o *Objects) flawed() (parts []Part, points []RestorePoint) {

@@ -56,20 +56,26 @@ type Part struct {
 	Digest      chunk.Digest    // the log's running digest at Next
 	Epoch       chunk.Epoch     // of the leader that wrote it
 	Seal
+	Generation catalog.Generation
 }
 
 // Key returns the part's key.
 func (p Part) Key() string {
 	return fmt.Sprintf("%s%020d-%020d-%015d-%020d-%020d-%s-%020d-%s",
-		PartsOf(p.Stream), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.Epoch, p.text())
+		PartsIn(p.Stream, p.Generation), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.Epoch, p.text())
 }
 
-// PartsOf returns the prefix of a stream's parts.
+// PartsOf returns the prefix of a stream's parts, of all generations.
 func PartsOf(stream chunk.Incarnation) string { return PartsPrefix + stream.String() + "/" }
 
-// PartsAfter returns a text that sorts before exactly those parts of a stream whose Next is above an offset.
-func PartsAfter(stream chunk.Incarnation, o chunk.Offset) string {
-	return fmt.Sprintf("%s%020d.", PartsOf(stream), o)
+// PartsIn returns the prefix of one generation's parts. With that of the first generation, a list ends with all others.
+func PartsIn(stream chunk.Incarnation, g catalog.Generation) string {
+	return PartsOf(stream) + generationText(g)
+}
+
+// PartsAfter returns a text that sorts before exactly those parts of a generation whose Next is above an offset.
+func PartsAfter(stream chunk.Incarnation, g catalog.Generation, o chunk.Offset) string {
+	return fmt.Sprintf("%s%020d.", PartsIn(stream, g), o)
 }
 
 // RestorePoint is a stream file with a stream's state at one moment. The stream then had the offsets from
@@ -82,11 +88,18 @@ type RestorePoint struct {
 	First, From, Next chunk.Offset
 	Digest            chunk.Digest // the log's running digest at Next
 	Seal
+	// Generation is that of its parts. None of their chunks from Horizon on is thinned.
+	Generation catalog.Generation
+	Horizon    chunk.Offset
 }
 
 // Key returns the restore point's key.
 func (p RestorePoint) Key() string {
-	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s", RestorePointsFrom(p.Stream, p.Place()), p.Time, p.First, p.From, p.Next, p.Digest, p.text())
+	generation := generationText(p.Generation)
+	if generation != "" {
+		generation += fmt.Sprintf("%020d-", p.Horizon)
+	}
+	return fmt.Sprintf("%s%015d-%020d-%020d-%020d-%s-%s%s", RestorePointsFrom(p.Stream, p.Place()), p.Time, p.First, p.From, p.Next, p.Digest, generation, p.text())
 }
 
 // Place returns the sort key of the restore point among those of its stream.
@@ -133,8 +146,10 @@ func LeftKey(serial uint64) string { return fmt.Sprintf("%s%020d", LeftPrefix, s
 // ParsePart reverses Part.Key.
 func ParsePart(key string) (Part, bool) {
 	f := fieldsOf(strings.Replace(strings.TrimPrefix(key, PartsPrefix), "/", "-", 1))
+	stream := chunk.Incarnation(f.hex())
+	generation, _ := f.generation()
 	p := Part{
-		Stream: chunk.Incarnation(f.hex()), Next: chunk.Offset(f.count()), First: chunk.Offset(f.count()), Time: chunk.Timestamp(f.millis()),
+		Stream: stream, Generation: generation, Next: chunk.Offset(f.count()), First: chunk.Offset(f.count()), Time: chunk.Timestamp(f.millis()),
 		Totals: catalog.Totals{Bytes: f.count(), Messages: f.count()}, Digest: chunk.Digest(f.hex()), Epoch: chunk.Epoch(f.count()), Seal: f.seal(),
 	}
 	return p, p.First < p.Next && p.Key() == key
@@ -145,9 +160,14 @@ func ParseRestorePoint(key string) (RestorePoint, bool) {
 	f := fieldsOf(strings.TrimPrefix(key, RestorePointsPrefix))
 	c := RestorePoint{
 		Stream: chunk.Incarnation(f.hex()), Epoch: chunk.Epoch(f.count()), ClockMillis: f.millis(), Time: chunk.Timestamp(f.millis()),
-		First: chunk.Offset(f.count()), From: chunk.Offset(f.count()), Next: chunk.Offset(f.count()), Digest: chunk.Digest(f.hex()), Seal: f.seal(),
+		First: chunk.Offset(f.count()), From: chunk.Offset(f.count()), Next: chunk.Offset(f.count()), Digest: chunk.Digest(f.hex()),
 	}
-	return c, c.Epoch > 0 && c.First <= c.From && c.From <= c.Next && c.Key() == key
+	if g, found := f.generation(); found {
+		c.Generation = g
+		c.Horizon = chunk.Offset(f.count())
+	}
+	c.Seal = f.seal()
+	return c, c.Epoch > 0 && c.First <= c.From && max(c.From, c.Horizon) <= c.Next && c.Key() == key
 }
 
 // ParseManifest reverses Manifest.Key.

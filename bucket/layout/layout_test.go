@@ -27,15 +27,15 @@ func TestKeys_golden(t *testing.T) {
 	}
 	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
 	want := []any{
-		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}}},
-		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}}},
+		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}, catalog.Generation{}}},
+		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}, catalog.Generation{}, 0}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
 		[]catalog.Claim{{Serial: 7, Random: 0xff}},
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	if PartsAfter(0xab, 199) >= partKey || PartsAfter(0xab, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
+	if PartsAfter(0xab, catalog.Generation{}, 199) >= partKey || PartsAfter(0xab, catalog.Generation{}, 200) <= partKey || !strings.HasPrefix(restorePointKey, RestorePointsFrom(0xab, catalog.SavedRestorePoint{Epoch: 3, ClockMillis: 60000})) {
 		t.Error("a list does not find the part or the restore point")
 	}
 }
@@ -85,7 +85,7 @@ func TestKeys_foreign(t *testing.T) {
 
 // FuzzKeys checks that every key is either understood exactly, or named.
 func FuzzKeys(f *testing.F) {
-	for _, key := range []string{partKey, restorePointKey, manifestKey, claimKey} {
+	for _, key := range []string{partKey, restorePointKey, manifestKey, claimKey, laterPartKey, laterRestorePointKey} {
 		f.Add(key, int64(700))
 	}
 	f.Fuzz(func(t *testing.T, key string, size int64) {

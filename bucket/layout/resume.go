@@ -16,6 +16,8 @@ type Log struct {
 	First, Next chunk.Offset
 	// Digests has the running digest at each of the Probes at which a chunk begins or ends.
 	Digests map[chunk.Offset]chunk.Digest
+	// Thinned is above each of the Probes that has met a thinned chunk, or 0. Those have no digest.
+	Thinned chunk.Offset
 	// Totals are the running totals at First. Only a resume needs them.
 	Totals catalog.Totals
 }
@@ -23,7 +25,7 @@ type Log struct {
 // Probes returns the offsets at which a log is compared with the bucket, in order.
 func (o *Objects) Probes(s *catalog.Stored) []chunk.Offset {
 	probes := []chunk.Offset{s.First, s.Next}
-	for _, p := range o.Parts {
+	for _, p := range o.AllParts() {
 		probes = append(probes, p.Next)
 	}
 	for _, c := range o.RestorePoints {
@@ -34,10 +36,16 @@ func (o *Objects) Probes(s *catalog.Stored) []chunk.Offset {
 }
 
 // agrees reports whether the log may have had the messages that end at an offset with a digest.
-// It can't judge those that it no longer has, or that a restore has copied from another log.
+// It can't judge those that it no longer has or has thinned, or that a restore has copied from another log.
 func (l *Log) agrees(s *catalog.Stream, next chunk.Offset, digest chunk.Digest) bool {
 	own, found := l.Digests[next]
-	return next < l.First || next <= s.Origin.CopiedNext() || found && own == digest
+	return next < max(l.First, l.Thinned) || next <= s.Origin.CopiedNext() || found && own == digest
+}
+
+// hasBoundary reports whether a chunk may begin at an offset.
+func (l *Log) hasBoundary(o chunk.Offset) bool {
+	_, found := l.Digests[o]
+	return found || l.First <= o && o < l.Thinned
 }
 
 // Differs returns why a new leader must not add to a stream's objects, or "". o need not be complete. It must hold
@@ -45,8 +53,7 @@ func (l *Log) agrees(s *catalog.Stream, next chunk.Offset, digest chunk.Digest) 
 // (Stored.Next).
 func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	stored := &s.Stored
-	_, boundary := l.Digests[stored.Next]
-	if !boundary || stored.First < stored.Next && !l.agrees(s, stored.Next, stored.Digest) {
+	if !l.hasBoundary(stored.Next) || stored.First < stored.Next && !l.agrees(s, stored.Next, stored.Digest) {
 		return fmt.Sprintf("the bucket's messages up to offset %d are not those of the leader's log", stored.Next)
 	}
 	for _, c := range o.RestorePoints {
@@ -81,14 +88,14 @@ type Resumption struct {
 // A gap before the log's start changes nothing. It may only seem to be one, because the URL is wrong or a
 // share is not mounted. If Stored.First passed it, the sweep would delete the objects once they are back.
 func PlanResume(view *catalog.State, s *catalog.Stream, o *Objects, l *Log, accepts []Range) (r Resumption) {
-	kept := &Objects{Stream: o.Stream}
+	kept := &Objects{Stream: o.Stream, Generation: s.Stored.Generation}
 	var rejected []string
 	var foreignEnd chunk.Offset
 	epoch := s.Epoch
-	for _, p := range o.Parts {
+	for _, p := range o.AllParts() {
 		epoch = max(epoch, p.Epoch)
 		if l.agrees(s, p.Next, p.Digest) {
-			kept.Parts = append(kept.Parts, p)
+			kept.addPart(p)
 		} else {
 			rejected = append(rejected, p.Key())
 			foreignEnd = max(foreignEnd, p.Next)
@@ -110,7 +117,11 @@ func PlanResume(view *catalog.State, s *catalog.Stream, o *Objects, l *Log, acce
 		r.GivesUp = append(r.GivesUp, Range{agreed, foreignEnd})
 	}
 	r.Aside = append(r.Aside, rejected...)
+	r.Aside = append(r.Aside, kept.partsOnlyOf(o.named())...)
 	for _, f := range o.Flawed {
+		if generationOf(f.Key) != kept.Generation {
+			continue // it expires with its generation
+		}
 		if p, is := ParsePart(f.Key); is && len(gapsOf(kept.Parts, p.First, min(p.Next, l.First))) > 0 {
 			kept.Flawed = append(kept.Flawed, f) // nothing replaces it, and it may be repaired
 			epoch = max(epoch, p.Epoch)
@@ -119,6 +130,7 @@ func PlanResume(view *catalog.State, s *catalog.Stream, o *Objects, l *Log, acce
 		}
 	}
 	r.Stored.Since = epoch + 1
+	r.Stored.Generation = kept.Generation
 
 	resumed := *s
 	resumed.Epoch = r.Stored.Since
@@ -131,7 +143,23 @@ func PlanResume(view *catalog.State, s *catalog.Stream, o *Objects, l *Log, acce
 	last, _ := o.LastRestorePoint()
 	moved := r.Stored.First != s.Stored.First || r.Stored.Next < s.Stored.Next || s.Stored.Next < l.First
 	r.Needed = moved || s.Stored.Halt != "" || len(r.Aside) > 0 || last.Place().Compare(s.Stored.RestorePoint) != 0
+	if r.Needed && l.Thinned > 0 && l.First <= r.Stored.First { // nothing shows whose messages the older parts have
+		r.Stored.Next = r.Stored.First
+		r.Stored.Totals = r.Stored.Dropped
+	}
 	return r
+}
+
+// partsOnlyOf returns the keys of the other parts that belong to some generations, unless one of o's restore points
+// needs them. They follow their restore points to aside/, or the sweep would delete them.
+func (o *Objects) partsOnlyOf(generations []catalog.Generation) (keys []string) {
+	needed := o.named()
+	for _, p := range o.OtherParts {
+		if slices.Contains(generations, p.Generation) && !slices.Contains(needed, p.Generation) {
+			keys = append(keys, p.Key())
+		}
+	}
+	return keys
 }
 
 // withRanges returns both lists in the order of their starts. The ranges may overlap.
@@ -147,7 +175,7 @@ func withRanges(list chunk.Holes, more []Range) chunk.Holes {
 // storedFrom lets the uploads continue at the first offset that the log has and the parts lack.
 func storedFrom(old *catalog.Stored, parts []Part, l *Log) catalog.Stored {
 	stored := catalog.Stored{First: old.First, Totals: old.Dropped}
-	if _, boundary := l.Digests[old.First]; old.First > l.First && !boundary {
+	if boundary := l.hasBoundary(old.First); old.First > l.First && !boundary {
 		stored.First = l.First
 	}
 	stored.Next = max(stored.First, l.First)

@@ -128,10 +128,13 @@ func isOld(clockMillis int64, before, after *catalog.State) bool {
 
 func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 	before, existed := s.Before.Incarnation(after.Incarnation)
-	if !existed || !after.Saved() || after.Restoring() || after.Stored.Halt != "" || before.Stored.Since != after.Stored.Since {
+	if !existed || !after.Saved() || after.Restoring() || after.Stored.Halt != "" {
 		return
 	}
-	o := s.Inventory.Of(after.Incarnation)
+	if before.Stored.Since != after.Stored.Since || before.Stored.Generation != after.Stored.Generation {
+		return
+	}
+	o := s.Inventory.Of(after.Incarnation).In(after.Stored.Generation)
 	o.Condemn(after.Stored.Damage().Corrupt)
 	found := o.Assess(before, after, s.After)
 	w.Faulty = w.Faulty || len(found.Faults) > 0
@@ -142,9 +145,15 @@ func (s *Survey) sweepStream(w *Sweeping, after *catalog.Stream) {
 		w.WithoutRestorePoint = append(w.WithoutRestorePoint, o.Stream)
 		return
 	}
-	if last, hasPoint := o.LastRestorePoint(); hasPoint && last.Epoch <= after.Epoch {
-		s.expire(w, o, after.Stored.First, last.From)
+	last, hasPoint := o.LastRestorePoint()
+	if !hasPoint || last.Epoch > after.Epoch {
+		return
 	}
+	if last.Generation != o.Generation && over(last.Generation, before) { // a late upload; an idle stream would keep its parts for ever
+		w.WithoutRestorePoint = append(w.WithoutRestorePoint, o.Stream)
+	}
+	s.expire(w, o, after.Stored.First, last.From)
+	s.expireGenerations(w, o, before)
 }
 
 // expire deletes what retention has released of a stream, whose parts should have the offsets from first up to next.
@@ -156,7 +165,7 @@ func (s *Survey) expire(w *Sweeping, o *Objects, first, next chunk.Offset) {
 	needed := first
 	for _, c := range slices.Concat(flawedPoints, o.RestorePoints) {
 		// A restore point holds some messages itself. They are the last copy if their part is missing.
-		lastCopy := slices.ContainsFunc(gaps, func(gap Range) bool { return max(gap.First, c.From) < min(gap.Next, c.Next) })
+		lastCopy := c.Generation == o.Generation && slices.ContainsFunc(gaps, func(gap Range) bool { return max(gap.First, c.From) < min(gap.Next, c.Next) })
 		expired := c.Place().Compare(oldest.Place()) < 0 && s.old(oldest.ClockMillis)
 		if !expired {
 			needed = min(needed, c.First)
@@ -165,7 +174,7 @@ func (s *Survey) expire(w *Sweeping, o *Objects, first, next chunk.Offset) {
 		}
 	}
 	for _, p := range slices.Concat(flawedParts, o.Parts) {
-		if p.Next <= needed {
+		if p.Next <= needed && p.Generation == o.Generation {
 			w.Delete = append(w.Delete, p.Key())
 		}
 	}
@@ -212,8 +221,10 @@ func DeletedFaults(v *Inventory, view *catalog.State) (faults []string) {
 			texts = append(texts, f.String())
 		}
 		if existsOrUndeletable(view, i) || !v.dates(o, func(clockMillis int64) bool { return isOld(clockMillis, view, view) }) {
-			for _, gap := range o.earlierGaps(math.MaxUint64, view) {
-				texts = append(texts, earlierGapText(gap))
+			for _, g := range o.named() {
+				for _, gap := range o.In(g).earlierGaps(math.MaxUint64, view) {
+					texts = append(texts, earlierGapText(gap))
+				}
 			}
 		}
 		for _, text := range texts {

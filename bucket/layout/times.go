@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -25,11 +26,13 @@ type PartID struct {
 	Next     chunk.Offset
 	Epoch    chunk.Epoch
 	Checksum uint32
+
+	Generation catalog.Generation
 }
 
 // ID returns what the part's TimeNote names.
 func (p Part) ID() PartID {
-	return PartID{Stream: p.Stream, Next: p.Next, Epoch: p.Epoch, Checksum: p.Checksum}
+	return PartID{Stream: p.Stream, Next: p.Next, Epoch: p.Epoch, Checksum: p.Checksum, Generation: p.Generation}
 }
 
 // NoteFor returns a part's note, unless a search can go by its Time. oldest is when its first chunk was stored.
@@ -42,31 +45,35 @@ func NoteFor(p Part, oldest, highest chunk.Timestamp) (_ TimeNote, needed bool) 
 
 // Key returns the note's key.
 func (n TimeNote) Key() string {
-	return fmt.Sprintf("%s%020d-%020d-%08x-%020d", TimesOf(n.Of.Stream), n.Of.Next, n.Of.Epoch, n.Of.Checksum, n.Highest)
+	return fmt.Sprintf("%s%020d-%020d-%08x-%020d", TimesIn(n.Of.Stream, n.Of.Generation), n.Of.Next, n.Of.Epoch, n.Of.Checksum, n.Highest)
 }
 
-// TimesOf returns the prefix of a stream's notes.
-func TimesOf(stream chunk.Incarnation) string { return TimesPrefix + stream.String() + "/" }
+// TimesIn is PartsIn for the parts' notes.
+func TimesIn(stream chunk.Incarnation, g catalog.Generation) string {
+	return TimesPrefix + stream.String() + "/" + generationText(g)
+}
 
 // TimesAfter is PartsAfter for the parts' notes.
-func TimesAfter(stream chunk.Incarnation, o chunk.Offset) string {
-	return fmt.Sprintf("%s%020d.", TimesOf(stream), o)
+func TimesAfter(stream chunk.Incarnation, g catalog.Generation, o chunk.Offset) string {
+	return fmt.Sprintf("%s%020d.", TimesIn(stream, g), o)
 }
 
 // ParseTimeNote reverses TimeNote.Key.
 func ParseTimeNote(key string) (TimeNote, bool) {
 	f := fieldsOf(strings.Replace(strings.TrimPrefix(key, TimesPrefix), "/", "-", 1))
-	of := PartID{Stream: chunk.Incarnation(f.hex()), Next: chunk.Offset(f.count()), Epoch: chunk.Epoch(f.count()), Checksum: uint32(f.hex())}
+	stream := chunk.Incarnation(f.hex())
+	generation, _ := f.generation()
+	of := PartID{Stream: stream, Generation: generation, Next: chunk.Offset(f.count()), Epoch: chunk.Epoch(f.count()), Checksum: uint32(f.hex())}
 	n := TimeNote{Of: of, Highest: chunk.Timestamp(f.count())}
 	return n, n.Key() == key
 }
 
-// sweepTimes deletes the notes of released offsets and of deleted streams, unless their parts stay. Any other note may
-// belong to a part that is on its way, or that may return.
+// sweepTimes deletes the notes of released offsets, of former generations and of deleted streams, unless their parts stay.
+// Any other note may belong to a part that is on its way, or that may return.
 func (s *Survey) sweepTimes(w *Sweeping) {
 	stays := map[PartID]bool{}
 	for _, i := range s.Inventory.Streams() {
-		for _, p := range s.Inventory.Of(i).Parts {
+		for _, p := range s.Inventory.Of(i).AllParts() {
 			stays[p.ID()] = true
 		}
 	}
@@ -78,8 +85,10 @@ func (s *Survey) sweepTimes(w *Sweeping) {
 	for _, n := range s.Inventory.Times {
 		stream, live := s.After.Incarnation(n.Of.Stream)
 		released := live && n.Of.Next <= stream.Stored.First
+		before, existed := s.Before.Incarnation(n.Of.Stream)
+		former := live && existed && over(n.Of.Generation, before) && n.Of.Generation != before.Stored.Generation
 		deleted := !existsOrUndeletable(s.Before, n.Of.Stream) && !existsOrUndeletable(s.After, n.Of.Stream)
-		if unused := released || deleted; unused && !stays[n.Of] {
+		if unused := released || former || deleted; unused && !stays[n.Of] {
 			w.Delete = append(w.Delete, n.Key())
 		}
 	}

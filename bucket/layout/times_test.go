@@ -18,7 +18,7 @@ func TestTimeNote(t *testing.T) {
 			t.Errorf("with %d, %s is needed: %v, and is read as %+v", highest, note.Key(), needed, parsed)
 		}
 	}
-	if note, _ := NoteFor(p, oldest, p.Time+1); note.Key() != noteKey || TimesAfter(0xab, 199) >= noteKey || TimesAfter(0xab, 200) <= noteKey {
+	if note, _ := NoteFor(p, oldest, p.Time+1); note.Key() != noteKey || TimesAfter(0xab, p.Generation, 199) >= noteKey || TimesAfter(0xab, p.Generation, 200) <= noteKey {
 		t.Errorf("a list does not find %s", note.Key())
 	}
 }

@@ -18,7 +18,8 @@ import (
 //	                                ├───────── new log ───┤
 //
 // The new log gets the messages that are in no part, and at least the last chunk. Consumers find the
-// stream's end by that chunk, and it keeps new timestamps from going back.
+// stream's end by that chunk, and it keeps new timestamps from going back. A cleaned or thinned stream is never tiered,
+// so its new log gets all messages, unless some are known to be missing.
 type Adoption struct {
 	Stored   catalog.Stored
 	LogFirst chunk.Offset
@@ -42,7 +43,7 @@ func (st *State) Adopt(ctx context.Context, p *Plan) (_ *Adoption, err error) {
 	if len(pieces) > 0 {
 		next = pieces[len(pieces)-1].Next
 	}
-	parts := a.takeParts(p, st.listing.parts(p.Stream), next)
+	parts := a.takeParts(p, p.parts(st.listing), next)
 	a.Stored.Since = st.highestEpoch(p.Stream) + 1
 	a.Stored.SetDamage(catalog.BucketDamage{Accepted: p.accepted})
 	if err := a.countTotals(ctx, p.source, parts); err != nil {
@@ -58,7 +59,9 @@ func (st *State) Adopt(ctx context.Context, p *Plan) (_ *Adoption, err error) {
 
 	a.LogFirst = a.Stored.Next
 	a.log.pieces = slices.Clone(pieces)
-	if c := end.last; c != nil && c.Next() == a.Stored.Next && c.Next() == next {
+	if staysOnDisk := !p.generation.IsZero(); staysOnDisk && len(a.Damaged) == 0 {
+		a.LogFirst = p.first
+	} else if c := end.last; c != nil && c.Next() == a.Stored.Next && c.Next() == next {
 		a.LogFirst = max(c.Start(), p.first)
 		a.log.pieces[len(pieces)-1].known = &content{Contents: a.state, chunks: []*archive.Chunk{c}}
 	}
@@ -92,8 +95,13 @@ func (a *Adoption) takeParts(p *Plan, all []piece, next chunk.Offset) (parts []p
 	stored := &a.Stored
 	stored.First = p.first
 	stored.Next = p.first
+	stored.Generation = p.generation
+	if !p.generation.IsZero() {
+		stored.Thinning.Horizon = next // unless a restore point knows better
+	}
 	if p.chosen >= 0 {
 		c := p.restorePoints[p.chosen].restorePoint
+		stored.Thinning.Horizon = c.Horizon
 		stored.Next = c.From
 		stored.RestorePoint = catalog.SavedRestorePoint{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, From: c.From}
 	}
@@ -153,7 +161,7 @@ func (a *Adoption) countTotals(ctx context.Context, source *Source, parts []piec
 func totalsFrom(chunks []*archive.Chunk, from chunk.Offset) (t catalog.Totals) {
 	for _, c := range chunks {
 		if c.Next() > from {
-			t = t.Plus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)})
+			t = t.Plus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())})
 		}
 	}
 	return t
@@ -171,6 +179,11 @@ func (a *Adoption) Scan(ctx context.Context, visit func(*archive.Chunk) error) (
 		return nil, err
 	}
 	whole := *a.state
+	if log.Horizon > 0 && a.LogFirst == a.Stored.First { // the totals are only estimates after retention
+		whole.Extent = log.Extent
+		whole.Digest = ""
+		return &whole, nil
+	}
 	offsets := uint64(log.Next - a.Stored.First)
 	whole.Extent = archive.Extent{First: a.Stored.First, Next: log.Next, Bytes: size.Bytes, GapOffsets: offsets - min(offsets, size.Messages)}
 	return &whole, nil

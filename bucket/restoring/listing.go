@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -93,6 +94,7 @@ const (
 	rankChosenRestorePoint = iota
 	rankOwn
 	rankShared
+	rankNextGeneration
 	rankFlawed
 )
 
@@ -133,13 +135,26 @@ func (p piece) checked(flaws []layout.Flaw, key func() string) piece {
 }
 
 func partsOf(o *layout.Objects, aside bool, rank int) (pieces []piece) {
-	for _, p := range withFlawed(o.Parts, o.Flawed, layout.ParsePart) {
+	for _, p := range withFlawed(o.AllParts(), o.Flawed, layout.ParsePart) {
 		one := piece{Range: layout.Range{First: p.First, Next: p.Next}, part: &p, time: p.Time, epoch: p.Epoch, aside: aside, rank: rank}
 		pieces = append(pieces, one.checked(o.Flawed, p.Key))
 	}
 	return pieces
 }
 
+func (p *piece) generation() catalog.Generation {
+	if p.part != nil {
+		return p.part.Generation
+	}
+	return p.restorePoint.Generation
+}
+
+// inGeneration returns the objects of one generation.
+func inGeneration(g catalog.Generation, objects []piece) []piece {
+	return slices.DeleteFunc(slices.Clone(objects), func(o piece) bool { return o.generation() != g })
+}
+
+// parts returns those of all generations.
 func (l *Listing) parts(stream chunk.Incarnation) []piece {
 	return partsOf(l.own.Of(stream), l.aside, rankOwn)
 }

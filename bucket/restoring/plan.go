@@ -76,6 +76,7 @@ type Plan struct {
 	bounds        Bounds
 	restorePoints []piece
 	chosen        int // index in restorePoints, or -1
+	generation    catalog.Generation
 	pieces        []piece
 	first         chunk.Offset
 	// The stream had the offsets below sure, whatever their timestamps say. A later restore point has those
@@ -120,10 +121,10 @@ func (p *Plan) RestorePointChecksum() uint32 {
 }
 
 // plan chooses a stream's objects. isNew means that the stream's first restore point can't have
-// been deleted as expired. begun is nil unless a restore is continued. The result is nil if the
-// restore point of that restore is gone.
-func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Origin) *Plan {
-	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), vouched: NoEnd, stop: NoEnd, offsetsUntil: archive.Forever}
+// been deleted as expired. stated is the generation to read if there is no restore point. begun is nil unless a restore
+// is continued. The result is nil if the restore point of that restore is gone.
+func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, stated catalog.Generation, begun *Origin) *Plan {
+	p := &Plan{Stream: stream, bounds: b, restorePoints: l.restorePoints(stream), generation: stated, vouched: NoEnd, stop: NoEnd, offsetsUntil: archive.Forever}
 	within := func(c piece) bool { return c.time <= b.Until && c.Next <= b.Before }
 	p.chosen = lastIndex(p.restorePoints, within)
 	if p.chosen < 0 && len(p.restorePoints) > 0 {
@@ -135,7 +136,10 @@ func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Or
 			return nil
 		}
 	}
-	parts := l.parts(stream)
+	if p.chosen >= 0 {
+		p.generation = p.restorePoints[p.chosen].generation()
+	}
+	parts := p.parts(l)
 	var end chunk.Offset
 	switch {
 	case p.chosen < 0:
@@ -155,6 +159,9 @@ func (l *Listing) plan(stream chunk.Incarnation, b Bounds, isNew bool, begun *Or
 	p.pieces = cover(p.candidates(l, parts), p.first, end)
 	return p
 }
+
+// parts returns those of the plan's generation.
+func (p *Plan) parts(l *Listing) []piece { return inGeneration(p.generation, l.parts(p.Stream)) }
 
 // Each of the next three methods sets the plan's basis, and returns where the wanted messages end at the latest.
 
@@ -178,6 +185,9 @@ func (p *Plan) fromEarlierRestorePoint(parts []piece) (end chunk.Offset) {
 	if p.chosen+1 < len(p.restorePoints) {
 		later := p.restorePoints[p.chosen+1].restorePoint
 		p.vouched = later.First
+		if later.Generation != p.generation {
+			p.vouched = max(later.First, later.Horizon)
+		}
 		return max(c.Next, later.Next)
 	}
 	// The stream may have lost messages that an earlier leader uploaded beyond a later one's objects.
@@ -216,22 +226,44 @@ func (p *Plan) fromLaterRestorePoint(parts []piece, isNew bool) (end chunk.Offse
 // `bucket resume` moves to aside/ the messages that the cluster has lost, and the cluster gives their offsets to
 // new ones. So a restore point from there takes no part of the main folder that is newer or longer than itself.
 func (p *Plan) candidates(l *Listing, parts []piece) []piece {
-	all := slices.Concat(parts, p.restorePoints)
 	if p.chosen < 0 {
-		return all
+		return parts
 	}
-	chosen := &all[len(parts)+p.chosen]
+	points := slices.Clone(p.restorePoints)
+	chosen := &points[p.chosen]
 	if chosen.flaw == "" {
 		chosen.rank = rankChosenRestorePoint
 	}
+	all := slices.Concat(parts, inGeneration(p.generation, points), p.ofNextGeneration(l))
 	c := chosen.restorePoint
-	for _, shared := range partsOf(l.shared.Of(p.Stream), false, rankShared) {
+	for _, shared := range inGeneration(p.generation, partsOf(l.shared.Of(p.Stream), false, rankShared)) {
 		if shared.time <= c.Time && shared.First < c.Next {
 			shared.Next = min(shared.Next, c.Next)
 			all = append(all, shared)
 		}
 	}
 	return all
+}
+
+// ofNextGeneration returns the messages between the chosen restore point and the next one, if that has another generation.
+// They begin at its horizon, because only from there on are they as they were published. The plan's own parts reach that
+// far, unless the log was thinned before the bucket got it.
+func (p *Plan) ofNextGeneration(l *Listing) (pieces []piece) {
+	if p.Basis != EarlierRestorePoint || p.chosen+1 == len(p.restorePoints) {
+		return nil
+	}
+	later := p.restorePoints[p.chosen+1]
+	if later.generation() == p.generation {
+		return nil
+	}
+	for _, o := range append(inGeneration(later.generation(), l.parts(p.Stream)), later) {
+		o.First = max(o.First, later.restorePoint.Horizon, p.sure)
+		o.rank = max(o.rank, rankNextGeneration)
+		if o.First < o.Next {
+			pieces = append(pieces, o)
+		}
+	}
+	return pieces
 }
 
 // accept lets Scan skip some ranges if it can't read them. It ends the pieces at their bounds, so that
@@ -241,7 +273,7 @@ func (p *Plan) accept(lost chunk.Holes, l *Listing) {
 		return
 	}
 	p.accepted = lost
-	all := p.candidates(l, l.parts(p.Stream))
+	all := p.candidates(l, p.parts(l))
 	at := p.first
 	end := p.pieces[len(p.pieces)-1].Next
 	p.pieces = nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -126,6 +127,7 @@ func (s *pass) add(o *piece, c *archive.Chunk) error {
 	if s.digester == nil {
 		s.digester = archive.NewDigester(min(s.first, c.BaseOffset))
 	}
+	c.Fit(s.digester.Next())
 	c.Hole = c.BaseOffset - min(c.BaseOffset, s.digester.Next()) // a plan may begin inside an offset gap, or cross one that no chunk shows
 	if err := s.digester.Add(c); err != nil {
 		return o.damage("does not continue the earlier messages: " + err.Error())
@@ -210,11 +212,27 @@ func (p *Plan) StartOfLast(ctx context.Context, n uint64) (message, itsChunk chu
 			if one.Next() <= o.First || one.BaseOffset >= o.Next || p.isLate(one) {
 				continue
 			}
-			if uint64(one.Records) >= n {
-				return one.Next() - chunk.Offset(n), one.BaseOffset, nil
+			if uint64(one.Messages()) >= n {
+				message, err := offsetFromEnd(&one.Content, n)
+				return message, one.BaseOffset, err
 			}
-			n -= uint64(one.Records)
+			n -= uint64(one.Messages())
 		}
 	}
 	return p.first, p.first, nil
+}
+
+// offsetFromEnd returns where the last n messages of a chunk begin.
+func offsetFromEnd(c *chunk.Content, n uint64) (at chunk.Offset, _ error) {
+	if !c.Thinned() || n == 0 {
+		return c.Next() - chunk.Offset(n), nil
+	}
+	before := int64(c.Messages()) - int64(n)
+	err := packed.Keys(c, func(m *packed.Message) {
+		if before >= 0 {
+			at = m.Offset + chunk.Offset(before)
+		}
+		before -= int64(m.Count)
+	})
+	return at, err
 }

@@ -58,6 +58,11 @@ type Source struct {
 	timeout time.Duration
 }
 
+// NewSource returns one cluster's folder in a store. timeout is how long a failed request is repeated.
+func NewSource(folder objects.Store, url, cluster string, timeout time.Duration) *Source {
+	return &Source{URL: url, Cluster: cluster, folder: folder, timeout: timeout}
+}
+
 // Find returns the folders at a URL, which may end in /CLUSTER or /CLUSTER/aside. It does not
 // repeat its first requests, so a wrong address fails at once.
 func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Source, error) {
@@ -81,7 +86,7 @@ func Find(ctx context.Context, c objects.Config, timeout time.Duration) ([]*Sour
 	}
 	var sources []*Source
 	for _, name := range names {
-		s := &Source{URL: location.String() + "/" + name, Cluster: name, folder: objects.Within(client, name), timeout: timeout}
+		s := NewSource(objects.Within(client, name), location.String()+"/"+name, name, timeout)
 		if err := s.glance(ctx); err != nil {
 			return nil, err
 		}

@@ -335,11 +335,11 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	}
 	oldest, existed := st.existed[[2]string{stream.VHost, stream.Name}]
 	isNew := st.existed != nil && (!existed || oldest != 0 && oldest != i)
-	p := l.plan(i, st.query.Bounds, isNew, st.begun(i))
+	p := l.plan(i, st.query.Bounds, isNew, st.claim.Streams[i].Generation, st.begun(i))
 	switch {
 	case p == nil:
 		return nil, ErrRestorePointGone
-	case p.chosen < 0 && len(l.parts(i)) == 0:
+	case p.chosen < 0 && len(p.parts(l)) == 0:
 		return nil, nil
 	}
 	p.accept(st.claim.Lost[i], l)

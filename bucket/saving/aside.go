@@ -72,7 +72,7 @@ func findAside(ctx context.Context, folder objects.Store, s *catalog.Stream, o *
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range slices.Backward(listed.Of(o.Stream).Parts) {
+	for _, p := range slices.Backward(listed.Of(o.Stream).In(o.Generation).Parts) {
 		// A part before one that returns is tried even without a gap, because the other cluster may have filled that.
 		successor, precedes := layout.Holder(found, p.Next)
 		store := aside

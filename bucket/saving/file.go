@@ -57,8 +57,8 @@ func (f *file) add(c *archive.Chunk) error {
 	return nil
 }
 
-// fill reads the chunks that follow a part, until the file is full or reaches an offset.
-func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, error) {
+// fill reads the chunks that follow a part, until the file is full or reaches an offset. admit may refuse each.
+func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int, admit func(*Chunk) error) (*file, error) {
 	f := newFile(after)
 	if after.Next == to {
 		return f, nil
@@ -67,7 +67,14 @@ func fill(log Log, after layout.Part, to chunk.Offset, fullBytes int) (*file, er
 		if err != nil {
 			return nil, fmt.Errorf("read offset %d: %w", f.part.Next, err)
 		}
-		if c.Start() != f.part.Next || c.Next() > to {
+		c.Fit(f.part.Next)
+		if c.Start() != f.part.Next {
+			break
+		}
+		if err := admit(c); err != nil {
+			return nil, err
+		}
+		if c.Next() > to {
 			break
 		}
 		if large := f.buffer.Len()+c.Size() > fullBytes/remainderShare; large && f.buffer.Cap() < fullBytes {
@@ -101,12 +108,12 @@ func (c *Config) putPart(f *file, data []byte, put func(key string, data []byte)
 func (f *file) empty() bool { return f.part.First == f.part.Next }
 
 func totalsOf(c *archive.Chunk) catalog.Totals {
-	return catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Records)}
+	return catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())}
 }
 
 // finish ends a file, and returns its bytes.
 func finish(writer *archive.Writer, buffer *bytes.Buffer, end *archive.Batch) ([]byte, error) {
-	contents, err := writer.Finish(end)
+	contents, err := writer.FinishPart(end)
 	if err != nil {
 		return nil, err
 	}
@@ -172,7 +179,11 @@ func compareWith(log Log, point *RestorePoint, probes []chunk.Offset) (*layout.L
 			if err != nil || c.Start() <= o { // a later start means that retention has taken the offset
 				failed = err
 			}
-			if failed == nil && c.Start() == o {
+			switch {
+			case failed != nil:
+			case c.Thinned():
+				l.Thinned = max(l.Thinned, o+1)
+			case c.Start() == o:
 				l.Digests[o] = c.Before
 			}
 			break

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,8 @@ const (
 	SaveTimeout = 10 * time.Second
 	// expiriesMax bounds the streams whose first offset one metadata command raises.
 	expiriesMax = 1000
+	// renewalsReported rounds for a new generation must fail in a row before the node reports that.
+	renewalsReported = 5
 )
 
 // queue decides when each stream that this node leads is saved. Its goroutine owns all jobs.
@@ -44,7 +47,8 @@ type queue struct {
 	buffers chan struct{}
 	flushes chan flush
 	report  atomic.Pointer[Report]
-	failure failure
+
+	failure, renewalFailure failure
 
 	group    sync.WaitGroup
 	jobs     map[chunk.Incarnation]*job
@@ -63,7 +67,8 @@ type job struct {
 	stream   *catalog.Stream
 	terms    uint64
 	progress Progress
-	seen     bool // by the present scan
+	cleaning layout.Cleaning // zero unless the stream's log may be thinned
+	seen     bool            // by the present scan
 
 	saved        mark      // what the bucket has
 	unsavedSince time.Time // since when the job's mark differs from saved, or zero
@@ -81,9 +86,26 @@ type job struct {
 	warned           uint64         // a hash of the limits whose deletion of unsaved messages was logged since the last restore point, or 0
 	waiters          []chan<- error // calls of Flush that wait for the next round
 	running          bool
-	failures         int
-	retryAt          time.Time
-	err              error
+	backoff
+
+	// The rounds for a new generation back off by themselves, unless the stream is stuck, so that they hold up no others.
+	renewedLast bool
+	renewal     backoff
+}
+
+// backoff delays the next round after a failure.
+type backoff struct {
+	failures int
+	retryAt  time.Time
+	err      error
+}
+
+func (b *backoff) note(c *Config, err error, now time.Time) {
+	if err == nil {
+		*b = backoff{}
+		return
+	}
+	*b = backoff{failures: b.failures + 1, retryAt: now.Add(min(c.tick()<<min(b.failures, 8), c.Interval)), err: err}
 }
 
 // mark changes whenever a new restore point might differ from the last one.
@@ -105,6 +127,7 @@ type finishedRound struct {
 	mark     mark
 	bytes    uint64
 	budgeted bool
+	optional bool
 	waiters  []chan<- error
 }
 
@@ -177,7 +200,12 @@ func (q *queue) scan(ctx context.Context) {
 		report.SavedBytes += s.Stored.Held().Bytes
 		if j.expires(now, barred) && len(expiries) < expiriesMax {
 			q.warnOfLoss(j, barred)
-			expiries = append(expiries, expiry{s, j.log, j.progress.Expired})
+			expiries = append(expiries, expiry{stream: s, log: j.log, first: j.progress.Expired})
+		} else if evicted := j.evicted(); evicted != s.Stored.Evicted && view.Agreed() >= catalog.Release011 && len(expiries) < expiriesMax {
+			expiries = append(expiries, expiry{stream: s, evicted: &evicted})
+		}
+		if j.renewal.failures >= renewalsReported {
+			report.Upkeep = fmt.Errorf("stream %q keeps its replaced messages in the bucket, because uploading it again fails: %w", s.Name, j.renewal.err)
 		}
 		if !j.unsavedSince.IsZero() {
 			report.Unsaved = append(report.Unsaved, Unsaved{s.Incarnation, now.Sub(j.unsavedSince), j.obstacle(barred)})
@@ -209,17 +237,21 @@ func (q *queue) scan(ctx context.Context) {
 }
 
 // expiry is a start in the log to which a stream's limits want to raise Stored.First, its first
-// offset in the catalog.
+// offset in the catalog. If evicted is set, it only corrects Stored.Evicted.
 type expiry struct {
-	stream *catalog.Stream
-	log    Log
-	first  chunk.Offset
+	stream  *catalog.Stream
+	log     Log
+	first   chunk.Offset
+	evicted *bool
 }
 
 func (q *queue) expire(ctx context.Context, expiries []expiry) {
 	steps := make([]catalog.StoreStep, len(expiries))
 	for i, e := range expiries {
-		steps[i] = catalog.StoreStep{Stream: e.stream.Incarnation, Epoch: e.stream.Epoch, First: e.first, Dropped: e.log.Totals(&e.stream.Stored, e.first)}
+		steps[i] = catalog.StoreStep{Stream: e.stream.Incarnation, Epoch: e.stream.Epoch, Generation: e.stream.Stored.Generation, First: e.first, Evicted: e.evicted}
+		if e.evicted == nil {
+			steps[i].Dropped = e.log.Totals(&e.stream.Stored, e.first)
+		}
 	}
 	_ = q.config.do(ctx, &catalog.StoreStreams{Streams: steps}) // the next scan repeats it
 }
@@ -253,6 +285,9 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 		j.terms = termsOf(q.config, s)
 	}
 	j.progress = progress
+	if s.StaysOnDisk() {
+		j.cleaning = log.Cleaning()
+	}
 	if !j.dirty() {
 		j.unsavedSince = time.Time{}
 		if !s.Restoring() {
@@ -265,6 +300,20 @@ func (q *queue) refresh(s *catalog.Stream, now time.Time) *job {
 }
 
 func (j *job) mark() mark { return mark{j.progress.Changes, j.terms, j.stream.Stored.First} }
+
+// evicted reports whether only the bucket has the stream's first messages.
+func (j *job) evicted() bool {
+	stored := &j.stream.Stored
+	return stored.First < min(stored.Next, j.progress.First)
+}
+
+// partsUntil returns how far the parts must reach before the cleaner may go on, or 0.
+func (j *job) partsUntil() chunk.Offset {
+	if s := j.stream; !s.Cleaned() || s.Restoring() || s.Tiered() {
+		return 0
+	}
+	return j.cleaning.UnitStart
+}
 
 // dirty reports whether the stream may need a restore point. An incomplete restore gets none.
 func (j *job) dirty() bool {
@@ -328,19 +377,40 @@ func (j *job) answer(err error) {
 // plan is the next round of a job.
 type plan struct {
 	due, budgeted, withRestorePoint bool
-	partsMax                        int
+	// renews means that the round is for a new generation, and optional that the present one can still grow.
+	renews, optional bool
+	partsMax         int
 }
 
+// plan lets the rounds for a new generation take turns with the others, so that neither starves.
 func (q *queue) plan(j *job, now time.Time) plan {
 	if j.running || j.stream.Stored.Halt != "" || now.Before(j.retryAt) {
 		return plan{}
 	}
+	renews := j.whyRenew(q.config, j.stream, &j.cleaning) != ""
+	if j.stuck(&j.stream.Stored) {
+		return plan{due: renews, renews: true, partsMax: roundPartsMax}
+	}
+	if !renews {
+		j.renewal = backoff{}
+	}
+	p := q.planSaving(j, now)
+	yields := p.due && (j.renewedLast || len(j.waiters) > 0 || !j.doomed.IsZero())
+	if !renews || yields || now.Before(j.renewal.retryAt) {
+		return p
+	}
+	return plan{due: true, renews: true, optional: true, partsMax: roundPartsMax}
+}
+
+// planSaving returns the next round for the present generation.
+func (q *queue) planSaving(j *job, now time.Time) plan {
+	cleanerWaits := j.stream.Stored.Next < j.partsUntil()
 	full := int(min((int64(j.progress.Bytes)-j.bytesInParts)/int64(q.config.PartBytes), roundPartsMax))
 	urgent := j.dirty() && (len(j.waiters) > 0 || !j.doomed.IsZero())
 	switch pointDue := j.dirty() && now.Sub(j.restorePointAt) >= q.config.Interval; {
 	case pointDue || urgent:
-		return plan{due: true, budgeted: !urgent && !j.exemptFromBudget && !j.hasBacklog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
-	case j.hasBacklog:
+		return plan{due: true, budgeted: !urgent && !cleanerWaits && !j.exemptFromBudget && !j.hasBacklog && full <= 0, withRestorePoint: true, partsMax: roundPartsMax}
+	case j.hasBacklog || cleanerWaits:
 		return plan{due: true, partsMax: roundPartsMax}
 	}
 	return plan{due: full > 0, partsMax: full}
@@ -389,9 +459,16 @@ func (q *queue) dispatch(ctx context.Context) {
 }
 
 func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
-	r := &round{config: q.config, lease: q.lease, buffers: q.buffers, epochState: j.epochState, partsMax: p.partsMax, withRestorePoint: p.withRestorePoint}
-	e := finishedRound{j, r, now, j.mark(), j.progress.Bytes, p.budgeted, j.waiters}
-	j.waiters = nil
+	r := &round{
+		config: q.config, lease: q.lease, buffers: q.buffers, epochState: j.epochState,
+		partsMax: p.partsMax, withRestorePoint: p.withRestorePoint, partsUntil: j.partsUntil(), renews: p.renews,
+	}
+	e := finishedRound{job: j, round: r, began: now, mark: j.mark(), bytes: j.progress.Bytes, budgeted: p.budgeted, optional: p.optional}
+	if !p.optional {
+		e.waiters = j.waiters
+		j.waiters = nil
+	}
+	j.renewedLast = p.renews
 	j.running = true
 	q.running++
 	if p.budgeted {
@@ -410,6 +487,10 @@ func (q *queue) finish(ctx context.Context, e *finishedRound) {
 	now := time.Now()
 	j.running = false
 	q.running--
+	if e.optional && !r.saved {
+		q.finishRenewal(ctx, j, r.err, now)
+		return
+	}
 	if errors.Is(r.err, errAgain) {
 		r.err = nil // it has not failed, but has learnt nothing about a backlog either
 	} else if r.err == nil {
@@ -433,6 +514,20 @@ func (q *queue) finish(ctx context.Context, e *finishedRound) {
 	}
 	j.err = r.err
 	q.reschedule(j, now)
+}
+
+// finishRenewal is finish for a round that has left the present generation as it was.
+func (q *queue) finishRenewal(ctx context.Context, j *job, err error, now time.Time) {
+	if errors.Is(err, errAgain) {
+		err = nil
+	}
+	if expected := errors.Is(err, errMoved) || errors.Is(err, ErrStarting) || errors.Is(err, errCopying); !expected {
+		q.renewalFailure.set(ctx, q.config.Logger, "uploading a new generation", err)
+	}
+	j.renewal.note(q.config, err, now)
+	if s, exists := q.config.Metadata.View().Incarnation(j.incarnation); exists && q.refresh(s, now) == j {
+		q.due = append(q.due, j)
+	}
 }
 
 // noteParts moves bytesInParts past the parts of a round.
@@ -482,8 +577,7 @@ func (j *job) settleWaiters(e *finishedRound) {
 // at once for waiters or a backlog. Any other round is left to scan.
 func (q *queue) reschedule(j *job, now time.Time) {
 	if j.err != nil && len(j.waiters) == 0 {
-		j.retryAt = now.Add(min(q.config.tick()<<min(j.failures, 8), q.config.Interval))
-		j.failures++
+		j.note(q.config, j.err, now)
 		return
 	}
 	j.failures = 0

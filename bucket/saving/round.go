@@ -34,6 +34,10 @@ type round struct {
 	// partsMax full parts are uploaded. Without withRestorePoint, the remainder waits.
 	partsMax         int
 	withRestorePoint bool
+	// partsUntil is how far the parts must reach, however small the last one is.
+	partsUntil chunk.Offset
+	// renews means that the round is for a new generation; see generation.go.
+	renews bool
 
 	bucket       *catalog.Bucket
 	stream       *catalog.Stream
@@ -49,8 +53,12 @@ type epochState struct {
 	log         Log
 
 	matchesLog          bool  // the bucket agrees with the log
-	clock               int64 // of the last restore point
+	clock               int64 // of the last restore point or generation
 	mayHaveUnknownPoint bool  // the bucket may have a restore point that the catalog does not know
+
+	next      *generation         // the one that is being uploaded, or nil
+	thinnedIn *catalog.Generation // the one that has met a thinned chunk, or nil
+	overtaken bool                // the last attempt at a generation has missed a tombstone
 }
 
 // outcome is what a round tells the queue.
@@ -74,21 +82,31 @@ func (r *round) run(ctx context.Context) error {
 		return err
 	}
 	stored := &r.stream.Stored
-	saved := catalog.SavedRestorePoint{Epoch: r.epoch, Time: max(r.restorePoint.Time, 0), Next: r.restorePoint.Next, Terms: termsOf(r.config, r.stream)}
-	saved.Sum = sumOf(r.restorePoint, stored.First, saved.Terms)
-	if saved.Sum == stored.RestorePoint.Sum && !r.mayHaveUnknownPoint && !r.evictionWaits(stored.Next) {
+	switch {
+	case r.renews:
+		return r.renew(ctx)
+	case r.stuck(stored):
+		return errAgain
+	}
+	saved := r.describePoint()
+	if saved.Sum == stored.RestorePoint.Sum && !r.mayHaveUnknownPoint && !r.needsParts(stored.Next) {
 		r.saved = true
 		return nil
 	}
 	if err := r.compare(ctx); err != nil {
 		return err
 	}
-	step := catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch}
-	remainder, err := r.putParts(ctx, &step.Parts)
+	step := catalog.StoreStep{Stream: r.incarnation, Epoch: r.epoch, Generation: stored.Generation}
+	last := layout.Part{Stream: r.incarnation, Generation: stored.Generation, Next: stored.Next, Totals: stored.Totals, Epoch: r.epoch}
+	remainder, err := r.putParts(ctx, last, &step.Parts)
+	if errors.Is(err, errThinned) {
+		r.thinnedIn = new(stored.Generation)
+		err = errAgain
+	}
 	if err == nil && remainder != nil && r.withRestorePoint {
 		saved.From = remainder.part.First
 		saved.Remainder = remainder.part.Totals.Minus(cmp.Or(step.Parts.Totals, stored.Totals))
-		if err = r.putRestorePoint(ctx, remainder, &saved); err == nil {
+		if err = r.putRestorePoint(ctx, remainder, stored.Thinning.Horizon, &saved); err == nil {
 			step.RestorePoint = saved
 		}
 	}
@@ -102,6 +120,13 @@ func (r *round) run(ctx context.Context) error {
 	r.saved = step.RestorePoint.Epoch != 0
 	r.mayHaveUnknownPoint = r.mayHaveUnknownPoint && !r.saved
 	return err
+}
+
+// describePoint returns the catalog's record of the round's restore point, as far as it is known before the uploads.
+func (r *round) describePoint() catalog.SavedRestorePoint {
+	saved := catalog.SavedRestorePoint{Epoch: r.epoch, Time: max(r.restorePoint.Time, 0), Next: r.restorePoint.Next, Terms: termsOf(r.config, r.stream)}
+	saved.Sum = sumOf(r.restorePoint, r.stream.Stored.First, saved.Terms)
+	return saved
 }
 
 func (r *round) record(ctx context.Context, step catalog.StoreStep) error {
@@ -160,7 +185,8 @@ func (s *Service) StartOf(ctx context.Context, stream *catalog.Stream, logFirst 
 
 func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
 	i := stream.Incarnation
-	step := catalog.StoreStep{Stream: i, Epoch: stream.Epoch}
+	g := stream.Stored.Generation
+	step := catalog.StoreStep{Stream: i, Epoch: stream.Epoch, Generation: g}
 	b, err := l.fresh()
 	if err == nil {
 		b, err = l.permit(ctx, b.Cluster)
@@ -168,8 +194,8 @@ func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, l
 	if err != nil {
 		return step, err
 	}
-	for o, err := range c.folder(b).List(ctx, layout.PartsOf(i), layout.PartsAfter(i, stream.Stored.Next), 1) {
-		if p, ours := layout.ParsePart(o.Key); err != nil || ours && p.First < logFirst {
+	for o, err := range c.folder(b).List(ctx, layout.PartsIn(i, g), layout.PartsAfter(i, g, stream.Stored.Next), 1) {
+		if p, ours := layout.ParsePart(o.Key); err != nil || ours && p.Generation == g && p.First < logFirst {
 			step.Halt = "the bucket has parts before the log's start that the cluster does not know"
 			return step, err
 		}
@@ -214,14 +240,16 @@ func (r *round) compare(ctx context.Context) error {
 	if err := list(ctx, folder, &later, layout.RestorePointsOf(i), layout.RestorePointsFrom(i, stored.RestorePoint)); err != nil {
 		return err
 	}
-	if err := list(ctx, folder, &later, layout.PartsOf(i), layout.PartsAfter(i, stored.Next)); err != nil {
+	if err := list(ctx, folder, &later, layout.PartsIn(i, stored.Generation), layout.PartsAfter(i, stored.Generation, stored.Next)); err != nil {
 		return err
 	}
-	log, err := r.digests(later.Of(i))
+	o := later.Of(i).In(stored.Generation)
+	o.OtherParts = nil // abandoned generations follow the first one's keys
+	log, err := r.digests(o)
 	if err != nil {
 		return err
 	}
-	if why := later.Of(i).Differs(r.stream, log); why != "" {
+	if why := o.Differs(r.stream, log); why != "" {
 		return r.halt(ctx, why)
 	}
 	r.matchesLog = true
@@ -235,13 +263,12 @@ type upload struct {
 	done chan error
 }
 
-// putParts uploads parts, and says in stored how far they reach without a gap. It returns the messages
+// putParts uploads the parts that follow last, and says in stored how far they reach without a gap. It returns the messages
 // after them, or nil if the round ends before those.
-func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remainder *file, err error) {
+func (r *round) putParts(ctx context.Context, last layout.Part, stored *catalog.NewParts) (remainder *file, err error) {
 	var uploads []upload
 	var failed atomic.Bool
-	from := &r.stream.Stored
-	last := layout.Part{Stream: r.incarnation, Next: from.Next, Totals: from.Totals, Epoch: r.epoch}
+	from := last.Next
 	for err == nil && remainder == nil && !failed.Load() && (len(uploads) < r.partsMax || last.Next == r.restorePoint.Next) {
 		var u upload
 		if u, remainder, err = r.nextPart(ctx, last, &failed); u.done != nil {
@@ -252,7 +279,7 @@ func (r *round) putParts(ctx context.Context, stored *catalog.NewParts) (remaind
 	var gap error
 	for _, u := range uploads {
 		if gap = cmp.Or(gap, <-u.done); gap == nil {
-			*stored = catalog.NewParts{From: from.Next, Next: u.part.Next, Digest: u.part.Digest, Totals: u.part.Totals}
+			*stored = catalog.NewParts{From: from, Next: u.part.Next, Digest: u.part.Digest, Totals: u.part.Totals}
 			r.addedBytes += u.data
 		}
 	}
@@ -276,8 +303,12 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 		}
 	}()
 	fullBytes := r.config.PartBytes
-	f, err := fill(r.log, last, r.restorePoint.Next, fullBytes)
-	salvages := errors.Is(err, segstore.ErrDamaged) && last.Next < r.stream.Stored.RestorePoint.Next
+	admit := admitPublished
+	if r.renews {
+		admit = r.next.admit
+	}
+	f, err := fill(r.log, last, r.restorePoint.Next, fullBytes, admit)
+	salvages := errors.Is(err, segstore.ErrDamaged) && !r.renews && last.Next < r.stream.Stored.RestorePoint.Next
 	if salvages {
 		f, err = r.salvage(ctx, last, err)
 	}
@@ -292,7 +323,7 @@ func (r *round) nextPart(ctx context.Context, last layout.Part, failed *atomic.B
 	case f.buffer.Len() >= fullBytes:
 		r.fullUploads++
 	case r.withRestorePoint && (f.buffer.Len() >= fullBytes/remainderShare || r.restorePoint.Time-f.oldest >= remainderAgeMax),
-		r.evictionWaits(last.Next), salvages:
+		r.needsParts(last.Next), salvages:
 		r.smallUploads++
 	default:
 		return u, f, nil
@@ -325,9 +356,13 @@ func (r *round) recordPacked(ctx context.Context) error {
 	return err
 }
 
-// evictionWaits reports whether a filling disk or a damaged log needs parts beyond an offset.
-func (r *round) evictionWaits(partsEnd chunk.Offset) bool {
-	return partsEnd < r.log.Progress().Evicting
+// needsParts reports whether a filling disk, a damaged log or the cleaner needs parts beyond an offset. A new generation
+// needs all, once it has every key, so that no restore point has a thinned chunk.
+func (r *round) needsParts(partsEnd chunk.Offset) bool {
+	if r.renews {
+		return r.next.cleaned.Consistent(r.restorePoint.Next)
+	}
+	return partsEnd < max(r.partsUntil, r.log.Progress().Evicting)
 }
 
 func (r *round) put(ctx context.Context, key string, data []byte) error {
@@ -348,7 +383,7 @@ func (r *round) description() *archive.Description {
 	return d
 }
 
-func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *catalog.SavedRestorePoint) error {
+func (r *round) putRestorePoint(ctx context.Context, remainder *file, horizon chunk.Offset, saved *catalog.SavedRestorePoint) error {
 	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
 	end.Description.Gaps = r.restorePoint.Gaps
 	end.Description.Checkpoint = r.restorePoint.Checkpoint
@@ -368,6 +403,7 @@ func (r *round) putRestorePoint(ctx context.Context, remainder *file, saved *cat
 	key := layout.RestorePoint{
 		Stream: r.incarnation, Epoch: r.epoch, ClockMillis: r.clock, Time: saved.Time,
 		First: r.stream.Stored.First, From: remainder.part.First, Next: r.restorePoint.Next, Digest: r.restorePoint.Digest, Seal: sealOf(data),
+		Generation: remainder.part.Generation, Horizon: horizon,
 	}.Key()
 	return r.config.folder(b).Put(ctx, key, data)
 }

@@ -421,7 +421,7 @@ func TestFindClaim_blamesOnlyAWrongStore(t *testing.T) {
 }
 
 func FuzzStatement(f *testing.F) {
-	f.Add((&Statement{Node: "n1", Time: 5, Streams: map[chunk.Incarnation]UploadStatus{7: {1, 2, 3, 4, 5}}}).Encode())
+	f.Add((&Statement{Node: "n1", Time: 5, Streams: map[chunk.Incarnation]UploadStatus{7: {1, 2, 3, 4, 5, catalog.Generation{Epoch: 1, ClockMillis: 1}}}}).Encode())
 	f.Fuzz(func(t *testing.T, input []byte) {
 		var packed bytes.Buffer
 		w := gzip.NewWriter(&packed)

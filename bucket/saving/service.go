@@ -2,7 +2,7 @@
 // of continuous backup and tiered storage.
 //
 // Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
-// round.go does it). On the metadata's leader it also renews the claim, which is the cluster's lease
+// round.go does it, and generation.go uploads a cleaned log again). On the metadata's leader it also renews the claim, which is the cluster's lease
 // on its folder (claim_renew.go, statement.go), writes manifests of the definitions, and sweeps
 // expired objects away (upkeep.go). resume.go ends a halt, which stops uploads when the bucket
 // contradicts the cluster. Package layout makes the decisions.
@@ -15,7 +15,8 @@
 //   - The catalog records a part or a restore point only after the store has acknowledged it (for S3, see objects.Proving).
 //   - A restore point is written only after the parts that it needs.
 //   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves, and for the mark of a take-over.
-//   - Only the sweep deletes data, and only what retention, a trim or a deletion has released.
+//   - Only the sweep deletes data, and only what retention, a trim, a deletion or a new generation has released.
+//   - A thinned chunk is uploaded only for a new generation, which has every key before it gets a restore point.
 //   - Missing or corrupt objects are recorded (damage.go), and stop no upload.
 //   - Damage in the log stops no upload if the bucket has those messages (salvage.go).
 //   - No replica waits for the bucket.
@@ -33,6 +34,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
@@ -60,6 +62,10 @@ type Log interface {
 	Read(from chunk.Offset) iter.Seq2[*Chunk, error]
 	// Totals returns the running totals at the start of a local segment. It may read from the disk.
 	Totals(stored *catalog.Stored, at chunk.Offset) catalog.Totals
+	// Cleaning never waits, but takes longer than Progress.
+	Cleaning() layout.Cleaning
+	// PauseCleaner keeps the log as it is until resume. Pauses may overlap.
+	PauseCleaner(ctx context.Context) (resume func())
 }
 
 // Progress tells whether a log needs attention.
@@ -73,6 +79,8 @@ type Progress struct {
 	Expired chunk.Offset
 	// Evicting is how far the parts must reach for an eviction, or to stand in for damage, or 0. Even a small remainder below it becomes a part.
 	Evicting chunk.Offset
+	// First is where the log starts.
+	First chunk.Offset
 }
 
 // RestorePoint is a consistent state of a log.
@@ -251,7 +259,7 @@ type Report struct {
 	SavedBytes uint64
 	// UnsavedMax is the longest time for which a stream should be unsaved.
 	UnsavedMax time.Duration
-	// Upkeep is the present failure of the claim, the manifests or the sweep, if any.
+	// Upkeep is the present failure of the claim, the manifests, the sweep or a new generation, if any.
 	Upkeep error
 
 	lags []Lag
@@ -279,7 +287,7 @@ func (s *Service) Report() Report {
 	case b != nil && s.config.leads() && !b.Started():
 		r.Upkeep = s.claimer.failure.lasting(0)
 	case b != nil && s.config.leads() && b.Halt == "":
-		r.Upkeep = cmp.Or(s.claimer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0))
+		r.Upkeep = cmp.Or(s.claimer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0), r.Upkeep)
 	}
 	return r
 }

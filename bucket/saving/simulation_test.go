@@ -16,6 +16,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/integration/tables"
 	"github.com/millrace/millrace/internal/scaletest"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -30,6 +31,8 @@ var (
 // TestSimulation checks the invariants of ../FORMAT.md while requests fail, hang, arrive late and lose
 // their answers, and a gateway drops uploads. Leaders change, nodes are cut off, clocks are wrong by months, logs lose their ends,
 // and a copy of the cluster starts. In the end the bucket must have all streams, and nothing else.
+//
+// Each seed runs again with compact topics, whose replicas clean at their own times. Every restore must then have the table of its time.
 func TestSimulation(t *testing.T) {
 	t.Parallel()
 	var failed atomic.Bool
@@ -44,6 +47,12 @@ func TestSimulation(t *testing.T) {
 			}
 			defer func() { failed.CompareAndSwap(false, t.Failed()) }()
 			synctest.Test(t, func(t *testing.T) { newSimulation(t, uint64(seed)).run() })
+			synctest.Test(t, func(t *testing.T) {
+				s := newSimulation(t, uint64(seed))
+				s.tables = true
+				s.skew = 0 // a restore goes by the nodes' clocks
+				s.run()
+			})
 		})
 	}
 }
@@ -59,6 +68,7 @@ type simulation struct {
 	sent    map[string]time.Time
 	deleted map[chunk.Incarnation]time.Time
 	streams int
+	tables  bool // the streams are cleaned
 }
 
 func newSimulation(t *testing.T, seed uint64) *simulation {
@@ -103,6 +113,11 @@ func (s *simulation) set(change func()) {
 
 func (s *simulation) create() {
 	s.streams++
+	if s.tables {
+		m := s.owner.createTable(fmt.Sprint("s", s.streams), chunk.Incarnation(s.streams), nodeIDs[s.random.IntN(3)], "60000")
+		s.set(func() { m.outruns = s.streams%3 == 0 })
+		return
+	}
 	m := s.owner.create(fmt.Sprint("s", s.streams), chunk.Incarnation(s.streams), nodeIDs[s.random.IntN(3)])
 	s.set(func() {
 		m.keep = s.random.IntN(3) * 30
@@ -121,12 +136,17 @@ func (s *simulation) work(d time.Duration) {
 		c := s.owner
 		m := c.logs[s.pick().Incarnation]
 		for range s.random.IntN(4) * s.random.IntN(4) {
-			c.publish(m, []int{10, 10, 600, 4000}[s.random.IntN(4)])
+			s.publish(m, []int{10, 10, 600, 4000}[s.random.IntN(4)])
 		}
 		s.set(func() {
 			m.offset = m.next()
 			m.changes++
 		})
+		if s.tables {
+			s.set(s.cleanAndRestore)
+			c.pass(time.Second)
+			continue
+		}
 		c.pass(time.Second)
 		if s.random.IntN(20) == 0 {
 			s.set(func() { s.checkReading(s.pickLocked()) })
@@ -134,6 +154,24 @@ func (s *simulation) work(d time.Duration) {
 		if len(c.nodes) > 0 && s.random.IntN(10) == 0 {
 			s.startConsumer(c.nodes[s.random.IntN(3)], s.pick())
 		}
+	}
+}
+
+func (s *simulation) publish(m *model, bytes int) {
+	if s.tables {
+		s.owner.putRandom(m, 30, bytes)
+	} else {
+		s.owner.publish(m, bytes)
+	}
+}
+
+// cleanAndRestore runs a round on some replica, and now and then restores a recent moment. It needs the lock.
+func (s *simulation) cleanAndRestore() {
+	c := s.owner
+	stream := s.pickLocked()
+	c.clean(stream, nodeIDs[s.random.IntN(3)])
+	if _, diverged := s.diverged[stream.Incarnation]; !diverged && stream.Saved() && s.random.IntN(10) == 0 {
+		c.checkRestore(stream.Incarnation, now()-chunk.Timestamp(s.random.Int64N(s.settings.KeepDeleted.Milliseconds())))
 	}
 }
 
@@ -220,14 +258,18 @@ func (s *simulation) reconnect() {
 func (s *simulation) loseEnd(stream *catalog.Stream) {
 	s.set(func() {
 		m := s.owner.logs[stream.Incarnation]
-		m.chunks = slices.Clone(m.chunks[:max(m.start, len(m.chunks)-1-s.random.IntN(6))])
+		kept := max(m.start, len(m.chunks)-1-s.random.IntN(6))
+		for _, id := range nodeIDs {
+			kept = max(kept, m.horizonOf(id)) // a recovery refuses a log that ends before its horizon
+		}
+		m.chunks = slices.Clone(m.chunks[:kept])
 		s.owner.electLocked(stream.Incarnation, "n1")
 		now, _ := s.owner.state.Incarnation(stream.Incarnation)
 		s.diverged[stream.Incarnation] = now.Epoch
 		m.recovered = now.Epoch
 	})
 	for range 8 * s.random.IntN(2) { // the log is then as long as before, and only its digests differ
-		s.owner.publish(s.owner.logs[stream.Incarnation], 600)
+		s.publish(s.owner.logs[stream.Incarnation], 600)
 	}
 }
 
@@ -343,7 +385,10 @@ func (s *simulation) checkClaim(claim catalog.Claim) {
 		if _, diverged := s.diverged[i]; diverged || stated.Complete == 0 || stated.Epoch == 0 {
 			continue
 		}
-		complete := now + (stated.Complete-now+s.skew*3/2)%s.skew - s.skew/2 // in true time
+		complete := stated.Complete
+		if s.skew > 0 {
+			complete = now + (stated.Complete-now+s.skew*3/2)%s.skew - s.skew/2 // in true time
+		}
 		chunks := s.owner.logs[i].chunks
 		if at := int(stated.Next / 2); at < len(chunks) && chunks[at].Timestamp < complete {
 			s.t.Errorf("invariant 6: a claim says %+v of stream %s, which had more messages by then", stated, i)
@@ -376,10 +421,11 @@ func (s *simulation) checkDeletedPart(part layout.Part) {
 	o := v.Of(part.Stream)
 	stream, live := s.owner.state.Incarnation(part.Stream)
 	last, _ := o.LastRestorePoint() // the stream may have been deleted since the sweep began
-	needed := live && part.Next > stream.Stored.First || !live && part.Next > last.First
+	present := live && part.Generation == stream.Stored.Generation
+	needed := present && part.Next > stream.Stored.First || !live && part.Generation == last.Generation && part.Next > last.First
 	for i, c := range o.RestorePoints {
 		expired := slices.ContainsFunc(o.RestorePoints[i+1:], func(later layout.RestorePoint) bool { return time.Since(s.sent[later.Key()]) >= s.settings.KeepDeleted })
-		needed = needed || !expired && c.First < part.Next && part.First < c.From
+		needed = needed || !expired && c.Generation == part.Generation && c.First < part.Next && part.First < c.From
 	}
 	if needed && len(o.RestorePoints) > 0 || live && needed {
 		s.checkGone(part.Stream, part.Key())
@@ -434,6 +480,10 @@ func (s *simulation) checkEnd() {
 	for _, d := range s.owner.view().DeletedStreams() {
 		s.owner.must(&catalog.ExpireDeleted{Streams: []catalog.Expiry{{Deletion: d.Deletion()}}})
 	}
+	if s.tables {
+		s.checkTablesAtEnd()
+		return
+	}
 	s.owner.pass(4 * s.settings.KeepDeleted)
 	for stream := range s.owner.view().Streams() {
 		if err := s.owner.nodes[s.random.IntN(3)].consume(stream.Incarnation, 0); err != nil {
@@ -454,5 +504,36 @@ func (s *simulation) checkEnd() {
 			continue
 		}
 		s.checkMessages(stream, point.First, point.From, &point)
+	}
+}
+
+// checkTablesAtEnd lets all cleaners finish. Each table must then be whole, in one generation, and without a replaced value.
+func (s *simulation) checkTablesAtEnd() {
+	c := s.owner
+	for stream := range c.view().Streams() {
+		for range unitChunks + 1 { // a restore point in this epoch dates the abandoned generations
+			s.publish(c.logs[stream.Incarnation], 10)
+		}
+	}
+	c.pass(3 * s.settings.Interval)
+	for stream := range c.view().Streams() {
+		c.cleanAll(stream.Incarnation)
+	}
+	c.pass(3 * s.settings.KeepDeleted)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for stream := range c.state.Streams() {
+		i, m := stream.Incarnation, c.logs[stream.Incarnation]
+		if end := c.checkRestore(i, archive.Forever); end != m.next() || len(c.generations(i)) != 1 || stream.Stored.Damaged != nil {
+			s.t.Errorf("the end: %s with %+v ends at %d, and the bucket has\n%s", stream.Name, stream.Stored, m.next(), strings.Join(s.bucket.Keys(i.String()), "\n"))
+		}
+		cleaned := m.written()[2*m.start : 2*m.horizonOf(stream.Leader.Node)]
+		live := tables.Of(cleaned)
+		for _, old := range cleaned[max(0, len(cleaned)-20):] {
+			holders := slices.DeleteFunc(c.holders(old.Value), func(key string) bool { return strings.Contains(key, layout.AsidePrefix) })
+			if old.Value != nil && live[string(old.Key)].Offset != old.Offset && len(holders) > 0 {
+				s.t.Errorf("T5: %s of %s is replaced, and still in %q", old, stream.Name, holders)
+			}
+		}
 	}
 }

@@ -47,6 +47,8 @@ type UploadStatus struct {
 	Next        chunk.Offset    `json:"next,omitempty"`
 	// Complete is the latest time at which the folder is known to have lacked no change, or 0.
 	Complete chunk.Timestamp `json:"complete,omitempty"`
+	// Generation tells a restore which parts are whole, if all restore points have vanished.
+	Generation catalog.Generation `json:"generation,omitzero"`
 }
 
 // Place returns the sort key of the restore point among those of its stream.
@@ -154,7 +156,10 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket, listed []cat
 			s.Mirrors++
 		}
 		if point := &stream.Stored.RestorePoint; stream.Saved() {
-			s.Streams[stream.Incarnation] = UploadStatus{point.Epoch, point.ClockMillis, point.Time, point.Next, held.Streams[stream.Incarnation].Complete}
+			s.Streams[stream.Incarnation] = UploadStatus{
+				Epoch: point.Epoch, ClockMillis: point.ClockMillis, Time: point.Time, Next: point.Next,
+				Complete: held.Streams[stream.Incarnation].Complete, Generation: stream.Stored.Generation,
+			}
 		}
 	}
 	for _, l := range lags {

@@ -79,7 +79,7 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 			continue
 		}
 		v.Streams++
-		o := inventory.Of(stream.Incarnation)
+		o := inventory.Of(stream.Incarnation).In(stream.Stored.Generation)
 		corrupt, err := stillCorrupt(ctx, s.config.folder(before.Bucket()), stream.Stored.Damage().Corrupt)
 		if err != nil {
 			return err
@@ -88,6 +88,9 @@ func (s *Service) VerifyKeys(ctx context.Context, only chunk.Incarnation, v *Ver
 		faults, err := s.assess(ctx, o, old, stream, after)
 		if err != nil && !errors.Is(err, catalog.ErrStaleVersion) {
 			return err
+		}
+		if old.Stored.Generation == o.Generation {
+			faults = append(faults, o.FormerFaults(after)...)
 		}
 		if o.Lacks(old.Stored.RestorePoint) {
 			faults = append(faults, "the bucket lacks the last restore point; the next sweep uploads it again")

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"io"
 	"iter"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -104,6 +105,9 @@ func (c *site) clone() *site {
 	for i, m := range c.logs {
 		own := *m
 		own.chunks = slices.Clone(m.chunks)
+		if m.table != nil {
+			own.table = &table{cleaned: maps.Clone(m.cleaned), paused: map[protocol.NodeID]int{}, outruns: m.outruns}
+		}
 		d.logs[i] = &own
 	}
 	return d
@@ -285,6 +289,7 @@ type model struct {
 	offset      chunk.Offset // of the one consumer
 	changes     uint64
 	bytes       uint64
+	*table      // nil unless the stream is cleaned
 }
 
 func (m *model) offsetAt(index int) chunk.Offset {
@@ -469,7 +474,7 @@ func (r replica) Progress() Progress {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m := r.logs[r.stream]
-	p := Progress{Epoch: r.leads(cmp.Or(r.frozen, r.state)), Changes: m.changes, Bytes: m.bytes}
+	p := Progress{Epoch: r.leads(cmp.Or(r.frozen, r.state)), Changes: m.changes, Bytes: m.bytes, First: m.offsetAt(m.start)}
 	if at := m.boundary(m.keep); at > m.start {
 		p.Expired = m.offsetAt(at)
 	}
@@ -493,7 +498,7 @@ func (r replica) Read(from chunk.Offset) iter.Seq2[*Chunk, error] {
 	return func(yield func(*Chunk, error) bool) {
 		r.mu.Lock()
 		m := r.logs[r.stream]
-		chunks, damaged, began := m.chunks[m.start:], m.damaged, time.Now()
+		chunks, damaged, began := m.logOf(r.id), m.damaged, time.Now()
 		r.mu.Unlock()
 		for i := range chunks {
 			holds := func(o chunk.Offset) bool { return chunks[i].BaseOffset <= o && o < chunks[i].Next() }
@@ -501,7 +506,7 @@ func (r replica) Read(from chunk.Offset) iter.Seq2[*Chunk, error] {
 				yield(nil, segstore.ErrDamaged)
 				break
 			}
-			if chunks[i].Next() > from && !yield(&chunks[i], nil) {
+			if chunks[i].Next() > from && !yield(new(chunks[i]), nil) {
 				break
 			}
 		}
