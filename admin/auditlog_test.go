@@ -23,7 +23,7 @@ var recordedBy = map[string][]string{
 		"POST vhosts", "DELETE vhosts", "PUT vhosts/protection", "DELETE vhosts/protection", "PUT vhosts/limits", "DELETE vhosts/limits",
 		"POST users", "DELETE users", "PUT users/password", "PUT users/tags", "PUT users/limits", "DELETE users/limits",
 		"PUT permissions", "DELETE permissions", "PUT topic-permissions", "DELETE topic-permissions",
-		"POST cluster/balance", "POST cluster/replicas", "POST cluster/recover-streams", "DELETE cluster/members",
+		"POST cluster/balance", "POST cluster/compaction", "POST cluster/replicas", "POST cluster/recover-streams", "DELETE cluster/members",
 		"PUT cluster/members/drain", "DELETE cluster/members/drain", "POST bucket/off", "POST bucket/resume",
 		"POST mirrors/create", "POST mirrors/delete", "POST mirrors/resume", "POST mirrors/promote", "POST mirrors/switch", "POST mirrors/demote", "POST mirrors/password",
 	},

@@ -56,7 +56,7 @@ type Cluster struct {
 	needsRebalance                           bool        // the replicas stay unbalanced unless an operator rebalances them
 	guestPassword                            bool        // guest has its default password
 	sharedOffsets, mixedFilters, sharedNames []Subject   // see the functions of these names
-	largeCompact                             []TopicSize // the compact topics above compactBytesMax
+	keptTopics                               string      // names the compact topics that keep all records
 	hidden                                   streamTally // super streams with a stream of the same name
 	behind                                   []string    // the nodes that are up, and have a voter that is behind
 	leaderless                               []string    // the first namedMax streams without a leader
@@ -194,6 +194,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	c.hidden = findHidden(view)
 	c.idle = findIdleSettings(view)
 	c.misses = findMisses(view)
+	c.keptTopics = keptTopicsText(view)
 	c.Balancing = view.Balancing().Order != 0
 	c.bucket = bucketReportOf(view)
 	c.StandbyVHosts, c.MovedVHosts = findOtherSites(view)

@@ -93,6 +93,7 @@ var needs = map[string]string{
 	"DELETE /api/v1/users/{user}/limits":                           "administrator",
 	"POST /api/v1/cluster/transfer":                                "administrator",
 	"POST /api/v1/cluster/recover-streams":                         "administrator",
+	"POST /api/v1/cluster/compaction":                              "administrator",
 	"POST /api/v1/cluster/replicas":                                "administrator",
 	"POST /api/v1/cluster/join":                                    "administrator",
 	"POST /api/v1/cluster/balance":                                 "administrator",

@@ -36,8 +36,10 @@ type Stream struct {
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// KafkaConfigs are those that its topic was given, as they were written. Sources says if a limit overrides one.
 	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
-	// Compact is set if its topic's cleanup.policy includes compact. No space is reclaimed by key, and no policy limits it.
+	// Compact is set if its topic's cleanup.policy includes compact. No policy limits it.
 	Compact bool `json:"compact,omitempty"`
+	// KeepsAllRecords is set if it is compact, but from release 0.10, and nobody has started its compaction.
+	KeepsAllRecords bool `json:"keeps_all_records,omitempty"`
 	// PacksBatches is set if it stores the batches of Kafka's producers as they came. Arguments has the compression.type
 	// that decides this, and CompressionSource its origin, unless it is as declared.
 	PacksBatches      bool           `json:"packs_batches,omitempty"`
@@ -291,7 +293,7 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 	out := Stream{
 		VHost: stream.VHost, Name: stream.Name, Incarnation: stream.Incarnation.String(), Created: timeOf(stream.Created), Creator: stream.Creator,
 		Arguments: stream.InForce().Map(), Sources: stream.Retention().Sources(), OtherArguments: stream.Arguments.OtherValues(),
-		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), PacksBatches: stream.PacksBatches(),
+		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), KeepsAllRecords: stream.KeepsAllRecords(), PacksBatches: stream.PacksBatches(),
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),

@@ -20,7 +20,7 @@ func changesDefinitions(body catalog.Body) bool {
 		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.BindPartitions, *catalog.UnbindPartition,
 		*catalog.DeleteStreams, *catalog.UndeleteStreams, *catalog.RenameStream,
 		*catalog.SetRetention, *catalog.ChangePolicies, *catalog.SetKafkaConfigs, *catalog.DeleteKafkaRecords,
-		*catalog.RaiseStarts, *catalog.DeleteOrphans, *catalog.RecordSourceVHosts, *catalog.SwitchVHosts, *catalog.PromoteVHost:
+		*catalog.StartCleaning, *catalog.RaiseStarts, *catalog.DeleteOrphans, *catalog.RecordSourceVHosts, *catalog.SwitchVHosts, *catalog.PromoteVHost:
 		return true
 	}
 	return false

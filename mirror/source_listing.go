@@ -279,6 +279,7 @@ func streamOf(q *definitions.Queue, policies sourcePolicies) (o listedStream) {
 	o.DefaultCompression = q.DefaultCompression
 	o.CompressionAsKafka = q.CompressionAsKafka
 	o.ConfigsFirst = q.ConfigsFirst
+	o.Cleaning = q.Cleaned && o.IsCompact()
 	policies.list.Govern(&o.Stream)
 	if !slices.Contains(policies.compressionCounts, o.Policy.Name) {
 		o.Policy.Compression = ""

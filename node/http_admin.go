@@ -77,7 +77,6 @@ func (n *Node) serveOperators(context.Context) error {
 		n.tasks.run(n.storage.evictWhileFull)
 	}
 	n.tasks.run(measureRates)
-	n.tasks.run(n.measureCompactTopics)
 	n.http.management.Open(managementAPI)
 	n.http.main.Open(server.Handler())
 	n.tasks.run(func(ctx context.Context) { n.storage.poller.Run(ctx, server) })

@@ -92,7 +92,7 @@ func (s *step) run(ctx context.Context, c *cluster.Cluster) error {
 		n := &command.Streams[0]
 		return c.CreateStream(ctx, cluster.CreateStream{
 			VHost: n.VHost, Name: n.Name, Arguments: n.Arguments, Kafka: n.Kafka, Creator: n.Creator, Local: NoNode,
-			OriginalCompression: n.OriginalCompression, Packing: n.Packing,
+			OriginalCompression: n.OriginalCompression, Packing: n.Packing, Cleaning: n.Cleaning,
 		})
 	case *catalog.SetRetention:
 		if stream, ok := c.View().Stream(command.VHost, command.Name); ok {

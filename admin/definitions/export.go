@@ -109,7 +109,7 @@ func QueueOf(s *catalog.Stream) Queue {
 	q := Queue{
 		Resource:  Resource{s.Name, s.VHost, "stream", true, false, queueArguments(s.AsDeclared())},
 		Retention: changeValues(s.Setting()), KafkaConfigs: valuesOf(s.Kafka.Map()), DefaultCompression: s.DefaultCompression,
-		CompressionAsKafka: s.CompressionAsKafka,
+		CompressionAsKafka: s.CompressionAsKafka, Cleaned: s.Cleaned(),
 	}
 	q.ConfigsFirst = s.ConfigsFirst && q.KafkaConfigs != nil
 	if q.Arguments["x-"+catalog.KeyCompression] != nil {

@@ -150,6 +150,8 @@ type Queue struct {
 	KafkaConfigs Values `json:"millrace_kafka_configs,omitzero"`
 	// ConfigsFirst means that a limit in KafkaConfigs beats a policy. In release 0.10 the policy wins.
 	ConfigsFirst bool `json:"millrace_configs_first,omitempty"`
+	// Cleaned means that the stream is compact, and keeps only the last record of each key. On release 0.10 it keeps all.
+	Cleaned bool `json:"millrace_cleaned,omitempty"`
 	// FromKafka is only in the exports of release 0.10. It marks the limits that Retention repeats from KafkaConfigs.
 	FromKafka Values `json:"millrace_retention_from_kafka,omitempty"`
 	// CompressionCounts says whether the argument x-compression.type has an effect. One that was declared on release 0.9
@@ -183,6 +185,7 @@ func (q *Queue) Stream(policies catalog.Policies) (*catalog.Stream, error) {
 	changed, kafka, errChanged := q.Settings()
 	stream := catalog.Stream{VHost: q.VHost, Name: q.Name, Arguments: arguments, Kafka: kafka, ConfigsFirst: q.ConfigsFirst, DefaultCompression: q.DefaultCompression}
 	stream.CompressionAsKafka = q.CompressionAsKafka
+	stream.Cleaning = q.Cleaned && stream.IsCompact()
 	return stream.With(changed), cmp.Or(errArguments, errUnused, errChanged)
 }
 

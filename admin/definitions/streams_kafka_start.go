@@ -30,10 +30,14 @@ func (f *File) KeepingKafkaConfigs(view *catalog.State) *File {
 		if !exists {
 			s = lastPartitions[[2]string{vhost, q.Name}]
 		}
-		if s == nil || !overrules(s, inFile, exists) {
+		if s == nil {
 			continue
 		}
 		entry := &kept.Queues[i]
+		entry.Cleaned = s.Cleaned()
+		if !overrules(s, inFile, exists) {
+			continue
+		}
 		entry.KafkaConfigs = valuesOf(keepingMore(s, inFile))
 		// The plan refuses a change that shortens the existing partitions, so an added one must not begin with it.
 		if _, merged, _ := entry.Settings(); !exists && shortens(merged, s) {

@@ -77,8 +77,8 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 		"a limit is taken back":   {"0.10.0", topicFile(setTo("30D"), ""), topicFile(configsOfDays(30)+setTo("default"), ""), true, "30D" + byConfigs, "updated retention setting"},
 		"a set limit stays":       {"0.10.0", topicFile(setTo("7D"), ""), month, false, "7D" + set, "the file asks for 2592000s"},
 
-		"a new compact stream":       {"0.10.0", nil, cleanup("compact", "s=7D"), false, "0D" + byConfigs, "no space is reclaimed"},
-		"it becomes compact":         {"0.10.0", month, cleanup("compact", "s=7D"), true, "0D" + byConfigs, "no space is reclaimed"},
+		"a new compact stream":       {"0.10.0", nil, cleanup("compact", "s=7D"), false, "0D" + byConfigs, "keeps all records"},
+		"it becomes compact":         {"0.10.0", month, cleanup("compact", "s=7D"), true, "0D" + byConfigs, "keeps all records"},
 		"compact before a policy":    {"0.10.0", topicFile(configsOfDays(30), "s=30D"), cleanup("compact", "s=7D"), true, "0D" + byConfigs, "updated policy"},
 		"compact, without configs":   {"0.10.0", table, topicFile("", "s=7D"), true, "0D" + byConfigs, "unchanged stream"},
 		"it would end being compact": {"0.10.0", table, cleanup("delete", "s=7D"), false, "0D" + byConfigs, "changes from compact to delete"},
@@ -117,6 +117,40 @@ func TestPlan_kafkaConfigs(t *testing.T) {
 			if r := now.Retention(); r.LoweredLimits(before.Retention()) != "" && r.LoweredLimits(after.Retention()) != "" {
 				t.Errorf("%s: the stream has %s for a moment", name, ageOf(view))
 			}
+		}
+	}
+}
+
+// Only a file of release 0.11 starts a cleaner, and in an existing stream only with the importer's consent.
+func TestPlan_cleaned(t *testing.T) {
+	const configs = `, "millrace_kafka_configs": {"cleanup.policy": "compact"}`
+	plain := topicFile("", "")
+	old := topicFile(configs, "")
+	cleaned := topicFile(configs+`, "millrace_cleaned": true`, "")
+	for name, row := range map[string]struct {
+		release       string
+		before, file  []byte
+		shorten, want bool
+		says          string
+	}{
+		"an export of 0.10":     {"0.11.0", nil, old, true, false, "keeps all records"},
+		"an export of 0.11":     {"0.11.0", nil, cleaned, false, true, "created stream"},
+		"beside release 0.10":   {"0.10.0", nil, cleaned, true, false, "keeps all records"},
+		"an existing table":     {"0.11.0", old, cleaned, false, false, "skipped compaction"},
+		"an existing stream":    {"0.11.0", plain, cleaned, false, false, "skipped compaction"},
+		"with consent":          {"0.11.0", plain, cleaned, true, true, "updated compaction"},
+		"an older export later": {"0.11.0", cleaned, old, true, true, "unchanged stream"},
+	} {
+		view := newCluster(row.release)
+		if row.before != nil {
+			first, _ := plan(t, row.before, view, asGuest)
+			view = first.state
+		}
+		options := asGuest
+		options.ShortenRetention = row.shorten
+		p, report := plan(t, row.file, view, options)
+		if s, _ := p.state.Stream("/", "s"); s.Cleaned() != row.want || QueueOf(s).Cleaned != row.want || !strings.Contains(report, row.says) {
+			t.Errorf("%s: the stream is cleaned: %v, and the report is:\n%s", name, s.Cleaned(), report)
 		}
 	}
 }

@@ -42,15 +42,15 @@ func (f *File) WantedRetention() *WantedRetention {
 		w.policies[vhost] = lists
 	}
 	type settings struct {
-		inForce, declared catalog.Retention
-		kafka             catalog.KafkaConfigs
-		configsFirst      bool
+		inForce, declared     catalog.Retention
+		kafka                 catalog.KafkaConfigs
+		configsFirst, cleaned bool
 	}
 	shared := map[settings]*catalog.Stream{} // most streams have the same limits
 	for _, q := range f.Queues {
 		name := [2]string{cmp.Or(q.VHost, home), q.Name}
 		if s, err := q.Stream(nil); err == nil && w.streams[name] == nil {
-			limits := settings{inForce: s.Retention(), declared: (&catalog.Stream{Arguments: s.AsDeclared()}).Retention(), kafka: s.Kafka, configsFirst: s.ConfigsFirst}
+			limits := settings{inForce: s.Retention(), declared: (&catalog.Stream{Arguments: s.AsDeclared()}).Retention(), kafka: s.Kafka, configsFirst: s.ConfigsFirst, cleaned: s.Cleaned()}
 			shared[limits] = cmp.Or(shared[limits], s)
 			w.streams[name] = shared[limits]
 		}
@@ -82,12 +82,13 @@ func (w *WantedRetention) Shortfalls(view *catalog.State) (list []string) {
 // no shortfall, because the file says nothing about the age. It is one if the file gives "orders" a year, or
 // if the file has a policy of that name which no longer matches "orders".
 func (w *WantedRetention) shortfall(s *catalog.Stream, policies catalog.Policies) string {
-	wanted := catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka, ConfigsFirst: s.ConfigsFirst}
+	wanted := catalog.Stream{Arguments: s.AsDeclared(), Kafka: s.Kafka, ConfigsFirst: s.ConfigsFirst, Cleaning: s.Cleaning}
 	declared := w.streams[[2]string{s.VHost, s.Name}]
 	if declared != nil {
 		wanted = *declared
 	}
 	wanted.Name = s.Name
+	wanted.Cleaning = wanted.Cleaning || s.Cleaning // an operator has started it, and no file ends it
 	policies.Govern(&wanted)
 	want := wanted.Retention()
 	has := s.Retention()

@@ -147,7 +147,7 @@ func planConfigs(view *catalog.State, streams []*catalog.Stream, edits configEdi
 		if err := cmp.Or(checkCleaning(view, s.Kafka, after), checkKeepsRecords(s, after), limits.checkUncoversNoLimit(streams[0], s, after), limits.checkInForce(s, after)); err != nil {
 			return nil, err
 		}
-		if err := checkCompressionInForce(s, changes[at].To); err != nil {
+		if err := cmp.Or(checkCaps(view, view.TopicName(s), s, after), checkCompressionInForce(s, changes[at].To)); err != nil {
 			return nil, err
 		}
 	}

@@ -44,7 +44,15 @@ func checkCleaning(view *catalog.State, from catalog.KafkaConfigs, after *catalo
 	return nil
 }
 
-var errKeepsAllRecords = errors.New("the topic keeps all records, as it did on release 0.10; ask an operator to end that (see millrace topic compact)")
+var errKeepsAllRecords = errors.New("the topic keeps all records, as it did on release 0.10; ask an operator to end that (see millrace stream compact)")
+
+// checkCaps takes a partition before a change, or nil, and as it would be afterwards.
+func checkCaps(view *catalog.State, topic string, before, after *catalog.Stream) error {
+	if err := view.CheckCaps(topic, before, after); err != nil {
+		return refuse(policyViolation, "%v", err)
+	}
+	return nil
+}
 
 // checkKeepsRecords refuses a new cleanup.policy that promises to keep more, while a limit that an operator has set would delete its records.
 func checkKeepsRecords(before, after *catalog.Stream) error {

@@ -11,6 +11,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire/kafka"
 )
 
 const (
@@ -25,6 +26,8 @@ var (
 	errDuplicate = refuse(duplicateSequenceNumber, "the batch is stored already")
 	errTimedOut  = refuse(requestTimedOut, "the batch was not committed in time, and may still be stored")
 )
+
+var keylessMessage = "a compact topic needs a key"
 
 // outcome is the result of one batch.
 type outcome struct {
@@ -128,6 +131,11 @@ func (o *outcome) describe(err error) kmsg.ProduceResponseTopicPartition {
 	a.LogStartOffset = 0                                     // at -1, Java retries unknownProducerID for ever instead of raising its epoch
 	if o.stream != nil && a.ErrorCode != unknownProducerID { // at a higher start, Java would restart its sequences in the same epoch
 		a.LogStartOffset = int64(o.stream.Start().Before)
+	}
+	if keyless, ok := errors.AsType[*kafka.KeylessError](err); ok { // clients then tell these records from the rest of their batch
+		for _, index := range keyless.Indexes {
+			a.ErrorRecords = append(a.ErrorRecords, kmsg.ProduceResponseTopicPartitionErrorRecord{RelativeOffset: index, ErrorMessage: &keylessMessage})
+		}
 	}
 	switch a.ErrorCode {
 	case 0:

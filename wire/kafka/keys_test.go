@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"testing"
 )
 
@@ -26,6 +27,18 @@ func TestCheckKeys(t *testing.T) {
 		if err := b.CheckKeys(b.Records); errors.Is(err, ErrInvalid) != row.refused {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestCheckKeys_namesTheRecords(t *testing.T) {
+	keyed := sample{key: []byte("k")}
+	b, err := ParseBatch(encode(0, slices.Repeat([]sample{keyed, {}}, 2*keylessNamedMax)...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	keyless, ok := errors.AsType[*KeylessError](b.CheckKeys(b.Records))
+	if !ok || len(keyless.Indexes) != keylessNamedMax || !slices.Equal(keyless.Indexes[:3], []int32{1, 3, 5}) {
+		t.Errorf("got %+v", keyless)
 	}
 }
 

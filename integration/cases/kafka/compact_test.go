@@ -4,6 +4,8 @@ package kafka
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -29,10 +31,11 @@ func keyed(key, value string) *kgo.Record {
 	return &kgo.Record{Key: []byte(key), Value: []byte(value), Timestamp: time.Now()}
 }
 
-// createTable makes a topic of one partition, in which only the first record has the key quiet.
+// createTable makes a topic of one partition, in which only the first record has the key quiet. Its records are too young
+// for the cleaner.
 func (c *conn) createTable(topic string, configs ...string) {
 	c.t.Helper()
-	c.create(topic, 1, append(configs, "segment.bytes=65536")...)
+	c.create(topic, 1, append(configs, "segment.bytes=65536", "min.compaction.lag.ms=3600000")...)
 	key := "quiet"
 	for i := range tableRecords {
 		b := encodedBatch(c.t, "none", keyed(key, strings.Repeat("v", 70_000)))
@@ -60,22 +63,61 @@ func awaitLoss(s rig.Site, topic string) {
 	})
 }
 
-func TestCompact_needsTheSetting(t *testing.T) {
+func TestCompact_needsNoSetting(t *testing.T) {
 	n, c := start(t, "--kafka-compact-topics=refuse")
+	awaitLog(t, n, "kafka.compact_topics is ignored")
+	c.create("table", 1, compact, "max.compaction.lag.ms=60000")
 	c.create("orders", 1)
-	for _, policy := range []string{compact, compactDelete} {
-		for _, message := range []*string{
-			c.want(40, createTopic("table", 1, policy)).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage,
-			c.want(40, alterConfigs("orders", policy)).(*kmsg.AlterConfigsResponse).Resources[0].ErrorMessage,
-		} {
-			says(t, message, "kafka.compact_topics")
-			says(t, message, "no space is reclaimed")
-		}
+	c.want(0, editConfigs("orders", "cleanup.policy+=compact"))
+	for _, stream := range []string{"table-0", "orders-0"} {
+		d := describe(t, n, stream)
+		same(t, stream+" is cleaned", d.Compact && !d.KeepsAllRecords, true)
 	}
-	c.want(40, editConfigs("orders", "cleanup.policy+=compact"))
-	same(t, "the topics", c.topics(), "orders")
-	same(t, "the configs", c.declared("orders"), "")
-	awaitLog(t, n, "kafka.compact_topics", "table")
+	c.want(40, editConfigs("table", "min.compaction.lag.ms=60001"))
+}
+
+// The export of release 0.10 has promised that the topic keeps every record.
+func TestCompact_anOldTopicWaitsForAnOperator(t *testing.T) {
+	n, c := start(t)
+	s := rig.Site{T: t, Node: n}
+	file := filepath.Join(t.TempDir(), "old.json")
+	harness.Must(t, os.WriteFile(file, []byte(`{"queues": [
+		{"name": "table", "vhost": "/", "durable": true, "type": "stream", "millrace_kafka_configs": {"cleanup.policy": "compact"}},
+		{"name": "windows", "vhost": "/", "durable": true, "type": "stream", "millrace_kafka_configs": {"cleanup.policy": "compact,delete", "retention.bytes": "5000"}}]}`), 0o600))
+	s.Expect(0, "keeps all records", "import definitions", file)
+	s.Expect(0, "keeps all records", "stream describe table")
+	says(t, c.want(40, editConfigs("table", "max.compaction.lag.ms=60000")).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage, "stream compact")
+	c.want(0, editConfigs("table", "segment.ms=1000"))
+	same(t, "it keeps all records after a tool's change", describe(t, n, "table").KeepsAllRecords, true)
+	same(t, "the size limit", describe(t, n, "windows").Arguments["max-length-bytes"], "")
+
+	remedy := rig.AwaitProblem(t, n, "keeps_all_records")
+	s.Expect(0, `would start to compact "table"`, "stream compact table --dry-run")
+	s.Expect(terminal.Unsafe, "--accept retention", "stream compact --all --yes")
+	same(t, "it keeps all records after a refusal", describe(t, n, "table").KeepsAllRecords, true)
+	remedy.Run("stream compact table --yes", `started to compact "table"`)
+	remedy.Run("stream compact --all --yes --accept retention", `started to compact "windows"`)
+	remedy.Ends()
+	s.Expect(0, "nothing to change", "stream compact table --yes")
+	same(t, "the size limit afterwards", describe(t, n, "windows").Arguments["max-length-bytes"], "5000")
+	c.want(0, editConfigs("table", "max.compaction.lag.ms=60000"))
+}
+
+func TestCompact_anOperatorPolicyRefusesWhatExceedsIt(t *testing.T) {
+	n, c := start(t)
+	s := rig.Site{T: t, Node: n}
+	c.create("earlier", 1, compact)
+	s.Run("policy set cap .* --yes --operator --max-age 1h")
+	c.want(0, editConfigs("earlier", "segment.ms=1000"))
+	c.create("windows", 1, compactDelete, "retention.ms=3600000")
+	c.want(44, editConfigs("windows", "retention.ms=7200000"))
+	c.want(44, editConfigs("windows", compact))
+	says(t, new(fmt.Sprint(s.Call("PUT", streamPath("windows-0")+"/retention", map[string]string{"max-age": "2h"}, nil))), "operator policy")
+
+	message := c.want(44, createTopic("table", 2, compact)).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage
+	_, exemption, _ := strings.Cut(*message, "millrace ")
+	s.Run(strings.ReplaceAll(exemption, "'", "") + " --yes")
+	c.create("table", 2, compact)
 }
 
 // Connect and Kafka Streams read their topics' configs back, and refuse to start if those differ.
@@ -89,8 +131,8 @@ func TestCompact_remembersTheLimitsThatItDoesNotApply(t *testing.T) {
 	c.create("table", 2, compact, "retention.bytes=5000", "retention.ms=60000")
 	for _, row := range []struct{ edit, declared, inForce string }{
 		{compact, compact + limits, "/"},
-		{"cleanup.policy+=delete", compactDelete + limits, "/60s"},
-		{"retention.bytes=7000", compactDelete + " retention.bytes=7000 retention.ms=60000", "/60s"},
+		{"cleanup.policy+=delete", compactDelete + limits, "5000/60s"},
+		{"retention.bytes=7000", compactDelete + " retention.bytes=7000 retention.ms=60000", "7000/60s"},
 		{"cleanup.policy-=delete", compact + " retention.bytes=7000 retention.ms=60000", "/"},
 		{"retention.ms=1000", compact + " retention.bytes=7000 retention.ms=1000", "/"},
 		{"cleanup.policy", "retention.bytes=7000 retention.ms=1000", "7000/1s"},
@@ -100,7 +142,6 @@ func TestCompact_remembersTheLimitsThatItDoesNotApply(t *testing.T) {
 		same(t, "the configs after "+row.edit, c.declared("table"), row.declared)
 		same(t, "the limits after "+row.edit, inForce(), row.inForce)
 	}
-	c.want(40, editConfigs("table", "max.compaction.lag.ms=60000"))
 
 	c.create("limited", 2)
 	run(t, n, "stream retention limited-1 --set max-age=1h")
@@ -123,6 +164,7 @@ func TestCompact_noPolicyDeletesARecord(t *testing.T) {
 			c.createTable("earlier", compact)
 			c.createTable("windows", compactDelete, "retention.ms=86400000")
 			s.Expect(0, "exempt, because no policy limits a compact topic: earlier-0, windows-0\n", "policy set all .* --yes "+policy)
+			s.Run("policy set tables ^later --yes --operator --priority 1 --max-age 100y")
 			c.createTable("later", compact)
 			c.createTable("control")
 			awaitLoss(s, "control")
@@ -137,15 +179,14 @@ func TestCompact_noPolicyDeletesARecord(t *testing.T) {
 	}
 }
 
-// A tool sends back the limit that it has read, which is the operator policy's.
+// A tool sends back the limit that it has read, which is the operator policy's. Its own, longer one would return.
 func TestCompact_keepsItsOwnLimitAboveAShownOne(t *testing.T) {
 	n, c := start(t)
 	run(t, n, "policy set hour .* --yes --operator --max-age 1h")
 	c.create("orders", 1, "retention.ms=86400000")
-	c.want(0, alterConfigs("orders", compactDelete, "retention.ms=3600000"))
-	same(t, "the limit in force", describe(t, n, "orders-0").Arguments["max-age"], "86400s")
-	c.want(0, alterConfigs("orders", compactDelete, "retention.ms=3600000")) // it is no longer the shown one
-	same(t, "the limit after a second request", describe(t, n, "orders-0").Arguments["max-age"], "3600s")
+	c.want(44, alterConfigs("orders", compactDelete, "retention.ms=3600000"))
+	c.want(0, alterConfigs("orders", compactDelete, "retention.ms=1800000"))
+	same(t, "the limit in force", describe(t, n, "orders-0").Arguments["max-age"], "1800s")
 }
 
 func TestCompact_noSizeLimitDeletesARecord(t *testing.T) {
@@ -177,7 +218,7 @@ func TestCompact_isInvisibleToOtherPorts(t *testing.T) {
 	n.Publish(t, "table-0", []byte("keyless"))
 	c.wantLog("table", 0, "0:keyless")
 	for _, line := range []string{"stream describe table-0", "super describe table"} {
-		s.Expect(0, "no space is reclaimed", line)
+		s.Expect(0, "keeps the last record of each key", line)
 	}
 }
 
@@ -188,7 +229,7 @@ func TestCompact_showsNoRememberedLimitAsInForce(t *testing.T) {
 	c.create("windows", 1, compactDelete, "retention.ms=60000", "retention.bytes=1000")
 	for _, line := range []string{"stream describe ", "stream retention "} {
 		s.Expect(0, "no max-age by its Kafka configs, no max-bytes by its Kafka configs", line+"table-0")
-		s.Expect(0, "max-age by its Kafka configs, no max-bytes by its Kafka configs", line+"windows-0")
+		s.Expect(0, "max-age by its Kafka configs, max-bytes by its Kafka configs", line+"windows-0")
 	}
 }
 
@@ -205,7 +246,11 @@ func TestCompact_refusesARecordWithoutAKey(t *testing.T) {
 		bad := encodedBatch(t, codec, keyed("k", long), keyed("k", long), keyless)
 		c.want(0, produce("control", bad))
 		for _, topic := range []string{"converted", "packed"} {
-			says(t, produced(c.want(87, produce(topic, bad)))[0].ErrorMessage, "record 2 has no key")
+			answer := produced(c.want(87, produce(topic, bad)))[0]
+			says(t, answer.ErrorMessage, "record 2 has no key")
+			if named := answer.ErrorRecords; len(named) != 1 || named[0].RelativeOffset != 2 {
+				t.Errorf("the answer names the records %+v", named)
+			}
 			c.want(0, produce(topic, encodedBatch(t, codec, keyed("k", long), keyed("", long), tombstone)))
 		}
 	}
@@ -228,7 +273,7 @@ func TestCompact_deleteRecordsNeedsThePolicyDelete(t *testing.T) {
 // The calls go to a node that does not lead, which forwards a trim.
 func TestCompact_anOperatorMustAcceptALoss(t *testing.T) {
 	t.Parallel()
-	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest, "--kafka-compact-topics=keep")
+	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest)
 	run(t, cluster.Nodes[0], "user tags guest administrator kafka-alter")
 	c := dial(t, cluster.Nodes[0])
 	c.createTable("table", compact)
@@ -268,18 +313,4 @@ func TestCompact_anOperatorMustAcceptALoss(t *testing.T) {
 	}
 	same(t, "the new partition's mark", describe(t, s.Node, "table-1").Compact, true)
 	same(t, "the audit log's findings", strings.Count(s.Run("events -o json"), "went on despite a finding"), len(changes))
-}
-
-func TestCompact_statusNamesALargeTopic(t *testing.T) {
-	harness.LongCase(t)
-	n, c := start(t)
-	const partitions, batchBytes = 2, 900_000
-	large := encodedBatch(t, "none", keyed("k", strings.Repeat("v", batchBytes)))
-	c.create("table", partitions, compact)
-	for range 1_050_000_000 / batchBytes / partitions {
-		c.want(0, produce("table", large, large))
-	}
-	rig.Eventually(t, "the status names the topic", func() bool {
-		return strings.Contains(n.Run(t, "status").Want(0), `no space is reclaimed, because a key's older records stay: "table" in "/" (1.0 GB)`)
-	})
 }
