@@ -74,8 +74,18 @@ type CompactInput struct {
 	SegmentBytes int64
 	// FreeBytes may still be written to the disk.
 	FreeBytes uint64
-	// Unreadable, if set, marks the damaged segments. Compaction never touches them.
+	// Unreadable, if set, marks the segments that are damaged or in another job. Compaction never touches them.
 	Unreadable []bool
+	// Unmergeable counts the first segments, which a round of the cleaner needs as they are.
+	Unmergeable int
+}
+
+// LeaveAlone marks a segment as Unreadable.
+func (in *CompactInput) LeaveAlone(i int) {
+	if in.Unreadable == nil {
+		in.Unreadable = make([]bool, len(in.Segments))
+	}
+	in.Unreadable[i] = true
 }
 
 // Compaction says what to do with Segments[From:To], and what that costs and frees.
@@ -302,7 +312,7 @@ func freesMorePerByte(drop, keep, otherDrop, otherKeep int64) bool {
 // So a merge at least doubles the size of a byte's segment, which bounds how often the byte
 // is rewritten.
 func nextRun(in *CompactInput, n int, fit func(*manifest.Summary) bool) (from, to int) {
-	for from = 0; from < n; from++ {
+	for from = in.Unmergeable; from < n; from++ {
 		to = from
 		var user, most, keep int64
 		lines := 0

@@ -62,6 +62,9 @@ type RollInput struct {
 	Now       chunk.Timestamp
 	// MaxAge is the stream's age limit in milliseconds; 0 = none.
 	MaxAge int64
+	// CleanAge is Cleaning.UnitAge. FollowsUnit says that the active segment begins a unit, and another unit precedes it.
+	CleanAge    int64
+	FollowsUnit bool
 	// ControlBytes are those of deltas and barriers in the active segment, UserBytes those of its user chunks.
 	ControlBytes, UserBytes int64
 	// SnapshotBytes is what the newest snapshot took, or the next one may take.
@@ -85,6 +88,12 @@ func Roll(in *RollInput) RollKind {
 		return RollSize
 	case in.Appending != AppendingDelta && in.UnitUsed && in.MaxAge > 0 && int64(in.Now-in.UnitFirst) > in.MaxAge/4:
 		return RollAge
+	// Only the periodic check ends a unit for the cleaner. A mirror that copies old chunks would otherwise roll at each.
+	case in.Appending == AppendingNothing && in.UnitUsed && in.CleanAge > 0 && int64(in.Now-in.UnitFirst) >= in.CleanAge:
+		return RollAge
+	// The cleaner needs two snapshots after a unit (E2), and an idle stream would never get the second.
+	case in.CleanAge > 0 && in.FollowsUnit:
+		return RollControl
 	case in.Holds && in.Appending != AppendingNothing && (in.controlHeavy() || isNearBound(in.HeldBytes, in.HeldBound)):
 		return RollControl
 	case in.Holds && in.Damaged:

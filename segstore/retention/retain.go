@@ -3,6 +3,7 @@ package retention
 import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/plan"
 )
 
 // Policy is a stream's retention. A zero field sets no limit.
@@ -11,6 +12,9 @@ type Policy struct {
 	BytesMax int64
 	// AtLeast turns BytesMax from a ceiling into a floor, as on Kafka: a unit goes only if the newer ones alone reach it.
 	AtLeast bool
+	// Cleaned makes a floor count only the units that a cleaner has finished. A busy key's old values would otherwise push out a
+	// quiet key's only one.
+	Cleaned bool
 	// AgeMax, in milliseconds, bounds the age of the last user chunk of what is
 	// kept.
 	AgeMax int64
@@ -163,13 +167,16 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 	}
 	bytes := userBytes(in.Segments, starts, keep)
 	heads := headBytes(in.Segments, starts, keep)
+	cleaned := cleanedRun{segments: in.Segments, from: plan.FirstDirty(in.Segments)}
 	for keep > 0 {
 		older := userBytes(in.Segments, starts, keep-1)
 		if expired(in, starts, keep-1) {
 			return keep, TooOld
 		}
 		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
-		if in.Policy.AtLeast {
+		if in.Policy.Cleaned {
+			waits = !in.Policy.reachesFloor(cleaned.extendTo(starts[keep]))
+		} else if in.Policy.AtLeast {
 			waits = !in.Policy.reachesFloor(bytes, heads)
 		}
 		if in.Policy.BytesMax > 0 && bytes+older > in.Policy.BytesMax && !waits {
@@ -180,6 +187,22 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 		keep--
 	}
 	return 0, Stays
+}
+
+// cleanedRun sums up the segments from an index up to the first dirty one.
+type cleanedRun struct {
+	segments     []manifest.Summary
+	from         int
+	bytes, heads int64
+}
+
+func (r *cleanedRun) extendTo(from int) (bytes, heads int64) {
+	for ; r.from > from; r.from-- {
+		s := &r.segments[r.from-1]
+		r.bytes += s.UserBytes
+		r.heads += chunk.ClientHeaderLength * int64(s.UserChunks)
+	}
+	return r.bytes, r.heads
 }
 
 // unitStarts returns the indices of the segments with which units begin. The rest of a unit
