@@ -24,6 +24,7 @@
 // A Log consists of parts, which newLog connects. Each uses only parts in the rows below its own,
 // and none points back to the Log or the Store. The Store hears from them through a few callbacks.
 //
+//	Cleaner                                   compaction by key
 //	Retention, CompactionPlanner, Integrity   the upkeep: what to drop, rewrite and repair
 //	writer, Reader                            chunks go in and become durable; chunks come out
 //	segmentList                               which segments there are, and the truncation lock
@@ -41,5 +42,6 @@
 //   - times: the search by the records' own timestamps, and its index.
 //   - recover, truncate: opening a log after a crash, and cutting off its end.
 //   - retention, compact: dropping old messages and outdated tracking data.
+//   - clean: dropping the messages that later ones with the same key replace.
 //   - integrity: finding and repairing damage.
 package segstore

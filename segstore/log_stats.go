@@ -67,6 +67,7 @@ type Stats struct {
 	Compaction    CompactionStats
 	// Cleaned is what Log.Cleaned tells.
 	Cleaned chunk.Cleaned
+	Backlog plan.Backlog
 	// Damaged counts segments that are known to be damaged, Repaired those
 	// that were fetched from another replica since the log was opened.
 	Damaged  int
@@ -113,6 +114,7 @@ func (l *Log) Stats() Stats {
 		st.IndexBytes += segments[i].indexSize()
 	}
 	st.Cleaned = manifest.Cleaned(summaries)
+	st.Backlog = l.Cleaner.Backlog()
 	st.TrackingBound = plan.TrackingBound(summaries)
 	return st
 }

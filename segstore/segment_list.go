@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
+	"github.com/millrace/millrace/segstore/plan"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
@@ -21,11 +22,14 @@ type segmentList struct {
 	progress *progress // has the active segment's summary; a failed record makes it refuse appends
 
 	// Only the mutator, the one goroutine that may change the log, uses these.
-	records   manifestFile
-	state     manifest.State
-	active    *segment     // nil if the log ends without an unsealed segment
-	removals  []removal    // files that could not be removed yet
-	rewritten *atomic.Bool // set once the last rewriting is over; nil before the first
+	records  manifestFile
+	state    manifest.State
+	active   *segment  // nil if the log ends without an unsealed segment
+	removals []removal // files that could not be removed yet
+	// rewritten is the last compaction or repair, and thinned the cleaner's last sweep.
+	rewritten, thinned rewriteJob
+	// numberedUpTo is the last LSN of the cleaner's running round, or 0. No merge may take those segments.
+	numberedUpTo chunk.LSN
 
 	// layout is what readers see of the files. It is nil until the first recovery has ended.
 	layout atomic.Pointer[layout]
@@ -199,14 +203,47 @@ func (ls *segmentList) moveStart(to int) error {
 	return nil
 }
 
-// rewriting reports whether a job is writing a file that will replace sealed segments.
-func (ls *segmentList) rewriting() bool { return ls.rewritten != nil && !ls.rewritten.Load() }
+// rewriteJob is a job that writes a file to replace the segments with some LSNs. It runs until it sets over.
+type rewriteJob struct {
+	first, last chunk.LSN
+	over        *atomic.Bool
+}
 
-// startRewriting registers a compaction or repair, which counts as running until it sets over. It
-// returns the number of truncations so far, by which recordReplaced detects a truncation during the
-// job.
-func (ls *segmentList) startRewriting(over *atomic.Bool) (truncations uint64) {
-	ls.rewritten = over
+func (r *rewriteJob) running() bool { return r.over != nil && !r.over.Load() }
+
+func (r *rewriteJob) holds(first, last chunk.LSN) bool {
+	return r.running() && first <= r.last && r.first <= last
+}
+
+// rewriting reports whether a job is writing a file that will replace sealed segments.
+func (ls *segmentList) rewriting() bool { return ls.rewritten.running() || ls.thinned.running() }
+
+// isRewriting reports whether the cleaner must wait for another job before it rewrites the segments with some LSNs.
+func (ls *segmentList) isRewriting(first, last chunk.LSN) bool {
+	return ls.rewritten.holds(first, last) || ls.thinned.running()
+}
+
+// reserveForCleaner keeps compaction away from the segments that the cleaner needs.
+func (ls *segmentList) reserveForCleaner(in *plan.CompactInput) {
+	for i := range in.Segments {
+		s := &in.Segments[i]
+		if s.LastLSN <= ls.numberedUpTo {
+			in.Unmergeable = i + 1
+		}
+		if ls.thinned.holds(s.FirstLSN, s.LastLSN) {
+			in.LeaveAlone(i)
+		}
+	}
+}
+
+// startRewriting registers a job. It returns the number of truncations so far, by which recordReplaced detects a
+// truncation during the job.
+func (ls *segmentList) startRewriting(job rewriteJob, thins bool) (truncations uint64) {
+	if thins {
+		ls.thinned = job
+	} else {
+		ls.rewritten = job
+	}
 	return ls.truncations.Load()
 }
 
@@ -242,7 +279,7 @@ func (ls *segmentList) replace(old []*segment, s *segment) {
 	ls.publish(segments)
 	for _, g := range old {
 		g.retire()
-		ls.removals = append(ls.removals, removal{segfile.SegmentFile(g.name), g})
+		ls.removals = append(ls.removals, removal{file: segfile.SegmentFile(g.name), read: g})
 		ls.removeIndexes(g)
 	}
 	ls.retryRemovals()
@@ -269,6 +306,21 @@ func (ls *segmentList) reset() {
 type removal struct {
 	file string
 	read *segment // nil if readers don't matter
+	late bool     // forceRemovals has seen it
+}
+
+// forceRemovals removes the files that have been waiting for readers since its last call. A connection that is still
+// sending a chunk from one fails.
+func (ls *segmentList) forceRemovals() {
+	for i := range ls.removals {
+		f := &ls.removals[i]
+		if f.late && f.read != nil {
+			ls.folder.handles.revoke(f.read)
+			f.read = nil
+		}
+		f.late = true
+	}
+	ls.retryRemovals()
 }
 
 func (ls *segmentList) removeIndexes(s *segment) {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 
@@ -27,6 +28,8 @@ type handles struct {
 	open  map[*segment]*handle
 	lru   list.List // of *handle; the front was used last
 	round uint64    // calls of closeUnused
+	// lingering are the handles that are gone, but still in use.
+	lingering []*handle
 }
 
 // handle is one open segment file.
@@ -92,6 +95,7 @@ func (hs *handles) adopt(s *segment, f vfs.File) *handle {
 	hs.use(h)
 	if s.gone.Load() { // removed since: serve this one use
 		h.gone = true
+		hs.lingering = append(hs.lingering, h)
 		return h
 	}
 	h.element = hs.lru.PushFront(h)
@@ -150,7 +154,10 @@ func (hs *handles) release(h *handle) {
 	h.segment.pins.Add(-1)
 	switch {
 	case h.gone && h.refs == 0:
-		hs.close(h)
+		if i := slices.Index(hs.lingering, h); i >= 0 { // or else revoke has closed it
+			hs.lingering = slices.Delete(hs.lingering, i, i+1)
+			hs.close(h)
+		}
 	case len(hs.open) > hs.max:
 		hs.shrink(hs.max) // it could not be done while the others were in use
 	}
@@ -164,8 +171,22 @@ func (hs *handles) drop(s *segment) {
 		hs.take(h)
 		if h.refs == 0 {
 			hs.close(h)
+		} else {
+			hs.lingering = append(hs.lingering, h)
 		}
 	}
+}
+
+// revoke closes a dropped segment's file although it is in use. Further reads of it fail.
+func (hs *handles) revoke(s *segment) {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	hs.lingering = slices.DeleteFunc(hs.lingering, func(h *handle) bool {
+		if h.segment == s {
+			hs.close(h)
+		}
+		return h.segment == s
+	})
 }
 
 func (hs *handles) count() int {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/journal"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -13,8 +14,8 @@ import (
 )
 
 // replacementFile is the new file of a Compaction or a Repair, which will replace sealed segments.
-// It is complete and synced before install writes the "replaced" record to MANIFEST. A log
-// has one at a time, so that two jobs never write the same file.
+// It is complete and synced before install writes the "replaced" record to MANIFEST. A segment
+// is in one job at a time, so that two jobs never write the same file.
 type replacementFile struct {
 	folder      *folder
 	progress    *progress
@@ -22,6 +23,7 @@ type replacementFile struct {
 	sources     []*segment
 	old         []manifest.Summary
 	truncations uint64 // the log's count of truncations when the job was planned
+	thins       bool   // the job is the cleaner's
 
 	out   manifest.Summary
 	index segfile.Sparse
@@ -51,7 +53,7 @@ func (w *replacementFile) start(list *segmentList, sources []*segment, old []man
 	w.segments = list
 	w.sources = sources
 	w.old = old
-	w.truncations = list.startRewriting(&w.finished)
+	w.truncations = list.startRewriting(rewriteJob{first: old[0].FirstLSN, last: old[len(old)-1].LastLSN, over: &w.finished}, w.thins)
 	w.begin()
 }
 
@@ -122,6 +124,14 @@ func (w *replacementFile) flush() error {
 	return w.sync()
 }
 
+// raiseForThinned upgrades the data directory before MANIFEST names a file with thinned chunks.
+func (w *replacementFile) raiseForThinned() error {
+	if j := w.progress.journal; w.out.IsThinned() && !j.InForce(journal.Format10) {
+		return j.Raise(journal.Format10)
+	}
+	return nil
+}
+
 func (w *replacementFile) path() string { return w.folder.file(segfile.SegmentFile(w.out.Name())) }
 
 // finish makes the new file whole and durable. The chunks are synced before the
@@ -186,7 +196,11 @@ func (w *replacementFile) install() error {
 	if !w.done {
 		panic("segstore: install of a file that is not finished")
 	}
-	if err := w.progress.Err(); err != nil {
+	err := w.progress.Err()
+	if err == nil {
+		err = w.raiseForThinned()
+	}
+	if err != nil {
 		w.abandon()
 		return err
 	}

@@ -66,12 +66,13 @@ type Store struct {
 	handles    handles
 	loader     *loader
 	cache      cache
-	candidates candidates
-	damaged    func(*Log, *DamageError)
-	mended     func(string)
-	search     search
-	returns    returningFolders
-	timeReads  timeReads
+	// These are the queues of the two Compactors.
+	candidates, toClean candidates
+	damaged             func(*Log, *DamageError)
+	mended              func(string)
+	search              search
+	returns             returningFolders
+	timeReads           timeReads
 
 	// names syncs the directory streams/.
 	names vfs.SharedSync
@@ -113,6 +114,7 @@ func NewStore(o Options) (*Store, error) {
 	s.timeReads = newTimeReads()
 	s.returns.after = o.ReturnAfter
 	s.candidates.wake = make(chan struct{}, 1)
+	s.toClean.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes
 	if s.cache.max <= 0 {
 		s.cache.max = cacheBytesDefault
@@ -346,6 +348,7 @@ func (s *Store) Open(inc chunk.Incarnation, c Config) (*Log, Recovery, error) {
 // unregister forgets a log that has closed.
 func (s *Store) unregister(l *Log) {
 	s.candidates.drop(l)
+	s.toClean.drop(l)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.logs, l.folder.inc)

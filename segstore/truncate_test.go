@@ -279,7 +279,7 @@ func TestSetLogStart_isLookedAtByCompaction(t *testing.T) {
 	f.sync()
 	f.store.candidates.drop(f.log)
 	f.must(f.log.Retention.SetLogStart(3))
-	if l, _ := f.store.candidates.take(time.Now()); l != f.log {
+	if l, _ := f.store.candidates.take(time.Now()); l.log != f.log {
 		t.Error("compaction does not look at the log")
 	}
 }

@@ -44,7 +44,13 @@ func (l *Log) BeginErase() error {
 	return l.Waiting.erase()
 }
 
-// Erase is like BeginErase, but the checkpoints make no pause, and it waits for them.
+// EraseSoon is like BeginErase, but the checkpoints make no pause.
+func (l *Log) EraseSoon() error {
+	l.askToErase(true)
+	return l.Waiting.erase()
+}
+
+// Erase is like EraseSoon, but waits for the checkpoints.
 func (l *Log) Erase(ctx context.Context) error {
 	request := l.askToErase(true)
 	err := l.Waiting.erase()
