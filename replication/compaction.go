@@ -8,7 +8,7 @@ import (
 	"github.com/millrace/millrace/segstore"
 )
 
-// compaction drives the store's Compactor. The copying runs on a timer's goroutine, in
+// compaction drives one of the store's Compactors. The copying runs on a timer's goroutine, in
 // parallel with the replicas. Only planning and installing run inside a turn, one pass of a
 // replica's event loop. There is no timer while no log needs compaction.
 type compaction struct {
@@ -24,15 +24,15 @@ type compaction struct {
 	due     time.Time     // when it fires
 }
 
-// newCompaction starts compacting the node's logs, unless the rate is negative.
-func newCompaction(n *Node, bytesPerSecond int64) *compaction {
+// newCompaction starts a Compactor, unless the rate is negative.
+func newCompaction(n *Node, bytesPerSecond int64, create func(segstore.CompactorOptions) *segstore.Compactor) *compaction {
 	c := &compaction{node: n, ended: make(chan struct{})}
 	if bytesPerSecond < 0 {
 		c.closed = true
 		close(c.ended)
 		return c
 	}
-	c.compactor = n.config.Store.NewCompactor(segstore.CompactorOptions{
+	c.compactor = create(segstore.CompactorOptions{
 		BytesPerSecond: bytesPerSecond, Enter: n.enterLog, Wake: func() { c.arm(0) },
 	})
 	c.arm(0)

@@ -60,6 +60,8 @@ type Config struct {
 	// CompactBytesPerSecond limits how fast compaction reads, unless deltas come faster. The default is 20 MB. A
 	// negative value turns compaction off.
 	CompactBytesPerSecond int64
+	// CleanerTableBytes bounds the cleaner's table of keys. The default is segstore.TableBytesDefault.
+	CleanerTableBytes int64
 	// Propose passes a replica's proposal to the metadata.
 	Propose func(chunk.Incarnation, protocol.Proposal)
 	// Yield is called when a leader that is no longer a voter has handed its whole log to successor. The
@@ -105,6 +107,7 @@ type Node struct {
 
 	timers     timerSet
 	compaction *compaction
+	cleaner    *compaction
 	time       *timeKeeper
 	disk       *diskWatch
 	failures   *diskFailures
@@ -148,7 +151,10 @@ func NewNode(c Config) *Node {
 	}
 	n.sweepAt = n.started.Add(n.config.RetainEvery)
 	n.stop = n.config.Clock.AfterFunc(n.config.RetainEvery, n.sweep)
-	n.compaction = newCompaction(n, c.CompactBytesPerSecond)
+	n.compaction = newCompaction(n, c.CompactBytesPerSecond, c.Store.NewCompactor)
+	n.cleaner = newCompaction(n, 0, func(o segstore.CompactorOptions) *segstore.Compactor {
+		return c.Store.NewCleaner(o, c.CleanerTableBytes)
+	})
 	n.disk = newDiskWatch(n, c.Disk)
 	if n.disk.enabled() {
 		n.disk.check()
@@ -242,13 +248,14 @@ func (n *Node) Close(ctx context.Context) error {
 	n.mu.Unlock()
 	n.stop()
 	n.disk.close()
-	err := n.compaction.close(ctx)
+	err := errors.Join(n.compaction.close(ctx), n.cleaner.close(ctx))
 	err = errors.Join(err, n.closeReplicas(ctx))
 	n.timers.Close()
 	n.time.file.close()
 	go func() {
 		n.config.Scheduler.Close()
 		<-n.compaction.ended
+		<-n.cleaner.ended
 		n.time.file.wait()
 		close(n.stopped)
 	}()

@@ -67,6 +67,7 @@ func (r *Replica) Turn() (again bool) {
 		r.pacing.storePastDeleted()
 		r.pacing.watchUsage()
 		r.pacing.beginUsePoll()
+		r.cleaning.check()
 	}
 	r.lifecycle.checkClosing()
 	r.lifecycle.scheduleNextTurn()
@@ -142,7 +143,7 @@ func (r *Replica) appendDue() {
 		case r.retention.endsUnit():
 			r.pacing.startSegment(plan.RollTrim, nil)
 		default:
-			r.pacing.roll(plan.AppendingNothing)
+			r.pacing.rollIdle()
 		}
 	}
 	if r.flushWanted && c.failed == nil {
