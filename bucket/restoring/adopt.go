@@ -59,7 +59,7 @@ func (st *State) Adopt(ctx context.Context, p *Plan) (_ *Adoption, err error) {
 
 	a.LogFirst = a.Stored.Next
 	a.log.pieces = slices.Clone(pieces)
-	if staysOnDisk := !p.generation.IsZero(); staysOnDisk && len(a.Damaged) == 0 {
+	if staysOnDisk := a.state.Cleaned || !p.generation.IsZero(); staysOnDisk && len(a.Damaged) == 0 {
 		a.LogFirst = p.first
 	} else if c := end.last; c != nil && c.Next() == a.Stored.Next && c.Next() == next {
 		a.LogFirst = max(c.Start(), p.first)
