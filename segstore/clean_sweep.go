@@ -158,7 +158,6 @@ func (w *sweep) Install() error {
 		return err
 	}
 	w.round.swept += len(w.sources)
-	w.cleaner.cache.clear()
 	w.cleaner.planner.replan.now() // stored offsets take a larger share of the log now
 	return nil
 }

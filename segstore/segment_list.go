@@ -20,6 +20,7 @@ import (
 type segmentList struct {
 	folder   *folder
 	progress *progress // has the active segment's summary; a failed record makes it refuse appends
+	cache    *logCache
 
 	// Only the mutator, the one goroutine that may change the log, uses these.
 	records  manifestFile
@@ -265,6 +266,10 @@ func (ls *segmentList) recordReplaced(old []manifest.Summary, by *manifest.Summa
 
 // replace shows readers the segment of recordReplaced, and lets the old ones go.
 func (ls *segmentList) replace(old []*segment, s *segment) {
+	// A reader that finds its place in the new file must not get the old chunk from the cache, which lacks its hole.
+	if s.summary.Load().IsThinned() || slices.ContainsFunc(old, func(g *segment) bool { return g.summary.Load().IsThinned() }) {
+		ls.cache.clear()
+	}
 	before := ls.all()
 	last := s.summary.Load().LastLSN
 	segments := make([]*segment, 0, len(before))
