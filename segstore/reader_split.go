@@ -33,7 +33,8 @@ func (s *split) close() {
 }
 
 // NextUnshared is like Next, but gives a chunk with chunk.FlagShared out in parts. Each part is one
-// sub-batch or has none, and has its own client header. Don't call Next while InShared is true.
+// sub-batch or has none, and has its own client header. Don't call Next while InShared is true. A thinned chunk
+// comes whole, because the caller must take it apart anyway.
 //
 // The Reader keeps the chunk in memory until its last part, even after Rest.
 func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
@@ -41,7 +42,7 @@ func (r *Reader) NextUnshared(commit chunk.LSN) (View, bool, error) {
 	s.wanted = true
 	if !s.open() {
 		v, ok, err := r.Next(commit)
-		if !ok || !v.Header.Has(chunk.FlagShared) {
+		if !ok || !v.Header.Has(chunk.FlagShared) || v.Header.Has(chunk.FlagThinned) {
 			return v, ok, err
 		}
 		s.whole = v

@@ -416,6 +416,7 @@ func (r *Reader) toLast(lay *layout, commit chunk.LSN) error {
 			return r.diagnoseAt(s, at, err)
 		}
 		r.start(s, at, &h)
+		r.offset = h.ID()
 		return nil
 	}
 	return nil
@@ -437,6 +438,7 @@ func (r *Reader) toLastCached(lay *layout, commit chunk.LSN) (found bool) {
 		found = c.Header.Type == chunk.User
 		if found {
 			r.start(c.segment, c.position, &c.Header)
+			r.offset = c.Header.ID()
 		}
 		c.Release()
 	}
