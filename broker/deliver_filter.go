@@ -5,27 +5,30 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// sendMatches is the turn of a subscription with an expression, or in a first chunk that it gets only in part.
+// sendMatches is the turn of a subscription with an expression, in a first chunk that it gets only in part, or among
+// thinned chunks. The offsets in a frame are dense.
 // Each run of adjacent matches leaves as a chunk at its true offset, so clients need no change. Matches from
 // a sub-batch leave as plain messages.
 func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err error) {
 	if sub.cursor == nil {
-		sub.cursor = &cursor.Cursor{Filter: sub.filter, Wake: sub.reader.Wake}
+		sub.cursor = &cursor.Cursor{Filter: sub.filter, Wake: sub.reader.Wake, Slices: !sub.filter.Exact()}
 		sub.cursor.Adopt(sub.relay, sub.reader, &sub.start)
 	}
 	c := sub.cursor
 	began := c.Offset()
 	t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
-	sliced := func() bool { return !sub.filter.Exact() && c.BetweenChunks() }
+	_, streamEnd := sub.relay.Committed()
 	var sentEnd chunk.Offset
-	for f.canSend() && !t.Over() && end.broken == nil && err == nil && !sliced() {
+	for f.canSend() && !t.Over() && end.broken == nil && err == nil && !c.Sliced() {
 		var m cursor.Message
 		m, end.broken = c.Next(t)
 		if m.Records == 0 {
 			continue
 		}
 		r := entryRun{stored: c.Header(), first: m.Offset, entries: 1, records: m.Records, data: m.Raw}
-		extended := m.Unreadable == nil && f.extend(&r)
+		// Applications stop after the frame that has the id of the stream's last chunk.
+		isLastID := r.stored.Next() >= streamEnd && m.Offset == r.stored.ID()
+		extended := m.Unreadable == nil && !isLastID && f.extend(&r)
 		if !extended && f.credit == 0 {
 			c.Unread(&m)
 			break
@@ -53,7 +56,7 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 	end.atEnd = t.AtEnd || end.broken != nil
 	end.caughtUp = t.CaughtUp
 	d.cursors.End(c)
-	if sliced() { // whole chunks cost far less
+	if c.Sliced() { // whole chunks cost far less
 		d.cursors.Disown(c)
 		sub.cursor = nil
 		sub.start.Trims = false

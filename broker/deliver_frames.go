@@ -136,6 +136,9 @@ func (f *framer) count(h *chunk.Header) {
 // sendStored spends a credit on a frame with a chunk's bytes as they are stored, and releases the view. The frame
 // may exceed the negotiated limit: clients accept it, as they do from RabbitMQ.
 func (f *framer) sendStored(view *segstore.View) error {
+	if view.Header.Has(chunk.FlagThinned) {
+		panic("broker: a client would take the messages of a thinned chunk for those of other offsets")
+	}
 	f.finish()
 	f.credit--
 	f.count(&view.Header)

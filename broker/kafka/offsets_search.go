@@ -28,34 +28,56 @@ func searchByStoring(c *broker.Client, leader *route.Target, q segstore.TimeQuer
 	if offset = max(offset, q.From); err != nil || offset >= q.Until {
 		return none, false, err
 	}
-	header, err := readHeader(c, leader.Stream, offset)
-	return recordtime.Record{Offset: max(offset, header.BaseOffset), Time: header.Timestamp}, err == nil, err
+	for {
+		var first recordtime.Record
+		err := readChunk(c, leader.Stream, offset, func(v *segstore.View) {
+			h := &v.Header
+			first.Offset = max(offset, h.BaseOffset)
+			found = true
+			if h.Thin.Removed > 0 {
+				first, found = new(recordtime.Reader).Find(new(chunk.ContentOf(h, v.Head, v.Data)), offset, recordtime.None)
+			}
+			first.Time = h.Timestamp
+			offset = h.Next()
+		})
+		if found || err != nil {
+			return first, found, err
+		}
+	}
 }
 
 // readHeader returns the header of the first chunk with records from an offset on.
-func readHeader(c *broker.Client, stream *catalog.Stream, offset chunk.Offset) (none chunk.Header, _ error) {
+func readHeader(c *broker.Client, stream *catalog.Stream, offset chunk.Offset) (header chunk.Header, _ error) {
+	err := readChunk(c, stream, offset, func(v *segstore.View) { header = v.Header })
+	return header, err
+}
+
+// readChunk shows that chunk to use.
+func readChunk(c *broker.Client, stream *catalog.Stream, offset chunk.Offset, use func(*segstore.View)) error {
 	relay, err := c.OpenRelay(stream.Name)
 	if err != nil {
-		return none, err
+		return err
 	}
 	defer relay.Release()
 	commit, end := relay.Committed()
 	if offset >= end {
-		return none, route.ErrUnavailable // this node's replica lags
+		return route.ErrUnavailable // this node's replica lags
 	}
 	chunks, err := relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
 	if err != nil {
-		return none, err
+		return err
 	}
 	defer chunks.Close()
 	ctx, cancel := c.RequestContext()
 	defer cancel()
 	chunks.Done = ctx.Done()
 	chunks.KeepPacked()
+	chunks.VerifyAll()
 	view, ok, err := chunks.Next(commit)
 	if !ok {
-		return none, cmp.Or(err, route.ErrUnavailable)
+		return cmp.Or(err, route.ErrUnavailable)
 	}
 	defer view.Release()
-	return view.Header, nil
+	use(&view)
+	return nil
 }

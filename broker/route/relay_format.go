@@ -106,7 +106,7 @@ func verifyChunks(stream chunk.Incarnation, from chunk.Offset, b []byte) (found 
 		if found.length == 0 {
 			found.start = h.Start()
 		}
-		found = answerContents{start: found.start, last: h.BaseOffset, next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
+		found = answerContents{start: found.start, last: h.ID(), next: h.Next(), length: found.length + h.Length(), largest: max(found.largest, h.Length())}
 		b = b[h.Length():]
 	}
 	return found, nil
