@@ -47,6 +47,9 @@ func TestAdopt(t *testing.T) {
 		{"a start inside a part", three + "cut 80 3 6 8", "history 3-6, log 6-8, epoch 2 idle=77 writer=8", 1},
 		{"all expired", three + "cut 90 9 9 9", "history 9-9, log 9-9, epoch 2 idle=77 writer=9", 0},
 		{"no restore point", "part 0 2; part 2 4", "history 0-4, log 3-4, epoch 2 idle=77 writer=4", 2},
+		{"a thinned stream is copied", three + "generation 1 4; part 0 6; cut 80 0 6 8", "history 0-6, log 0-8, epoch 2 idle=77 writer=8", 1},
+		{"unless it lacks a part", three + "generation 1 4; part 2 6; cut 80 0 6 8", "history 0-6, log 6-8, epoch 2 idle=77 writer=8, the bucket lacks offsets 0 to 1", 0},
+		{"an abandoned generation", three + "cut 80 0 6 8; epoch 3; generation 1 4; part 0 9", "history 0-6, log 6-8, epoch 4 idle=77 writer=8", 0},
 		{"a higher epoch aside", "cut 20 0 0 2; aside; epoch 7; part 0 4", "history 0-0, log 0-2, epoch 8 idle=77 writer=2", 0},
 	} {
 		t.Run(row.name, func(t *testing.T) {

@@ -37,6 +37,7 @@ import (
 //	aside, main                 where the following objects lie
 //	skips FROM TO               of the following restore points
 //	epoch EPOCH                 of the following objects; at first 1
+//	generation NUMBER HORIZON   of the following objects and claims; at first 0
 //	log FIRST                   a new log begins at that offset, with LSN 1
 //	claim TIME COMPLETE         names the last manifest and the last restore points so far
 //	outage FROM TO              is stated by the following claims
@@ -60,6 +61,8 @@ type folder struct {
 	logFirst   chunk.Offset
 	outages    []catalog.Outage
 	checkpoint archive.Checkpoint
+	generation catalog.Generation
+	horizon    chunk.Offset
 }
 
 // chunkBytes is what each chunk adds to the running totals.
@@ -83,12 +86,12 @@ func (f *folder) add(script string) {
 		case "part":
 			data, seal := f.file(offset(0), offset(1), false)
 			totals := catalog.Totals{Bytes: chunkBytes * uint64(n[1]), Messages: uint64(n[1])}
-			f.put(layout.Part{Stream: f.stream, Totals: totals, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Epoch: f.epoch, Seal: seal}.Key(), data)
+			f.put(layout.Part{Stream: f.stream, Totals: totals, First: offset(0), Next: offset(1), Time: f.timeOf(offset(1) - 1), Epoch: f.epoch, Seal: seal, Generation: f.generation}.Key(), data)
 		case "cut":
 			f.created = cmp.Or(f.created, chunk.Timestamp(n[0]))
 			f.clock = max(f.clock+1, int64(n[0]))
 			data, seal := f.file(offset(2), offset(3), true)
-			f.put(layout.RestorePoint{Stream: f.stream, Epoch: f.epoch, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal}.Key(), data)
+			f.put(layout.RestorePoint{Stream: f.stream, Epoch: f.epoch, ClockMillis: f.clock, Time: chunk.Timestamp(n[0]), First: offset(1), From: offset(2), Next: offset(3), Seal: seal, Generation: f.generation, Horizon: f.horizon}.Key(), data)
 		case "manifest":
 			f.manifest(n[0], words[2:])
 		case "stream":
@@ -105,6 +108,9 @@ func (f *folder) add(script string) {
 			f.skips = chunk.Holes{{From: offset(0), To: offset(1)}}
 		case "epoch":
 			f.epoch = chunk.Epoch(n[0])
+		case "generation":
+			f.generation = catalog.Generation{Epoch: chunk.Epoch(min(n[0], 1)), ClockMillis: int64(n[0])}
+			f.horizon = offset(1)
 		case "log":
 			f.logFirst = offset(0)
 		case "claim":
@@ -189,7 +195,7 @@ func (f *folder) claim(at, complete chunk.Timestamp) {
 	s := saving.Statement{Time: at, Outages: f.outages, Manifest: saving.UploadStatus{ClockMillis: m.ClockMillis, Time: m.Time, Complete: at}}
 	s.Streams = map[chunk.Incarnation]saving.UploadStatus{}
 	if c, ok := v.Of(f.stream).LastRestorePoint(); ok {
-		s.Streams[f.stream] = saving.UploadStatus{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete}
+		s.Streams[f.stream] = saving.UploadStatus{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete, Generation: c.Generation}
 	}
 	f.put(layout.ClaimKey(catalog.Claim{Serial: uint64(at), Random: 1}), s.Encode())
 }
@@ -255,6 +261,11 @@ func TestScan(t *testing.T) {
 		want         string
 	}{
 		{"parts and the restore point's remainder", named + "part 0 4; part 4 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
+		{"a new generation", named + "part 0 4; cut 50 0 4 5; generation 1 4; part 0 8; cut 100 0 8 8", everything, "0-8 reader@7 idle=77 writer=8"},
+		{"an unfinished generation is not read", named + "part 0 4; cut 50 0 4 5; generation 1 4; part 0 8", everything, "0-5 reader@4 idle=77 writer=5"},
+		{"an old generation fills no gap", named + "part 0 4; generation 1 4; part 4 8; cut 100 0 8 8", everything, "the bucket lacks offsets 0 to 3"},
+		{"the next generation has later messages", named + "part 0 4; cut 50 0 4 5; generation 1 4; part 0 8; cut 100 0 8 8", until(60), "0-7 reader@4 idle=77 writer=7"},
+		{"but none below its horizon", named + "part 0 4; cut 50 0 4 5; generation 1 7; part 0 8; cut 100 0 8 8", until(60), "0-5 reader@4 idle=77 writer=5 lost offsets 5 to 6"},
 		{"parts overlap", named + "part 0 4; part 2 7; part 0 6; part 6 8; cut 100 0 8 10", everything, "0-10 reader@9 idle=77 writer=10"},
 		{"the stream begins inside a part", named + "part 0 8; cut 100 3 8 10", everything, "3-10 reader@9 idle=77 writer=10"},
 		{"parts after the last restore point raise only sequences", named + "part 0 4; cut 50 0 4 5; part 4 9", everything, "0-9 reader@4 idle=77 writer=9"},
@@ -585,5 +596,15 @@ func TestPlan_doubtsATimeThatWasGivenUp(t *testing.T) {
 				t.Errorf("%s, until %d: the doubt is %q", row.folder, row.until, p.Doubt())
 			}
 		}
+	}
+}
+
+// If all restore points have vanished, the claim tells which generation is whole.
+func TestScan_generationOfTheClaim(t *testing.T) {
+	t.Parallel()
+	f := write(t, "manifest 0 orders=1; part 0 4; generation 1 4; part 0 6; cut 70 0 6 6; claim 80 80; generation 2 8; part 0 9")
+	f.must(f.Delete(t.Context(), f.Keys(layout.RestorePointsPrefix)[0]))
+	if got := restored(t.Context(), &Source{folder: f}, Query{Bounds: everything}); got != "0-6 idle=77 writer=6" {
+		t.Errorf("got %s", got)
 	}
 }
