@@ -57,7 +57,7 @@ func (n *streamNeeds) onDisk(name string, spaces []backup.FreeSpace, now time.Ti
 		if !r.Known {
 			continue
 		}
-		if r.Local == nil {
+		if r.Local == nil || n.staysOnDisk {
 			return n.bytes, 0
 		}
 		if saved, _ := regexp.MatchString(r.Local.Streams, name); !saved {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -32,6 +33,12 @@ func TestNeed_onDisk(t *testing.T) {
 	} {
 		if bytes, unsaved := n.onDisk("orders", row.freeSpaces, now); bytes/mib != row.bytes || unsaved/mib != row.unsaved {
 			t.Errorf("%s: %d MiB with %d unsaved, want %d with %d", row.name, bytes/mib, unsaved/mib, row.bytes, row.unsaved)
+		}
+	}
+	for _, never := range []archive.Description{{Cleaned: true}, {Extent: archive.Extent{Horizon: 1}}} {
+		n.complete(&archive.Contents{Description: never})
+		if bytes, unsaved := n.onDisk("orders", []backup.FreeSpace{small}, now); bytes != n.bytes || unsaved != 0 {
+			t.Errorf("%+v counts as tiered: %d bytes with %d unsaved", never, bytes, unsaved)
 		}
 	}
 }
