@@ -9,8 +9,8 @@ import (
 )
 
 // CompactedRange is chunks that compaction had dropped at the leader before the follower got them (rule
-// C5 in replication/PROTOCOL.md). All of them were control chunks, which hold no messages,
-// below the leader's commit.
+// C5 in replication/PROTOCOL.md). All of them are below the leader's commit. They
+// were control chunks, or had only messages that the cleaner has removed. The next chunk's hole covers those.
 type CompactedRange struct {
 	Last chunk.LSN // of the missing chunks; the first follows the tail
 	// Lines holds the epoch table's entries for the epochs that begin in the compacted range.
@@ -50,6 +50,14 @@ func (l *Log) Skip(g CompactedRange) error {
 	}
 	l.writer.skipped = g.Last
 	return nil
+}
+
+// Fit shortens the hole of a leader's thinned chunk if the log ends inside it. The log then has messages that the leader
+// has removed since. Mutator.
+func (l *Log) Fit(c *Chunk) {
+	if next := l.Next(); c.Header.Overlaps(next) {
+		c.Head = append(c.Head[:0], c.Header.Fit(l.folder.inc, c.Head, next, l.Digest())...)
+	}
 }
 
 // beginAfterCompacted makes the next chunk begin a segment if one began in the compacted range. If a

@@ -74,11 +74,7 @@ func (f *fixture) repair(name manifest.Name, source Source) error {
 	if err != nil {
 		return err
 	}
-	if err := rep.Fetch(context.Background(), source); err != nil {
-		rep.Abandon()
-		return err
-	}
-	return rep.Install()
+	return rep.Run(context.Background(), source, func(install func() error) error { return install() })
 }
 
 // meet reads a segment's chunks until the damage in it is found.
@@ -211,8 +207,12 @@ func TestRepair_refusesForeignBytes(t *testing.T) {
 			here.stopped(func() { harms["a flip in data"](here.fixture, segfile.SegmentFile(target)) })
 			here.meet(target)
 			before := here.snapshotDir()
-			if err := here.repair(target, logSource{peer.log, change}); !errors.Is(err, ErrForeign) {
-				t.Fatalf("got %v, want ErrForeign", err)
+			refusal := ErrForeign
+			if name == "nothing" { // a chunk that this log does not have yet might cover it all with its hole
+				refusal = ErrNotYet
+			}
+			if err := here.repair(target, logSource{peer.log, change}); !errors.Is(err, refusal) {
+				t.Fatalf("got %v, want %v", err, refusal)
 			}
 			if after := here.snapshotDir(); !slices.Equal(names(after), names(before)) {
 				t.Errorf("files %v, were %v", names(after), names(before))

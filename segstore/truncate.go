@@ -76,6 +76,19 @@ func (l *Log) Reset(start manifest.Start) (Recovery, error) {
 	return l.reload(fmt.Sprintf("reset to %d", start.LSN), start.LSN-1)
 }
 
+// Empty drops all chunks, committed ones too, and keeps the log start. It is for a follower that has missed a tombstone
+// (C6). A crash leaves either the whole log or an empty one. The known commit falls first, because a log that ends
+// below it would count as damaged. Mutator.
+func (l *Log) Empty() error {
+	n := l.segments.state.Start.LSN - 1
+	l.progress.lowerCommit(n)
+	if err := l.folder.syncer.Await(func(done func(error)) { l.progress.lowerMark(n, done) }); err != nil {
+		return l.folder.wrap("lower the known commit", err)
+	}
+	_, err := l.Truncate(n)
+	return err
+}
+
 // DropFrom drops a damaged sealed segment, or the damaged chunks of the unsealed one, and everything after
 // them. DropDamaged does the same with the log's end. It is for a non-voting replica that a leader is
 // about to fill again. A copy of the file's readable part goes to quarantine. The journal's durable mark
