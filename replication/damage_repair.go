@@ -53,7 +53,7 @@ func (r *Replica) ReadRange(from, last chunk.LSN, max int) (chunks []byte, next 
 // use, and returns the files that it replaced. A segment that it cannot repair stays
 // unchanged and appears in the error and in Damage.
 //
-// Errors: those of segstore.Integrity.Repair, Repair.Fetch and Repair.Install;
+// Errors: those of segstore.Integrity.Repair and Repair.Run;
 // ErrUnavailable, ErrClosed; the context's.
 func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []string, err error) {
 	log := r.log.Load()
@@ -68,10 +68,7 @@ func (r *Replica) Repair(ctx context.Context, source segstore.Source) (files []s
 			return err
 		})
 		if err == nil {
-			if err = job.Fetch(ctx, source); err == nil {
-				err = r.operateOn(ctx, log, func() error { return job.Install() })
-			}
-			job.Abandon()
+			err = job.Run(ctx, source, func(install func() error) error { return r.operateOn(ctx, log, install) })
 		}
 		if err != nil {
 			problems = append(problems, err)

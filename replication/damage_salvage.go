@@ -16,7 +16,7 @@ import (
 
 // Remains returns what a recovery could keep of the replica. It changes nothing.
 //
-// Errors: ErrUnavailable, ErrTrackingUnknown, ErrClosed, the context's error.
+// Errors: ErrUnavailable; ErrTrackingUnknown, with Next and Horizon set; ErrClosed; the context's error.
 func (r *Replica) Remains(ctx context.Context) (protocol.Remains, error) {
 	return Await(ctx, func(done func(protocol.Remains, error)) {
 		r.inbox.call(func(err error) {
@@ -40,11 +40,14 @@ func (d *damage) remains() (protocol.Remains, error) {
 		out.Tail = tailAt(c.run.log, base.FirstLSN-1)
 		out.Next = base.BaseOffset
 	case !c.run.log.Tracking().Known():
-		return protocol.Remains{}, ErrTrackingUnknown
+		return protocol.Remains{Next: out.Next, Horizon: c.run.log.Cleaned().Horizon}, ErrTrackingUnknown
 	}
 	for _, s := range c.run.log.Segments() {
 		if s.Damage != nil && s.FirstLSN <= out.Tail.LSN {
 			out.DamagedSegments++
+		}
+		if s.FirstLSN <= out.Tail.LSN {
+			out.Horizon = max(out.Horizon, s.Thinned.Horizon)
 		}
 	}
 	return out, nil

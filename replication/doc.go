@@ -33,7 +33,7 @@
 //   - publish, publisher: from a batch to its confirm, and de-duplication.
 //   - offsets: stored offsets.
 //   - transport, followers, election: the other replicas, and the change of a leader.
-//   - retention, compaction, tiered: what leaves the log.
+//   - retention, compaction, cleaning, tiered: what leaves the log.
 //   - backup, mirror, copy: chunks to and from other logs.
 //   - damage, disk: corrupt data, and a full or failed disk.
 //   - clock, stats: time and counters.

@@ -42,6 +42,9 @@ type Config struct {
 	Limits protocol.Limits
 	// RetainEvery is the interval of retention. The default is 10 s.
 	RetainEvery time.Duration
+	// TombstonePatience is how long a follower or a feed may stand still before the tombstones that it has yet to copy
+	// may expire. The default is a minute.
+	TombstonePatience time.Duration
 	// CurrentSettings answers with a stream's settings as a quorum of the metadata has them after the call. A leader
 	// asks before it deletes messages. If it is nil, the replica's own settings count as current.
 	CurrentSettings func(stream chunk.Incarnation, answer func(Settings, error))
@@ -73,8 +76,10 @@ type Config struct {
 	// Lost is called when a replica's run has ended. If it was the leader, the stream needs
 	// an election.
 	Lost func(chunk.Incarnation, error)
-	// Begun is called when a replica has started a new run after Lost.
+	// Begun is called when a replica has started a new run after Lost or Refill.
 	Begun func(chunk.Incarnation)
+	// Refill is called when a follower has emptied its log, because it has missed a tombstone.
+	Refill func(chunk.Incarnation)
 	// Missing is called when a replica cannot restart because its files are gone. The
 	// caller should Drop it and let the metadata decide what follows.
 	Missing func(chunk.Incarnation)
@@ -134,6 +139,9 @@ func NewNode(c Config) *Node {
 	}
 	if c.Clock == nil {
 		c.Clock = SystemClock{}
+	}
+	if c.TombstonePatience <= 0 {
+		c.TombstonePatience = tombstonePatienceDefault
 	}
 	if c.RetainEvery <= 0 {
 		c.RetainEvery = retainEveryDefault

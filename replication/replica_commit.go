@@ -14,6 +14,27 @@ type commitPoint struct {
 	mu     sync.Mutex // guards the fields below
 	commit chunk.LSN
 	next   chunk.Offset // the offset after the last committed record
+	state  Readiness
+}
+
+func (p *commitPoint) readiness() Readiness {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.state
+}
+
+func (p *commitPoint) setReadiness(to Readiness) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.state = to
+}
+
+// lower takes the commit back.
+func (p *commitPoint) lower(commit chunk.LSN, next chunk.Offset) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.commit = commit
+	p.next = next
 }
 
 func (p *commitPoint) get() (chunk.LSN, chunk.Offset) {

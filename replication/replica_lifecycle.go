@@ -52,7 +52,7 @@ func (l *lifecycle) startRun() error {
 	if c.history != nil {
 		log.SetHistory(c.history)
 	}
-	u := &run{log: log, protocol: p}
+	u := &run{log: log, protocol: p, cleaned: log.Cleaned().Horizon > 0}
 	u.synced = func(tail chunk.Tail, err error) {
 		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})
 	}
@@ -65,8 +65,8 @@ func (l *lifecycle) startRun() error {
 	c.stamp = max(c.stamp, log.LastTimestamp())
 	l.startedAt = config.Clock.Now()
 	l.marked = found.Mark
+	l.replica.showNewRun()
 	l.replica.log.Store(log)
-	l.replica.committed.set(p.Commit())
 	c.counters.begin(found)
 	l.replica.damage.assessRecovery(found)
 	return nil
@@ -111,7 +111,7 @@ func logStart(log *segstore.Log) protocol.LogStart {
 
 // checkRun ends a run that failed or that the protocol stopped. After a disk failure the log is
 // truncated to its durable part and opened again, as after a power loss. Any other reason needs an
-// operator.
+// operator, unless the follower has emptied its log.
 func (l *lifecycle) checkRun() {
 	c := l.core
 	if c.run == nil {
@@ -125,6 +125,16 @@ func (l *lifecycle) checkRun() {
 	cause := c.failed
 	if reason == 0 {
 		return
+	}
+	if reason == protocol.ReasonMissedTombstone {
+		c.stopped = 0
+		if cause == nil {
+			cause = l.refill()
+		}
+		if cause == nil {
+			return
+		}
+		reason = protocol.ReasonStorage
 	}
 	if cause == nil {
 		cause = fmt.Errorf("%w: %s", ErrUnavailable, reason)
@@ -142,6 +152,22 @@ func (l *lifecycle) checkRun() {
 	if lost := c.node.config.Lost; lost != nil {
 		lost(c.stream.Incarnation, cause)
 	}
+}
+
+// refill begins the run in which a follower copies the whole log again (C6). It needs a new one, because its commit has fallen.
+func (l *lifecycle) refill() error {
+	c := l.core
+	if err := c.run.log.Close(); err != nil {
+		return err
+	}
+	c.run = nil
+	l.replica.log.Store(nil)
+	l.replica.requests.failAll(ErrUnavailable)
+	if refill := c.node.config.Refill; refill != nil {
+		refill(c.stream.Incarnation)
+	}
+	l.announce(l.restart())
+	return nil
 }
 
 // A replica whose disk fails again soon after a restart backs off, so that a full disk

@@ -61,6 +61,8 @@ func (r *Replica) Turn() (again bool) {
 		// replication/PROTOCOL.md).
 		u.log.SetCommit(u.protocol.Persistable())
 	}
+	r.showCommit()
+	r.tombstones.apply()
 	r.assembly.forgetUnused()
 	if checked := r.retention.apply(); checked {
 		r.pacing.observeStart()
@@ -165,7 +167,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		c.run.syncWanted = true
 		c.run.wantedID = out.ID
 	case protocol.OutCommit:
-		r.commit(out.LSN, out.Offset)
+		r.commit(out.LSN)
 	case protocol.OutLead:
 		c.epoch = out.Epoch
 		c.elected = true
@@ -205,6 +207,9 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		c.truncate(out.LSN)
 	case protocol.OutReset:
 		c.reset(out.Start)
+	case protocol.OutEmpty:
+		r.committed.setReadiness(Incomplete)
+		c.empty()
 	case protocol.OutHold:
 		r.pacing.hold(out, p.pending)
 	case protocol.OutTransfer:
@@ -219,11 +224,9 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 }
 
 // commit passes a new commit point to readers, publishers and operators.
-func (r *Replica) commit(lsn chunk.LSN, next chunk.Offset) {
+func (r *Replica) commit(lsn chunk.LSN) {
 	r.core.run.log.SetCommit(r.core.run.protocol.Persistable())
-	if r.committed.set(lsn, next) {
-		r.watchers.notify()
-	}
+	r.showCommit()
 	r.assembly.committed(lsn)
 	r.editor.committed(lsn)
 	r.retention.committed(lsn)

@@ -198,7 +198,7 @@ func decodeFrame(p []byte, f *Frame) (payloadSizes, error) {
 	case protocol.MsgRefuse:
 		m.Promised = chunk.Epoch(c.U64())
 		m.Reason = protocol.Reason(c.U8())
-		c.Require(m.Reason <= protocol.ReasonStorage)
+		c.Require(m.Reason <= protocol.ReasonMissedTombstone)
 	}
 	if !c.Done() {
 		return b, fmt.Errorf("%v of %d bytes: %w", m.Kind, len(p), ErrFrame)

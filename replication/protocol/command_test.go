@@ -89,6 +89,8 @@ func (w *world) nodeCommand(cmd string, p *peer, a args) {
 		w.roll(p, a)
 	case "compact":
 		w.compact(p)
+	case "clean":
+		w.clean(p)
 	case "retain":
 		n, _ := strconv.Atoi(a.pos[1])
 		c, _ := p.r.Commit()
@@ -110,7 +112,11 @@ func (w *world) nodeCommand(cmd string, p *peer, a args) {
 		w.step(p, Input{Kind: InConfig, Config: ptr(w.config)}, packet{})
 	case "damage":
 		w.step(p, Input{Kind: InDamaged, Tail: p.r.Durable()}, packet{})
-		p.d.truncate(chunk.LSN(a.num("to", 0)))
+		to := chunk.LSN(a.num("to", 0))
+		for to >= p.d.start.LSN && p.d.at(to).gap { // only the chunk after a compacted range records it
+			to--
+		}
+		p.d.truncate(to)
 		p.d.journal.Mark = p.r.journal.Mark
 		w.boot(p)
 		w.register(p)
@@ -213,7 +219,7 @@ func (w *world) deliver(p, q *peer, n int) {
 
 func (w *world) receive(from NodeID, q *peer, k packet) {
 	w.say("%s > %s %s", from, q.id, short(&k.m))
-	w.step(q, Input{Kind: InMessage, Peer: from, Message: &k.m}, k)
+	w.step(q, Input{Kind: InMessage, Peer: from, Message: &k.m, Cleaned: q.d.cleaned()}, k)
 }
 
 // short is a message in one line.
@@ -303,7 +309,12 @@ func (w *world) publish(p *peer, a args) {
 		return
 	}
 	p.wait = append(p.wait, waiting{msg, p.d.tail() + 1})
-	w.append(p, entry{msg: msg, seq: seq})
+	e := entry{msg: msg, seq: seq, deletes: a.num("deletes", 0)}
+	if a.has("copied") { // as a mirror does, after a purged tombstone
+		_, next, _ := p.r.Next()
+		e.c = Chunk{Flags: chunk.FlagThinned, GapOffsets: 1, Purge: next + 1}
+	}
+	w.append(p, e)
 }
 
 func (w *world) store(p *peer) {

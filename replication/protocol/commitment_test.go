@@ -96,20 +96,20 @@ func TestBacklog(t *testing.T) {
 func TestFlight(t *testing.T) {
 	var f flight
 	for n := chunk.LSN(1); !f.full(1000, 200); n++ {
-		f.add(n, 10)
+		f.add(&Chunk{LSN: n, Bytes: 10})
 	}
 	if f.chunks.Len() != 100 || f.bytes != 1000 {
 		t.Fatalf("bounded by bytes: %d chunks, %d bytes", f.chunks.Len(), f.bytes)
 	}
 	f.release(60)
 	for n := chunk.LSN(101); !f.full(1000, 200); n++ {
-		f.add(n, 1)
+		f.add(&Chunk{LSN: n, Bytes: 1})
 	}
 	if f.chunks.Len() != 200 || f.bytes != 560 {
 		t.Fatalf("bounded by chunks: %d chunks, %d bytes", f.chunks.Len(), f.bytes)
 	}
 	f.reset()
-	f.add(1, 5000)
+	f.add(&Chunk{LSN: 1, Bytes: 5000})
 	if f.chunks.Len() != 1 || !f.full(1000, 200) {
 		t.Fatal("one that is larger than the window goes alone")
 	}

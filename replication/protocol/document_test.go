@@ -20,7 +20,7 @@ func TestDocument(t *testing.T) {
 			t.Errorf("message %v is not in the table", k)
 		}
 	}
-	for group, n := range map[string]int{"A": 7, "B": 8, "C": 5, "D": 4, "E": 4, "F": 9, "G": 5} {
+	for group, n := range map[string]int{"A": 7, "B": 8, "C": 8, "D": 4, "E": 4, "F": 9, "G": 5} {
 		for i := 1; i <= n; i++ {
 			if rule := group + string(rune('0'+i)); !strings.Contains(text, "\n**"+rule+".** ") {
 				t.Errorf("rule %s is missing", rule)

@@ -150,7 +150,7 @@ func (f *Follower) message(in *Input, out []Output) []Output {
 	case MsgFound:
 		return f.found(m, out)
 	case MsgChunk:
-		return f.chunk(m, out)
+		return f.chunk(m, in.Cleaned, out)
 	case MsgPending:
 		return f.hold(m, out)
 	case MsgCommit:
@@ -179,7 +179,7 @@ func (f *Follower) outside(in *Input, out []Output) []Output {
 }
 
 // chunk takes the next chunk if it continues the log (B2).
-func (f *Follower) chunk(m *Message, out []Output) []Output {
+func (f *Follower) chunk(m *Message, own *chunk.Cleaned, out []Output) []Output {
 	if f.phase != followStreaming {
 		return out
 	}
@@ -187,6 +187,9 @@ func (f *Follower) chunk(m *Message, out []Output) []Output {
 	afterCompacted := c.LSN > f.tail+1
 	if !f.continues(m, afterCompacted) {
 		return f.leave(ReasonOrder, out)
+	}
+	if c.Purge > 0 && !own.Admits(f.next, c.Purge) {
+		return f.missedTombstone(m, out)
 	}
 	f.first = false
 	if afterCompacted {
@@ -202,8 +205,9 @@ func (f *Follower) chunk(m *Message, out []Output) []Output {
 
 func (f *Follower) continues(m *Message, afterCompacted bool) bool {
 	c := &m.Chunk
+	joins := c.Offset == f.next && c.Before == f.digest
 	switch {
-	case c.LSN <= f.tail, c.Offset != f.next, c.Before != f.digest:
+	case c.LSN <= f.tail, !joins && !c.overlaps(f.next):
 		return false
 	case (afterCompacted || f.first) && (!m.First || m.Tail != f.tailOf(f.tail)):
 		return false
@@ -211,6 +215,19 @@ func (f *Follower) continues(m *Message, afterCompacted bool) bool {
 		return false
 	}
 	return c.Epoch >= f.table.Last() && c.Epoch <= m.Epoch
+}
+
+// missedTombstone empties the log, because it may hold a value whose tombstone is gone (C6).
+//
+// The replica drops committed chunks, and still keeps its vote. That is safe only if the refused chunk is committed. A
+// majority without this replica then holds more than it does, and every election includes one of them. Otherwise this
+// log may be one of the last majority, so the follower only ends the session, and the leader tries again.
+func (f *Follower) missedTombstone(m *Message, out []Output) []Output {
+	if m.Commit < m.Chunk.LSN {
+		return f.leave(ReasonMissedTombstone, out)
+	}
+	f.stopReason = ReasonMissedTombstone
+	return append(out, Output{Kind: OutEmpty})
 }
 
 // skip crosses a compacted range. The missing chunks must be committed, and the message carries their
@@ -225,7 +242,7 @@ func (f *Follower) skip(m *Message, out []Output) []Output {
 		f.table.add(l)
 	}
 	f.backlog.release(f.tail)
-	f.commitOffset = f.next // a compacted range holds no records
+	f.commitOffset = f.next // a compacted range adds no records
 	return append(out, Output{Kind: OutSkipCompacted, LSN: end, Chunk: m.Chunk, Compacted: m.Compacted})
 }
 

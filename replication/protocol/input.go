@@ -68,7 +68,7 @@ const (
 	// InConnected and InDisconnected: the link to Peer came or went.
 	InConnected
 	InDisconnected
-	// InMessage brings Message from Peer.
+	// InMessage brings Message from Peer. If that has a chunk with a purge offset, Cleaned describes the local log.
 	InMessage
 	// InRead brings a Chunk that was read for Peer after OutRead ID, with Segments if compaction
 	// has dropped chunks before it. InReadEnd ends the read. A read without any chunk has
@@ -105,5 +105,6 @@ type Input struct {
 	Config       *Configuration
 	Start        *LogStart
 	Message      *Message
+	Cleaned      *chunk.Cleaned
 	Segments     []SegmentMark
 }

@@ -196,7 +196,7 @@ func (l *Leader) send(p *Progress, c *Chunk, compacted *CompactedRange, now Tick
 	p.commitSent = l.commit
 	p.commitAt = now
 	p.next = c.LSN + 1
-	p.flight.add(c.LSN, c.Bytes)
+	p.flight.add(c)
 	if !p.pendingSet {
 		return l.share(p, now, out)
 	}

@@ -72,6 +72,14 @@ func (p *Progress) established() bool {
 // Acked returns the highest LSN that the follower has acknowledged in this session.
 func (p *Progress) Acked() chunk.LSN { return p.acked }
 
+// Lacks returns where the oldest chunk starts that the follower was sent and has not acknowledged, if there is one.
+func (p *Progress) Lacks() (from chunk.Offset, lacks bool) {
+	if p.flight.chunks.Len() == 0 {
+		return 0, false
+	}
+	return p.flight.chunks.At(0).from, true
+}
+
 // flight is the window of chunks sent and not acked.
 type flight struct {
 	chunks ring.Queue[sentChunk]
@@ -80,6 +88,7 @@ type flight struct {
 
 type sentChunk struct {
 	lsn   chunk.LSN
+	from  chunk.Offset
 	bytes uint32
 }
 
@@ -93,9 +102,9 @@ func (f *flight) full(bytesMax int64, chunksMax int) bool {
 	return f.chunks.Len() > 0 && (f.chunks.Len() >= chunksMax || f.bytes >= bytesMax)
 }
 
-func (f *flight) add(n chunk.LSN, bytes uint32) {
-	f.chunks.Push(sentChunk{n, bytes})
-	f.bytes += int64(bytes)
+func (f *flight) add(c *Chunk) {
+	f.chunks.Push(sentChunk{lsn: c.LSN, from: c.Offset, bytes: c.Bytes})
+	f.bytes += int64(c.Bytes)
 }
 
 func (f *flight) release(acked chunk.LSN) {

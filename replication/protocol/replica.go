@@ -210,6 +210,16 @@ func (r *Replica) Commit() (chunk.LSN, chunk.Offset) { return r.commit, r.commit
 // (B5).
 func (r *Replica) Persistable() chunk.LSN { return r.persistable() }
 
+// CaughtUp reports whether the replica has all that it knows its leader to have committed, including that leader's
+// barrier. It is false for a follower without a session.
+func (r *Replica) CaughtUp() bool {
+	if r.role == Leading {
+		return r.leader.ready
+	}
+	f := &r.follower
+	return f.phase == followStreaming && f.leaderCommit > 0 && r.commit >= f.leaderCommit && r.table.At(r.commit) == f.epoch
+}
+
 // Promise returns the lowest epoch that this replica still accepts.
 func (r *Replica) Promise() chunk.Epoch { return r.journal.Promise }
 

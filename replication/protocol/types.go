@@ -130,7 +130,12 @@ type Remains struct {
 	Leads  chunk.Epoch  // the epoch that the replica leads, or 0
 	// DamagedSegments counts the unreadable segments that would stay in the log.
 	DamagedSegments int
+	// Horizon is the highest one of the chunks up to Tail; see chunk.Thin.
+	Horizon chunk.Offset `json:",omitzero"`
 }
+
+// Consistent reports whether the copy has the last value of every key, as of Next.
+func (a Remains) Consistent() bool { return chunk.Cleaned{Horizon: a.Horizon}.Consistent(a.Next) }
 
 // Compare ranks two copies of a stream without a majority, for recoveries and backups alike. It is
 // positive if a is better: by the higher tail, then by less damage, then by the lower name.

@@ -23,7 +23,7 @@ func TestWalk(t *testing.T) {
 		wr, _ := withoutRule(*off)
 		k := &walker{first: 1, rng: rand.New(rand.NewPCG(seed, 1)), w: newWorld(wr)}
 		why := k.walk(*walkLen)
-		for _, s := range []string{"cut to", "reset to", "gap to", "log start", "hand over", "counts again", "is a voter", "damage", "removes", "answers", "is a duplicate"} {
+		for _, s := range []string{"cut to", "reset to", "gap to", "log start", "hand over", "counts again", "is a voter", "damage", "removes", "answers", "is a duplicate", "empties"} {
 			reached[s] += strings.Count(k.trace.String(), s)
 		}
 		if seed-*walkFrom < 20 { // the same again, step by step (I31)
@@ -165,8 +165,14 @@ func (k *walker) lead(l *peer) {
 		}
 	case 7, 8:
 		k.do("roll %s %s", l.id, []string{"", "parts"}[k.rng.IntN(2)])
-	case 9, 10:
+	case 9:
 		k.do("compact %s", k.any().id)
+	case 10:
+		if k.rng.IntN(5) == 0 {
+			k.overtake(l)
+		} else {
+			k.do("clean %s", k.any().id)
+		}
 	case 11:
 		if n := l.d.tail(); n > l.d.start.LSN {
 			k.do("retain %s %d", l.id, l.d.start.LSN+1+uniform(k.rng, n-l.d.start.LSN))
@@ -178,6 +184,31 @@ func (k *walker) lead(l *peer) {
 	case 13:
 		k.do("transfer %s", l.id)
 	}
+}
+
+// overtake commits and cleans some messages without one node, which single steps would rarely achieve.
+func (k *walker) overtake(l *peer) {
+	var all string
+	for _, p := range k.w.nodes {
+		all += string(p.id)
+	}
+	k.do("run")
+	for range 3 {
+		if l.r.Role() == Leading {
+			k.publish(l)
+		}
+		if k.rng.IntN(2) == 0 {
+			k.do("run %s", all)
+		}
+		if absent := k.any(); absent != l && len(all) == len(k.w.nodes) {
+			all = strings.Replace(all, string(absent.id), "", 1)
+			k.do("cut %s %s", l.id, absent.id)
+		}
+	}
+	k.do("roll %s", l.id)
+	k.do("run %s", all)
+	k.do("clean %s", l.id)
+	k.do("clean %s", k.any().id)
 }
 
 func uniform[T ~uint64](r *rand.Rand, n T) T { return T(r.Uint64N(uint64(n))) }
@@ -200,7 +231,7 @@ func (k *walker) publish(l *peer) {
 			k.next++
 		}
 	}
-	k.do("publish %s m=%d seq=%d", l.id, k.next, k.base+k.next-k.first+1)
+	k.do("publish %s m=%d seq=%d deletes=%d", l.id, k.next, k.base+k.next-k.first+1, (k.next+1)%2*(k.next-1))
 	k.sent = max(k.sent, k.next)
 	k.next++
 }

@@ -58,7 +58,7 @@ func (w *world) match(p *peer, l chunk.LSN) {
 	switch {
 	case p.d.epochAt(l) != g.c.Epoch:
 		w.fail("%s has epoch %d at committed LSN %d of epoch %d", p.id, p.d.epochAt(l), l, g.c.Epoch)
-	case e.gap && g.c.Type == chunk.User:
+	case e.gap && g.c.Type == chunk.User && !w.removed[g.msg]:
 		w.fail("%s lacks committed message %d", p.id, g.msg)
 	case !e.gap && !e.same(g):
 		w.fail("%s differs at committed LSN %d", p.id, l)
@@ -182,6 +182,7 @@ func (w *world) check() {
 		if p.d.start.LSN-1 > p.d.durable {
 			w.fail("the log of %s begins at %d, above its durable end %d", p.id, p.d.start.LSN, p.d.durable)
 		}
+		w.checkDeleted(p)
 		for _, q := range w.nodes {
 			w.twins(p, q)
 		}

@@ -11,22 +11,24 @@ import (
 // the tracking in it are.
 type entry struct {
 	c        Chunk
-	gap      bool      // compaction dropped it
-	stripped bool      // compaction took its trailer
-	part     bool      // the first part of a split snapshot
-	split    bool      // a snapshot that needs the part before it
-	msg      int       // user: the client's message
-	seq      int       // user: publisher sequence; snapshot: de-duplication state
-	seqLSN   chunk.LSN // snapshot: chunk that carried seq
-	off      int       // stored offset: number of the store
-	ver      uint64    // version of the stored offset
+	gap      bool         // compaction dropped it
+	stripped bool         // compaction took its trailer
+	part     bool         // the first part of a split snapshot
+	split    bool         // a snapshot that needs the part before it
+	msg      int          // user: the client's message
+	deletes  int          // user: the message of which it is the tombstone
+	horizon  chunk.Offset // user: of the round that thinned it
+	seq      int          // user: publisher sequence; snapshot: de-duplication state
+	seqLSN   chunk.LSN    // snapshot: chunk that carried seq
+	off      int          // stored offset: number of the store
+	ver      uint64       // version of the stored offset
 }
 
 func (e *entry) snapshot() bool { return e.c.Type == chunk.Snapshot && !e.part }
 
 // same reports whether two chunks are one, compaction apart.
 func (e entry) same(g entry) bool {
-	return e.c.Epoch == g.c.Epoch && e.c.Type == g.c.Type && e.msg == g.msg && e.c.Offset == g.c.Offset &&
+	return e.c.Epoch == g.c.Epoch && e.c.Type == g.c.Type && e.msg == g.msg && e.c.Next() == g.c.Next() &&
 		(e.stripped || e.seq == g.seq && e.off == g.off)
 }
 
@@ -48,6 +50,9 @@ func (e entry) String() string {
 		s += "P"
 	default:
 		s += "S"
+	}
+	if e.deletes > 0 {
+		s += fmt.Sprint("x", e.deletes)
 	}
 	if e.seq > 0 {
 		s += fmt.Sprint("s", e.seq)

@@ -56,19 +56,20 @@ type waiting struct {
 
 // peer is one node of the scripted world.
 type peer struct {
-	id     NodeID
-	d      *disk
-	r      *Replica
-	mem    track // tracking in memory
-	pend   update
-	wait   []waiting
-	syncID uint64
-	syncs  bool // a sync is asked for
-	inbox  []Input
-	cur    packet // what the input being stepped brought
-	built  entry  // the chunk being appended
-	pass   func(Output)
-	last   chunk.LSN // highest commit of this run (I8)
+	id      NodeID
+	d       *disk
+	r       *Replica
+	mem     track // tracking in memory
+	pend    update
+	wait    []waiting
+	syncID  uint64
+	syncs   bool // a sync is asked for
+	inbox   []Input
+	cur     packet // what the input being stepped brought
+	built   entry  // the chunk being appended
+	pass    func(Output)
+	last    chunk.LSN // highest commit of this run (I8)
+	emptied bool      // its run has ended for a refill
 	// What the sequence query answered.
 	answer   int
 	answered uint64 // to this query
@@ -101,6 +102,7 @@ type world struct {
 	committed []entry // by LSN − 1
 	legal     chunk.LSN
 	confirmed map[int]bool
+	removed   map[int]bool // by some cleaner
 	leaders   map[chunk.Epoch]NodeID
 	storeOf   map[int]chunk.Epoch
 	acks      map[NodeID]Message // the last that each replica has sent, of durable chunks
@@ -115,7 +117,7 @@ func newWorld(w worldRules) *world {
 	return &world{
 		wr: w, wires: map[[2]NodeID][]packet{}, cut: map[[2]NodeID]bool{}, kept: map[string][]packet{},
 		auto: true, legal: 1, confirmed: map[int]bool{}, leaders: map[chunk.Epoch]NodeID{}, storeOf: map[int]chunk.Epoch{},
-		acks: map[NodeID]Message{},
+		acks: map[NodeID]Message{}, removed: map[int]bool{},
 	}
 }
 
@@ -191,6 +193,10 @@ func (w *world) step(p *peer, in Input, with packet) {
 		p.cur = packet{}
 		w.act(p, p.r.Step(w.now, next, nil))
 	}
+	if p.emptied {
+		w.boot(p)
+		w.reconnect(p)
+	}
 }
 
 func (w *world) act(p *peer, out []Output) {
@@ -226,7 +232,11 @@ func (w *world) do(p *peer, o *Output) {
 		w.say("%s: deposed of epoch %d", p.id, o.Epoch)
 	case OutStopped:
 		w.say("%s: stopped, %v", p.id, o.Reason)
-		w.fail("alarm at %s: %v", p.id, o.Reason)
+		if !p.emptied {
+			w.fail("alarm at %s: %v", p.id, o.Reason)
+		}
+	case OutEmpty:
+		w.empty(p)
 	case OutSkipCompacted:
 		for _, l := range o.Compacted.Lines {
 			p.d.line(l)
@@ -308,6 +318,9 @@ func (w *world) write(p *peer, o *Output) {
 		e = p.cur.e
 	}
 	e.c = o.Chunk
+	if e.c.overlaps(p.d.next) {
+		e.c.startAt(p.d.next, p.d.digest)
+	}
 	for l := p.d.tail() + 1; l < e.c.LSN; l++ {
 		p.mem.ok = false
 	}
