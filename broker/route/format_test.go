@@ -41,7 +41,7 @@ func goldenRequests() map[string][]byte {
 		"chunks":   answerWith(30, 0, userChunk(28, 0, 2)),
 		"large":    answerWith(28, 5000),
 		"watch":    watchChange{2, false}.append(watchChange{0x0102030405060708, true}.append(nil)),
-		"advanced": progress{stream: 2}.append(progress{0x0102030405060708, true, 31, 32}.append(nil)),
+		"advanced": progress{stream: 2}.append(progress{stream: 0x0102030405060708, readable: true, last: 31, next: 32}.append(nil)),
 		"late":     appendLate(nil, &late),
 		"judged":   appendLateReceipt(nil, tracking.Receipt{Verdict: tracking.Ended, Clock: 27, Overtaken: []int{0, 3}}),
 		"declare":  d.append(nil),

@@ -134,18 +134,27 @@ func decodeWatches(body []byte) (list []watchChange, err error) {
 type progress struct {
 	stream     chunk.Incarnation
 	readable   bool
+	stale      bool // see replication.Stale; only a cluster that compacts by key has such replicas
 	last, next chunk.Offset
 }
 
+const readableStale = 2
+
 func (p progress) append(body []byte) []byte {
-	return appendU64(appendFlag(appendU64(body, uint64(p.stream)), p.readable), uint64(p.last), uint64(p.next))
+	body = appendFlag(appendU64(body, uint64(p.stream)), p.readable)
+	if p.stale {
+		body[len(body)-1] = readableStale
+	}
+	return appendU64(body, uint64(p.last), uint64(p.next))
 }
 
 func decodeProgress(body []byte) (list []progress, err error) {
 	r := fields.NewReader(body)
 	for r.More() {
-		p := progress{chunk.Incarnation(r.U64()), flagOf(&r), chunk.Offset(r.U64()), chunk.Offset(r.U64())}
-		r.Require(p.last <= p.next && (p.readable || p.next == 0))
+		stream := chunk.Incarnation(r.U64())
+		readable := r.U8()
+		p := progress{stream: stream, readable: readable > 0, stale: readable == readableStale, last: chunk.Offset(r.U64()), next: chunk.Offset(r.U64())}
+		r.Require(readable <= readableStale && p.last <= p.next && (p.readable || p.next == 0))
 		list = append(list, p)
 	}
 	return list, endOf(&r)

@@ -60,16 +60,18 @@ var errNoPredecessor = errors.New("the read continues one that has brought no ch
 
 // read fills an answer. It returns its length, and where the next read begins.
 func (s *Server) read(node string, replica Replica, q *readRequest, answer []byte) (n int, next chunk.Offset, err error) {
+	subscriber := s.subscribers.find(node)
 	commit, end := replica.Committed()
+	// A stale replica serves only a node that has chosen it as its last resort. To the others it lags.
+	serves := replica.Readiness() == replication.Ready || subscriber.follows(q.stream)
 	switch {
-	case q.offset < end:
+	case q.offset < end && serves:
 	case q.wantsPart:
 		return 0, 0, errNoSuchPart
 	default: // Attach would move the start back to the replica's end
 		putAnswerHead(answer, q.offset, 0)
 		return answerHead, q.offset, nil
 	}
-	subscriber := s.subscribers.find(node)
 	reader := subscriber.unpark(q.stream, q.offset)
 	if reader == nil {
 		if reader, err = newSourceReader(replica, q.offset); err != nil {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/wait"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -150,10 +151,10 @@ func (sub *subscriber) run(ctx, broker context.Context) {
 	}
 }
 
-// serves reports whether a watch is of the stream's present replica.
+// serves reports whether a watch is of the stream's present replica, and that takes readers.
 func (sub *subscriber) serves(stream chunk.Incarnation, w *watch) bool {
 	replica, open := sub.config.Replicas.Replica(stream)
-	return open && w != nil && replica == w.replica
+	return open && w != nil && replica == w.replica && replica.Readiness() != replication.Incomplete
 }
 
 // announce sends the streams that are due, and waits for the answer. After a failure they stay due.
@@ -209,7 +210,17 @@ func progressOf(stream chunk.Incarnation, replica Replica) progress {
 	if err != nil && !errors.Is(err, segstore.ErrDamaged) {
 		return progress{stream: stream}
 	}
-	return progress{stream: stream, readable: true, last: min(last, next), next: next}
+	return progress{stream: stream, readable: true, stale: replica.Readiness() != replication.Ready, last: min(last, next), next: next}
+}
+
+// follows reports whether the node watches a stream. The subscriber may be nil.
+func (sub *subscriber) follows(stream chunk.Incarnation) bool {
+	if sub == nil {
+		return false
+	}
+	sub.mu.Lock()
+	defer sub.mu.Unlock()
+	return sub.watches[stream] != nil
 }
 
 // park keeps a Reader for the read that will begin at an offset. The subscriber may be nil.

@@ -1,0 +1,73 @@
+package route
+
+import (
+	"time"
+
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// A follower of a compact topic is stale while it lacks its leader's commit, as after a start. It may have been away
+// for so long that the others have purged a tombstone. A reader would then get the deleted value here, continue
+// elsewhere, and never learn of the deletion. So a stale replica becomes a Relay's source only as a last resort (rule
+// C8 in replication/PROTOCOL.md). One that is the source already stays, because every election makes all followers stale.
+
+// mayRead reports whether the local replica may be the source.
+func (r *Relay) mayRead(replica Replica, stream *catalog.Stream) bool {
+	switch replica.Readiness() {
+	case replication.Incomplete:
+		return false
+	case replication.Stale:
+		s := r.source.Load()
+		_, next := replica.Committed()
+		isSource := s.isLocal() && s.replica == replica
+		return isSource || r.isLastResort(stream, r.all.config.Node, next)
+	}
+	return true
+}
+
+// declineStale leaves a stale replica that was asked to become the source, unless there is no better one.
+func (r *Relay) declineStale(node string, next chunk.Offset) (declined bool) {
+	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
+	if ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next) {
+		return false
+	}
+	r.noteFailure(node)
+	if r.search.stale == nil {
+		r.search.stale = map[string]chunk.Offset{}
+	}
+	r.search.stale[node] = next
+	r.review()
+	return true
+}
+
+// hasAsMuchHere reports whether a stale local replica would serve as well as one that has committed up to next.
+func (r *Relay) hasAsMuchHere(stream *catalog.Stream, next chunk.Offset) bool {
+	self := r.all.config.Node
+	replica, open := r.all.config.Replicas.Replica(r.stream)
+	if !open || !HasReplica(stream, self) || time.Since(r.search.failures[self]) < shunFor {
+		return false
+	}
+	_, here := replica.Committed()
+	return replica.Readiness() == replication.Stale && here >= next
+}
+
+// isLastResort reports whether the Relay has no source, has asked all other nodes in vain, and none of them has
+// committed more than next.
+func (r *Relay) isLastResort(stream *catalog.Stream, node string, next chunk.Offset) bool {
+	config := &r.all.config
+	if r.source.Load() != nil {
+		return false
+	}
+	for _, replica := range stream.Replicas {
+		other := string(replica.Node)
+		if other == node || other == config.Node || config.Peers == nil || !config.Catalog.Up(other) {
+			continue
+		}
+		if r.search.failures[other].Before(r.search.sourcelessSince) || r.search.stale[other] > next {
+			return false
+		}
+	}
+	return true
+}
