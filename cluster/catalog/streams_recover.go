@@ -97,7 +97,7 @@ func (s *Stream) PlanRecovery(answers []protocol.Remains) RecoveryPlan {
 // restore need no gap, because they copy the lost messages again.
 func (s *Stream) GapsAfterRecovery(next chunk.Offset, complete, noGap bool, now chunk.Timestamp) chunk.Holes {
 	switch {
-	case complete, s.Restoring(), s.Mirrored() && !s.Mirror.Demoted:
+	case complete, s.CopiesLostMessages():
 		return s.Gaps
 	case noGap:
 		return s.Gaps.Before(next)
@@ -105,6 +105,9 @@ func (s *Stream) GapsAfterRecovery(next chunk.Offset, complete, noGap bool, now 
 	gaps, _ := s.Gaps.Skip(next, 0, now) // they stay as they are if the offsets are used up
 	return gaps
 }
+
+// CopiesLostMessages reports whether the stream gets its messages from elsewhere, as a restore and a mirror do.
+func (s *Stream) CopiesLostMessages() bool { return s.Restoring() || s.Mirrored() && !s.Mirror.Demoted }
 
 // CompleteAlone tells whether one replica has every confirmed message, if all others are lost.
 func (s *Stream) CompleteAlone(own protocol.Remains) bool {

@@ -29,7 +29,7 @@ func (h *Host) run() {
 			if !h.queue.tryClaim(i) {
 				continue
 			}
-			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) && !h.mayBeginTooEarly(s) {
+			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) && !h.mayBeginTooEarly(s) && !h.isCleanedByLostMessages(s) {
 				h.local.Configure(s) // does not wait for the disk, so it needs no slot
 				h.queue.release(i)
 				continue
@@ -128,7 +128,7 @@ func (h *Host) start(s *catalog.Stream) error {
 			return err
 		}
 	}
-	if h.beginsTooEarly(s) {
+	if h.beginsTooEarly(s) || h.isCleanedByLostMessages(s) {
 		if err := h.keepApart(s); err != nil {
 			return err
 		}

@@ -54,6 +54,9 @@ func (v *Survivor) read(ctx context.Context, replicas *replication.Node) error {
 	}
 	defer func() { _ = replicas.Drop(ctx, s.Incarnation) }() // this only frees memory
 	remains, err := replica.Remains(ctx)
+	if !remains.Consistent() { // that holds even if it can't lead, as in the middle of a refill
+		v.Remains.Horizon = remains.Horizon
+	}
 	if err != nil {
 		return err
 	}

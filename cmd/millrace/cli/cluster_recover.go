@@ -24,7 +24,7 @@ import (
 
 func clusterRecover(t *terminal.Terminal) *cobra.Command {
 	var dir, format string
-	var sure, dryRun, noGap bool
+	var sure, dryRun, noGap, losesKeys bool
 	cmd := &cobra.Command{
 		Use: "recover", Short: "rebuild the cluster from one node after quorum is lost permanently", Args: command.Arguments(0, 0),
 		Long: `Makes a stopped node the only one of its cluster. This is the last resort. Use it only if
@@ -52,11 +52,15 @@ root or as the node's user; the files keep their owner.`,
 	cmd.Flags().BoolVar(&sure, "i-understand-data-loss", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "only show what would be lost")
 	command.AddNoGap(cmd, &noGap)
+	command.AddAccept(cmd, command.Override{Kind: admin.FindingCompact, Meaning: acceptLostKeys, Given: &losesKeys})
 	command.AddFormat(cmd, &format)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		plan, err := planClusterRecovery(cmd.Context(), dir, noGap)
 		if err != nil {
 			return recoveryProblem(err)
+		}
+		if err := plan.checkKeys(noGap, losesKeys); err != nil {
+			return err
 		}
 		if dryRun {
 			return output.PrintOne(t.Out, format, plan, func(w io.Writer) error { return showRecovery(w, plan, "would be") })
@@ -87,7 +91,7 @@ type clusterRecovery struct {
 	Warning string                  `json:"warning,omitempty"`
 	// Bucket is the URL of the cluster's folder, which may have more than this node.
 	Bucket   string          `json:"bucket,omitempty"`
-	Findings []admin.Finding `json:"findings,omitempty"` // only notes
+	Findings []admin.Finding `json:"findings,omitempty"` // none of them blocks
 
 	gaps map[chunk.Incarnation]chunk.Holes
 }
@@ -126,18 +130,34 @@ func planClusterRecovery(ctx context.Context, dir string, noGap bool) (_ *cluste
 	return r, nil
 }
 
+// checkKeys refuses to continue a compact topic from an inconsistent copy, unless the operator has accepted that.
+func (r *clusterRecovery) checkKeys(noGap, accepted bool) error {
+	findings, err := admin.CompactFindings(r.Streams, noGap)
+	if err != nil {
+		return terminal.Fail(terminal.Unsafe, "%w", err)
+	}
+	for _, f := range findings {
+		if !accepted {
+			return terminal.Fail(terminal.Unsafe, "%s", f.Text).Suggest(f.Remedy, f.Accept+"    go on anyway")
+		}
+		f.Severity = admin.Accepted
+		r.Findings = append(r.Findings, f)
+	}
+	return nil
+}
+
 // add plans how one stream continues.
 func (r *clusterRecovery) add(v *hosting.Survivor, noGap bool, now chunk.Timestamp) {
 	s := v.Stream
 	next := max(v.Remains.Next, s.Origin.FirstOffset)
-	complete := s.CompleteAlone(v.Remains)
+	complete := s.CompleteAlone(v.Remains) && v.Remains.Consistent()
 	// A sole replica that does not open loses nothing now. Its files return, or stream recover leaves the gap.
 	waits := v.Err != nil && len(s.Replicas) == 1
 	gaps := s.GapsAfterRecovery(next, complete || waits, noGap, now)
 	r.gaps[s.Incarnation] = gaps
 	entry := admin.RecoveredStream{
 		VHost: s.VHost, Stream: s.Name, From: string(r.Node), GivenUp: []string{}, Complete: complete, DamagedSegments: v.Remains.DamagedSegments,
-		NextOffset: uint64(next), ContinuesAt: uint64(max(next, gaps.Reached(next).End())),
+		NextOffset: uint64(next), ContinuesAt: uint64(max(next, gaps.Reached(next).End())), Inconsistent: admin.LosesKeys(s, v.Remains),
 	}
 	for _, replica := range s.Replicas {
 		if replica.Node != r.Node {

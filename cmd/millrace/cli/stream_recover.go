@@ -16,7 +16,10 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 )
 
-const recoverPath = "/api/v1/cluster/recover-streams"
+const (
+	recoverPath    = "/api/v1/cluster/recover-streams"
+	acceptLostKeys = "a compact topic continue from a copy that lacks some keys"
+)
 
 func streamRecover(t *terminal.Terminal) *cobra.Command {
 	var q vhostCall
@@ -46,6 +49,7 @@ moves its old replica to the folder quarantine in its data directory.`,
 	cmd.Flags().BoolVar(&request.DryRun, "dry-run", false, "only show what may be lost")
 	command.AddNoGap(cmd, &request.NoGap)
 	command.AddAlias(cmd.Flags(), &request.NoGap, "no-hole")
+	q.addAccept(cmd, admin.FindingCompact, "", acceptLostKeys)
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		if request.All == (len(args) > 0) {
@@ -184,6 +188,9 @@ func recoveredText(s *admin.RecoveredStream, dryRun bool) string {
 		if dryRun {
 			text += " or above"
 		}
+	}
+	if s.Inconsistent {
+		text += "; it lacks keys whose last value is among the lost messages"
 	}
 	if s.DamagedSegments > 0 {
 		text += "; it has " + output.Plural(s.DamagedSegments, "damaged segment")
