@@ -50,3 +50,32 @@ func TestPublish_subBatchesShareChunks(t *testing.T) {
 		t.Fatalf("%d chunks, want 1", got)
 	}
 }
+
+// thinnedContent has one message at base, after removed ones from start on.
+func thinnedContent(start, base, horizon, purge chunk.Offset) chunk.Content {
+	return chunk.Content{
+		BaseOffset: base, Hole: base - start, Entries: 1, Records: 1, Data: chunk.AppendSimple(nil, []byte(base.String())),
+		Thin: chunk.Thin{Horizon: horizon, Purge: purge},
+	}
+}
+
+// A stripped chunk would mean that the log's tracking is unknown, and such a replica can't lead (F9).
+func TestRestore_thinnedChunksKeepTheLeader(t *testing.T) {
+	f := newFixture(t, vfstest.NewMem(), "data", func(f *fixture) { f.stream.Settings.Restoring = true })
+	f.lead(1)
+	f.must(f.restore(thinnedContent(0, 2, 6, 1), thinnedContent(3, 5, 6, 4)))
+	point, err := Await(t.Context(), f.replica.BeginRestorePoint)
+	if err != nil || point.Next != 6 || f.replica.Stats().Log.Cleaned.Horizon != 6 {
+		t.Fatalf("the restore point is %+v: %v", point, err)
+	}
+}
+
+func TestRestore_refusesAMissedTombstone(t *testing.T) {
+	f := newFixture(t, vfstest.NewMem(), "data", func(f *fixture) { f.stream.Settings.Restoring = true })
+	f.lead(1)
+	f.must(f.restore(thinnedContent(0, 0, 0, 0)))
+	if err := f.restore(thinnedContent(1, 3, 4, 2)); !errors.Is(err, ErrRestoreBatch) || !errors.Is(err, chunk.ErrTombstonePurged) {
+		t.Fatalf("T4: %v", err)
+	}
+	f.must(f.restore(thinnedContent(1, 3, 4, 0)))
+}

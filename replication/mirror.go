@@ -29,6 +29,9 @@ func reservedForMirror[T string | []byte](reference T) bool {
 // mirrorTrailerMax leaves space for an offset gap.
 const mirrorTrailerMax = chunk.TrailerLengthMax - chunk.HoleLength
 
+// thinnedReserve leaves space for the fields of a thinned chunk too.
+const thinnedReserve = 64
+
 // MirrorEnd is the committed end of a mirror.
 type MirrorEnd struct {
 	Next      chunk.Offset
@@ -39,6 +42,7 @@ type MirrorEnd struct {
 	Sequences []TrackedSequence
 	// Checkpoint holds the entries of MirrorBatch.Checkpoint.
 	Checkpoint map[string]chunk.Offset
+	Cleaned    chunk.Cleaned
 }
 
 // MirrorBatch continues a mirror. Its parts are applied in the order of the fields.
@@ -78,7 +82,11 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 		}
 		r.pacing.flush()
 		position, _, _ := r.pacing.lookup(positionReference)
-		end := &MirrorEnd{r.core.run.log.Next(), r.core.run.log.LastTimestamp(), position, tracked.Offsets, tracked.Starts, tracked.Sequences, r.pacing.checkpoint()}
+		log := r.core.run.log
+		end := &MirrorEnd{
+			Next: log.Next(), Timestamp: log.LastTimestamp(), Position: position, Cleaned: log.Cleaned(),
+			Offsets: tracked.Offsets, Starts: tracked.Starts, Sequences: tracked.Sequences, Checkpoint: r.pacing.checkpoint(),
+		}
 		r.requests.awaitTail(func(err error) { answer(end, err) })
 	})
 }
@@ -170,7 +178,7 @@ func (b *MirrorBatch) check() error {
 		}
 		if length, err := sequencesLength(c.Sequences); err != nil {
 			return err
-		} else if length > mirrorTrailerMax {
+		} else if length+c.reserve() > mirrorTrailerMax {
 			return fmt.Errorf("the chunk at offset %d has too many publishers", c.BaseOffset)
 		}
 	}
@@ -283,6 +291,7 @@ func (m copier) appendChunk(content *MirrorChunk) error {
 	var offsetBytes int
 	err := m.appendContent(&content.Content, ErrMirrorBatch, func(meta chunk.Meta) *segstore.Chunk {
 		length, _ := sequencesLength(content.Sequences)
+		length += content.reserve()
 		meta.Trailer, offsetBytes = m.pacing.userTrailer(content.Sequences, mirrorTrailerMax-length)
 		return content.finish(&meta)
 	})
