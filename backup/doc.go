@@ -3,13 +3,13 @@
 // The commands backup, restore, stream export and stream import use these calls, and so do
 // the mirrors of another cluster. They are not part of the public API.
 //
-//	export   stream ─▶ source ─▶ cut ─▶ chunks …
+//	export   stream ─▶ pause ─▶ source ─▶ cut ─▶ chunks …
 //	import   room ─▶ probe ─▶ begin ─▶ cut ─▶ (append ─▶ chunks) … ─▶ cut ─▶ finish
 //	mirror   fetch ─▶ chunks … ─▶ fetch …
 //
 // The calls "cut" and "room" return a restore point (a stream's state at one moment) and the nodes' free space.
 //
-// A node keeps no state between calls, and every call may be repeated on any node. A command
+// A node keeps no state that a call relies on, and every call may be repeated on any node. A command
 // can therefore continue after any crash. Calls name a stream by its incarnation, so they
 // never reach a later stream of the same name.
 //
@@ -20,4 +20,5 @@
 // call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
 // stream that has no leader. fetch.go and ahead.go save mirrors their round trips. tracking.go lists
 // the stored offsets and sequences of a restore point. packed.go checks packed entries from outside.
+// cleaning.go has what compact topics need.
 package backup

@@ -19,6 +19,47 @@ type rewinder struct {
 	marks   Marks
 	// lowest is the lowest LSN from dropped on. LSNs begin again where a new log continues a lost one.
 	lowest chunk.LSN
+	keys   keyFinder
+}
+
+// keyFinder finds the first time from until on at which a compacted stream's chunks have the value of every key.
+//
+// A run of chunks must reach its horizon for that. And the chunk after it must have no thinned hole, because nothing tells
+// when the messages in there were stored.
+type keyFinder struct {
+	horizon chunk.Offset
+	newest  chunk.Timestamp // of the chunks so far
+	lacks   bool            // the chunks up to until may lack keys
+	found   bool
+	from    chunk.Timestamp // if it is found
+}
+
+func (k *keyFinder) follow(c *Chunk, until chunk.Timestamp) {
+	mayEndBefore := c.Timestamp > max(until, k.newest)
+	hasAllKeys := c.Start() >= k.horizon && (!c.Thinned() || c.Hole == 0)
+	switch {
+	case k.found || !mayEndBefore:
+	case hasAllKeys:
+		k.found = true
+		k.from = k.newest
+	default:
+		k.lacks = true
+	}
+	k.horizon = max(k.horizon, c.Thin.Horizon)
+	k.newest = c.Timestamp
+}
+
+// allKeysFrom returns Contents.AllKeysFrom, given the whole file's description.
+func (k *keyFinder) allKeysFrom(file *Description) chunk.Timestamp {
+	switch {
+	case !k.lacks:
+		return 0
+	case k.found:
+		return k.from
+	case file.LacksKeys():
+		return Forever
+	}
+	return k.newest
 }
 
 // Marks follows the marks of consecutive chunks. Its zero value knows none.
@@ -38,6 +79,7 @@ func newRewinder(first chunk.Offset, until chunk.Timestamp) *rewinder {
 
 // keeps takes the file's next chunk, and reports whether the stream had it at the time.
 func (r *rewinder) keeps(c *Chunk) bool {
+	r.keys.follow(c, r.until)
 	switch {
 	case r.until == Forever:
 	case c.Timestamp <= r.until:
@@ -80,6 +122,7 @@ func (r *rewinder) rewind(c *Contents) {
 	if r.dropped == nil {
 		return
 	}
+	c.AllKeysFrom = r.keys.allKeysFrom(&c.Description)
 	c.Extent = r.kept.Extent()
 	c.RewindOffsets()
 	var sequences []Sequence

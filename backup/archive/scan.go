@@ -14,6 +14,9 @@ type Contents struct {
 	Offsets   []Offset
 	Sequences []Sequence
 	Checksum  uint32 // the last CRC, which covers all records
+	// AllKeysFrom is set if compaction has removed values that the stream had at the time of Scan. It is the first later
+	// time for which the file has the value of every key, or Forever if there is none.
+	AllKeysFrom chunk.Timestamp
 }
 
 // Forever makes Scan keep all messages.
@@ -107,5 +110,5 @@ func (r *reader) finish() (*Contents, error) {
 	if err := r.end.Description.Gaps.Check(); err != nil {
 		return nil, r.decoder.bad("%v", err)
 	}
-	return &Contents{*r.end.Description, r.end.Offsets, r.end.Sequences, r.decoder.crc}, r.decoder.expectEnd()
+	return &Contents{Description: *r.end.Description, Offsets: r.end.Offsets, Sequences: r.end.Sequences, Checksum: r.decoder.crc}, r.decoder.expectEnd()
 }

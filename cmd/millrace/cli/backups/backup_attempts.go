@@ -12,12 +12,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A backup begins again if a stream can't be saved as it was at the cutoff. That has two causes:
+// A backup begins again if a stream can't be saved as it was at the cutoff. That has three causes:
 //
 //   - Records that a consumer has processed since the cutoff are deleted before they are copied. The backup would then have
 //     neither the records nor their results. Kafka Streams purges its repartition topics like that, and a short
 //     retention can do it too.
 //   - The stream has missed the cutoff, and can be read now.
+//   - The cleaner of a compact topic has run although it was paused, as after a node's restart.
 
 // backupAttempts bounds how often a backup begins.
 const backupAttempts = 3
@@ -78,6 +79,8 @@ func copyTurns(streams []backup.Stream, overtaken map[chunk.Incarnation]bool) (t
 	return turns
 }
 
+const laterThanOthers = "its leader later than the other streams, so it may have messages whose predecessors in those are missing"
+
 // checkCutoff says why a leader's file that begins at first does not fit the cutoff, or returns "". The text follows the
 // words "read from". While the backup has attempts left, it asks for another.
 func (s *session) checkCutoff(stream *backup.Stream, newest []archive.Offset, first chunk.Offset) string {
@@ -85,7 +88,7 @@ func (s *session) checkCutoff(stream *backup.Stream, newest []archive.Offset, fi
 		if s.attempts.spoil(stream, false) {
 			s.noteNow("%q in %q could not be read when the backup began, so the backup begins again", stream.Name, stream.VHost)
 		}
-		return "its leader later than the other streams, so it may have messages whose predecessors in those are missing"
+		return laterThanOthers
 	}
 	consumers := s.early.overtaken(stream, newest, first)
 	if len(consumers) == 0 {

@@ -49,6 +49,7 @@ type streamReport struct {
 
 	checksum uint32          // of the file
 	version  archive.Version // that the file needs
+	uncut    bool            // it could not end at the backup's cutoff
 }
 
 func (r *streamReport) key() key { return key{r.VHost, r.Name} }

@@ -75,7 +75,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 			break
 		}
 		for _, c := range batch.Chunks {
-			if c.Start() > w.Next() {
+			if c.Fit(w.Next()); c.Start() > w.Next() {
 				v.lose(w.Next(), c.Start())
 				c.Hole = c.BaseOffset - w.Next()
 				c.MarksLost = true
