@@ -32,6 +32,8 @@ type streamAudit struct {
 	readable           chunk.Offset // the first offset that the promoted stream would show without trimmed
 	takesTrims         bool         // see inspection
 	skipped            uint64       // see worker.countSkipped
+	horizon            chunk.Offset // the highest one of the mirror's thinned chunks
+	noGap              bool
 	// rehearsing means that the source's consumers still run. copied are their offsets as the feed has stored them last.
 	rehearsing bool
 	copied     storedOffsets
@@ -70,6 +72,7 @@ func (a *streamAudit) run() (_ findingList, lifts bool) {
 		a.ends()
 	}
 	a.trims()
+	a.keys()
 	a.offsets()
 	lifts = a.retention()
 	return a.findingList, lifts

@@ -41,13 +41,15 @@ const (
 	KindRoutes    Kind = "routes"
 	KindRights    Kind = "rights"
 	KindPublisher Kind = "publisher"
-	KindWritable  Kind = "writable" // the source is not demoted
-	KindReplicas  Kind = "replicas" // a mirror has fewer than its source
-	KindUnknown   Kind = "unknown"  // something could not be compared
+	KindWritable  Kind = "writable"           // the source is not demoted
+	KindReplicas  Kind = "replicas"           // a mirror has fewer than its source
+	KindCompact   Kind = admin.FindingCompact // a compact topic may lack keys
+	KindNoGap     Kind = "no-gap"             // such a topic needs an offset gap, so nothing accepts it
+	KindUnknown   Kind = "unknown"            // something could not be compared
 )
 
 // Acceptable are the kinds that Request.Accept may name.
-var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable}
+var Acceptable = []Kind{KindLeftOut, KindOffsets, KindRoutes, KindRights, KindPublisher, KindWritable, KindCompact}
 
 // The severities. A finding refuses the promotion if messages would be lost, applications locked out,
 // or revoked rights kept.
@@ -89,6 +91,8 @@ func (q *Request) acceptance(kind Kind) (flag string, given bool) {
 	switch {
 	case kind == KindRetention:
 		return "--shorten-retention", q.ShortenRetention
+	case kind == KindNoGap:
+		return "", false
 	case slices.Contains(Acceptable, kind):
 		return shell.Words("--accept", kind), slices.Contains(q.Accept, kind)
 	}
@@ -101,7 +105,8 @@ func (l findingList) judged(q *Request) []Finding {
 	for i := range list {
 		if f := &list[i]; f.Blocks() {
 			flag, given := q.acceptance(f.Kind)
-			if given || q.Force {
+			forced := q.Force && f.Kind != KindCompact && f.Kind != KindNoGap // a lost key may be far older than the mirror's lag
+			if given || forced {
 				f.Severity = Accepted
 			} else {
 				f.Accept = flag

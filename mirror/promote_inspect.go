@@ -58,6 +58,7 @@ func (w *worker) inspect(ctx, asking context.Context, m *mirrorState) (err error
 	a.trimmed = in.Trimmed
 	a.mayDefer = in.MayDefer
 	a.rehearsing = in.Rehearsing
+	a.noGap = m.NoGap
 	if m.Force && a.asked {
 		a.asked = w.compare(asking) == nil
 	}
@@ -126,6 +127,7 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 		return err
 	}
 	a.here = logState{next: end.Next, offsets: storedOffsets{}}
+	a.horizon = end.Cleaned.Horizon
 	for _, o := range slices.Concat(end.Offsets, tracked.Starts) {
 		a.here.offsets[o.Name] = o.Offset
 	}
@@ -181,7 +183,7 @@ func (w *worker) readSource(ctx context.Context, a *streamAudit) (there logState
 		for _, o := range point.Offsets {
 			there.offsets[o.ConsumerName] = o.Offset
 		}
-		if a.here.first <= there.first && a.here.next == there.next {
+		if a.here.first <= there.first && a.here.next == there.next && a.horizon == 0 { // two cleaners leave different counts
 			a.skipped, err = w.countSkipped(ctx, &point.Description.Extent)
 		}
 		return there, err

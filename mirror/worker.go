@@ -190,6 +190,7 @@ func (w *worker) attempt(ctx context.Context) error {
 		p.readTo = max(t.next, t.position)
 		p.newest = w.newest(t)
 	})
+	t.needsTombstones = t.last != nil && w.current().Cleaned()
 	w.copied.recognize(end)
 	if w.source.rabbit != nil {
 		if err := w.adoptGaps(ctx, w.gaps().Before(t.next), t.next); err != nil { // a stream that was made a mirror may end just before a gap
