@@ -99,10 +99,19 @@ func (h *handlers) alterTopic(call kmsg.Key, x alteration, validateOnly bool, ca
 		for _, c := range changes {
 			err = cmp.Or(err, h.checkNewCleanup(c.From, c.To))
 		}
-		if err != nil || validateOnly || changes == nil {
+		if err != nil || changes == nil {
 			return err
 		}
-		err = h.client.Directory().Change(ctx, &catalog.SetKafkaConfigs{VHost: h.client.VHost(), Topic: x.name, Changes: changes, ConfigsFirst: t.streams[0].ConfigsFirst})
+		command := &catalog.SetKafkaConfigs{VHost: h.client.VHost(), Topic: x.name, Changes: changes, ConfigsFirst: t.streams[0].ConfigsFirst}
+		if validateOnly {
+			_, result, _ := h.client.Directory().View().Do(catalog.Command{Body: command})
+			err = result.Err()
+		} else {
+			err = h.client.Directory().Change(ctx, command)
+		}
+		if errors.Is(err, catalog.ErrUnsafe) {
+			return refuse(policyViolation, "%v", err)
+		}
 		if !errors.Is(err, catalog.ErrStaleVersion) {
 			return err
 		}
