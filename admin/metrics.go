@@ -136,6 +136,8 @@ var usageMetrics = []metric[usage]{
 	scalar("tracking_bound_ratio_max", "The highest ratio, in any stream, of the bytes of stored offsets to the maximum allowed for them.", func(u *usage) float64 { return u.boundRatioMax }),
 	scalar("tracking_window_seconds_max", "The longest time that a stored offset may wait to be written, in any stream.", func(u *usage) float64 { return float64(u.windowMSMax) / 1000 }),
 	scalar("compaction_droppable_bytes", "Bytes that the compaction of tracking data could free now.", func(u *usage) uint64 { return u.droppable }),
+	scalar("cleaner_dirty_bytes", "Bytes of this node's compact topics that no round of compaction by key has read yet.", func(u *usage) uint64 { return u.dirty }),
+	scalar("cleaner_dirty_seconds_max", "The age of the oldest of those bytes.", func(u *usage) float64 { return float64(u.dirtyAgeMSMax) / 1000 }),
 	family("log_bytes", "Bytes of this node's logs, by purpose.", func(u *usage, add addSeries) {
 		add(float64(u.user), "user")
 		add(float64(u.tracking-min(u.sequences, u.tracking)), "offset")
@@ -158,9 +160,9 @@ var usageMetrics = []metric[usage]{
 // usage is the node's status with totals over its logs. Reading it may block on the disk.
 type usage struct {
 	Status
-	user, tracking, sequences, filter, index, droppable uint64 // bytes
-	windowMSMax                                         int64
-	boundRatioMax                                       float64
+	user, tracking, sequences, filter, index, droppable, dirty uint64 // bytes
+	windowMSMax, dirtyAgeMSMax                                 int64
+	boundRatioMax                                              float64
 }
 
 func (u *usage) addLog(f *LogStats) {
@@ -170,6 +172,10 @@ func (u *usage) addLog(f *LogStats) {
 	u.filter += f.Bytes.Filter
 	u.index += f.Bytes.Index
 	u.droppable += f.Compaction.Droppable
+	if c := f.Cleaning; c != nil {
+		u.dirty += c.DirtyBytes
+		u.dirtyAgeMSMax = max(u.dirtyAgeMSMax, c.DirtyAgeMS)
+	}
 	u.windowMSMax = max(u.windowMSMax, f.WindowMS)
 	u.boundRatioMax = max(u.boundRatioMax, float64(f.TrackingBytes)/max(float64(f.TrackingBound), 1))
 }

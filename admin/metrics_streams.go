@@ -95,6 +95,16 @@ var streamMetrics = []streamMetric{
 		{"drop", func(f *LogStats) uint64 { return f.Compaction.Drops }},
 		{"merge", func(f *LogStats) uint64 { return f.Compaction.Merges }},
 	})},
+	{"stream_cleaner_dirty_bytes", "Bytes of a compact topic's partition that no round of compaction by key has read yet.", func(p *metricsText, s *streamStats) {
+		if s.Cleaning != nil {
+			p.series(s).value(s.Cleaning.DirtyBytes)
+		}
+	}},
+	{"stream_cleaner_dirty_seconds", "The age of the oldest of those bytes; 0 if there are none.", func(p *metricsText, s *streamStats) {
+		if s.Cleaning != nil {
+			p.series(s).seconds(uint64(s.Cleaning.DirtyAgeMS))
+		}
+	}},
 	{"stream_leads", "1 where the replica leads its stream.", single(func(f *LogStats) uint64 { return oneIf(f.Leads) })},
 	{"stream_publishers_stopped", "1 while the leader stops publishers because no quorum of the stream's nodes has disk space.", single(func(f *LogStats) uint64 { return oneIf(f.PublishersStopped) })},
 	{"stream_compaction_failures_total", "Failed attempts to drop tracking data, or to merge segments.", single(func(f *LogStats) uint64 { return f.Compaction.Failures })},

@@ -53,7 +53,8 @@ type LogStats struct {
 	TrackingBound uint64     `json:"tracking_bound_bytes"`
 	SequenceBytes uint64     `json:"sequence_bytes"`
 	Compaction    Compaction `json:"compaction"`
-	Stopped       string     `json:"stopped,omitempty"` // why the replica has stopped, if it has
+	Cleaning      *Cleaning  `json:"cleaning,omitempty"` // only for a compact topic that does not keep all records
+	Stopped       string     `json:"stopped,omitempty"`  // why the replica has stopped, if it has
 	// Leads is set on the leader. Only the leader fills in the fields below.
 	Leads bool `json:"leads"`
 	// PublishersStopped is set if no majority of the stream's nodes has disk space.
@@ -170,8 +171,10 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 	tracked := &s.Tracking
 	c := &s.Log.Compaction
 	var start catalog.Trim
+	var cleaning *Cleaning
 	if known, ok := l.View().Incarnation(stream); ok {
 		start = known.Start()
+		cleaning = cleaningOf(known, log.Backlog, l.Running.Time())
 	}
 	first, messages := r.Readable(&s, retention.Trim(start))
 	out := LogStats{
@@ -190,7 +193,7 @@ func (l *LocalReplicas) Stats(stream chunk.Incarnation) (LogStats, error) {
 			Droppable: uint64(c.BytesDroppable), Dropped: uint64(c.BytesDropped), Rewritten: uint64(c.BytesRewritten),
 			Pinned: uint64(c.BytesPinned), Drops: c.Drops, Merges: c.Merges, Failures: c.Failures, LastError: ErrorText(c.LastError),
 		},
-		Stopped: ErrorText(l.Stopped.Reason(stream)), Leads: s.Epoch != 0, PublishersStopped: s.Starved,
+		Stopped: ErrorText(l.Stopped.Reason(stream)), Leads: s.Epoch != 0, PublishersStopped: s.Starved, Cleaning: cleaning,
 	}
 	if s.First < log.First {
 		out.History = History{uint64(log.First), s.HistoryMessages - min(s.HistoryMessages, s.Messages-messages), s.HistoryBytes}

@@ -31,6 +31,7 @@ func TestPages_kafkaConfigs(t *testing.T) {
 	t.Parallel()
 	b, n := startBrowser(t), harness.Start(t)
 	const file = `{"queues": [{"name": "altered", "type": "stream", "millrace_kafka_configs": {"compression.type": "lz4", "retention.ms": "2592000000"}},
+		{"name": "cleaned", "type": "stream", "millrace_kafka_configs": {"cleanup.policy": "compact"}, "millrace_cleaned": true},
 		{"name": "table", "type": "stream", "millrace_kafka_configs": {"cleanup.policy": "compact"}}]}`
 	harness.Must(t, n.Call("POST", "/api/v1/definitions", json.RawMessage(file), nil))
 	b.do("connect", n.HTTP)

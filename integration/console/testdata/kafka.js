@@ -59,6 +59,8 @@ export async function compactTopic() {
   await see(/No policy limits a compact topic, so it spares .?table/);
   await page.keyboard.press("Escape");
 
+  await open("stream?stream=cleaned");
+  await see(/keeps each key's last record\s*0 B not compacted yet/);
   await open("stream?stream=table");
   await see("No space is reclaimed");
   await audit("compact-topic");

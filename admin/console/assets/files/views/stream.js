@@ -102,9 +102,23 @@ function Summary({ stream }) {
       ["Size", html`${bytes(known(stream.bytes.user + (stream.history?.user_bytes ?? 0)))}${stream.history && html`<small>${bytes(stream.history.user_bytes)} of it only in the bucket</small>`}`],
       ["Next offset", count(known(stream.continues_at ?? stream.next_offset))],
       ["Leader", stream.leader ?? "none"],
-      stream.compact && ["Compact topic", html`keeps older values<small>No space is reclaimed, and no policy limits it.</small>`],
+      stream.compact && ["Compact topic", compactFact(stream)],
       (stream.packs_batches || stream.compression_source) && ["Kafka batches", withSource(stream.packs_batches ? "packed" : "converted", stream.compression_source)],
     ]} />`;
+}
+
+/**
+ * Describes a compact topic's partition.
+ * @param {{keeps_all_records?: boolean, cleaning?: {dirty_bytes: number, cause?: string, keyless_messages: number}}} stream
+ */
+function compactFact({ keeps_all_records, cleaning }) {
+  if (keeps_all_records) return html`keeps all records<small>No space is reclaimed until you run millrace stream compact.</small>`;
+  const notes = [
+    cleaning && `${bytes(cleaning.dirty_bytes)} not compacted yet`,
+    cleaning?.cause,
+    cleaning?.keyless_messages && `${counted(cleaning.keyless_messages, "message")} without a usable key`,
+  ];
+  return html`keeps each key's last record<small>${notes.filter(Boolean).join("; ")}</small>`;
 }
 
 export function Stream({ user, at, params }) {

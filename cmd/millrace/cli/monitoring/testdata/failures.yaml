@@ -134,6 +134,17 @@ tests:
         exp_samples:
           - {labels: '{alertname="MillraceKafkaChangeRefused"}', value: 1}
 
+  - name: replaced values outlast their deadline
+    interval: 1m
+    input_series:
+      - {series: 'up{job="millrace", instance="a"}', values: 1x10}
+      - {series: 'millrace_problems{instance="a", kind="compaction_overdue"}', values: 1x10}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="MillraceCompactionOverdue"}', value: 1}
+
   - name: a policy misses a topic
     interval: 1m
     input_series:
