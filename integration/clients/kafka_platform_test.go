@@ -5,7 +5,6 @@ package clients
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 
@@ -22,7 +21,7 @@ type platformUser struct {
 	permissions []string
 }
 
-// A platform is three nodes of Millrace or of Kafka, which demand logins and accept compact topics.
+// A platform is three nodes of Millrace or of Kafka, which demand logins.
 type platform struct {
 	t *testing.T
 	countingCluster
@@ -33,20 +32,16 @@ type platform struct {
 // A platformStarter is platformOnMillrace or platformOnKafka.
 type platformStarter func(t *testing.T, users ...platformUser) *platform
 
-func startCompactCluster(t testing.TB, nodes int, args ...string) *harness.Cluster {
-	return harness.StartCluster(t, nodes, slices.Concat(args, []string{"--kafka-compact-topics", "keep"})...)
-}
-
 func platformOnMillrace(t *testing.T, users ...platformUser) *platform {
 	p := &platform{t: t}
-	p.use(startCompactCluster(t, 3, harness.WithKafka))
+	p.use(harness.StartCluster(t, 3, harness.WithKafka))
 	p.addUsers(users)
 	return p
 }
 
 // platformWithStandby starts two sites behind one address. They also have the topics and the user of newTopicsRun.
 func platformWithStandby(t *testing.T, users ...platformUser) *platform {
-	p := &platform{t: t, sites: startSitesBehind(t, func(balancer string) string { return balancer }, startCompactCluster, startCompactCluster)}
+	p := &platform{t: t, sites: startSitesBehind(t, func(balancer string) string { return balancer }, harness.StartCluster, harness.StartCluster)}
 	p.use(p.sites.primary)
 	p.addUsers(users)
 	return p
@@ -146,7 +141,7 @@ func (p *platform) restore(folder string) {
 	for _, n := range p.nodes {
 		n.Kill()
 	}
-	p.use(startCompactCluster(p.t, 3, harness.WithKafka))
+	p.use(harness.StartCluster(p.t, 3, harness.WithKafka))
 	p.operator().Run("restore", folder)
 }
 

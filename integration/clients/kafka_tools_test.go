@@ -242,13 +242,5 @@ func TestKafkaTools_missingFeatures(t *testing.T) {
 		k.wantRefusal([]string{"Program", "transaction", k.brokers, "orders"}, "TransactionalIdAuthorizationException")
 		k.awaitLog("no transactions", "transactional.id")
 	})
-	t.Run("streams", func(t *testing.T) {
-		k := start(t)
-		k.wantRefusal([]string{"Program", "streams", k.brokers, "orders", t.TempDir()}, "kafka.compact_topics")
-	})
-	t.Run("compaction", func(t *testing.T) {
-		k := start(t)
-		k.wantRefusal(k.toolArgs(kafkaTopics, "--create --topic prices --config cleanup.policy=compact"), "no space is reclaimed")
-		k.wantWords(kafkaTopics, "--list", "orders")
-	})
+
 }

@@ -135,11 +135,11 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): limits on timestamps, compaction lag or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
+		title: "configs that promise more", kafka: "takes them", millrace: "answers `INVALID_CONFIG` for [those that it would not honour](kafka.md#topics): limits on timestamps or decompressed size, dead letters, remote storage, and a `min.insync.replicas` above the majority",
 		reason: "It promises nothing that it doesn't do.",
 		matches: []match{{step: setsConfigs, path: code, kafka: "0", millrace: "40", diverges: true, when: sets(
 			`(errors.deadletterqueue.group|remote.storage).enable=(?i:true)|` +
-				`(message.timestamp.*.max.ms|max.compaction.lag.ms)=[ +]*\d{1,10} *|max.decompressed.message.bytes=[ +]*\d{1,9} *|min.insync.replicas=[ +0]*([2-9]|\d\d+) *`,
+				`message.timestamp.*.max.ms=[ +]*\d{1,10} *|max.decompressed.message.bytes=[ +]*\d{1,9} *|min.insync.replicas=[ +0]*([2-9]|\d\d+) *`,
 		)}},
 	},
 	{
@@ -164,11 +164,12 @@ var accepted = []row{
 		},
 	},
 	{
-		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB", millrace: "keeps them without a limit, in segments of 500 MB",
-		reason: "All ports share a stream's defaults.",
+		title: "defaults", kafka: "keeps records for 7 days, in segments of 1 GiB, and tombstones for a day", millrace: "keeps records without a limit, in segments of 500 MB, and tombstones for 7 days",
+		reason: "All ports share a stream's defaults, and a consumer or a standby may rest over a weekend.",
 		matches: []match{
 			{step: showsConfigs, path: `name\("retention.ms"\) Value`, kafka: `"604800000"`, millrace: `"-1"`, when: isUndeclared},
 			{step: showsConfigs, path: `name\("segment.bytes"\) Value`, kafka: `"1073741824"`, millrace: `"500000000"`, when: isUndeclared},
+			{step: showsConfigs, path: `name\("delete.retention.ms"\) Value`, kafka: `"86400000"`, millrace: `"604800000"`, when: isUndeclared},
 		},
 	},
 	{

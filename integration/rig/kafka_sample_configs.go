@@ -18,7 +18,7 @@ import (
 
 // This file writes and checks the topics with configs in the recorded data of releases from 0.10 on, so its values must not change.
 
-// KeepCompactTopics is the setting that WriteConfiguredSample needs.
+// KeepCompactTopics is the setting that WriteConfiguredSample needs on release 0.10.
 const KeepCompactTopics = "MILLRACE_KAFKA__COMPACT_TOPICS=keep"
 
 const (

@@ -16,8 +16,8 @@ import (
 
 func (t *callTrial) cleanupBesidePolicies() {
 	t.operate("user tags %s kafka-alter", t.vhost)
-	t.operate("policy set --yes week .* --vhost %s --max-age 7d --max-bytes 7GB %s", t.vhost, []string{"", "--operator"}[rand.IntN(2)])
 	c := t.connect()
+	var topics []string
 	cleanups := []string{"cleanup.policy=delete", "cleanup.policy=compact", "cleanup.policy=compact,delete"}
 	for i, days := range []int64{0, 1, 30} {
 		for j, from := range cleanups {
@@ -27,9 +27,14 @@ func (t *callTrial) cleanupBesidePolicies() {
 				configs = append(configs, fmt.Sprint("retention.ms=", days*86_400_000), fmt.Sprint("retention.bytes=", days*1e9))
 			}
 			c.newTopic(topic, 1, configs...)
-			for _, to := range rand.Perm(len(cleanups)) {
-				c.changeCleanup(topic, cleanups[to])
-			}
+			topics = append(topics, topic)
+		}
+	}
+	// An operator policy would refuse new compact topics.
+	t.operate("policy set --yes week .* --vhost %s --max-age 7d --max-bytes 7GB %s", t.vhost, []string{"", "--operator"}[rand.IntN(2)])
+	for _, topic := range topics {
+		for _, to := range rand.Perm(len(cleanups)) {
+			c.changeCleanup(topic, cleanups[to])
 		}
 	}
 }

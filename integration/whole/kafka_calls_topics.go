@@ -95,7 +95,7 @@ func (t *callTrial) refusedCreations(c *trialConn) {
 		for _, name := range []string{"limited-1", "no spaces", "..", strings.Repeat("n", 250)} {
 			refuse(topicToCreate(name, 1), kerr.InvalidTopicException)
 		}
-		for _, config := range []string{"cleanup.policy=purge", "max.compaction.lag.ms=60000", "min.insync.replicas=3", "retention.ms=soon", "no.such.config=1"} {
+		for _, config := range []string{"cleanup.policy=purge", "max.compaction.lag.ms=0", "min.insync.replicas=3", "retention.ms=soon", "no.such.config=1"} {
 			refuse(topicToCreate("refused", 1, config), kerr.InvalidConfig)
 		}
 		t.expectRefusal("a topic whose partition's name is taken", c.createTopic(topicToCreate("taken", 2), validateOnly))

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.yaml.in/yaml/v3"
 
 	"github.com/millrace/millrace/integration/harness"
@@ -52,31 +51,14 @@ func TestConfigs_ofSentrysTopics(t *testing.T) {
 		t.Skip("it needs pip and KAFKA_SENTRY=1")
 	}
 	topics := sentryTopics(t)
-	for _, setting := range []struct {
-		name       string
-		flags      []string
-		createdMin int
-	}{
-		{"default settings", nil, 70},
-		{"kafka.compact_topics=keep", []string{"--kafka-compact-topics=keep"}, len(topics)},
-	} {
-		c := dial(t, harness.StartCluster(t, 1, append(setting.flags, harness.WithKafka, asGuest)...).Nodes[0]) // a development node has other defaults
-		created := 0
-		for _, topic := range slices.Sorted(maps.Keys(topics)) {
-			configs := topics[topic]
-			if a := c.ask(createTopic(topic, 1, configs...)).(*kmsg.CreateTopicsResponse).Topics[0]; a.ErrorCode != 0 {
-				t.Logf("with %s, %s is refused: %.100s", setting.name, topic, *a.ErrorMessage)
-				continue
-			}
-			created++
-			same(t, "the configs of "+topic, c.declared(topic), strings.Join(configs, " "))
-			c.await(0, produce(topic, encodedBatch(t, "lz4", sampleRecord(1))))
-			r := c.shownTimes(topic)[0]
-			same(t, fmt.Sprint(topic, " shows the time of storing"), r.Attrs.TimestampType() == 1, slices.Contains(configs, appendTime))
-		}
-		t.Logf("FIGURE %d of the %d topics of %s are created with %s", created, len(topics), sentryPackage, setting.name)
-		if created < setting.createdMin {
-			t.Errorf("at least %d must be", setting.createdMin)
-		}
+	c := dial(t, harness.StartCluster(t, 1, harness.WithKafka, asGuest).Nodes[0]) // a development node has other defaults
+	for _, topic := range slices.Sorted(maps.Keys(topics)) {
+		configs := topics[topic]
+		c.want(0, createTopic(topic, 1, configs...))
+		same(t, "the configs of "+topic, c.declared(topic), strings.Join(configs, " "))
+		c.await(0, produce(topic, encodedBatch(t, "lz4", sampleRecord(1))))
+		r := c.shownTimes(topic)[0]
+		same(t, fmt.Sprint(topic, " shows the time of storing"), r.Attrs.TimestampType() == 1, slices.Contains(configs, appendTime))
 	}
+	t.Logf("FIGURE all %d topics of %s are created with default settings", len(topics), sentryPackage)
 }

@@ -90,7 +90,7 @@ func TestDifferential_againstKafka(t *testing.T) {
 }
 
 func startCompared(t *testing.T) *harness.Node {
-	n := harness.StartCluster(t, 1, append([]string{"--kafka-compact-topics=keep"}, comparedNode...)...).Nodes[0]
+	n := harness.StartCluster(t, 1, comparedNode...).Nodes[0]
 	run(t, n, "user tags guest administrator kafka-alter")
 	return n
 }
