@@ -42,20 +42,46 @@ func (s *slot) number() uint64 { return (uint64(s.bLowNumberHigh&0xff)<<32 | uin
 
 // table maps the keys of one slice to their last messages. A slice is a range of hashes.
 //
-// A table that fills up narrows its slice, and forgets the keys outside. Ending the round there, as Kafka does, would leave
+// A table that fills up at its full size narrows its slice, and forgets the keys outside. Ending the round there, as Kafka does, would leave
 // its horizon inside a unit, and make each further round rewrite the whole log.
 type table struct {
 	hasher hasher
 	slots  []slot
 	used   int
+	// slotsMax is the size up to which it grows.
+	slotsMax int
 	// The slice has the keys whose hash.b is between these two, inclusive.
 	low, high uint64
 }
 
 func newTable(messages uint64, bytesMax int64) *table {
 	const slotsMin = 16
-	slots := min(messages+messages/4, uint64(bytesMax/slotBytes))
-	return &table{hasher: newHasher(), slots: make([]slot, max(slots, slotsMin)), high: ^uint64(0)}
+	t := &table{hasher: newHasher(), high: ^uint64(0)}
+	t.slotsMax = int(max(min(messages+messages/4, uint64(bytesMax/slotBytes)), slotsMin))
+	first := t.slotsMax
+	for first/growth >= slotsMin {
+		first /= growth
+	}
+	t.slots = make([]slot, first)
+	return t
+}
+
+// growth is the factor by which a table grows. It begins small, because most topics have far fewer keys than messages,
+// and their table then fits the processor's caches. A large factor keeps the old table small beside the new one.
+const growth = 8
+
+func (t *table) grow() {
+	size := t.slotsMax
+	for size/growth > len(t.slots) {
+		size /= growth
+	}
+	old := t.slots
+	t.slots = make([]slot, size)
+	for i := range old {
+		if s := &old[i]; s.used() {
+			*t.find(s.hash()) = *s
+		}
+	}
 }
 
 // hashInSlice returns a key's hash if the key belongs to the slice.
@@ -95,7 +121,11 @@ func (t *table) put(h hash, number uint64) (before uint64, found bool) {
 	if !found {
 		t.used++
 		for t.used > len(t.slots)*loadPercentMax/100 {
-			t.narrow()
+			if len(t.slots) < t.slotsMax {
+				t.grow()
+			} else {
+				t.narrow()
+			}
 		}
 	}
 	return before, found
