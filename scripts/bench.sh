@@ -18,6 +18,7 @@
 #   bucket    saving and reading history, beside their goals; GB=10 adds the memory for a history of that size
 #   folder    a seek by time in a folder with PARTS (500000) parts, and with a tenth of them
 #   search    Kafka's search by time in MB (10000) beside that in a tenth of it
+#   cleaning  compaction by key beside Kafka, and with ten million keys, in ROUNDS (3); RUN=Kafka or keys takes a part
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
 #   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
@@ -186,6 +187,10 @@ bench_folder() {
 
 bench_search() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestSearch$' -count 1 -timeout 0 -v -args -search-mb "${MB:-10000}"
+}
+
+bench_cleaning() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run "^TestCleaning\$/${RUN:-}" -count 1 -timeout 0 -v -args -cleaning-rounds "${ROUNDS:-3}"
 }
 
 bench_takeover() {
