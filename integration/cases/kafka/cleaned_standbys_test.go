@@ -3,6 +3,7 @@
 package kafka
 
 import (
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -70,6 +71,12 @@ func TestCleaned_aStandbyContinuesAfterItsLastChunkIsRemoved(t *testing.T) {
 
 func TestCleaned_aStandbyThatMissesATombstoneNeedsANewCopy(t *testing.T) {
 	a, b, table := startAbsentStandby(t, nil, "delete.retention.ms=0")
+	table.write(a, 20)
+	table.awaitRound(a)
+	isQuiet := func(m tables.Message) bool { return string(m.Key) == "quiet" }
+	same(t, "the source keeps the tombstone for a feed that has just moved", slices.ContainsFunc(table.read(a, "table"), isQuiet), true)
+	a.Stop() // it forgets the feed, as it would after a minute
+	a.Restart()
 	table.awaitPurge(a)
 	b.Restart()
 	says(t, new(b.Await("table-0", mirror.Overtaken, 0).Reason), "stream delete")
