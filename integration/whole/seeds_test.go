@@ -46,7 +46,7 @@ const (
 var (
 	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
 	ciSiteEvents = append(ledEvents("grow", "restore", "switch", "failover"), "searches after a restore", "searches of tiered topics",
-		"refused strays", "restarts of a former primary", "returns of a replaced cluster")
+		"refused strays", "restarts of a former primary", "returns of a replaced cluster", "thinned tables after a move")
 )
 
 const (

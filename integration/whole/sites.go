@@ -47,7 +47,8 @@ type sites struct {
 	backup           backup
 	witnesses        []witness // or nil
 	worker           purgingWorker
-	busy             *busyLoad // or nil
+	prices           *siteTable // or nil
+	busy             *busyLoad  // or nil
 	model
 }
 
@@ -93,6 +94,7 @@ func (p *sites) do(s step) {
 	case "traffic":
 		p.startWorkload(s.words)
 	case "wait":
+		p.writeSiteTable()
 		time.Sleep(p.duration(s.words[0]))
 		p.synced = false
 	case "distance":

@@ -25,6 +25,7 @@ func (p *sites) startKafka() {
 	p.startMixedGroup(2)
 	p.startLedGroups(false)
 	p.addCompactTopic(narrowTopic)
+	p.startSiteTable()
 	p.kafka.startProducer(kgo.SnappyCompression())
 	p.kafka.startResendingProducers()
 	p.kafka.startCommitters()
@@ -158,6 +159,7 @@ func (w witness) expectRefusal() {
 
 // recoverKafka checks what the primary has after a disaster, while the route is still blocked.
 func (p *sites) recoverKafka(d disaster) {
+	p.recoverSiteTable(d)
 	if p.witnesses == nil {
 		return
 	}
@@ -170,6 +172,8 @@ func (p *sites) recoverKafka(d disaster) {
 // bringKafkaBack follows the opening of the route.
 func (p *sites) bringKafkaBack() {
 	if p.kafka != nil {
+		p.checkSiteTable()
+		p.writeSiteTable()
 		p.catchUpKafka()
 		p.kafka.resume()
 	}

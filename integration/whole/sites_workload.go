@@ -257,6 +257,7 @@ func (p *sites) backUp() {
 func (p *sites) restore(names []string) {
 	if slices.Contains(names, kafkaTopic) {
 		p.callWitnesses()
+		names = append(slices.Clone(names), siteTableTopic)
 	}
 	p.stopWorkload(p.backup.saved)
 	p.deleteAll(p.primary, names)
