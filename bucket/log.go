@@ -28,7 +28,22 @@ func (l replicaLog) Cleaning() layout.Cleaning {
 	return layout.Cleaning{Thinning: layout.ThinningOf(c.Cleaned), Bytes: uint64(c.UserBytes), UnitStart: c.UnitStart}
 }
 
-func (l replicaLog) PauseCleaner(ctx context.Context) (resume func()) { return func() {} }
+// PauseCleaner reports no failure, because the upload checks what it reads anyway.
+func (l replicaLog) PauseCleaner(ctx context.Context) (resume func()) {
+	paused := make(chan struct{})
+	ctx, resume = context.WithCancel(ctx)
+	l.replica.PauseCleaning(func(resume func(), err error) {
+		if err == nil {
+			context.AfterFunc(ctx, resume)
+		}
+		close(paused)
+	})
+	select {
+	case <-paused:
+	case <-ctx.Done():
+	}
+	return resume
+}
 
 func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, error) {
 	var point *replication.RestorePoint
