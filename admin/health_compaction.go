@@ -37,6 +37,9 @@ func cleaningOf(s *catalog.Stream, b plan.Backlog, now time.Time) *Cleaning {
 		}
 		return max(now.UnixMilli()-int64(at), 0)
 	}
+	if s.Tiered() {
+		b.Cause = "only the bucket has its older records, so it is not compacted until it is restored to the disks"
+	}
 	return &Cleaning{
 		DirtyBytes: uint64(b.DirtyBytes), DirtyAgeMS: since(b.DirtySince), DueMS: since(b.DueSince), Cause: b.Cause,
 		PastMaxLag: since(b.Deadline) > 0, Rounds: b.Rounds, Keyless: b.Keyless,

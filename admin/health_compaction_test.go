@@ -15,6 +15,8 @@ func TestOverdue(t *testing.T) {
 	table := &catalog.Stream{VHost: "/", Name: "table-0", Kafka: catalog.KafkaConfigs{Cleanup: catalog.CleanupCompact}, Cleaning: true}
 	restoring := *table
 	restoring.Origin.ID = "a backup"
+	tiered := *table
+	tiered.Stored = catalog.Stored{Since: 1, Next: 9, Evicted: true}
 	for name, row := range map[string]struct {
 		stream      *catalog.Stream
 		backlog     plan.Backlog
@@ -25,6 +27,7 @@ func TestOverdue(t *testing.T) {
 		"due for an hour":      {table, plan.Backlog{DueSince: now - hour, Cause: "a segment is damaged"}, LevelAdvice, `"table-0" in "/" (a segment is damaged)`},
 		"past the maximum lag": {table, plan.Backlog{DueSince: now - hour, Deadline: now - 1}, LevelWarning, "max.compaction.lag.ms"},
 		"no unit has ended":    {table, plan.Backlog{Deadline: now - 1}, LevelWarning, "table-0"},
+		"tiered":               {&tiered, plan.Backlog{DueSince: now - hour}, LevelAdvice, "only the bucket has"},
 		"during a restore":     {&restoring, plan.Backlog{Deadline: now - 1}, "", ""},
 	} {
 		h := Health{Node: "n2"}
