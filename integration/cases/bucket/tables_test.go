@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/bucket/objects/objectstest"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -110,6 +111,31 @@ func TestTable_everyMomentIsRestored(t *testing.T) {
 	copied := saverOf(t, harness.Start(t, harness.WithKafka), store)
 	copied.restore(store, s.folderName(), "--until @"+restoring.TimeText(moment)).WantData("T1")
 	then.want(copied.Node)
+	copied.restore(store, s.folderName(), "--only "+tableStream+" --as early --before-offset 500").Want(7, "compact")
+}
+
+// The cleaner waits while the bucket is down, and says so.
+func TestTable_waitsForTheBucket(t *testing.T) {
+	t.Parallel()
+	server := objectstest.NewServer(t)
+	store := testStore{Config: server.Config, server: server}
+	s := startTableSaver(t, store.Config)
+	s.create("other")
+	w := newTableWriter(t)
+	w.create(s.Node, cleanedOften...)
+	start := store.stop(t)
+	w.churn(s.Node, 2000)
+	rig.Retry(t, rig.UsableWithin, func() error {
+		if c := s.Describe(tableStream).Cleaning; c == nil || !strings.Contains(c.Cause, "bucket") {
+			return fmt.Errorf("the cleaner reports %+v", c)
+		}
+		return nil
+	})
+	if got := w.want(s.Node); got != len(w.written) {
+		t.Errorf("T1: the cleaner has left %d of %d records, which the bucket lacks", got, len(w.written))
+	}
+	start()
+	w.awaitBucket(s.Node, tableSize)
 }
 
 // A tiered topic does not become compact, because a reader that came from the bucket could miss a tombstone.
@@ -195,16 +221,17 @@ func TestTable_throughKills(t *testing.T) {
 	for _, site := range []struct {
 		nodes []*harness.Node
 		store objects.Config
-	}{{[]*harness.Node{standby.Node}, standbyStore}, {c.Nodes, store}} {
+		code  int // a standby's compact topics may always be ahead of its other streams
+	}{{[]*harness.Node{standby.Node}, standbyStore, 8}, {c.Nodes, store, 0}} {
 		w.awaitBucket(site.nodes[0], tableSize)
 		for _, n := range site.nodes {
 			n.Kill()
 		}
 		copied := saverOf(t, harness.Start(t, harness.WithKafka), site.store)
-		copied.restore(site.store, "", "").WantData("T1")
+		copied.restore(site.store, "", "").Want(site.code, "restored 1 stream")
 		records := w.want(copied.Node)
 		successor := startTableSaver(t, site.store)
-		successor.restore(site.store, "", takeOver).WantData("T1")
+		successor.restore(site.store, "", takeOver).Want(site.code, "took over 1 stream")
 		w.want(successor.Node)
 		t.Logf("FIGURE a restore has %d of %d records, with every key's last value", records, len(w.written))
 	}
