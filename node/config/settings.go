@@ -208,7 +208,7 @@ func (c *Config) settings() []setting {
 		row("bucket.local_max_age", &c.Bucket.LocalMaxAge, 0, orZero(span("1s", "10Y"), "no limit"),
 			"local retention by age, for tiered storage: older messages are deleted from disk once uploaded, and are read from the bucket; compact topics are exempt; the value on the stream's leader applies; 0 = no limit"),
 		row("bucket.local_max_bytes", &c.Bucket.LocalMaxBytes, 0, sized(atLeast[int64](0)),
-			"local retention by size for each stream, for tiered storage: beyond it, the oldest messages are deleted from disk once uploaded; the value on the stream's leader applies; 0 = no limit"),
+			"local retention by size for each stream, for tiered storage: beyond it, the oldest messages are deleted from disk once uploaded; compacted topics are exempt; the value on the stream's leader applies; 0 = no limit"),
 		row("bucket.interval", &c.Bucket.Interval, time.Minute, span("100ms", "1d"),
 			"how often a stream that has changed is uploaded"),
 		row("bucket.uploads_per_second", &c.Bucket.UploadsPerSecond, 1, between(1, 1000),
