@@ -6,7 +6,7 @@
 //   - logins: signing in, and the console's sessions.
 //   - guards: dry runs, and the findings that a change reports before it acts.
 //   - streams, superstreams, exchanges: what applications publish to.
-//   - retention, policies: the limits of streams.
+//   - retention, policies, compaction: the limits of streams, and the start of a topic's compaction.
 //   - tracking, lag, groups: stored offsets, how far consumers are behind, and single active consumers.
 //   - kafka: what the Kafka port borrows, to add partitions and to delete offsets.
 //   - connections, publishers: the connected clients, and the memory for publisher names.

@@ -40,6 +40,6 @@ func (s *State) CheckCaps(topic string, before, after *Stream) error {
 		priority = p.Priority
 	}
 	return refuse(ErrLimit, "the compact topic %q would exceed the %s of operator policy %q; use compact,delete with a limit within that, "+
-		`or ask an operator to exempt it: millrace policy set NAME '^%s(-\d+)?$' --operator --priority %d --max-age %s`,
+		`or ask an operator to exempt it by an operator policy with the pattern ^%s(-\d+)?$, the priority %d and the max-age %s`,
 		topic, strings.Join(exceeded, " and the "), caps.Name, regexp.QuoteMeta(topic), max(priority, priority+1), strings.ToLower(exemptingAge))
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -115,8 +116,8 @@ func TestCompact_anOperatorPolicyRefusesWhatExceedsIt(t *testing.T) {
 	says(t, new(fmt.Sprint(s.Call("PUT", streamPath("windows-0")+"/retention", map[string]string{"max-age": "2h"}, nil))), "operator policy")
 
 	message := c.want(44, createTopic("table", 2, compact)).(*kmsg.CreateTopicsResponse).Topics[0].ErrorMessage
-	_, exemption, _ := strings.Cut(*message, "millrace ")
-	s.Run(strings.ReplaceAll(exemption, "'", "") + " --yes")
+	exemption := regexp.MustCompile(`pattern (\S+), the priority (\d+) and the max-age (\w+)`).FindStringSubmatch(*message)
+	s.Run("policy set tables --operator --yes", exemption[1], "--priority", exemption[2], "--max-age", exemption[3])
 	c.create("table", 2, compact)
 }
 
