@@ -171,9 +171,12 @@ func TestKafkaRunning_restore(t *testing.T) {
 			r := newTopicsRun(t, c.Nodes[0], c.KafkaAddrs()...)
 			halt := programs.start(r)
 			ids := askTopicIDs(t, c.Nodes[0])
+			table := startPrices(t, c.KafkaAddrs)
+			saved := table.Next()
 			folder := t.TempDir()
 			if losesRecords {
 				operator.Run("backup", folder)
+				table.update("after the backup")
 				r.catchUp("the backup")
 				for _, p := range r.producers {
 					p.mayEnd = p.program.settings == idempotent
@@ -190,11 +193,14 @@ func TestKafkaRunning_restore(t *testing.T) {
 			for _, topic := range bothTopics {
 				operator.Run("super delete --now --yes", topic)
 			}
+			operator.Run("super delete --now --yes", pricesTopic)
 			halt = r.flow()
 			time.Sleep(deletedFor)
 			operator.Run("restore", folder)
 			r.catchUp("the restore")
 			recovered := r.sent()
+			table.LoseFrom(saved)
+			table.update("after the restore")
 			wantTopicIDs(t, ids, c.Nodes...)
 			awaitHealthyCluster(t, c)
 			c.Leader(topicStreams()[0]).Stop()
@@ -211,11 +217,19 @@ func TestKafkaRunning_switch(t *testing.T) {
 	t.Run("there-and-back", func(t *testing.T) {
 		s := startSwitchedSites(t, programs, harness.StartCluster, harness.StartCluster)
 		ids := askTopicIDs(t, s.primary.Nodes[0])
+		table := startPrices(t, s.primaryAddrs)
 		for _, feed := range []string{"dr", "back"} {
 			s.switchOver(feed)
 			wantTopicIDs(t, ids, s.primary.Nodes...)
+			table.update("after the switch of " + feed)
 		}
 		s.finish()
+	})
+	t.Run("a-table-through-a-failover", func(t *testing.T) {
+		s := startSitesBehind(t, func(balancer string) string { return balancer }, harness.StartCluster, harness.StartCluster)
+		table := startPrices(t, s.primaryAddrs)
+		s.failOver(table, "dr")
+		s.failBack(table, "back")
 	})
 	t.Run("from-the-last-release", func(t *testing.T) {
 		s := startSwitchedSites(t, programs, harness.LastRelease.StartCluster, harness.StartCluster)
@@ -252,6 +266,8 @@ func startSitesBehind(t *testing.T, front func(balancer string) string, primary,
 	s.run = newTopicsRun(t, s.primary.Nodes[0], addr)
 	return s
 }
+
+func (s *switchedSites) primaryAddrs() []string { return *s.routed.Load() }
 
 func (s *switchedSites) switchOver(feed string) {
 	s.follow(feed)
