@@ -38,6 +38,11 @@ const amqpSection = "\x00\x53"
 
 // entries gives the messages of a chunk.
 func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte)) {
+	ck.messages(v, func(_ chunk.Offset, uid uint64, body []byte) { each(uid, body) })
+}
+
+// messages is entries with the offsets.
+func (ck *checker) messages(v *segstore.View, each func(offset chunk.Offset, uid uint64, body []byte)) {
 	content := chunk.ContentOf(&v.Header, v.Head, ck.data(v))
 	if v.Header.Has(chunk.FlagPacked) {
 		var err error
@@ -49,7 +54,15 @@ func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte))
 	h := v.Header
 	h.Entries = content.Entries
 	it := h.EntriesIn(content.Data)
+	var offset chunk.Offset
 	message := func(body []byte) {
+		if t := ck.w.tables; t != nil {
+			uid, known := t.uids[string(body)]
+			if !known {
+				ck.w.violate("T2", "chunk %v has bytes at offset %d that nobody published", v.Header.Tail(), offset)
+			}
+			body = ck.w.load.bodyOf(nil, uid)
+		}
 		if bytes.HasPrefix(body, []byte(amqpSection)) {
 			body, _ = amqp.Body(body)
 		}
@@ -57,10 +70,12 @@ func (ck *checker) entries(v *segstore.View, each func(uid uint64, body []byte))
 			ck.w.violate("I11", "chunk %v holds a message of %d bytes", v.Header.Tail(), len(body))
 			return
 		}
-		each(binary.BigEndian.Uint64(body), body)
+		each(offset, binary.BigEndian.Uint64(body), body)
+		offset++
 	}
 	for it.Next() {
 		e := it.Entry()
+		offset = e.Offset
 		if !e.SubBatch {
 			message(e.Body)
 		} else if err := chunk.Messages(e.Body, e.Records, message); err != nil {
@@ -116,6 +131,9 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 	if w.previews != nil && w.failure == nil {
 		w.previews.check(n, s, log.First())
 	}
+	if w.tables != nil && w.failure == nil {
+		w.tables.checkChanged(n, s, g, log)
+	}
 	g.looked++
 	if g.looked%64 == 0 {
 		w.checker.checkFold(n, s, log)
@@ -141,10 +159,14 @@ func (ck *checker) checkRun(n *node, s *stream, g *replicaGhost, log *segstore.L
 		w.reach(markKnownCommit)
 		ck.take(n, s, log, min(commit, g.lastCommit))
 	}
-	if tail < g.durable && !g.torn && !nonVoting {
+	refills := tail < g.durable && w.tables.mayEmpty(s, log, g.heldCommitted(s))
+	if refills {
+		w.faults.refillBegan(n, s)
+	}
+	if tail < g.durable && !g.torn && !nonVoting && !refills {
 		w.violate("I25", "%s had %d durable of %s, and now ends at %d", n.id, g.durable, s, tail)
 	}
-	if !nonVoting {
+	if !nonVoting && !refills {
 		ck.checkKept(n, s, g, tail, g.durable)
 	}
 	g.run = p
@@ -180,6 +202,7 @@ func (ck *checker) checkRole(n *node, s *stream, g *replicaGhost, p *protocol.Re
 			s.ghost.leaders[l.Epoch()] = p
 			w.log("lead", "%s s%d e%d tail %v", n.id, s.index, l.Epoch(), p.Tail())
 			ck.markLead(n, s, g)
+			g.shape = 0
 		default:
 			w.violate("I1", "%s leads epoch %d of %s, as another replica or run did", n.id, l.Epoch(), s)
 		}
@@ -196,6 +219,9 @@ func (ck *checker) markLead(n *node, s *stream, g *replicaGhost) {
 	for _, other := range ck.w.nodes {
 		if _, _, q := other.replica(s); other != n && q != nil && q.Role() == protocol.Leading {
 			ck.w.reach(markTwoLeaders)
+		}
+		if _, log, q := other.replica(s); q != nil && q.Promise() == g.promise && !log.Cleaned().Consistent(log.Next()) {
+			ck.w.reach(markInconsistentVotes)
 		}
 	}
 	for i := len(g.epochs) - 1; i >= 0; i-- {
@@ -269,6 +295,10 @@ func (ck *checker) checkChunk(n *node, s *stream, g *replicaGhost, h *chunk.Head
 	}
 	g.epochs = append(g.epochs, h.Epoch)
 	f := factsOf(h)
+	if h.Has(chunk.FlagThinned) { // its data is that of one replica's cleaner
+		f.dataCRC = s.ghost.written[f.tail].dataCRC
+		f.bytes = s.ghost.written[f.tail].bytes
+	}
 	if first, ok := s.ghost.epochOf[h.LSN]; !ok {
 		s.ghost.epochOf[h.LSN] = h.Epoch
 	} else if first != h.Epoch {
@@ -480,8 +510,7 @@ func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, 
 	if h.Has(chunk.FlagPacked) {
 		w.violate("I9", "%s gets a packed entry from %s", c, n.id)
 	}
-	offset := h.BaseOffset
-	ck.entries(v, func(uid uint64, body []byte) {
+	ck.messages(v, func(offset chunk.Offset, uid uint64, body []byte) {
 		switch {
 		case int(offset) >= len(g.uids):
 			w.violate("I9", "%s gets offset %d from %s, %d are committed", c, offset, n.id, len(g.uids))
@@ -490,7 +519,6 @@ func (ck *checker) checkDelivered(c *consumer, n *node, r *replication.Replica, 
 		case !ck.sameBody(body, uid):
 			w.violate("I9", "%s gets message %d with other bytes from %s", c, uid, n.id)
 		}
-		offset++
 	})
 	if _, p := r.Inspect(); p != nil && p.Role() == protocol.Following && h.Records > 0 {
 		w.reach(markFollowerRead)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/millrace/millrace/internal/packed/packedtest"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -54,6 +55,11 @@ func (wl *workload) startClients() {
 	}
 	for i := 0; w.opts.extended && i < len(w.streams); i++ {
 		wl.clients = append(wl.clients, &copier{w: w, stream: w.streams[i]})
+	}
+	if w.tables != nil {
+		p := &producer{w: w}
+		p.begin(w.streams[0], false)
+		wl.clients = append(wl.clients, p, &tableReader{w: w, stream: w.streams[0]})
 	}
 	for _, c := range wl.clients {
 		wl.loop(c)
@@ -303,6 +309,23 @@ func (wl *workload) bodyOf(dst []byte, uid uint64) []byte {
 	return dst
 }
 
+// message returns the bytes of a simple entry. They are valid until the next call.
+func (wl *workload) message(uid uint64) []byte {
+	if wl.w.tables != nil {
+		return messageOf(wl.record(uid))
+	}
+	wl.body = wl.bodyOf(wl.body[:0], uid)
+	return wl.body
+}
+
+// record returns a message as a Kafka producer sends it.
+func (wl *workload) record(uid uint64) packedtest.Record {
+	if wl.w.tables != nil {
+		return wl.w.tables.record(uid)
+	}
+	return packedtest.Record{Value: wl.bodyOf(nil, uid)}
+}
+
 // sink hears what became of one batch.
 type sink struct {
 	p        *publisher
@@ -326,8 +349,7 @@ func (p *publisher) sendBy(c *connection, messages []message) {
 		pack = pack[:0]
 		for part := range m.records {
 			w.load.uids[m.uid+uint64(part)].sent++
-			w.load.body = w.load.bodyOf(w.load.body[:0], m.uid+uint64(part))
-			pack = chunk.AppendSimple(pack, w.load.body)
+			pack = chunk.AppendSimple(pack, w.load.message(m.uid+uint64(part)))
 		}
 		if m.records == 1 {
 			b.Data = append(b.Data, pack...)

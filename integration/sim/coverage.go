@@ -124,6 +124,14 @@ const (
 	markBatchResentLater
 	markBatchRefused
 	markProducerAtDeposed
+
+	markPurged
+	markInconsistent
+	markInconsistentVotes
+	markRefill
+	markTableRead
+	markThinnedRepaired
+	markRepairedMore
 	marks
 )
 
@@ -245,6 +253,14 @@ var markNames = [marks][2]string{
 	markBatchResentLater:   {"I36", "a later leader than stored a batch confirms its resend"},
 	markBatchRefused:       {"I36", "a leader refuses a gap, reused sequences or an unknown producer"},
 	markProducerAtDeposed:  {"I36", "a Kafka producer connects to a deposed leader"},
+
+	markPurged:            {"T4", "a log has purged a tombstone"},
+	markInconsistent:      {"T1", "a log ends before its horizon"},
+	markInconsistentVotes: {"C6", "such a log takes part in an election"},
+	markRefill:            {"C6", "a follower that has missed a tombstone empties its log"},
+	markTableRead:         {"T3", "a reader reads a thinned log to its end, in time but with pauses"},
+	markThinnedRepaired:   {"T1", "a repair takes thinned chunks"},
+	markRepairedMore:      {"T4", "a repair must fetch sound segments too"},
 }
 
 // Coverage counts how often a run was in each of these states.

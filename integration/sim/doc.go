@@ -39,6 +39,9 @@
 // idempotent producers. Both also turn to deposed leaders. The checker derives the allowed answers
 // from their own requests and from where their records are, so it does not depend on package tracking.
 //
+// The seeds from 10,000,000 on have compact topics, and a cleaner on each replica (tables.go). A range of
+// seeds takes one of them for every ten of its own.
+//
 // Each node applies encoded commands or a snapshot to the real catalog, and the hashes must
 // agree. The decisions of the coordinator and of package hosting are the product's own too.
 // The simulator replaces only their waiting and delivery (coordinator.go, host.go,

@@ -13,6 +13,8 @@ type faults struct {
 	corruptible *node // the only node whose disk may rot, or nil
 	// vanished is the machine that is lost for good, or nil.
 	vanished *node
+	// absentUntil is when the follower returns that absentOne keeps away.
+	absentUntil int64
 }
 
 // plan schedules each kind of fault repeatedly, until the calm phase.
@@ -31,7 +33,7 @@ func (fl *faults) plan() {
 		{o.drainEvery, w.operators.drainOne}, {o.balanceEvery, w.operators.balanceOne}, {o.leaveEvery, w.operators.leaveOne},
 		{o.replaceEvery, fl.replaceOne}, {o.hangEvery, fl.hangOne}, {o.agesEvery, w.ages.setClocksFar},
 		{o.countEvery, w.operators.countOne}, {o.vanishEvery, fl.vanishOne}, {o.manifestEvery, fl.loseManifestOne},
-		{o.limitEvery, w.operators.limitOne}, {o.restEvery, w.load.rest},
+		{o.limitEvery, w.operators.limitOne}, {o.restEvery, w.load.rest}, {o.absentEvery, fl.absentOne},
 		{o.flapEvery, fl.flapOne}, {o.strandIdleEvery, fl.strandIdleOne}, {o.passerbyEvery, w.load.passBy},
 	} {
 		if f.every > 0 {

@@ -103,6 +103,9 @@ func (ck *checker) finish() {
 			_, log, _ := n.replica(s)
 			ck.checkFold(n, s, log)
 			ck.checkWhole(n, s, log)
+			if w.tables != nil {
+				w.tables.checkLog(n, s, log)
+			}
 			ck.checkFiles(n, s)
 		}
 	}
@@ -135,12 +138,11 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 			if v.Header.Start() != next {
 				w.violate("I4", "%s lacks offset %d of %s", n.id, next, s)
 			}
-			next = v.Header.BaseOffset
-			ck.entries(&v, func(uid uint64, _ []byte) {
-				if int(next) >= len(g.uids) || g.uids[next] != uid {
-					w.violate("I4", "%s holds message %d of %s at offset %d", n.id, uid, s, next)
+			next = v.Header.Next()
+			ck.messages(&v, func(offset chunk.Offset, uid uint64, _ []byte) {
+				if int(offset) >= len(g.uids) || g.uids[offset] != uid {
+					w.violate("I4", "%s holds message %d of %s at offset %d", n.id, uid, s, offset)
 				}
-				next++
 			})
 		}
 		v.Release()
@@ -166,7 +168,7 @@ func (ck *checker) checkWhole(n *node, s *stream, log *segstore.Log) {
 	if most > 0 {
 		most = max(most-g.lostBytes, 1)
 	}
-	if kept := g.kept(most); log.First() > kept && w.ages == nil && w.previews == nil {
+	if kept := g.kept(most); log.First() > kept && w.ages == nil && w.previews == nil && w.tables == nil {
 		for _, u := range g.units {
 			w.log("unit", "s%d from %d: %d bytes", s.index, u.first, u.bytes)
 		}

@@ -120,6 +120,17 @@ type replicaGhost struct {
 	// lastCommit is what a leader had committed when a disk fault ended its run. The observer
 	// misses a commit of that last turn, because the log is closed by then.
 	lastCommit chunk.LSN
+	// shape is a hash of the rewritten segments when the table was last checked.
+	shape uint64
+}
+
+// heldCommitted returns the last committed chunk that the replica was seen to hold.
+func (g *replicaGhost) heldCommitted(s *stream) chunk.LSN {
+	lsn := min(chunk.LSN(len(g.epochs)), s.ghost.commit)
+	for lsn > 0 && g.epochs[lsn-1] != s.ghost.at[lsn-1].tail.Epoch {
+		lsn--
+	}
+	return lsn
 }
 
 // loses notes what goes above a tail.

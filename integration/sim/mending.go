@@ -2,6 +2,7 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/millrace/millrace/segstore"
@@ -57,16 +58,31 @@ func (n *node) mend() {
 			if err != nil {
 				continue
 			}
-			if err := repair.Fetch(context.Background(), source{n, s}); err != nil || n.dead {
-				repair.Abandon()
-				continue
-			}
-			if err := repair.Install(); err == nil {
+			err = repair.Run(context.Background(), source{n, s}, func(install func() error) error { return n.install(s, log, install) })
+			if err == nil {
 				n.w.log("mend", "%s s%d %s", n.id, s.index, name)
 				n.w.reach(markRotRepaired)
+			} else if errors.Is(err, segstore.ErrForeign) && n.w.tables != nil {
+				n.w.violate("I26", "%s can't repair %s: %v", n.id, s, err)
 			}
 		}
 	}
+}
+
+// install carries out one step of a repair. The log must be valid after each.
+func (n *node) install(s *stream, log *segstore.Log, step func() error) error {
+	if n.dead {
+		return segstore.ErrClosed
+	}
+	err := step()
+	if errors.Is(err, segstore.ErrFetchAgain) {
+		n.w.reach(markRepairedMore)
+	}
+	if t := n.w.tables; t != nil && !n.dead && log.Cleaned().Horizon > 0 {
+		n.w.reach(markThinnedRepaired)
+		t.checkLog(n, s, log)
+	}
+	return err
 }
 
 // source is where a node finds good chunks: the first other replica that gives

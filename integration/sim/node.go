@@ -172,7 +172,7 @@ func (n *node) start() {
 	n.repl = replication.NewNode(replication.Config{
 		ID: n.id, Store: store, Clock: clock{n, life}, Scheduler: scheduler{n, life}, Transport: transport{n, life},
 		Limits: w.opts.limits, RetainEvery: w.opts.retainEvery, Clocks: n.otherClocks, CompactBytesPerSecond: w.opts.compactRate,
-		Disk: w.opts.disk, PollUsage: n.usagePoller(life),
+		Disk: w.opts.disk, TombstonePatience: w.opts.tombstonePatience, PollUsage: n.usagePoller(life),
 		RunID:   func() protocol.RunID { return protocol.RunID(w.rng.Uint64()) },
 		Propose: func(inc chunk.Incarnation, p protocol.Proposal) { n.propose(life, inc, p) },
 		Lost:    func(inc chunk.Incarnation, err error) { n.lost(life, inc, err) },

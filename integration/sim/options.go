@@ -38,7 +38,7 @@ type options struct {
 	replaceEvery, agesEvery                                    int64
 	countEvery, vanishEvery, manifestEvery                     int64
 	flapEvery, strandIdleEvery, passerbyEvery                  int64
-	limitEvery, restEvery                                      int64
+	limitEvery, restEvery, absentEvery                         int64
 	midTurnPerMille                                            int // of crashes
 	downMax                                                    int64
 	policy                                                     vfstest.Policy
@@ -62,6 +62,8 @@ type options struct {
 	compactRate int64                  // bytes a second; negative: nothing is compacted
 	faultless   bool
 	settings    streamSettings
+
+	tombstonePatience time.Duration
 }
 
 type streamSettings struct {

@@ -196,7 +196,7 @@ func (p *producer) send(sink *batchSink) {
 	for i := range sink.batch.count {
 		uid := sink.batch.uid + i
 		w.load.uids[uid].sent++
-		records = append(records, packedtest.Record{Value: w.load.bodyOf(nil, uid)})
+		records = append(records, w.load.record(uid))
 		b.IDs = append(b.IDs, w.load.uids[uid].id)
 	}
 	// Each attempt has its own form, as if the stream's setting changed all the time.
@@ -219,7 +219,11 @@ func fill(b *replication.Batch, records []packedtest.Record, form uint64) {
 		return
 	}
 	for _, r := range records {
-		b.Data = chunk.AppendSimple(b.Data, r.Value)
+		message := r.Value
+		if r.Key != nil {
+			message = messageOf(r)
+		}
+		b.Data = chunk.AppendSimple(b.Data, message)
 		b.Ends = append(b.Ends, uint32(len(b.Data)))
 	}
 }

@@ -49,6 +49,20 @@ func (w *World) live() {
 		}
 	}()
 	w.draw()
+	if w.seed >= tablesFrom {
+		w.drawTables()
+	} else {
+		w.drawSubjects()
+	}
+	w.build()
+	w.load.startClients()
+	w.faults.plan()
+	w.run(w.opts.length, nil)
+	w.settle()
+}
+
+// drawSubjects adds what only some seeds have.
+func (w *World) drawSubjects() {
 	if w.seed%agesEvery == 3 { // not drawn: the other seeds stay what they are
 		w.drawAges()
 	}
@@ -67,11 +81,6 @@ func (w *World) live() {
 	if w.seed%kafkaEvery == 0 && w.ages == nil && !w.opts.bookmarks {
 		w.drawKafka()
 	}
-	w.build()
-	w.load.startClients()
-	w.faults.plan()
-	w.run(w.opts.length, nil)
-	w.settle()
 }
 
 // build makes nodes, links and streams.

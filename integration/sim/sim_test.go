@@ -9,6 +9,7 @@ import (
 	"os"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -58,22 +59,20 @@ func TestSeeds(t *testing.T) {
 	out := openResults(t, *resultsFlag)
 	start := time.Now()
 	var mu sync.Mutex // guards all below
-	next, ran, failures := from, 0, 0
+	todo := slices.DeleteFunc(seedsOf(from, to), func(seed uint64) bool { return done[seed] })
+	ran, failures := 0, 0
 	var work sync.WaitGroup
 	for range runtime.GOMAXPROCS(0) {
 		work.Go(func() {
 			for {
 				mu.Lock()
-				for next <= to && done[next] {
-					next++
-				}
-				seed := next
-				next++
-				stop := seed > to || failures >= *limitFlag
-				mu.Unlock()
-				if stop {
+				if len(todo) == 0 || failures >= *limitFlag {
+					mu.Unlock()
 					return
 				}
+				seed := todo[0]
+				todo = todo[1:]
+				mu.Unlock()
 				r := runTwice(seed, to-from+1 >= manySeeds)
 				mu.Lock()
 				ran++
@@ -96,9 +95,20 @@ func TestSeeds(t *testing.T) {
 	t.Logf("%d seeds of %d..%d, %d of them before, %d failures, %.1f s\n%+v",
 		before+ran, from, to, before, failures, time.Since(start).Seconds(), sum)
 	t.Logf("how often runs came to what an invariant or a rule is about:\n%s", &coverage)
-	if missing := coverage.Missing(); before+ran >= coverageSeeds && failures == 0 && len(missing) > 0 {
+	if missing := coverage.Missing(); before+ran >= coverageSeeds && from < tablesFrom && failures == 0 && len(missing) > 0 {
 		t.Errorf("no seed has shown that: %s", strings.Join(missing, "; "))
 	}
+}
+
+// seedsOf lists a range of seeds, with its share of those that have compact topics.
+func seedsOf(from, to uint64) (seeds []uint64) {
+	for seed := from; seed <= to; seed++ {
+		seeds = append(seeds, seed)
+		if from < to && seed < tablesFrom && seed%tablesEvery == 0 {
+			seeds = append(seeds, tablesFrom+seed/tablesEvery)
+		}
+	}
+	return seeds
 }
 
 // coverageSeeds are enough to come to every state that matters.
@@ -176,9 +186,13 @@ func readResults(t *testing.T, name string, from, to uint64) (done map[uint64]bo
 	if err != nil && !os.IsNotExist(err) {
 		t.Fatal(err)
 	}
+	wanted := map[uint64]bool{}
+	for _, seed := range seedsOf(from, to) {
+		wanted[seed] = true
+	}
 	for line := range bytes.Lines(b) {
 		var r result
-		if json.Unmarshal(line, &r) != nil || r.Failure != "" || r.Seed < from || r.Seed > to || done[r.Seed] {
+		if json.Unmarshal(line, &r) != nil || r.Failure != "" || !wanted[r.Seed] || done[r.Seed] {
 			continue // a line may be truncated where a run was interrupted
 		}
 		done[r.Seed] = true

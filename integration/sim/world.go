@@ -36,8 +36,9 @@ type World struct {
 	operators operators
 	faults    faults
 	checker   checker
-	ages      *ages     // nil: the run is of seconds
-	previews  *previews // nil: no operator changes limits
+	ages      *ages          // nil: the run is of seconds
+	previews  *previews      // nil: no operator changes limits
+	tables    *compactTopics // nil: no stream is a compact topic
 }
 
 // Counts tell how much happened, so that a report shows what was tried.
@@ -201,8 +202,10 @@ type published struct {
 	part      int // of the sub-batch that has the id
 	reference string
 	length    int
-	sent      int  // how often
-	refused   bool // the leader must refuse its batch
+	key       string // only in a compact topic
+	deletes   bool   // it is a tombstone
+	sent      int    // how often
+	refused   bool   // the leader must refuse its batch
 	committed bool
 	offset    chunk.Offset
 }
