@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
@@ -22,6 +23,8 @@ type limits struct {
 	http *admission.HTTPGuard
 	// cache is how many bytes of messages are kept for readers; 0: the store's default.
 	cache int64
+	// cleaner bounds the cleaner's table of keys; 0: its default.
+	cleaner int64
 	// replay is how many bytes of the page cache the readers of old messages may fill.
 	replay int64
 	// bucket bounds the buffers for the bucket.
@@ -49,6 +52,8 @@ const (
 	// further behind are served from the page cache.
 	cachePart     = 8
 	cacheBytesMax = 32 << 20
+	// The cleaner's table gets 1/cleanerPart, up to its default. A smaller one costs further passes over the log.
+	cleanerPart = 8
 	// The bucket's buffers get 1/bucketPart, up to bucket.memory.
 	bucketPart = 4
 	// Replays get 1/replayPart of the machine's memory as page cache, so that live streams keep their
@@ -82,6 +87,7 @@ func (n *Node) setLimits(context.Context) error {
 		n.limits.bucket = min(n.limits.bucket, limit/bucketPart)
 		n.memory.setLimit(limit)
 		n.limits.cache = min(limit/cachePart, cacheBytesMax)
+		n.limits.cleaner = min(limit/cleanerPart, segstore.TableBytesDefault)
 		forClients = min(forClients, max(limit/clientsPart, clientsMemoryMin))
 	}
 	n.limits.replay = cmp.Or(found.Bytes/replayPart, replayBytesDefault)
