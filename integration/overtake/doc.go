@@ -8,7 +8,7 @@
 // every sample, after compaction, retention and restart.
 //
 // Kafka's commits are not paced, so each may be a chunk. commits_test.go holds
-// them to the same bound, also on followers.
+// them to the same bound, also on followers. tables_test.go does so while the cleaner runs.
 //
 // These checks can fail: package integration/defects switches each mechanism off
 // in a test build, and each is missed by its own failure.

@@ -311,6 +311,9 @@ func (s *stream) sampled() {
 	user := st.Log.UserBytes + 48*int64(st.Log.UserChunks) + st.Log.FilterBytes + st.Log.SequenceBytes
 	footers := int64(st.Log.Segments)*footerBytes + int64(s.epoch)*epochLineBytes
 	onDisk := s.segmentBytes() - user - footers
+	if s.about.Settings.Log.Cleaning.On { // a round's unfinished file holds messages
+		onDisk = s.listedBytes() - user
+	}
 	if onDisk > st.Log.TrackingBound && s.failures == 0 {
 		s.failures++
 		s.t.Errorf("bound broken after %s: tracking takes %d bytes, may take %d; %+v", s.elapsed(), onDisk, st.Log.TrackingBound, st.Log.Compaction)
