@@ -12,6 +12,7 @@
 //
 // Both kinds of script run one application (workload.go), whose checks add the rules P1 to P4, W2 and W3.
 // GenerateKafka draws a cluster's script that adds Kafka's clients (kafka.go), and the rules K1 to K21.
+// GenerateTables draws one with a compact topic (tables.go), for the rules T1 to T3.
 // Half of the scripts for two sites have those clients too (sites_kafka.go), and add K8.
 //
 // The scheduler is not seeded, so two runs of one script can differ. A failure prints its script,

@@ -365,6 +365,9 @@ func (w *world) checkKafka() {
 		return
 	}
 	k.finishing.Store(true)
+	if len(k.topics) == 0 { // the step table has its own checks
+		return
+	}
 	logs := w.catchUpKafka()
 	for _, r := range k.readers {
 		w.demand("K5", func() string { return r.backlog(logs) })
