@@ -190,6 +190,15 @@ type Replica struct {
 	Problem string            `json:"problem,omitempty"` // from the verification of the files
 }
 
+// Table is one reading of a compact topic, from its start to its end.
+type Table struct {
+	At       time.Duration `json:"at"`
+	Reader   string        `json:"reader"`
+	Next     uint64        `json:"next"`
+	Messages int           `json:"messages"`          // that compaction has left
+	Problem  string        `json:"problem,omitempty"` // how they differ from the written ones
+}
+
 // Recovery tells how long a client or a stream's replicas took to work again after the last fault.
 type Recovery struct {
 	What  string        `json:"what"`

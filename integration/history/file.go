@@ -32,6 +32,7 @@ type Event struct {
 	Census   *Census   `json:"census,omitempty"`
 	Part     *Part     `json:"part,omitempty"`
 	Step     *Step     `json:"step,omitempty"`
+	Table    *Table    `json:"table,omitempty"`
 }
 
 // History holds the events of a run, in the order in which they were recorded.
@@ -51,6 +52,7 @@ type History struct {
 	Censuses   []*Census
 	Parts      []*Part
 	Steps      []*Step
+	Tables     []*Table
 }
 
 // Read loads the history in a run's folder.
@@ -83,6 +85,7 @@ func Read(dir string) (*History, error) {
 		collect(&h.Censuses, e.Census)
 		collect(&h.Parts, e.Part)
 		collect(&h.Steps, e.Step)
+		collect(&h.Tables, e.Table)
 	}
 	return h, nil
 }

@@ -135,7 +135,10 @@ func runInside(t *testing.T, spec string) {
 	}
 	everywhere, all := workload.Streams()
 	if j.Kafka && !j.Bucket {
-		everywhere = []string{workload.KafkaStream, workload.PackedStream} // the faults aim at these
+		everywhere = []string{workload.KafkaStream, workload.PackedStream, workload.TableStream} // the faults aim at these
+	}
+	if j.Kafka {
+		all = append(all, workload.TableStream)
 	}
 	if j.Pipeline {
 		listeners = append(listeners, func(members []*harness.Node) { front.Route(members...) })

@@ -37,6 +37,9 @@ func judge(dir string) (passed string, violated []string, err error) {
 	if packed != nil {
 		verdicts = append(verdicts, packed.verdict(h))
 	}
+	if len(h.Tables) > 0 {
+		verdicts = append(verdicts, judgeTables(h))
+	}
 	var failed, causes []string
 	for _, v := range verdicts {
 		result := "ok"

@@ -36,6 +36,9 @@ func (w *Workload) Finish() {
 	}
 	all.Wait()
 	w.Stop()
+	if w.table != nil {
+		all.Go(w.finishTable)
+	}
 	settled := make([]admin.Stream, len(streams))
 	for i, s := range streams {
 		all.Go(func() {

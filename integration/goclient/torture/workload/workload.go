@@ -123,6 +123,8 @@ type Workload struct {
 	// share a name.
 	succeeded map[string]*atomic.Int64
 
+	table *table // nil without Kafka's clients
+
 	bucket    string          // the folder that WatchParts lists, or ""
 	seenParts map[string]bool // by file
 }
@@ -191,6 +193,7 @@ func (w *Workload) startClients(pace time.Duration) {
 		for i := range 3 {
 			w.start(overKafka, fmt.Sprint("Kafka committer ", i), 3*pace, kafkaCommitter("joint", withMetadata(offsets)))
 		}
+		w.startTable(pace)
 	}
 	if slices.Contains(streams, packing) {
 		options := []kgo.Opt{kgo.WithCompressor(newAnyCodec()), kgo.ProducerBatchMaxBytes(packedBatchBytes)}
