@@ -56,6 +56,7 @@ func (s *session) createTable() error {
 	topic := kmsg.CreateTopicsRequestTopic{Topic: tableTopic, NumPartitions: 1, ReplicationFactor: int16(len(s.cluster.Nodes))}
 	for _, config := range [][2]string{
 		{"cleanup.policy", "compact"}, {"segment.ms", "1000"}, {"min.cleanable.dirty.ratio", "0.1"}, {"delete.retention.ms", fmt.Sprint(tombstoneTime.Milliseconds())},
+		{"max.compaction.lag.ms", "60000"}, // a bucket then gets new generations, however small the topic is
 	} {
 		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: config[0], Value: &config[1]})
 	}

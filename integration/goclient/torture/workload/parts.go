@@ -15,6 +15,9 @@ import (
 func (w *Workload) WatchParts(folder string) {
 	w.bucket = folder
 	w.seenParts = map[string]bool{}
+	if w.table != nil {
+		w.running.Go(w.watchSavedTable)
+	}
 	w.running.Go(func() {
 		for more := true; more; {
 			more = w.sleep(time.Second)
