@@ -38,7 +38,9 @@ func TestKafkaConnect_onKafka(t *testing.T) { killUnderConnect(t, platformOnKafk
 // Connect misses no row when each node is killed in turn, and then its own leader.
 func killUnderConnect(t *testing.T, start platformStarter) {
 	r := startConnect(t, start)
+	r.cleanEagerly()
 	r.killEachNode(r.catchUp)
+	r.awaitCleaned(0)
 	leader := r.awaitLeader()
 	leader.kill()
 	r.catchUp("the kill of the leader")

@@ -34,7 +34,9 @@ func TestKafkaRegistry_onKafka(t *testing.T) { killUnderRegistry(t, platformOnKa
 // A registry keeps every schema and its id when each node is killed in turn, and then its own leader.
 func killUnderRegistry(t *testing.T, start platformStarter) {
 	r := startRegistry(t, start)
+	r.cleanEagerly()
 	r.killEachNode(r.catchUp)
+	r.awaitCleaned(0)
 	leader := r.awaitLeader()
 	leader.kill()
 	r.catchUp("the kill of the leader")

@@ -56,7 +56,7 @@ func TestDifferential_againstKafka(t *testing.T) {
 	if _, err := fmt.Sscanf(os.Getenv("KAFKA_PROGRAMS"), "%d..%d", &first, &last); err != nil {
 		t.Skip("it needs Java, Maven and KAFKA_PROGRAMS=1..300")
 	}
-	addrs := map[string]string{harness.Kafka4: startKafka(t, harness.Kafka4), harness.Kafka3: startKafka(t, harness.Kafka3)}
+	addrs := map[string]string{harness.Kafka4: startKafka(t, harness.Kafka4, comparedKafka), harness.Kafka3: startKafka(t, harness.Kafka3, comparedKafka)}
 	onKafka := func(p kafkadiff.Program) ([]kafkadiff.Answer, error) {
 		version := harness.Kafka4
 		if p.NeedsKafka3 {
@@ -99,8 +99,8 @@ func recorded(p kafkadiff.Program) ([]kafkadiff.Answer, error) {
 	return kafkadiff.Recorded(recordings, p)
 }
 
-func startKafka(t *testing.T, version string) (addr string) {
-	node := harness.PrepareKafka(t, version, 1, comparedKafka)[0]
+func startKafka(t *testing.T, version, settings string) (addr string) {
+	node := harness.PrepareKafka(t, version, 1, settings)[0]
 	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
 	harness.Must(t, err)
 	defer log.Close()

@@ -58,6 +58,18 @@ public class Program {
     return builder.build();
   }
 
+  /** Keeps a bit for each wave that had a key; see ../kafka_streams_table_test.go. */
+  static Topology waves() {
+    var builder = new StreamsBuilder();
+    builder
+        .<String, String>stream("orders")
+        .groupByKey()
+        .reduce((bits, bit) -> "" + (number(bits) | number(bit)), Materialized.as("table"))
+        .toStream()
+        .to("totals");
+    return builder.build();
+  }
+
   static Properties settings() {
     var settings = new Properties();
     settings.put("bootstrap.servers", System.getenv("BROKERS"));
@@ -78,7 +90,7 @@ public class Program {
   }
 
   public static void main(String[] args) throws InterruptedException {
-    var streams = new KafkaStreams(topology(), settings());
+    var streams = new KafkaStreams("waves".equals(System.getenv("TOPOLOGY")) ? waves() : topology(), settings());
     var failed = new CountDownLatch(1);
     streams.setStateListener((state, before) -> {
       if (state == KafkaStreams.State.ERROR) {
