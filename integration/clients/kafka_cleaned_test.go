@@ -80,6 +80,7 @@ func TestCleanedTopic_rabbitMQClients(t *testing.T) {
 			addr := n.Stream
 			if l.name == amqpLibraries[0].name {
 				addr = n.AMQP
+				p.env = []string{"PASSIVE=1"} // its declaration has a limit that the topic lacks
 			}
 			read := func(offsets []int) {
 				consumer := p.playOn(t, "table-0", "consume", addr)
@@ -89,7 +90,7 @@ func TestCleanedTopic_rabbitMQClients(t *testing.T) {
 				}
 			}
 			read(survivors)
-			p.env = []string{fmt.Sprint("OFFSET=", survivors[middle]-1)}
+			p.env = append(p.env, fmt.Sprint("OFFSET=", survivors[middle]-1))
 			read(survivors[middle:])
 		})
 	}

@@ -12,7 +12,7 @@ ROUND = 100
 
 connection = pika.BlockingConnection(pika.ConnectionParameters(os.environ.get("BROKER_HOST", "localhost"), int(os.environ["PORT"])))
 channel = connection.channel()
-channel.queue_declare(STREAM, durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
+channel.queue_declare(STREAM, passive="PASSIVE" in os.environ, durable=True, arguments={"x-queue-type": "stream", "x-max-age": "7D"})
 channel.exchange_declare("events", "topic", durable=True)
 channel.queue_bind(STREAM, "events", "number.*")
 channel.confirm_delivery()
