@@ -25,7 +25,8 @@ type sweep struct {
 	purge     chunk.Offset
 }
 
-// planSweep returns the round's next sweep, or nil at its end or if it has dropped the round. waits means that another job has one of the segments.
+// planSweep returns the round's next sweep, or nil at its end or if it has dropped the round.
+// waits means that another job has one of the segments.
 func (c *Cleaner) planSweep(r *round) (_ job, waits bool) {
 	list := c.planner.segments
 	lay := list.layout.Load()
@@ -43,7 +44,7 @@ func (c *Cleaner) planSweep(r *round) (_ job, waits bool) {
 		space := c.space()
 		n := plan.Sweep(&plan.SweepInput{
 			Segments: r.segments[r.swept:], Kept: func(i int) int64 { return r.keptBytes(r.swept + i) },
-			SegmentBytes: c.planner.config.SegmentBytes, FreeBytes: space, KeepsUnits: c.planner.config.MaxAge > 0,
+			SegmentBytes: c.planner.config.SegmentBytes, FreeBytes: space, MaxAge: c.planner.config.MaxAge.Milliseconds(),
 		})
 		if n == 0 {
 			r.skip(old[:1])

@@ -31,6 +31,10 @@ type segmentList struct {
 	rewritten, thinned rewriteJob
 	// numberedUpTo is the last LSN of the cleaner's running round, or 0. No merge may take those segments.
 	numberedUpTo chunk.LSN
+	summed       struct { // the last result for the sealed segments; see cleaned
+		segments []manifest.Summary
+		cleaned  chunk.Cleaned
+	}
 
 	// layout is what readers see of the files. It is nil until the first recovery has ended.
 	layout atomic.Pointer[layout]
@@ -97,7 +101,13 @@ func (ls *segmentList) summaries() []manifest.Summary {
 
 // cleaned sums up what cleaners have done to all segments. Mutator.
 func (ls *segmentList) cleaned() chunk.Cleaned {
-	all := manifest.Cleaned(ls.state.Segments)
+	// A follower that copies a cleaned log asks for each chunk. Every change of the sealed segments gives another slice.
+	sealed := ls.state.Segments
+	if summed := ls.summed.segments; len(sealed) != len(summed) || len(sealed) > 0 && &sealed[0] != &summed[0] {
+		ls.summed.segments = sealed
+		ls.summed.cleaned = manifest.Cleaned(sealed)
+	}
+	all := ls.summed.cleaned
 	all.Merge(ls.progress.summary.Cleaned())
 	return all
 }

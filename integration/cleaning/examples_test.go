@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/internal/packed/packedtest"
 	"github.com/millrace/millrace/segstore"
@@ -185,19 +186,20 @@ func TestRound_onAFullDisk(t *testing.T) {
 	r.want("0 4")
 }
 
-func TestRound_mergesUnitsUnlessTheyExpire(t *testing.T) {
+func TestRound_mergesUnitsThatExpireTogether(t *testing.T) {
 	for _, maxAge := range []bool{false, true} {
 		r := newRig(t)
 		if maxAge {
-			r.config.MaxAge = 1 << 60
+			r.config.MaxAge = 8 * time.Second
 			r.log.Configure(r.config)
 		}
 		for i := range 5 {
 			r.publish(fmt.Sprintf("%d=1", i))
 			r.endUnit()
+			r.now += 1000
 		}
 		r.round()
-		if got, want := r.log.Stats().Segments, map[bool]int{false: 3, true: 7}[maxAge]; got != want {
+		if got, want := r.log.Stats().Segments, map[bool]int{false: 3, true: 5}[maxAge]; got != want {
 			t.Errorf("with an age limit (%t): %d segments, want %d", maxAge, got, want)
 		}
 	}

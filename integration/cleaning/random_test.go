@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
+	"time"
 
 	"github.com/millrace/millrace/integration/tables"
 	"github.com/millrace/millrace/internal/packed/packedtest"
@@ -30,7 +31,7 @@ func newHistory(t *testing.T, seed uint64) *history {
 	h.tableBytes = int64(seed % 2) // the smallest table needs several passes
 	h.config.SegmentBytes = segstore.SegmentBytesMin
 	if seed%4 == 1 {
-		h.config.MaxAge = 1 << 60 // segments are not merged across units, so a round has many jobs
+		h.config.MaxAge = time.Second // few units are merged, so a round has many jobs
 	}
 	h.config.Cleaning.DirtyRatio = h.random.Float64() / 2
 	h.rig = h.on(h.disk.Crash(vfstest.Policy{}, vfstest.Seeded(seed)))
