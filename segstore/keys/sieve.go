@@ -31,9 +31,12 @@ type Sieve struct {
 //
 // Error: chunk.ErrEntries.
 func (s *Sieve) Thin(c *chunk.Content) (chunk.Content, error) {
+	// A round that was interrupted before this chunk may have removed its values only a moment ago.
+	interrupted := s.Before.Horizon > c.Thin.Horizon
 	s.Before.Add(c.Start(), c.Records, c.Thin)
 	since := c.Thin.Since
 	valuesWereGone := since != 0 && s.Before.Clean() >= c.Next()
+	valuesWereGone = valuesWereGone && !interrupted
 	if !valuesWereGone {
 		since = s.Now
 	}
