@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
+	"github.com/millrace/millrace/segstore/wal"
 )
 
 // eraser removes the other copies of what has left a log, if its topic has a maximum lag. Those are in the node's
@@ -13,11 +14,13 @@ import (
 // It goes by the log's summaries, and not by the end of a round. So it also erases after a crash, after the lag is set, and
 // after a follower has got thinned chunks in place of its own.
 type eraser struct {
-	// eraseCopies begins to erase the write-ahead log, and purges the stream's quarantine.
-	eraseCopies func() error
+	purgeQuarantine func() error
+	shared          *wal.Log
 
-	due    bool
-	erased removed
+	// due means that a job is wanted, and unfinished that some file may still have a removed message.
+	due, unfinished bool
+	erased          removed
+	sharedIsErased  func() bool // as far as erased; nil before the first job
 }
 
 // removed tells how far messages have been removed from a log.
@@ -27,12 +30,17 @@ func removedOf(c chunk.Cleaned) removed {
 	return removed{clean: min(c.Clean(), c.Horizon), horizon: c.Horizon, purge: c.Purge}
 }
 
-// check finds out whether an erasure is due. It ends the use of the files that were already replaced at the last check.
-func (e *eraser) check(list *segmentList, config *plan.Cleaning) {
-	e.due = config.Erases() && removedOf(list.cleaned()) != e.erased
-	if config.Erases() {
-		list.forceRemovals()
+// check finds out whether an erasure is due. It ends the use of replaced files.
+func (e *eraser) check(list *segmentList, config *plan.Cleaning, now chunk.Timestamp) {
+	e.due = false
+	e.unfinished = false
+	if !config.Erases() {
+		return
 	}
+	list.forceRemovals(now)
+	e.due = removedOf(list.cleaned()) != e.erased
+	sharedWaits := e.sharedIsErased != nil && !e.sharedIsErased()
+	e.unfinished = e.due || sharedWaits || len(list.removals) > 0
 }
 
 func (e *eraser) plan(list *segmentList, fail func(error)) job {
@@ -49,15 +57,19 @@ type erasure struct {
 	folder  *folder
 	removed removed
 	fail    func(error)
+
+	sharedIsErased func() bool
 }
 
-func (e *erasure) Step(int64) (read int64, done bool, _ error) {
+func (e *erasure) Step(int64) (read int64, done bool, err error) {
+	e.sharedIsErased, err = e.eraser.shared.EraseSoon()
 	// Without the sync, a power loss could bring the replaced files back.
-	return 0, true, errors.Join(e.eraser.eraseCopies(), e.folder.fs.SyncDir(e.folder.dir))
+	return 0, true, errors.Join(err, e.eraser.purgeQuarantine(), e.folder.fs.SyncDir(e.folder.dir))
 }
 
 func (e *erasure) Install() error {
 	e.eraser.erased = e.removed
+	e.eraser.sharedIsErased = e.sharedIsErased
 	return nil
 }
 

@@ -1,6 +1,7 @@
 package segstore
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"slices"
@@ -321,19 +322,23 @@ func (ls *segmentList) reset() {
 type removal struct {
 	file string
 	read *segment // nil if readers don't matter
-	late bool     // forceRemovals has seen it
+	// waitsSince is when forceRemovals first saw it, or 0.
+	waitsSince chunk.Timestamp
 }
 
-// forceRemovals removes the files that have been waiting for readers since its last call. A connection that is still
-// sending a chunk from one fails.
-func (ls *segmentList) forceRemovals() {
+// readersGraceMillis is enough for a consumer that keeps up to get the rest of a frame.
+const readersGraceMillis = 5000
+
+// forceRemovals removes the files that have been waiting for readers for too long. A connection that is still sending a
+// chunk from one fails.
+func (ls *segmentList) forceRemovals(now chunk.Timestamp) {
 	for i := range ls.removals {
 		f := &ls.removals[i]
-		if f.late && f.read != nil {
+		f.waitsSince = cmp.Or(f.waitsSince, now)
+		if f.read != nil && now-f.waitsSince >= readersGraceMillis {
 			ls.folder.handles.revoke(f.read)
 			f.read = nil
 		}
-		f.late = true
 	}
 	ls.retryRemovals()
 }

@@ -234,6 +234,9 @@ func TestErasure(t *testing.T) {
 	r.round()
 	r.configure(func(c *plan.Cleaning) { c.LagMaxMillis = 60_000 }) // after the round, as a user who wants to erase may do
 	r.round()
+	if r.round(); r.log.Cleaner.Backlog().Deadline == 0 || r.log.Cleaner.Backlog().Cause != string(plan.WaitErasure) {
+		t.Errorf("while the write-ahead log has the value, the backlog is %+v", r.log.Cleaner.Backlog())
+	}
 	for more := true; more; {
 		var err error
 		more, err = r.store.CheckpointStep()
@@ -241,6 +244,9 @@ func TestErasure(t *testing.T) {
 	}
 	if found := append(r.files("secret"), r.files("pinned")...); len(found) > 0 {
 		t.Fatalf("T5: %v have a replaced value", found)
+	}
+	if r.round(); r.log.Cleaner.Backlog() != (plan.Backlog{Rounds: 1}) {
+		t.Errorf("after the erasure, the backlog is %+v", r.log.Cleaner.Backlog())
 	}
 }
 
@@ -261,12 +267,31 @@ func TestErasure_endsASlowDelivery(t *testing.T) {
 	r.must(err)
 	file, position, _, _ := view.Section()
 	r.round()
+	r.round()
 	if _, err := file.ReadAt(make([]byte, 1), position); err != nil {
 		t.Fatalf("a delivery gets no time to end: %v", err)
 	}
+	r.now += 5000
 	r.round()
 	if _, err := file.ReadAt(make([]byte, 1), position); err == nil || len(r.files("secret")) > 0 {
 		t.Fatalf("T5: the value is in %v, and reading it gives %v", r.files("secret"), err)
 	}
 	view.Release()
+}
+
+func TestErasure_afterAWrongClock(t *testing.T) {
+	r := newRig(t)
+	now := r.now
+	r.now += 100 * tombstoneMillis
+	r.publish("a=1 b=1 c=1")
+	r.endUnit()
+	r.round()
+	r.configure(func(c *plan.Cleaning) { c.DirtyRatio = 1; c.LagMaxMillis = 60_000 })
+	r.publish("a=2")
+	r.endUnit()
+	r.now = now
+	r.round()
+	r.now += 30_000
+	r.round()
+	r.want("1 2 3")
 }

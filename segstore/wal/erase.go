@@ -44,10 +44,10 @@ func (l *Log) BeginErase() error {
 	return l.Waiting.erase()
 }
 
-// EraseSoon is like BeginErase, but the checkpoints make no pause.
-func (l *Log) EraseSoon() error {
-	l.askToErase(true)
-	return l.Waiting.erase()
+// EraseSoon is like BeginErase, but the checkpoints make no pause. done reports whether they have finished.
+func (l *Log) EraseSoon() (done func() bool, _ error) {
+	request := l.askToErase(true)
+	return func() bool { return l.erasing(request) == nil }, l.Waiting.erase()
 }
 
 // Erase is like EraseSoon, but waits for the checkpoints.
