@@ -117,7 +117,10 @@ func TestRound_isDue(t *testing.T) {
 		r.endUnit()
 		r.configure(c.change)
 		r.now += c.after
-		if ran, backlog := r.round(), r.log.Cleaner.Backlog(); ran != c.ran || backlog.Cause != string(c.cause) || (backlog.DueSince != 0) != (c.cause != "") {
+		ran := r.round()
+		r.checkpoint()
+		r.round()
+		if backlog := r.log.Cleaner.Backlog(); ran != c.ran || backlog.Cause != string(c.cause) || (backlog.DueSince != 0) != (c.cause != "") {
 			t.Errorf("%s: ran is %t, with %+v", name, ran, backlog)
 		}
 	}
@@ -237,11 +240,7 @@ func TestErasure(t *testing.T) {
 	if r.round(); r.log.Cleaner.Backlog().Deadline == 0 || r.log.Cleaner.Backlog().Cause != string(plan.WaitErasure) {
 		t.Errorf("while the write-ahead log has the value, the backlog is %+v", r.log.Cleaner.Backlog())
 	}
-	for more := true; more; {
-		var err error
-		more, err = r.store.CheckpointStep()
-		r.must(err)
-	}
+	r.checkpoint()
 	if found := append(r.files("secret"), r.files("pinned")...); len(found) > 0 {
 		t.Fatalf("T5: %v have a replaced value", found)
 	}

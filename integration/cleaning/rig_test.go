@@ -202,6 +202,15 @@ func (r *rig) round() (ran bool) {
 	return ran
 }
 
+// checkpoint does the pending work of the write-ahead log.
+func (r *rig) checkpoint() {
+	for more := true; more; {
+		var err error
+		more, err = r.store.CheckpointStep()
+		r.must(err)
+	}
+}
+
 // tick does what a replica does at each check, and lets both workers read for a tenth of a second.
 func (r *rig) tick() {
 	r.now += 100
