@@ -55,18 +55,23 @@ var otherLibraries = []countingClient{
 		idempotentByDefault: true,
 	},
 	{
-		language: language{name: "kafka-librdkafka-2.3", build: pipInstallFrom("2.3.txt"), command: python},
+		language: onOldPython("kafka-librdkafka-2.3", "2.3.txt"),
 		folder:   "kafka-librdkafka",
 	},
 	{
-		language: language{name: "kafka-python-2.0", build: pipInstallFrom("2.0.txt"), command: python},
+		language: onOldPython("kafka-python-2.0", "2.0.txt"),
 		folder:   "kafka-python",
 		acksOne:  true,
 	},
 }
 
-func pipInstallFrom(file string) string {
-	return strings.Replace(pipInstall, "requirements.txt", file, 1)
+// onOldPython is for the old releases of libraries, which run on no Python after 3.11.
+func onOldPython(name, requirements string) language {
+	return language{
+		name:    name,
+		build:   `rm -rf env && micromamba create -q -y -p "$PWD/env" -c conda-forge python=3.11 pip && env/bin/python -m pip install --quiet -r ` + requirements,
+		command: []string{"env/bin/python", "-u", "program.py"},
+	}
 }
 
 func installLibrary(t *testing.T, name string) countingProgram {

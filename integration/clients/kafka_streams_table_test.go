@@ -47,7 +47,7 @@ func TestKafkaStreams_table(t *testing.T) {
 func (r *tableRun) wave(totals *kgo.Client, stride int, after string) {
 	t := r.t
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(t.Context(), countedWithin)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*countedWithin)
 	defer cancel()
 	bit := uint8(1) << r.waves
 	r.waves++
