@@ -24,12 +24,12 @@ import (
 // settleTime is enough for a round, and for the next one that purges its tombstones.
 const settleTime = 10 * time.Second
 
-// inCompactCluster runs a test with three replicas of a compact topic, which n1 leads. An age limit keeps their units apart.
+// inCompactCluster runs a test with three replicas of a compact topic, which n1 leads. A short age limit keeps their units apart.
 func inCompactCluster(t *testing.T, test func(c *cluster, leader *fixture)) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, func(f *fixture) {
 			f.config.RetainEvery = 500 * time.Millisecond
-			f.stream.Settings.Log.MaxAge = 1000 * time.Hour
+			f.stream.Settings.Log.MaxAge = 4 * time.Second
 			f.stream.Settings.Log.Cleaning = plan.Cleaning{On: true, UnitMillis: 1000, TombstoneMillis: 2000}
 		})
 		test(c, c.lead(1, "n1", "n2", "n3"))
