@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"errors"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -64,10 +65,21 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 	return &wire.QueryOffsetResponse{Correlation: q.Correlation, Code: wire.CodeOK, Offset: uint64(offset)}, err
 }
 
+// readableBounds takes the end of a cleaned stream only from a confirmed leader. With an outdated end, a reader of another
+// replica would stop before the only remaining value of some keys.
+func readableBounds(t *route.Target) (route.Bounds, error) {
+	if t.Stream.Cleaned() {
+		if err := t.Confirm(); err != nil {
+			return route.Bounds{}, errors.Join(route.ErrUnavailable, err)
+		}
+	}
+	return t.Readable()
+}
+
 // streamStats answers -1 for the chunks of an empty stream. If retention has emptied the stream,
 // it still answers the last offset.
 func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
-	bounds, err := askAnyReplica(&s.streams, q.Stream, (*route.Target).Readable)
+	bounds, err := askAnyReplica(&s.streams, q.Stream, readableBounds)
 	stats := []wire.Stat{
 		{Name: wire.StatFirstChunkID, Value: bounds.First},
 		{Name: wire.StatLastChunkID, Value: bounds.Last},
@@ -89,6 +101,9 @@ func (s *session) streamStats(q *wire.StreamStats) (wire.Command, error) {
 		}
 		if stream.Mirrored() {
 			stats = append(stats, wire.Stat{Name: wire.StatMirror, Value: 1})
+		}
+		if stream.Cleaned() {
+			stats = append(stats, wire.Stat{Name: wire.StatCompacted, Value: 1})
 		}
 		if stream.Fenced {
 			stats = append(stats, wire.Stat{Name: wire.StatFenced, Value: 1})

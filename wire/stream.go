@@ -55,6 +55,8 @@ const (
 	StatIncarnation = "incarnation"
 	// StatMirror is 1 for a mirror, which takes no publishers. Other streams lack it.
 	StatMirror = "mirror"
+	// StatCompacted is 1 for a partition of a topic that is compacted by key. Other streams lack it.
+	StatCompacted = "compacted"
 	// StatFenced is 1 on a cluster that takes no publishers, because another one has taken its bucket over.
 	StatFenced = "fenced"
 	// StatReadTo is the offset up to which the node has read the stream for the asking connection's slowest

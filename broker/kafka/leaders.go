@@ -18,8 +18,6 @@ const (
 	electionPause = 10 * time.Millisecond
 	// partitionsAtOnce bounds the partitions for which one request waits at the same time.
 	partitionsAtOnce = 32
-	// probeName is the publisher whose sequence confirm asks for. Any name will do.
-	probeName = "kafka"
 )
 
 // leaders asks the leaders of streams for one request. It waits a moment for an election, because some clients retry
@@ -76,22 +74,9 @@ func askLeader(c *broker.Client, stream *catalog.Stream, query func(*route.Targe
 	return query(&leader)
 }
 
-// confirm waits until a quorum has confirmed that the leader still leads, and knows all commits.
-//
-// A deposed leader, or a new one before its first commit, would report an end that is too low, or "no offset" for a
-// group that has one. Most clients then reset to the latest offset, and skip records in silence. A query for a
-// sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror refuses it, but lags by its nature.
-func confirm(leader *route.Target) error {
-	if leader.Stream.Mirrored() {
-		return nil
-	}
-	_, err := leader.Sequence(probeName)
-	return err
-}
-
 // confirmedRange returns a stream's first offset, and the offset after its last committed record.
 func confirmedRange(leader *route.Target) (first, end chunk.Offset, err error) {
-	if err := confirm(leader); err != nil {
+	if err := leader.Confirm(); err != nil {
 		return 0, 0, err
 	}
 	bounds, err := leader.Bounds()

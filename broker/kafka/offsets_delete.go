@@ -211,7 +211,7 @@ func (h *handlers) storedPositions(leaders *leaders, streams []*catalog.Stream, 
 	tasks := make([]func(), len(streams))
 	for i, stream := range streams {
 		tasks[i] = func() {
-			if err := leaders.ask(stream, confirm); err != nil && len(h.present(streams[i:i+1])) > 0 {
+			if err := leaders.ask(stream, (*route.Target).Confirm); err != nil && len(h.present(streams[i:i+1])) > 0 {
 				failures[i] = fmt.Errorf("%w: %s", route.ErrUnavailable, err.Error()) // not wrapped, because its code might be final
 			}
 		}

@@ -131,7 +131,7 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 // position returns where a group goes on; see tracking.Position. It returns the metadata only with the offset of its
 // commit, because clients count their finished records from there.
 func (h *handlers) position(leader *route.Target, group string) (offset int64, metadata string, err error) {
-	if err := confirm(leader); err != nil {
+	if err := leader.Confirm(); err != nil {
 		return noOffset, "", err
 	}
 	var committed route.Committed

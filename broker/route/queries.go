@@ -53,6 +53,19 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 	return sequence, nil
 }
 
+// Confirm waits until a quorum has confirmed that the leader still leads, and knows all commits.
+//
+// A deposed leader, or a new one before its first commit, would report an end that is too low, or "no offset" for a
+// group that has one. Most clients then reset to the latest offset, and skip records in silence. A query for a
+// sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror refuses it, but lags by its nature.
+func (t *Target) Confirm() error {
+	if t.Stream.Mirrored() {
+		return nil
+	}
+	_, err := t.Sequence("kafka") // any name will do
+	return err
+}
+
 // await waits for the answer of the local replica.
 func (t *Target) await(done <-chan error) error { return t.router.await(done, t.waiter.Closed) }
 
