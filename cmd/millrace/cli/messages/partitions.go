@@ -35,6 +35,8 @@ func dialSuperStream(ctx context.Context, cfg client.Config, name string, missin
 type superStream struct {
 	router.Router
 	cfg client.Config
+	// compacted is false too if the user may not read the topic.
+	compacted bool
 }
 
 func findSuperStream(ctx context.Context, cfg client.Config, name, strategy string) (*superStream, error) {
@@ -44,8 +46,27 @@ func findSuperStream(ctx context.Context, cfg client.Config, name, strategy stri
 	if err != nil {
 		return nil, err
 	}
-	conn.Close()
-	return &superStream{Router: router.Router{Name: name, Partitions: partitions, Strategy: strategy}, cfg: cfg}, nil
+	defer conn.Close()
+	s := &superStream{Router: router.Router{Name: name, Partitions: partitions, Strategy: strategy}, cfg: cfg}
+	if len(partitions) > 0 {
+		stats, _ := conn.Stats(ctx, partitions[0]) // a publisher needs no right to ask
+		s.compacted = stats[wire.StatCompacted] == 1
+	}
+	return s, nil
+}
+
+// checkReplaces fails if a message might not replace the older ones with its key, although the topic is compacted.
+func (s *superStream) checkReplaces(o *publishOptions) error {
+	switch {
+	case !s.compacted:
+	case !o.storeKey:
+		return terminal.Usage("the topic %q is compacted, and a message replaces older ones only if it has its key", s.Name).Suggest("--store-key")
+	case len(s.Partitions) > 1 && o.routing == "":
+		return terminal.Fail(terminal.Conflict, "the topic %q is compacted, and a key replaces its older messages only in the same partition", s.Name).
+			Because("Kafka's clients choose another partition for a key than this command does").
+			Suggest("--routing hash    if no Kafka producer writes these keys", "a Kafka producer, or the name of the key's partition")
+	}
+	return nil
 }
 
 // routePause is the time between two attempts to look up a binding key.

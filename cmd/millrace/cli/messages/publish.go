@@ -197,6 +197,11 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	if o.storeKey && o.routing == "" && errors.Is(err, remote.ErrMissing) {
 		err = nil // a stored key is of use in a plain stream too
 	}
+	if p.super != nil {
+		if err := p.super.checkReplaces(o); err != nil {
+			return err
+		}
+	}
 	if p.super != nil && o.routingKey != "" {
 		p.stream, err = p.super.partition(ctx, o.routingKey, nil, 0)
 	}
