@@ -138,6 +138,7 @@ var samples = []sample{
 	{call: "POST /api/v1/policies/delete", body: `{"vhost":"/","name":"p"}`},
 	{call: "POST /api/v1/cluster/replicas", body: `{"stream":"s","wanted":5}`},
 	{call: "POST /api/v1/cluster/balance", idle: true},
+	{call: "POST /api/v1/cluster/compaction", body: `{"all":true}`, idle: true},
 	{call: "POST /api/v1/cluster/recover-streams", body: `{"all":true}`, idle: true},
 	{call: "POST /api/v1/bucket/resume", body: `{}`, idle: true},
 	{call: "POST /api/v1/definitions", body: `{"vhosts":[{"name":"imported"}]}`},

@@ -458,7 +458,7 @@ func printMirrors(q *apiCall, report *mirror.Report) error {
 	}
 	if len(troubled) > 0 {
 		return terminal.Fail(terminal.Degraded, "%s can't copy", output.Plural(len(troubled), "mirror")).Suggest("millrace mirror resume --help",
-			"millrace stream delete STREAM    for a diverged or missing one, after you have exported what you need")
+			"millrace stream delete STREAM    for a diverged, missing or compacted one, after you have exported what you need")
 	}
 	return waitingDeletions(report)
 }
