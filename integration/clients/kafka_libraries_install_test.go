@@ -46,10 +46,12 @@ var otherLibraries = []countingClient{
 		},
 	},
 	{
+		// Its SASL login needs an API that Java 24 has removed.
 		language: language{
-			name:    "kafka-java-3.6",
-			build:   strings.Replace(mavenBuild, "mvn", "mvn -Dkafka.version=3.6.1", 1),
-			command: countingClientNamed("kafka-java").command,
+			name: "kafka-java-3.6",
+			build: `rm -rf env && micromamba create -q -y -p "$PWD/env" -c conda-forge openjdk=21 && ` +
+				strings.NewReplacer("mvn", "mvn -Dkafka.version=3.6.1", "javac", "env/bin/javac").Replace(mavenBuild),
+			command: slices.Concat([]string{"env/bin/java"}, countingClientNamed("kafka-java").command[1:]),
 		},
 		folder:              "kafka-java",
 		idempotentByDefault: true,
