@@ -31,7 +31,7 @@ func TestOvertake_commitsDuringRounds(t *testing.T) {
 		t.Run(row.name, func(t *testing.T) {
 			t.Parallel()
 			const groups, metadataBytes = 10, 2000
-			settings := replication.Settings{RetainBytes: row.retainBytes, Log: segstore.Config{
+			settings := replication.Settings{RetainBytes: row.retainBytes, RetainAtLeast: true, Log: segstore.Config{
 				SegmentBytes: 100_000, Cleaning: plan.Cleaning{On: true, UnitMillis: 7 * 86_400_000, TombstoneMillis: row.tombstoneMillis, DirtyRatio: 0.1},
 			}}
 			flooded := newWorld(t, 0).addReplicated("table", settings, groups)

@@ -12,7 +12,7 @@ type Policy struct {
 	BytesMax int64
 	// AtLeast turns BytesMax from a ceiling into a floor, as on Kafka: a unit goes only if the newer ones alone reach it.
 	AtLeast bool
-	// Cleaned makes BytesMax a floor that counts only the units that a cleaner has finished. A busy key's old values would otherwise push out a
+	// Cleaned makes a floor count only the units that a cleaner has finished. A busy key's old values would otherwise push out a
 	// quiet key's only one.
 	Cleaned bool
 	// AgeMax, in milliseconds, bounds the age of the last user chunk of what is
@@ -174,7 +174,7 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 			return keep, TooOld
 		}
 		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
-		if in.Policy.Cleaned {
+		if in.Policy.AtLeast && in.Policy.Cleaned {
 			waits = !in.Policy.reachesFloor(cleaned.extendTo(starts[keep]))
 		} else if in.Policy.AtLeast {
 			waits = !in.Policy.reachesFloor(bytes, heads)
