@@ -54,7 +54,12 @@ func TestCleaned_release010TakesNoThinnedChunk(t *testing.T) {
 	old := rig.Site{T: t, Node: harness.LastRelease.Start(t, harness.WithKafka)}
 	old.Expect(terminal.Unsafe, "upgrade all nodes to 0.11", "restore", folder)
 	a.Run("user add mover --tags administrator")
-	old.Expect(terminal.Degraded, "only release 0.11 or later", "mirror create dr --all", sourceFlag(a))
+	// The command may end before the feed's first fetch, so its exit code says nothing.
+	old.StartCommand(t, nil, "MILLRACE_FROM_PASSWORD="+rig.SourcePassword, "mirror", "create", "dr", "--all", sourceFlag(a)).Finish()
+	rig.Eventually(t, "the mirror names the cause", func() bool {
+		return strings.Contains(old.Node.Run(t, "mirror", "status").Text(), "only release 0.11 or later")
+	})
+	same(t, "the mirror's messages", describe(t, old.Node, "table-0").Messages, 0)
 }
 
 // Records that come after the cutoff replace most of those before it.
