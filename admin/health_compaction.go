@@ -37,6 +37,9 @@ func cleaningOf(s *catalog.Stream, b plan.Backlog, now time.Time) *Cleaning {
 		}
 		return max(now.UnixMilli()-int64(at), 0)
 	}
+	if b.Cause == string(plan.WaitCopy) && s.WaitsForFeed() {
+		b.Cause = "no feed has confirmed that its source is still compacted in this way; see millrace mirror status"
+	}
 	if s.Tiered() {
 		b.Cause = "only the bucket has its older records, so it is not compacted until it is restored to the disks"
 	}

@@ -17,6 +17,8 @@ func TestOverdue(t *testing.T) {
 	restoring.Origin.ID = "a backup"
 	tiered := *table
 	tiered.Stored = catalog.Stored{Since: 1, Next: 9, Evicted: true}
+	mirror := *table
+	mirror.Mirror.Since = 1
 	for name, row := range map[string]struct {
 		stream      *catalog.Stream
 		backlog     plan.Backlog
@@ -28,6 +30,7 @@ func TestOverdue(t *testing.T) {
 		"past the maximum lag": {table, plan.Backlog{DueSince: now - hour, Deadline: now - 1}, LevelWarning, "max.compaction.lag.ms"},
 		"no unit has ended":    {table, plan.Backlog{Deadline: now - 1}, LevelWarning, "table-0"},
 		"tiered":               {&tiered, plan.Backlog{DueSince: now - hour}, LevelAdvice, "only the bucket has"},
+		"a mirror":             {&mirror, plan.Backlog{DueSince: now - hour, Cause: string(plan.WaitCopy)}, LevelAdvice, "no feed has confirmed"},
 		"during a restore":     {&restoring, plan.Backlog{Deadline: now - 1}, "", ""},
 	} {
 		h := Health{Node: "n2"}

@@ -40,6 +40,8 @@ type listedStream struct {
 	err      error  // why its limits can't be read
 	note     string // a warning
 	tie      string // says that its limits are assumed; see assumeLongest
+	// cleanBefore is set if the stream is a cleaned mirror itself.
+	cleanBefore *chunk.Offset
 }
 
 // succeeds reports whether the stream has replaced one of this cluster in a take-over of its bucket.
@@ -202,6 +204,7 @@ func choose(all *backup.Catalog, f *catalog.Feed, inForce map[qualifiedName]defi
 		s.replicas = len(known[there].Nodes)
 		s.Trim.Before = known[there].TrimmedBefore
 		s.mirrored = known[there].Mirror
+		s.cleanBefore = known[there].CleanBefore
 		s.adopted = known[there].Adopted
 		s.home = cmp.Or(known[there].Home, all.Site)
 		o.streams = append(o.streams, s)

@@ -79,13 +79,13 @@ func (s *Stream) StaysOnDisk() bool {
 }
 
 // HorizonMax returns the offset that no round of the cleaner may pass, or nil. The bucket must get each message
-// first, or the states in which that was a key's last value could not be restored.
+// first, or the states in which that was a key's last value could not be restored. A mirror also stops at CleanBefore.
 func (s *Stream) HorizonMax() *chunk.Offset {
 	switch {
-	case !s.Saved():
-		return nil
-	case s.Tiered():
+	case s.Saved() && s.Tiered():
 		return new(chunk.Offset(0))
+	case !s.Saved() || s.WaitsForFeed():
+		return s.CleanBefore()
 	}
 	return new(s.Stored.Next)
 }

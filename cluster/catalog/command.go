@@ -210,6 +210,7 @@ func init() { // the registration table
 	enterSince[RecordSourceVHosts](Release011)
 	enterSince[SwitchVHosts](Release011)
 	enterSince[PromoteVHost](Release011)
+	enterSince[CleanMirrors](Release011)
 }
 
 // Encode writes the command as JSON.

@@ -228,6 +228,7 @@ func story() []Body {
 		&PromoteVHost{Name: "/"},
 		&SwitchVHosts{By: 1_600_000_000_005, Undo: true},
 		&SwitchVHosts{By: 1_600_000_000_005},
+		&CleanMirrors{Mirrors: []CleanMirror{{Stream: 0xc09, Before: 7}}},
 	}
 }
 

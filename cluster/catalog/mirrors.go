@@ -75,6 +75,8 @@ type Mirror struct {
 	GapAcceptedAt Number `json:"gap,omitzero"`
 	// SteppedTo is the end of the last offsets that the mirror lacks because DeleteRecords had removed them on the source.
 	SteppedTo chunk.Offset `json:"stepped-to,omitempty" since:"11"`
+	// CleanBefore is the end that the mirror had before a reading of its source showed its configs. Read it with Stream.CleanBefore.
+	CleanBefore chunk.Offset `json:"clean-before,omitempty" since:"11"`
 	// Demoted means that the mirror was an ordinary stream, and has followed no feed since.
 	Demoted bool `json:"demoted,omitempty" since:"5"`
 	// Switched means that a switch has demoted it, so another site may have continued it. It then
@@ -267,7 +269,10 @@ func (c *DeleteFeed) apply(e *edit) []Outcome {
 
 // withFeed returns what remains of a mirror's state when it gets another feed, or none.
 func (e *edit) withFeed(m Mirror, feed string) Mirror {
-	return Mirror{Since: m.Since, Feed: feed, ConsumerDigests: m.ConsumerDigests, SteppedTo: m.SteppedTo, Switched: m.Switched && e.Agreed() >= Release05}
+	return Mirror{
+		Since: m.Since, Feed: feed, ConsumerDigests: m.ConsumerDigests, SteppedTo: m.SteppedTo, CleanBefore: m.CleanBefore,
+		Switched: m.Switched && e.Agreed() >= Release05,
+	}
 }
 
 func (e *edit) dropFeed(f *Feed) { e.feeds = e.feeds.remove(f.Name) }

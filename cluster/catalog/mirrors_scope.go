@@ -140,6 +140,7 @@ func (c *FollowSource) apply(e *edit) []Outcome {
 			return singleResult(r)
 		}
 		s.Kafka = *c.Kafka
+		s.Mirror.CleanBefore = 0 // it held for the old configs
 	}
 	assign(&s.Cleaning, c.Cleaning)
 	s.Cleaning = s.Cleaning && s.IsCompact()

@@ -62,7 +62,7 @@ var layers = []layer{
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext", "internal/packed"},
 		reason: "mirrors, the bucket and the commands share its format, so it knows none of them"},
-	{path: "mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "backup/...", "internal/disks", "internal/wait", "internal/shell"},
+	{path: "mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "backup/...", "internal/disks", "internal/topicconfig", "internal/wait", "internal/shell"},
 		testsMay: []string{"cluster/catalog/catalogtest"},
 		reason:   "it is a client of another broker, and writes only through replicas and the catalog"},
 	{path: "bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/recordtime", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "backup/...", "node/config", "internal/packed", "internal/topicconfig", "internal/usertext", "internal/wait"},

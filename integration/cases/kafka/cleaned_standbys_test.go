@@ -22,6 +22,7 @@ func TestCleaned_switchFailBackAndFailover(t *testing.T) {
 	table.awaitMirror(b)
 	table.write(a, 20)
 	table.awaitMirror(b)
+	readDefinitions(b)
 	table.awaitRound(b)
 	table.want(b, "on the standby")
 
@@ -44,6 +45,62 @@ func TestCleaned_switchFailBackAndFailover(t *testing.T) {
 	table.write(b, 20)
 	table.awaitRound(b)
 	table.want(b, "after the forced promotion")
+}
+
+// readDefinitions spares a test the wait for the feed's next reading.
+func readDefinitions(standby rig.Site) {
+	standby.T.Helper()
+	standby.Node.Run(standby.T, "mirror", "promote", "dr", "--dry-run") // what it finds does not matter
+}
+
+// awaitHeldRound waits until a standby's cleaner has run a round, or waits for its feed.
+func awaitHeldRound(standby rig.Site, roundsBefore uint64) {
+	standby.T.Helper()
+	rig.Eventually(standby.T, "a round is due", func() bool {
+		c := describe(standby.T, standby.Node, "table-0").Cleaning
+		return c.Rounds > roundsBefore || strings.Contains(c.Cause, "feed")
+	})
+}
+
+// The records arrive before the configs that keep them. The third site reads the outdated configs of the second.
+func TestCleaned_aStandbyKeepsWhatItsSourceNowKeeps(t *testing.T) {
+	t.Parallel()
+	for _, edit := range []string{"cleanup.policy=delete", "min.compaction.lag.ms=3600000"} {
+		t.Run(edit, func(t *testing.T) {
+			a, table := startCopiedTable(t)
+			var unlisted atomic.Bool
+			addr := proxyTo(a, 0, func(call string) bool { return call != "catalog" || !unlisted.Load() })
+			b, c := cleaningSite(t), cleaningSite(t)
+			a.Run("user add mover --tags administrator")
+			b.Run("mirror create dr --all --from-http", strings.Replace(addr, "//", "//mover@", 1))
+			c.Run("mirror create dr --all", sourceFlag(b))
+			table.awaitMirror(b)
+			table.awaitMirror(c)
+
+			unlisted.Store(true)
+			rounds := func(s rig.Site) uint64 { return describe(t, s.Node, "table-0").Cleaning.Rounds }
+			roundsB, roundsC := rounds(b), rounds(c)
+			dial(t, a.Node).want(0, editConfigs("table", edit))
+			first := table.end()
+			table.write(a, 40)
+			wantAll := func(s rig.Site, when string) {
+				t.Helper()
+				events := slices.DeleteFunc(table.read(s, "table"), func(m tables.Message) bool { return m.Offset < first })
+				same(t, "the new records "+when, len(events), 400)
+			}
+			table.awaitMirror(b)
+			table.awaitMirror(c)
+			readDefinitions(c)
+			awaitHeldRound(b, roundsB)
+			awaitHeldRound(c, roundsC)
+			wantAll(b, "on the standby")
+			wantAll(c, "on its standby")
+
+			unlisted.Store(false)
+			b.Run("mirror switch dr")
+			wantAll(b, "after the switch")
+		})
+	}
 }
 
 // startAbsentStandby stops a standby whose last chunk holds only the key quiet. The source then replaces or deletes that key.

@@ -79,7 +79,8 @@ func TestCleaned_theUpgradeRemovesNoRecord(t *testing.T) {
 			table.write(a, 1)
 			table.awaitRound(a)
 			table.want(a, "after stream compact")
-			standby.Node.Run(t, "mirror", "promote", "dr", "--dry-run") // makes the feed read its source now
+			table.awaitMirror(standby)
+			readDefinitions(standby)
 			table.awaitRound(standby)
 			table.want(standby, "on the standby")
 		})
