@@ -22,10 +22,9 @@ import (
 	"github.com/millrace/millrace/wire/convert"
 )
 
-const (
-	incarnation     chunk.Incarnation = 0x0123456789abcdef
-	tombstoneMillis                   = 1_000_000
-)
+const incarnation chunk.Incarnation = 0x0123456789abcdef
+
+const tombstoneMillis = 1_000_000
 
 // rig is a log in memory, with a writer that plays its leader.
 type rig struct {
