@@ -75,11 +75,11 @@ func TestCleaned_theUpgradeRemovesNoRecord(t *testing.T) {
 				says(t, c.want(44, editConfigs("table", compact)).(*kmsg.IncrementalAlterConfigsResponse).Resources[0].ErrorMessage, "only the bucket")
 				return
 			}
-			a.Run("stream compact --all --yes")
 			table.write(a, 1)
+			table.awaitMirror(standby) // its feed is still reconnecting, and the tombstones expire at once
+			a.Run("stream compact --all --yes")
 			table.awaitRound(a)
 			table.want(a, "after stream compact")
-			table.awaitMirror(standby)
 			readDefinitions(standby)
 			table.awaitRound(standby)
 			table.want(standby, "on the standby")
