@@ -2,6 +2,7 @@ package saving
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -193,7 +194,7 @@ func TestGeneration_waitsForAConsistentLog(t *testing.T) {
 		})
 		c.pass(30 * time.Second)
 		unsaved := c.nodes[1].service.Report().Unsaved
-		if c.stored(1).RestorePoint != before.RestorePoint || len(unsaved) != 1 || unsaved[0].Err != errCopying {
+		if c.stored(1).RestorePoint != before.RestorePoint || len(unsaved) != 1 || !errors.Is(unsaved[0].Err, errCopying) {
 			t.Errorf("T1: the bucket has %+v, and the node reports %v", c.stored(1), unsaved)
 		}
 		c.locked(func() {
