@@ -39,12 +39,12 @@ func (w *world) interruptRound(cleaned, before []string, units int) {
 // Both commands must refuse to continue it until the operator accepts that, and then leave a gap.
 func (w *world) recoverTable() {
 	k := w.kafka
-	c := k.open(kgo.DefaultProduceTopic(salvagedTopic))
+	c := k.open(kgo.DefaultProduceTopic(salvagedTopic), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	defer c.Close()
-	// An age limit keeps the units apart, and the lag delays the first round.
-	w.createTopic(c, topicToCreate(salvagedTopic, 1, "cleanup.policy=compact,delete", "retention.ms=86400000", "segment.ms=1000",
+	// The units are too large to be merged, and the lag delays the first round.
+	w.createTopic(c, topicToCreate(salvagedTopic, 1, "cleanup.policy=compact", "segment.bytes=65536", "segment.ms=1000",
 		"min.cleanable.dirty.ratio=0.01", "min.compaction.lag.ms=50000"))
-	writer := &tables.Writer{Keys: 100, ValueBytes: 10}
+	writer := &tables.Writer{Keys: 5000, ValueBytes: 1200}
 	for range 7 {
 		w.pass(func() { k.send(c, writer, 50) })
 		w.sleep(6 * time.Second)
