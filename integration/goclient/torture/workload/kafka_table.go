@@ -166,7 +166,7 @@ func (s *session) readTable(ctx context.Context, n node, take func(tables.Messag
 	if err != nil {
 		return err
 	}
-	if <-ctx.Done(); context.Cause(ctx) != errTableRead {
+	if <-ctx.Done(); !errors.Is(context.Cause(ctx), errTableRead) {
 		return context.Cause(ctx)
 	}
 	return nil
