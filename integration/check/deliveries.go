@@ -16,10 +16,20 @@ func readersAgree(v *resultBuilder, s *stream) {
 		}
 		otherCRC := e.op.HasStoredChunk() && other.op.HasStoredChunk() && e.op.Chunk.CRC != other.op.Chunk.CRC
 		v.Judged++
-		if e.id != other.id || otherCRC {
+		if e.id != other.id || otherCRC && !s.trimmedFrom(e.op, other.op) && !s.trimmedFrom(other.op, e.op) {
 			v.fail(ops{e.op, other.op}, "two readers got different bytes at offset %d: %v and %v", offset, e, other)
 		}
 	}
+}
+
+// trimmedFrom reports whether part delivered what a trim has left of whole's chunk. If a stream starts inside a
+// chunk, a new subscription gets the rest of that chunk, which has its own checksum.
+func (s *stream) trimmedFrom(part, whole *history.Op) bool {
+	p, w := part.Chunk, whole.Chunk
+	return p.Base > w.Base && p.Base+p.Records == w.Base+w.Records && p.Epoch == w.Epoch && p.Timestamp == w.Timestamp &&
+		slices.ContainsFunc(s.grants, func(g grant) bool {
+			return g.Preview.Limits == nil && g.Preview.Keeps == p.Base && g.Start <= part.End
+		})
 }
 
 // noneRevoked is V11.
