@@ -64,9 +64,9 @@ func (o *Overdue) add(s *catalog.Stream, c *Cleaning) {
 
 func (o *Overdue) text(what string) string { return because(what, some(o.Streams, o.Count)) }
 
-// SetOverdue records the replicas whose round of compaction is overdue. It does not wait for the disk.
+// SetOverdue records the replicas whose round of compaction is overdue. It waits for neither the disk nor the metadata.
 func (h *Health) SetOverdue(replicas *replication.Node, view *catalog.State) {
-	now := replicas.Time()
+	now := replicas.EstimatedTime()
 	replicas.EachReplica(func(r *replication.Replica) {
 		if s, exists := view.Incarnation(r.Incarnation()); exists {
 			h.addOverdue(s, cleaningOf(s, r.Backlog(), now))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/hashicorp/go-hclog"
 
@@ -35,14 +36,17 @@ func TestHealth_takesNoLockOfTheNode(t *testing.T) {
 	n.storage.hosting = nil // a health check that reaches for one of its locks panics
 	defer func() { n.storage.hosting = host }()
 	client := http.Client{Timeout: waitTimeout}
-	for _, path := range []string{"/healthz", "/readyz"} {
-		res, err := client.Get("http://" + n.Addresses().HTTP + path)
-		if err != nil {
-			t.Fatal(err)
-		}
-		_ = res.Body.Close()
-		if res.StatusCode != http.StatusOK {
-			t.Errorf("%s answers %s", path, res.Status)
+	// The clocks are compared once a second, by the first caller that asks for the time. So one check proves little.
+	for end := time.Now().Add(1500 * time.Millisecond); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+		for _, path := range []string{"/healthz", "/readyz"} {
+			res, err := client.Get("http://" + n.Addresses().HTTP + path)
+			if err != nil {
+				t.Fatal(err)
+			}
+			_ = res.Body.Close()
+			if res.StatusCode != http.StatusOK {
+				t.Fatalf("%s answers %s", path, res.Status)
+			}
 		}
 	}
 }

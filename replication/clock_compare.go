@@ -94,6 +94,14 @@ func (k *timeKeeper) Time(now time.Time) chunk.Timestamp {
 	return k.keeper.Now(monotonic)
 }
 
+// Estimate returns the cluster time by the last comparison, even if another is due.
+func (k *timeKeeper) Estimate(now time.Time) chunk.Timestamp {
+	passed := k.Monotonic(now)
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return k.keeper.Now((passed + k.slept).Milliseconds())
+}
+
 // TimeForAge returns the time against which a maximum age is checked. It returns false
 // while the time is too uncertain for anything to expire.
 func (k *timeKeeper) TimeForAge(age time.Duration, now time.Time) (chunk.Timestamp, bool) {

@@ -328,6 +328,12 @@ func (n *Node) nextSweep() time.Time {
 // Time returns the cluster time.
 func (n *Node) Time() time.Time { return time.UnixMilli(int64(n.time.Time(n.config.Clock.Now()))) }
 
+// EstimatedTime is Time for a caller that must not wait. Time may first compare the members' clocks, which
+// takes the locks of Config.Clocks.
+func (n *Node) EstimatedTime() time.Time {
+	return time.UnixMilli(int64(n.time.Estimate(n.config.Clock.Now())))
+}
+
 // Clock returns the clock and cluster time that this node reports to others.
 func (n *Node) Clock() retention.OtherClock { return n.time.Announcement(n.config.Clock.Now()) }
 
