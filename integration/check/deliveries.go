@@ -14,22 +14,49 @@ func readersAgree(v *resultBuilder, s *stream) {
 		if !ok || other.op == e.op {
 			continue
 		}
-		otherCRC := e.op.HasStoredChunk() && other.op.HasStoredChunk() && e.op.Chunk.CRC != other.op.Chunk.CRC
 		v.Judged++
-		if e.id != other.id || otherCRC && !s.trimmedFrom(e.op, other.op) && !s.trimmedFrom(other.op, e.op) {
+		if e.id != other.id || !s.chunksAgree(e.op, other.op) {
 			v.fail(ops{e.op, other.op}, "two readers got different bytes at offset %d: %v and %v", offset, e, other)
+		}
+	}
+	// The log may have the whole chunk where two readers got its tail, so those are compared with each other.
+	first := map[[2]uint64]*history.Op{}
+	for _, d := range filter(s.ops[history.Deliver], (*history.Op).HasStoredChunk) {
+		span := [2]uint64{d.Chunk.Base, d.Chunk.Records}
+		if other := first[span]; other == nil {
+			first[span] = d
+		} else if d.Chunk.CRC != other.Chunk.CRC {
+			v.fail(ops{d, other}, "two readers got different bytes for the chunk at offset %d", d.Chunk.Base)
 		}
 	}
 }
 
-// trimmedFrom reports whether part delivered what a trim has left of whole's chunk. If a stream starts inside a
-// chunk, a new subscription gets the rest of that chunk, which has its own checksum.
-func (s *stream) trimmedFrom(part, whole *history.Op) bool {
-	p, w := part.Chunk, whole.Chunk
-	return p.Base > w.Base && p.Base+p.Records == w.Base+w.Records && p.Epoch == w.Epoch && p.Timestamp == w.Timestamp &&
-		slices.ContainsFunc(s.grants, func(g grant) bool {
-			return g.Preview.Limits == nil && g.Preview.Keeps == p.Base && g.Start <= part.End
-		})
+// chunksAgree reports whether two deliveries of one offset can come from one stored chunk.
+func (s *stream) chunksAgree(a, b *history.Op) bool {
+	if !a.HasStoredChunk() || !b.HasStoredChunk() {
+		return true
+	}
+	return a.Chunk.CRC == b.Chunk.CRC || s.trimmedFrom(a, b) || s.trimmedFrom(b, a)
+}
+
+// trimmedFrom reports whether a trim explains why tail has only the end of longer's chunk. If a stream starts inside a
+// chunk, a new subscription gets that chunk from its own first offset on, with a new checksum.
+func (s *stream) trimmedFrom(tail, longer *history.Op) bool {
+	t, l := tail.Chunk, longer.Chunk
+	isTail := t.Base > l.Base && t.Base+t.Records == l.Base+l.Records && t.Epoch == l.Epoch && t.Timestamp == l.Timestamp
+	return isTail && slices.ContainsFunc(s.grants, func(g grant) bool {
+		cuts := l.Base < g.Preview.Keeps || s.beginsAfter(g, longer) // longer may be a tail too
+		return cuts && s.beginsAfter(g, tail)
+	})
+}
+
+// beginsAfter reports whether g is a trim, and a delivery's chunk begins where its subscription starts under that trim.
+func (s *stream) beginsAfter(g grant, d *history.Op) bool {
+	start := g.Preview.Keeps
+	if i := slices.IndexFunc(s.ops[history.Subscribe], func(op *history.Op) bool { return op.Session == d.Session }); i >= 0 {
+		start = max(start, s.ops[history.Subscribe][i].Offset)
+	}
+	return g.Preview.Limits == nil && g.Start <= d.End && d.Chunk.Base == start
 }
 
 // noneRevoked is V11.
