@@ -25,7 +25,7 @@ import (
 // Where the system can't guarantee this, a removal is an ordinary one.
 
 // pauseMin is the shortest pause before a step. It limits the rate to 2 GB a second.
-const pauseMin = 2 * time.Millisecond
+const pauseMin = time.Millisecond
 
 // backlogAgeMax is how long files may have been waiting without a break before further ones go at
 // once. A full load deletes faster than the steps free. The backlog would then grow until the disk

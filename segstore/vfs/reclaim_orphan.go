@@ -13,8 +13,8 @@ import (
 // After sendfile returns, the socket still refers to the file's pages. A truncation leaves the
 // content of the pages beyond it alone, but it zeroes the rest of a folio (an aligned group of
 // pages) that it splits. No folio exceeds a huge page, which has one page for each 8-byte entry of
-// a page table. So a step is a multiple of that size.
-var stepBytes = max(4<<20, int64(os.Getpagesize())*int64(os.Getpagesize()/8))
+// a page table. A step has that size, usually 2 MiB, because a larger one would hold up syncs for longer.
+var stepBytes = int64(os.Getpagesize()) * int64(os.Getpagesize()/8)
 
 // readersTimeout bounds the wait for a file's readers. After it, the last of them frees the file.
 const readersTimeout = 2 * time.Minute
