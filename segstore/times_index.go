@@ -7,6 +7,7 @@ import (
 	"io"
 	"math"
 	"runtime"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -100,6 +101,9 @@ func (x *timeIndex) finish(spans []segfile.TimeSpan) {
 	x.highest.Store(&highest)
 }
 
+// spanWalkers saves a buffer for each span, which would make garbage of a quarter of the segment's size.
+var spanWalkers = sync.Pool{New: func() any { return new(segfile.Walker) }}
+
 // extendTimes reads the chunks up to the end of a span, or up to a position. next is the offset at which they begin.
 func (s *segment) extendTimes(next chunk.Offset, end int64) error {
 	x := &s.times
@@ -115,7 +119,9 @@ func (s *segment) extendTimes(next chunk.Offset, end int64) error {
 	}
 	defer s.folder.handles.release(file)
 	var times recordtime.Reader
-	w := segfile.NewWalker(file, s.folder.inc, x.readTo, end, true)
+	w := spanWalkers.Get().(*segfile.Walker)
+	defer spanWalkers.Put(w)
+	w.Reset(file, s.folder.inc, x.readTo, end, true)
 	for stop := x.readTo + timeSpanBytes; x.readTo < stop; x.readTo = w.Position {
 		h, head, data, at, err := w.Next()
 		switch {

@@ -37,6 +37,11 @@ func NewWalker(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data 
 	return &Walker{file: file, inc: inc, Position: from, limit: limit, checksData: data}
 }
 
+// Reset makes it a Walker like NewWalker's, and keeps its buffer.
+func (w *Walker) Reset(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data bool) {
+	*w = Walker{file: file, inc: inc, Position: from, limit: limit, checksData: data, buffer: w.buffer}
+}
+
 // Next returns the next chunk and where it starts; head and data alias the
 // Walker's buffer and live until the next call. data is nil unless asked for.
 //
