@@ -37,7 +37,7 @@ var layers = []layer{
 		reason: "stored offsets are folded from chunks, whoever stores or sends those"},
 	{path: "segstore/recordtime", may: []string{"segstore/chunk", "wire/kafka", "wire/compress", "internal/packed"},
 		reason: "logs and the bucket index the same timestamps, so it knows only the formats of messages"},
-	{path: "segstore/keys", may: []string{"segstore/chunk", "internal/packed"},
+	{path: "segstore/keys", may: []string{"segstore/chunk", "internal/packed", "internal/pace"},
 		reason: "which messages a round removes depends only on the chunks, and on no file"},
 	{path: "segstore", may: []string{"tracking", "segstore/keys", "segstore/recordtime", "internal/disks", "internal/ring", "internal/wait", "internal/packed"}, testsMay: []string{"wire/kafka"},
 		reason: "a log must be recovered and inspected without leaders or clients"},

@@ -161,8 +161,10 @@ func (b *cleaningBroker) clean(load *tableLoad, during func() (stop func())) (co
 	syscall.Sync()
 	time.Sleep(time.Second)
 
+	pause := 20 * time.Millisecond
 	if during != nil {
 		defer during()()
+		pause = 250 * time.Millisecond // these requests would delay confirms too
 	}
 	memory := b.memory()
 	cpu := b.cpu()
@@ -172,7 +174,7 @@ func (b *cleaningBroker) clean(load *tableLoad, during func() (stop func())) (co
 		if time.Since(began) > time.Minute {
 			t.Fatalf("%s of %s is not cleaned", topic, b.addr)
 		}
-		time.Sleep(20 * time.Millisecond)
+		time.Sleep(pause)
 		cost.memoryBytes = max(cost.memoryBytes, b.memory()-memory)
 	}
 	cost.seconds = time.Since(began).Seconds()

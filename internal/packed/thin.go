@@ -80,6 +80,8 @@ type Thinner struct {
 	// Whole may be nil. It is asked first for each entry, with the number of its messages. If it decides for them all,
 	// the Thinner does not open the entry.
 	Whole func(messages uint32) (keep, decided bool)
+	// Worked may be nil. It gets the size of each batch twice: when that is compressed again, and when it is checked.
+	Worked func(bytes int)
 
 	message    Message
 	survivors  kafka.Survivors
@@ -155,13 +157,21 @@ func (t *Thinner) appendSurvivors(e *chunk.Entry) {
 	body := records
 	if e.Compression != chunk.CompressionNone {
 		t.body = Compress(t.body[:0], e.Compression, records, math.MaxInt)
+		t.worked(len(records))
 		if len(t.body) < len(records) && givesBack(e.Compression, t.body, records) {
 			codec = e.Compression
 			body = t.body
 		}
+		t.worked(len(records))
 	}
 	batch := kafka.BatchOf(e)
 	t.data = batch.AppendThinned(t.data, &t.survivors, codec, body)
+}
+
+func (t *Thinner) worked(bytes int) {
+	if t.Worked != nil {
+		t.Worked(bytes)
+	}
 }
 
 func givesBack(codec chunk.Compression, body, records []byte) (same bool) {

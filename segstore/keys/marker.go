@@ -50,6 +50,7 @@ func (m *Marker) Read(c *chunk.Content, number uint64, dirty bool) error {
 		return fmt.Errorf("%w: the log has more than %d messages", chunk.ErrEntries, m.messages)
 	}
 	err := packed.Keys(c, func(message *packed.Message) {
+		m.table.yielder.Worked(len(message.Raw))
 		if number+uint64(message.Count) > end {
 			return // Keys fails at the end of such a chunk
 		}

@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -22,6 +23,7 @@ type Sieve struct {
 	Number uint64
 
 	thinner packed.Thinner
+	yielder pace.Yielder
 	// These describe the present chunk.
 	expired, hasTombstones bool
 	purge                  chunk.Offset
@@ -45,8 +47,10 @@ func (s *Sieve) Thin(c *chunk.Content) (chunk.Content, error) {
 	s.purge = c.Thin.Purge
 	if s.thinner.Whole == nil {
 		s.thinner.Whole = s.whole
+		s.thinner.Worked = s.yielder.Worked
 	}
 	out, err := s.thinner.Thin(c, s.keeps)
+	s.yielder.Worked(len(c.Data))
 	out.Thin = chunk.Thin{Horizon: s.Horizon, Purge: s.purge, Removed: out.Thin.Removed}
 	if s.hasTombstones {
 		out.Thin.Since = since
@@ -67,6 +71,7 @@ func (s *Sieve) whole(messages uint32) (keep, decided bool) {
 }
 
 func (s *Sieve) keeps(m *packed.Message) bool {
+	s.yielder.Worked(len(m.Raw))
 	number := s.Number
 	s.Number += uint64(m.Count)
 	// Without the last message, a reader that waits for the end of an idle log would never finish.

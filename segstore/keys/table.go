@@ -3,6 +3,9 @@ package keys
 import (
 	"hash/maphash"
 	"math/bits"
+	"slices"
+
+	"github.com/millrace/millrace/internal/pace"
 )
 
 // hash stands for a key. It has 120 bits, from two functions with random seeds that are drawn for each round. So two of
@@ -52,6 +55,7 @@ type table struct {
 	slotsMax int
 	// The slice has the keys whose hash.b is between these two, inclusive.
 	low, high uint64
+	yielder   pace.Yielder
 }
 
 func newTable(messages uint64, bytesMax int64) *table {
@@ -77,7 +81,10 @@ func (t *table) grow() {
 	}
 	old := t.slots
 	t.slots = make([]slot, size)
+	// A new page that is read first faults again at its first write, and that fault interrupts the other cores.
+	t.clear()
 	for i := range old {
+		t.yielder.Worked(slotBytes)
 		if s := &old[i]; s.used() {
 			*t.find(s.hash()) = *s
 		}
@@ -140,6 +147,7 @@ func (t *table) narrow() {
 		i++
 	}
 	for range t.slots {
+		t.yielder.Worked(slotBytes)
 		if i++; i == len(t.slots) {
 			i = 0
 		}
@@ -165,6 +173,13 @@ func (t *table) nextSlice() bool {
 	t.low = t.high + 1
 	t.high = t.low + min(width, ^t.low)
 	t.used = 0
-	clear(t.slots)
+	t.clear()
 	return true
+}
+
+func (t *table) clear() {
+	for part := range slices.Chunk(t.slots, 256) {
+		clear(part)
+		t.yielder.Worked(len(part) * slotBytes)
+	}
 }
