@@ -4,7 +4,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/wire"
 )
 
 func (m *mesh) setReadiness(to replication.Readiness, nodes ...string) {
@@ -71,4 +74,97 @@ func TestRelay_leavesAnIncompleteReplica(t *testing.T) {
 			})
 		})
 	}
+}
+
+func (m *mesh) makeCompact() {
+	m.catalog.do(m.t, &catalog.SetKafkaConfigs{VHost: "/", ConfigsFirst: true, Changes: []catalog.KafkaConfigsChange{{
+		Streams: []chunk.Incarnation{m.stream().Incarnation}, Cleaning: true,
+		To: catalog.KafkaConfigs{Text: `{"cleanup.policy":"compact"}`, Cleanup: catalog.CleanupCompact},
+	}}})
+	if !m.stream().Cleaned() {
+		m.t.Fatal("the stream is not cleaned")
+	}
+}
+
+// A node that is cut off can't know which of its values are deleted, even if it believes that it leads (C9).
+func TestCompact_noReaderStartsWithoutAConfirmedLeader(t *testing.T) {
+	t.Parallel()
+	for _, at := range []string{"n1", "n2"} {
+		t.Run(at, func(t *testing.T) {
+			inMesh(t, nil, func(t *testing.T, m *mesh) {
+				m.append(10, 8)
+				m.makeCompact()
+				earlier := m.nodes[at].consume()
+				m.cut("n1", "n2", "n3")
+				leader := m.replica("n1")
+				leader.mu.Lock()
+				leader.deposed = true
+				leader.mu.Unlock()
+				for _, from := range []wire.OffsetSpec{first, wire.FromOffset(2), {Type: wire.OffsetLast}} {
+					if code := m.nodes[at].open(t).subscribe(0, "s", from, 2); code != wire.CodeStreamNotAvailable {
+						t.Errorf("a start at %+v gets %s", from, code)
+					}
+				}
+				earlier.wantAll()
+			})
+		})
+	}
+}
+
+// n2 does not know that it lags. Its new readers wait for what the leader had committed, but not for more.
+func TestCompact_aReaderWaitsUntilItsSourceIsCurrent(t *testing.T) {
+	t.Parallel()
+	for _, at := range []string{"n2", "n4"} {
+		t.Run(at, func(t *testing.T) {
+			inMesh(t, nil, func(t *testing.T, m *mesh) {
+				m.append(10, 8)
+				m.makeCompact()
+				m.append(5, 8, "n2")
+				c := m.nodes[at].consume()
+				m.nodes[at].wantSource("n2")
+				c.stream.wantSilence()
+				c.amqp.wantSilence()
+				m.fillReplica(m.replica("n2"), 10)
+				m.append(5, 8, "n2")
+				c.wantUpTo(15)
+			})
+		})
+	}
+}
+
+// A reader that loses its source takes no replica that lacks what was committed when it began.
+func TestCompact_aReaderTakesNoOlderSource(t *testing.T) {
+	t.Parallel()
+	for _, at := range []string{"n2", "n4"} {
+		t.Run(at, func(t *testing.T) {
+			inMesh(t, nil, func(t *testing.T, m *mesh) {
+				m.append(10, 8)
+				m.makeCompact()
+				m.append(5, 8, "n2")
+				m.setReadiness(replication.Stale, "n2")
+				m.nodes[at].consume().wantAll()
+				m.cut(at, "n1", "n3")
+				time.Sleep(2 * time.Second)
+				m.nodes[at].wantSource("")
+				m.fillReplica(m.replica("n2"), 10)
+				time.Sleep(2 * time.Second)
+				m.nodes[at].wantSource("n2")
+			})
+		})
+	}
+}
+
+// A follower that is a little behind must not refuse a consumer whose start has to be stored.
+func TestCompact_aNamedConsumerStartsAtATimeOnAFollowerThatLags(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(10, 8)
+		m.makeCompact()
+		m.append(1, 8, "n2")
+		p := m.nodes["n2"].openAMQP(t)
+		p.consume("s", "app", 1, "x-stream-offset", "100Y", automaticTracking, true)
+		m.fillReplica(m.replica("n2"), 10)
+		if got := p.delivery().offset; got != 0 {
+			t.Errorf("it starts at %d", got)
+		}
+	})
 }

@@ -114,6 +114,9 @@ func TestMirror_takesChunksFromOneSideOnly(t *testing.T) {
 	if _, _, err := f.sequence("p"); !errors.Is(err, ErrMirror) || !errors.Is(errDeclare, ErrMirror) || f.mirrorEnd().Position != 2 {
 		t.Fatalf("clients get %v and %v, and the position is %d", errDeclare, err, f.mirrorEnd().Position)
 	}
+	if _, known, err := f.sequence(NoPublisher); known || err != nil {
+		t.Fatalf("a mirror's leader is not confirmed: %v, %v", known, err)
+	}
 
 	f.replica.SetSettings(Settings{})
 	if err := f.mirror(copied(2)); !errors.Is(err, ErrMirrorBatch) || f.mirrorEnd().Position != 0 {

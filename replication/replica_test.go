@@ -227,8 +227,8 @@ func TestSequence_surviveClosedSessionsAndRestarts(t *testing.T) {
 		f.publish(p, numbered(8, 3, 0)...) // 8 and 9 are known
 		f.wantSequence("p", 10)
 		f.wantRecords(bodies(numbered(7, 4, 0))...)
-		if _, _, err := f.sequence(""); !errors.Is(err, ErrReferenceLength) {
-			t.Fatalf("query of no reference: %v", err)
+		if _, _, err := f.sequence(string(make([]byte, 1000))); !errors.Is(err, ErrReferenceLength) {
+			t.Fatalf("query of too long a name: %v", err)
 		}
 	})
 }

@@ -82,7 +82,8 @@ type Start struct {
 	// Trims means that the node drops the messages before Requested, because the client does not know that offset.
 	Trims bool
 	Spec  segstore.Spec
-	Ahead bool // the source (the replica that consumers read) has not reached Spec yet
+	Ahead bool         // the source (the replica that consumers read) has not reached Spec or floor yet
+	floor chunk.Offset // see relay_floor.go
 	// Deleted is the stream's start when the subscription began. Spec usually lies at or after it, but the chunk there
 	// may begin with deleted messages, which the reader must drop.
 	Deleted catalog.Trim
@@ -106,15 +107,23 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	if !ok {
 		return Start{Spec: spec}, ErrStreamMissing
 	}
-	start, err := r.findStart(w, relay, stream, r.jumpDeleted(w, relay, stream, spec))
+	floor, err := r.findFloor(w, stream)
+	if err != nil {
+		return Start{Spec: spec}, err
+	}
+	start, err := r.findStart(w, relay, stream, r.jumpDeleted(w, relay, stream, spec), floor)
 	start.Deleted = stream.Start()
+	start.SetFloor(relay, floor)
+	if start.Ahead && (start.Spec.Kind == segstore.Last || start.Spec.Kind == segstore.Next) {
+		return start, ErrUnavailable // the source has just changed, and these would move while the reader waits
+	}
 	return start, err
 }
 
-func (r *Router) findStart(w *wait.Waiter, relay *Relay, stream *catalog.Stream, spec segstore.Spec) (Start, error) {
+func (r *Router) findStart(w *wait.Waiter, relay *Relay, stream *catalog.Stream, spec segstore.Spec, floor chunk.Offset) (Start, error) {
 	here := Start{Spec: spec}
-	local := relay.source.Load().isLocal()
 	_, searched := relay.Committed()
+	local := relay.source.Load().isLocal() && searched >= floor
 	var searchErr error
 	switch {
 	case r.config.Peers == nil, local && r.leads(stream):

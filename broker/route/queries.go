@@ -57,12 +57,17 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 //
 // A deposed leader, or a new one before its first commit, would report an end that is too low, or "no offset" for a
 // group that has one. Most clients then reset to the latest offset, and skip records in silence. A query for a
-// sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror refuses it, but lags by its nature.
+// sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror lags by its nature, so it needs the check
+// only if it is cleaned (C9).
 func (t *Target) Confirm() error {
-	if t.Stream.Mirrored() {
+	name := "kafka" // any name will do, and a node of release 0.10 refuses NoPublisher
+	switch {
+	case t.Stream.Cleaned():
+		name = replication.NoPublisher
+	case t.Stream.Mirrored():
 		return nil
 	}
-	_, err := t.Sequence("kafka") // any name will do
+	_, err := t.Sequence(name)
 	return err
 }
 

@@ -68,7 +68,7 @@ func (s *Start) Attach(relay *Relay, wake func()) (*segstore.Reader, error) {
 		if !s.search.begun() {
 			end := sourceEnd{source: relay.source.Load()}
 			_, end.next = relay.Committed()
-			if end == s.tried || spec.Kind == segstore.AtOffset && !reached(relay, spec) {
+			if end == s.tried || end.next < s.floor || spec.Kind == segstore.AtOffset && !reached(relay, spec) {
 				return nil, nil
 			}
 			s.tried = end

@@ -15,22 +15,26 @@ import (
 
 // mayRead reports whether the local replica may be the source.
 func (r *Relay) mayRead(replica Replica, stream *catalog.Stream) bool {
-	switch replica.Readiness() {
-	case replication.Incomplete:
+	readiness := replica.Readiness()
+	s := r.source.Load()
+	_, next := replica.Committed()
+	switch {
+	case readiness == replication.Incomplete:
 		return false
-	case replication.Stale:
-		s := r.source.Load()
-		_, next := replica.Committed()
-		isSource := s.isLocal() && s.replica == replica
-		return isSource || r.isLastResort(stream, r.all.config.Node, next)
+	case s.isLocal() && s.replica == replica:
+		return true
+	case next < r.search.floor:
+		return false
 	}
-	return true
+	return readiness == replication.Ready || r.isLastResort(stream, r.all.config.Node, next)
 }
 
-// declineStale leaves a stale replica that was asked to become the source, unless there is no better one.
-func (r *Relay) declineStale(node string, next chunk.Offset) (declined bool) {
+// declineStale leaves a replica that was asked to become the source if it is below the floor, or if it is stale and there
+// may be a better one.
+func (r *Relay) declineStale(node string, p progress) (declined bool) {
+	next := p.next
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
-	if ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next) {
+	if next >= r.search.floor && (!p.stale || ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next)) {
 		return false
 	}
 	r.noteFailure(node)

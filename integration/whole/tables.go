@@ -69,25 +69,9 @@ func (w *world) startTable(configs []string) {
 	go t.keepReading("Kafka's", t.readOnKafkaPort)
 	for _, m := range w.where(w.serves) {
 		go t.keepReading(m.name()+"'s", func(ctx context.Context, take func([]tables.Message) bool) {
-			t.awaitLinks(m.number)
 			t.readOnStreamPort(ctx, m.number, partitionName(tableTopic, 0), take)
 		})
 	}
-}
-
-// awaitLinks keeps a reader from a node that is cut off. That node would serve its stale replica as a last resort, and T3
-// does not hold for a reader who then changes to one that has cleaned for so much longer.
-func (t *tableApp) awaitLinks(machine int) {
-	isCut := func() bool {
-		return !t.network.connected(machine, machine%3+1) && !t.network.connected(machine, (machine+1)%3+1)
-	}
-	if !isCut() {
-		return
-	}
-	for isCut() {
-		time.Sleep(pollEvery)
-	}
-	time.Sleep(promptly)
 }
 
 func (t *tableApp) produce(c *kgo.Client) {
