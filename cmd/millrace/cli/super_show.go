@@ -91,30 +91,38 @@ func partitionConfigsLine(partitions []admin.Partition) terminal.Paragraph {
 	if slices.ContainsFunc(partitions, func(p admin.Partition) bool { return !maps.Equal(p.Stream.KafkaConfigs, first) }) {
 		return "Kafka        the partitions' configs differ; describe each one\n"
 	}
-	return kafkaConfigsLine(first) + compactLine(&partitions[0].Stream) + cleanerLine(topicCleaning(partitions)) + partitionBatchesLine(partitions)
+	return kafkaConfigsLine(first) + compactLine(&partitions[0].Stream) + topicCleanerLine(partitions) + partitionBatchesLine(partitions)
 }
 
-// topicCleaning adds up the partitions' backlogs. The ages are the highest, and the cause is that of the longest wait that has one.
-// It returns nil if the topic is not cleaned, or if a partition's figures are unknown.
-func topicCleaning(partitions []admin.Partition) *admin.Cleaning {
+// topicCleanerLine adds up the partitions' backlogs, and shows the longest wait with its cause.
+func topicCleanerLine(partitions []admin.Partition) terminal.Paragraph {
 	var sum admin.Cleaning
-	var causeDueMS int64
+	unknown := 0
 	for i := range partitions {
 		c := partitions[i].Stream.Cleaning
 		if c == nil {
-			return nil
+			unknown++
+			continue
 		}
-		if c.Cause != "" && c.DueMS >= causeDueMS {
-			sum.Cause = partitions[i].Stream.Name + ": " + c.Cause
-			causeDueMS = c.DueMS
+		if c.DueMS > sum.DueMS || c.DueMS == sum.DueMS && sum.Cause == "" {
+			sum.DueMS = c.DueMS
+			sum.Cause = ""
+			if c.Cause != "" {
+				sum.Cause = partitions[i].Stream.Name + ": " + c.Cause
+			}
 		}
 		sum.DirtyBytes += c.DirtyBytes
 		sum.Keyless += c.Keyless
 		sum.DirtyAgeMS = max(sum.DirtyAgeMS, c.DirtyAgeMS)
-		sum.DueMS = max(sum.DueMS, c.DueMS)
 		sum.PastMaxLag = sum.PastMaxLag || c.PastMaxLag
 	}
-	return &sum
+	switch unknown {
+	case len(partitions):
+		return ""
+	case 0:
+		return cleanerLine(&sum)
+	}
+	return cleanerLine(&sum) + terminal.Paragraph("             this leaves out "+output.Plural(unknown, "partition")+" without figures\n")
 }
 
 func partitionBatchesLine(partitions []admin.Partition) terminal.Paragraph {
