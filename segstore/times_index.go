@@ -101,7 +101,7 @@ func (x *timeIndex) finish(spans []segfile.TimeSpan) {
 	x.highest.Store(&highest)
 }
 
-// spanWalkers saves a buffer for each span, which would make garbage of a quarter of the segment's size.
+// spanWalkers keeps the Walkers' buffers. Without it, each span would allocate 256 KiB.
 var spanWalkers = sync.Pool{New: func() any { return new(segfile.Walker) }}
 
 // extendTimes reads the chunks up to the end of a span, or up to a position. next is the offset at which they begin.

@@ -16,7 +16,7 @@ func compute(t *testing.T, others func(n int) time.Duration) (gap, took time.Dur
 		resumed := began
 		yields := 0
 		for range time.Second / step {
-			y.look(func() {
+			y.yieldIfDue(func() {
 				gap = max(gap, time.Since(resumed))
 				time.Sleep(others(yields))
 				yields++
@@ -43,7 +43,7 @@ func TestYielder_keepsGivingWayAfterABurst(t *testing.T) {
 
 func TestYielder_keepsHalfOfABusyCore(t *testing.T) {
 	_, took := compute(t, func(int) time.Duration { return 4 * time.Millisecond })
-	if took < 2*time.Second || took > 2*time.Second+2*owedMax {
+	if took < 2*time.Second || took > 2*time.Second+2*burstMax {
 		t.Errorf("a second of work took %v; want about two", took)
 	}
 }

@@ -178,7 +178,8 @@ func (t *table) nextSlice() bool {
 }
 
 func (t *table) clear() {
-	for part := range slices.Chunk(t.slots, 256) {
+	const slotsAtOnce = 256 // about a page, which may fault
+	for part := range slices.Chunk(t.slots, slotsAtOnce) {
 		clear(part)
 		t.yielder.Worked(len(part) * slotBytes)
 	}

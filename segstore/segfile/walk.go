@@ -37,7 +37,7 @@ func NewWalker(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data 
 	return &Walker{file: file, inc: inc, Position: from, limit: limit, checksData: data}
 }
 
-// Reset makes it a Walker like NewWalker's, and keeps its buffer.
+// Reset is NewWalker for an existing Walker, and keeps its buffer.
 func (w *Walker) Reset(file io.ReaderAt, inc chunk.Incarnation, from, limit int64, data bool) {
 	*w = Walker{file: file, inc: inc, Position: from, limit: limit, checksData: data, buffer: w.buffer}
 }
