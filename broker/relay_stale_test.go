@@ -168,3 +168,43 @@ func TestCompact_aNamedConsumerStartsAtATimeOnAFollowerThatLags(t *testing.T) {
 		}
 	})
 }
+
+// A Relay fetches a damaged chunk from any other replica. One that lacks what the reader needs must refuse it.
+func TestCompact_noChunkComesFromAnOlderReplica(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(400, 4000)
+		m.makeCompact()
+		m.append(5, 8, "n2")
+		m.damage("n3", 20)
+		c := m.nodes["n3"].consume()
+		m.cut("n3", "n1")
+		c.wantUpTo(20)
+		c.stream.wantSilence()
+		m.fillReplica(m.replica("n2"), 400)
+		c.wantAll()
+	})
+}
+
+// A Kafka reader that waits for its source must not take the records there for missing ones, and skip them.
+func TestCompact_aFetchWaitsAndSkipsNothing(t *testing.T) {
+	t.Parallel()
+	for _, at := range []string{"n2", "n4"} {
+		t.Run(at, func(t *testing.T) {
+			inMesh(t, nil, func(t *testing.T, m *mesh) {
+				m.append(10, 8)
+				m.makeCompact()
+				m.append(5, 8, "n2")
+				p := m.nodes[at].openKafka(t)
+				for range 3 {
+					if got, err := p.fetch(1 << 20); err != nil || p.next != 0 {
+						t.Fatalf("an outdated replica gives %v, %v, and moves the reader to %d", got, err, p.next)
+					}
+				}
+				m.fillReplica(m.replica("n2"), 10)
+				if got, err := p.fetch(1 << 20); err != nil || len(got) != 15 {
+					t.Errorf("got %v, %v", got, err)
+				}
+			})
+		})
+	}
+}

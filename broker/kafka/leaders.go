@@ -76,10 +76,7 @@ func askLeader(c *broker.Client, stream *catalog.Stream, query func(*route.Targe
 
 // confirmedRange returns a stream's first offset, and the offset after its last committed record.
 func confirmedRange(leader *route.Target) (first, end chunk.Offset, err error) {
-	if err := leader.Confirm(); err != nil {
-		return 0, 0, err
-	}
-	bounds, err := leader.Bounds()
+	bounds, err := leader.ConfirmedBounds()
 	if bounds.First < 0 {
 		bounds.First = bounds.Next
 	}

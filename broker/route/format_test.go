@@ -36,6 +36,8 @@ func goldenRequests() map[string][]byte {
 		"refused":  commitReceipt{position: 37}.append(nil),
 		"found":    Committed{Offset: 35, Known: true, Metadata: "hi"}.append(nil),
 		"chained":  pipelined.append(nil),
+		"floored":  (&readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096, floor: 38}).append(nil),
+		"both":     (&readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33, floor: 38}).append(nil),
 		"read":     whole.append(nil),
 		"part":     part.append(nil),
 		"chunks":   answerWith(30, 0, userChunk(28, 0, 2)),

@@ -114,8 +114,8 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	start, err := r.findStart(w, relay, stream, r.jumpDeleted(w, relay, stream, spec), floor)
 	start.Deleted = stream.Start()
 	start.SetFloor(relay, floor)
-	if start.Ahead && (start.Spec.Kind == segstore.Last || start.Spec.Kind == segstore.Next) {
-		return start, ErrUnavailable // the source has just changed, and these would move while the reader waits
+	if isRelative := start.Spec.Kind == segstore.Last || start.Spec.Kind == segstore.Next; isRelative && start.Ahead {
+		return start, ErrUnavailable // the source has just changed, and only an offset or a time can be awaited
 	}
 	return start, err
 }

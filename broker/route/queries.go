@@ -60,7 +60,7 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 // sequence makes just this check (rule F3 in replication/PROTOCOL.md). A mirror lags by its nature, so it needs the check
 // only if it is cleaned (C9).
 func (t *Target) Confirm() error {
-	name := "kafka" // any name will do, and a node of release 0.10 refuses NoPublisher
+	name := "kafka" // a leader of release 0.10 wants a name, and no stream is cleaned while one runs
 	switch {
 	case t.Stream.Cleaned():
 		name = replication.NoPublisher
@@ -183,6 +183,14 @@ func (t *Target) Bounds() (Bounds, error) {
 		return Bounds{}, err
 	}
 	return decodeBounds(body)
+}
+
+// ConfirmedBounds is Bounds after Confirm.
+func (t *Target) ConfirmedBounds() (Bounds, error) {
+	if err := t.Confirm(); err != nil {
+		return Bounds{}, err
+	}
+	return t.Bounds()
 }
 
 func (s *Server) bounds(body []byte, reply replyFunc) {

@@ -2,6 +2,7 @@ package route
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
@@ -15,8 +16,10 @@ import (
 // end of the log from a confirmed leader. That is its floor, and it reads only replicas that have committed as much.
 // Any tombstone that they lack is then younger than the reader, and stays for delete.retention.ms.
 
-// NeedsFloor reports whether a stream's readers need that. An only replica can't be outdated.
+// NeedsFloor reports whether a stream's new readers must ask its leader first. A stream's only replica can't be outdated.
 func NeedsFloor(stream *catalog.Stream) bool { return stream.Cleaned() && len(stream.Replicas) > 1 }
+
+var errNoFloor = fmt.Errorf("%w: a new reader of a compact topic needs its leader and a majority of its replicas", ErrUnavailable)
 
 // findFloor returns the floor of a new reader, or 0 if it needs none.
 func (r *Router) findFloor(w *wait.Waiter, stream *catalog.Stream) (chunk.Offset, error) {
@@ -24,18 +27,18 @@ func (r *Router) findFloor(w *wait.Waiter, stream *catalog.Stream) (chunk.Offset
 		return 0, nil
 	}
 	leader, err := r.Leader(w, stream.VHost, stream.Name)
-	if err != nil {
-		return 0, err
+	var bounds Bounds
+	if err == nil {
+		bounds, err = leader.ConfirmedBounds()
 	}
-	if err := leader.Confirm(); err != nil {
-		return 0, errors.Join(ErrUnavailable, err)
+	if err != nil && !errors.Is(err, ErrStreamMissing) && !errors.Is(err, wait.ErrClosed) {
+		return 0, errNoFloor
 	}
-	bounds, err := leader.Bounds()
 	return chunk.Offset(bounds.Next), err
 }
 
-// SetFloor delays the start until the Relay's source has committed up to floor. From then on, no replica with less becomes
-// the source.
+// SetFloor delays the start until the Relay's source has committed up to floor. It also raises the floor of the
+// Relay, so that no replica with less becomes its source or supplies its chunks.
 func (s *Start) SetFloor(relay *Relay, floor chunk.Offset) {
 	if floor == 0 {
 		return

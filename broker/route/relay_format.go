@@ -21,6 +21,8 @@ type readRequest struct {
 	position  int
 	// id names a pipelined read. after, if set, replaces offset by the end of an earlier one.
 	id, after uint64
+	// floor is how far the replica must have committed; see relay_floor.go.
+	floor chunk.Offset
 }
 
 func (q *readRequest) append(body []byte) []byte {
@@ -29,6 +31,9 @@ func (q *readRequest) append(body []byte) []byte {
 	body = binary.BigEndian.AppendUint32(body, uint32(q.position))
 	if q.id != 0 {
 		body = appendU64(body, q.id, q.after)
+	}
+	if q.floor != 0 {
+		body = appendU64(body, uint64(q.floor))
 	}
 	return body
 }
@@ -39,10 +44,15 @@ const chunkBytesMax = chunk.HeadLengthMax + chunk.DataLengthMax
 func decodeRead(body []byte) (readRequest, error) {
 	r := fields.NewReader(body)
 	q := readRequest{stream: chunk.Incarnation(r.U64()), offset: chunk.Offset(r.U64()), bytes: int(r.U32()), wantsPart: flagOf(&r), position: int(r.U32())}
-	if r.More() {
+	const floorBytes = 8
+	if len(r.Rest()) > floorBytes {
 		q.id = r.U64()
 		q.after = r.U64()
 		r.Require(q.id > q.after && !q.wantsPart)
+	}
+	if r.More() {
+		q.floor = chunk.Offset(r.U64())
+		r.Require(q.floor > 0)
 	}
 	r.Require(q.bytes > 0 && q.bytes <= readBytesMax && q.position >= 0 && q.position < chunkBytesMax)
 	r.Require(q.wantsPart || q.position == 0 && q.bytes >= answerHead)

@@ -65,7 +65,7 @@ func (s *Server) read(node string, replica Replica, q *readRequest, answer []byt
 	// A stale replica serves only a node that has chosen it as its last resort. To the others it lags.
 	serves := replica.Readiness() == replication.Ready || subscriber.follows(q.stream)
 	switch {
-	case q.offset < end && serves:
+	case q.offset < end && q.floor <= end && serves:
 	case q.wantsPart:
 		return 0, 0, errNoSuchPart
 	default: // Attach would move the start back to the replica's end

@@ -29,12 +29,13 @@ func (r *Relay) mayRead(replica Replica, stream *catalog.Stream) bool {
 	return readiness == replication.Ready || r.isLastResort(stream, r.all.config.Node, next)
 }
 
-// declineStale leaves a replica that was asked to become the source if it is below the floor, or if it is stale and there
+// decline leaves a replica that was asked to become the source if it is below the floor, or if it is stale and there
 // may be a better one.
-func (r *Relay) declineStale(node string, p progress) (declined bool) {
+func (r *Relay) decline(node string, p progress) (declined bool) {
 	next := p.next
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
-	if next >= r.search.floor && (!p.stale || ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next)) {
+	isBest := func() bool { return ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next) }
+	if usable := !p.stale || isBest(); usable && next >= r.search.floor {
 		return false
 	}
 	r.noteFailure(node)

@@ -124,7 +124,7 @@ func (c *Config) settings() []setting {
 		brokerRow("stream.blocked_socket_timeout", &c.Broker.BlockedSocketTimeout, timeout,
 			"how long a client may leave its socket full before it is disconnected"),
 		brokerRow("stream.metadata_wait", &c.Broker.MetadataWait, timeout,
-			"how long Metadata waits for a stream's leader"),
+			"how long Metadata, or a command that needs a stream's leader, waits for one"),
 		brokerRow("stream.request_timeout", &c.Broker.RequestTimeout, timeout,
 			"how long a command may wait inside the node"),
 		brokerRow("stream.consumer_update_timeout", &c.Broker.ConsumerUpdateTimeout, timeout,

@@ -104,7 +104,7 @@ func topicCleanerLine(partitions []admin.Partition) terminal.Paragraph {
 			unknown++
 			continue
 		}
-		if c.DueMS > sum.DueMS || c.DueMS == sum.DueMS && sum.Cause == "" {
+		if explainsTie := c.DueMS == sum.DueMS && sum.Cause == ""; explainsTie || c.DueMS > sum.DueMS {
 			sum.DueMS = c.DueMS
 			sum.Cause = ""
 			if c.Cause != "" {
