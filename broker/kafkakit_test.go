@@ -22,7 +22,9 @@ type kafkaPeer struct {
 func (h *server) openKafka(t *testing.T) *kafkaPeer {
 	t.Helper()
 	listener, connect := listen(t)
-	go func() { _ = h.broker.ServeProtocol(listener, nil, kafka.Protocol(kafka.Config{AnonymousUser: "guest"})) }() // until the broker closes
+	go func() {
+		_ = h.broker.ServeProtocol(listener, nil, kafka.Protocol(kafka.Config{AnonymousUser: "guest"}))
+	}() // until the broker closes
 	conn, err := connect()
 	if err != nil {
 		t.Fatal(err)
