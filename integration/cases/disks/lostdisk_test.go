@@ -142,7 +142,8 @@ func covered() loss {
 			}
 			d.T.Cleanup(func() { _ = exec.Command("umount", "-l", d.Node.DataDir).Run() })
 		},
-		back: func(d *lostDisk) { harness.Must(d.T, exec.Command("umount", d.Node.DataDir).Run()) },
+		// The unmount is lazy, because the running node may be looking for its files there.
+		back: func(d *lostDisk) { harness.Must(d.T, exec.Command("umount", "-l", d.Node.DataDir).Run()) },
 		says: "data directory",
 	}
 }
