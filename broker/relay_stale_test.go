@@ -1,13 +1,17 @@
 package broker_test
 
 import (
+	"errors"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
+	"github.com/millrace/millrace/wire/amqp091"
 )
 
 func (m *mesh) setReadiness(to replication.Readiness, nodes ...string) {
@@ -207,4 +211,45 @@ func TestCompact_aFetchWaitsAndSkipsNothing(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A reader that waits for a source which can't catch up must look for another node.
+func TestCompact_aWaitingReaderLeavesAStuckNode(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(10, 8)
+		m.makeCompact()
+		m.append(5, 8, "n2")
+		n := m.nodes["n2"]
+		c := n.consume()
+		k := n.openKafka(t)
+		if got, err := k.fetch(1 << 20); len(got) > 0 || err != nil {
+			t.Fatalf("got %v, %v", got, err)
+		}
+		m.cut("n2", "n1", "n3")
+		m.behind("n2")
+		if _, err := k.fetch(1 << 20); !errors.Is(err, kerr.NotLeaderForPartition) || k.next != 0 {
+			t.Errorf("a Fetch gets %v, and moves on to %d", err, k.next)
+		}
+		for range 10 {
+			time.Sleep(time.Second)
+			m.behind("n2")
+		}
+		c.stream.SetDeadline(peerDeadline())
+		c.stream.await(wire.KeyMetadataUpdate)
+		want[*amqp091.ConnectionClose](c.amqp)
+	})
+}
+
+// A recovery may give up the messages that a reader waits for.
+func TestCompact_aRecoveryEndsTheWait(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(10, 8)
+		m.makeCompact()
+		m.append(5, 8, "n2")
+		c := m.nodes["n2"].consume()
+		m.cut("n2", "n1", "n3")
+		s := m.stream()
+		m.catalog.do(t, &catalog.RecoverStreams{Streams: []catalog.Recovery{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: "n2"}}})
+		c.wantUpTo(10)
+	})
 }

@@ -51,3 +51,14 @@ func (s *Start) SetFloor(relay *Relay, floor chunk.Offset) {
 		s.Ahead = true
 	}
 }
+
+// isBelowFloor reports whether the start must wait for a source that has committed up to next. A recovery clears the
+// Relay's floor, because the messages that the start waits for may be lost.
+func (s *Start) isBelowFloor(relay *Relay, next chunk.Offset) bool {
+	if next >= s.floor {
+		return false
+	}
+	relay.all.mu.Lock()
+	defer relay.all.mu.Unlock()
+	return next < relay.search.floor
+}

@@ -61,17 +61,14 @@ type sourceEnd struct {
 // Attach opens the Reader of a start that is Ahead: beyond what that replica had when the consumer
 // subscribed. It returns nil until the Relay has reached the start.
 //
-// Errors: segstore.ErrNotReady, after which any goroutine calls wake or the Relay's watchers, or those of Relay.Attach.
+// Errors: segstore.ErrNotReady, after which any goroutine calls wake, or those of Relay.Attach.
 func (s *Start) Attach(relay *Relay, wake func()) (*segstore.Reader, error) {
 	spec := s.Spec
 	for {
 		if !s.search.begun() {
 			end := sourceEnd{source: relay.source.Load()}
 			_, end.next = relay.Committed()
-			if end.next < s.floor {
-				return nil, segstore.ErrNotReady // not nil, or the caller would take the source's records for missing ones
-			}
-			if end == s.tried || spec.Kind == segstore.AtOffset && !reached(relay, spec) {
+			if s.isBelowFloor(relay, end.next) || end == s.tried || spec.Kind == segstore.AtOffset && !reached(relay, spec) {
 				return nil, nil
 			}
 			s.tried = end
