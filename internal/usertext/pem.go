@@ -7,12 +7,10 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"regexp"
 	"strings"
 )
 
-// beginLine matches a line that starts a block, unless it is commented out.
-var beginLine = regexp.MustCompile(`(?m)^[^#\n]*-----BEGIN`)
+const beginMark = "-----BEGIN"
 
 // ReadPEM reads a file of certificates and keys; see CleanPEM.
 func ReadPEM(path string) ([]byte, error) {
@@ -43,7 +41,7 @@ func CleanPEM(raw []byte) ([]byte, error) {
 		}
 		return nil, err
 	}
-	if at := bytes.Index(raw, []byte("-----BEGIN")); at >= 0 && !bytes.HasSuffix(text, unixLines(raw[at:])) { // the conversion has garbled a block
+	if at := bytes.Index(raw, []byte(beginMark)); at >= 0 && !bytes.HasSuffix(text, unixLines(raw[at:])) { // the conversion has garbled a block
 		return nil, fmt.Errorf("line %d: %w: a block was appended to UTF-16: join the files again as UTF-8", Line(text, len(text)), ErrEncoding)
 	}
 	if inner, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(string(text)), "")); err == nil { // as kubectl shows a secret
@@ -55,22 +53,34 @@ func CleanPEM(raw []byte) ([]byte, error) {
 // blocksOf fails unless each BEGIN line gives a block. Package pem skips a block with any flaw in
 // silence, so a bundle would lose an authority.
 func blocksOf(text []byte) (clean []byte, _ error) {
-	begins := beginLine.FindAllIndex(text, -1)
+	begins := beginLines(text)
 	for i, begin := range begins {
 		end := len(text)
 		if i+1 < len(begins) {
-			end = begins[i+1][0]
+			end = begins[i+1]
 		}
-		block, _ := pem.Decode(text[begin[0]:end])
+		block, _ := pem.Decode(text[begin:end])
 		switch {
 		case block != nil && block.Headers["Proc-Type"] != "": // the older form of an encrypted key, which nothing here reads
 			block = &pem.Block{Type: encryptedKey}
 		case block == nil || len(block.Headers) > 0:
-			return nil, fmt.Errorf("line %d: the PEM block is damaged: copy all of it again, without indentation, and with BEGIN and END on lines of their own", Line(text, begin[0]))
+			return nil, fmt.Errorf("line %d: the PEM block is damaged: copy all of it again, without indentation, and with BEGIN and END on lines of their own", Line(text, begin))
 		}
 		clean = append(clean, pem.EncodeToMemory(block)...)
 	}
 	return clean, nil
+}
+
+// beginLines returns the offsets of the lines that start a block and are not commented out.
+func beginLines(text []byte) (begins []int) {
+	offset := 0
+	for line := range bytes.Lines(text) {
+		if at := bytes.Index(line, []byte(beginMark)); at >= 0 && !bytes.ContainsRune(line[:at], '#') {
+			begins = append(begins, offset)
+		}
+		offset += len(line)
+	}
+	return begins
 }
 
 // kindOfDER returns the type of the PEM block that would hold der, or "".
