@@ -364,7 +364,7 @@ func TestLedGroups_followASwitch(t *testing.T) {
 	same(t, "the end of another topic", tool.offset("orders", -1), 4)
 	same(t, "the start of a compact one", tool.offset("configs", -2), 0)
 	permit(t, primary.Node, "/", "local", admin.Patterns{Configure: "^new", Write: `^(new|amq\.group\.)`, Read: ".*"})
-	same(t, "the end for a user that only reads", local.offset("configs", -1), 0)
+	same(t, "the end for a user that only reads, on a new connection", login(t, primary.Node, "local").offset("configs", -1), 0)
 	login(t, primary.Node, "local").want(41, createTopic("new", 1)) // the switch has moved the whole virtual host
 	rig.Retry(t, hangs, func() error {
 		c.send(metadata("orders"))
