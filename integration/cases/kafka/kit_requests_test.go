@@ -66,7 +66,7 @@ func deleteTopic(topic string) *kmsg.DeleteTopicsRequest {
 }
 
 func createPartitions(topic string, count int32) *kmsg.CreatePartitionsRequest {
-	return &kmsg.CreatePartitionsRequest{Version: 3, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}}
+	return &kmsg.CreatePartitionsRequest{Version: 3, Topics: []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: count}}, TimeoutMillis: longPoll}
 }
 
 // reassign asks for one replica of each of a topic's first partitions.

@@ -245,11 +245,13 @@ func changesNothingBesideADeadLeader(t *testing.T, cluster *harness.Cluster) {
 	c.commitEach("app", "fragile", 1, 2, 3)
 	same(t, "a partition is on the doomed node", len(dial(t, doomed).sizes(kmsg.DescribeLogDirsRequestTopic{Topic: "fragile", Partitions: []int32{0, 1, 2}})), 1)
 	doomed.Kill()
+	growth := createPartitions("fragile", 4)
+	growth.TimeoutMillis = 0 // the node's own timeout
 	checks := []func(*conn){
 		func(c *conn) { c.want(14, deleteGroups("app")) },
 		func(c *conn) { c.want(14, deleteGroups("missing")) },
 		func(c *conn) { c.want(14, offsetDelete("app", "fragile", 0, 1, 2)) },
-		func(c *conn) { c.want(7, createPartitions("fragile", 4)) },
+		func(c *conn) { c.want(7, growth) },
 	}
 	together(t, len(checks), func(t *testing.T, i int) { checks[i](dial(t, n)) })
 	doomed.Restart()

@@ -155,10 +155,8 @@ func TestCreatePartitions_upToTheLimit(t *testing.T) {
 	c.create("orders", 1)
 	c.want(0, commit("app", "orders", 0))
 	for _, count := range []int{48, 1000} {
-		q := createPartitions("orders", int32(count))
-		q.TimeoutMillis = longPoll
 		began := time.Now()
-		c.want(0, q)
+		c.want(0, createPartitions("orders", int32(count)))
 		t.Logf("the growth to %d took %v", count, time.Since(began))
 		same(t, "partitions", c.partitionCount("orders"), count)
 		same(t, "K4: offsets", strings.Count(c.allPositions("app"), "=0"), count)
