@@ -27,7 +27,8 @@ type conn struct {
 	net.Conn
 	in             *bufio.Reader
 	t              *testing.T
-	sent, answered int32 // correlation ids
+	sent, answered int32         // correlation ids
+	patience       time.Duration // for each write and each answer
 }
 
 func dial(t *testing.T, n *harness.Node) *conn {
@@ -39,7 +40,7 @@ func dial(t *testing.T, n *harness.Node) *conn {
 }
 
 func over(t *testing.T, socket net.Conn) *conn {
-	return &conn{Conn: socket, in: bufio.NewReader(socket), t: t}
+	return &conn{Conn: socket, in: bufio.NewReader(socket), t: t, patience: hangs}
 }
 
 // login connects as "user" or "vhost:user", for a user of addUser.
@@ -71,7 +72,7 @@ func sized(body []byte) []byte {
 
 // write ignores errors, because a node may close a connection in the middle of a request. The next read shows that.
 func (c *conn) write(data []byte) {
-	_ = c.SetWriteDeadline(time.Now().Add(hangs))
+	_ = c.SetWriteDeadline(time.Now().Add(c.patience))
 	_, _ = c.Write(data)
 }
 
@@ -96,7 +97,7 @@ func (c *conn) read(within time.Duration) ([]byte, error) {
 
 // receive reads the next answer, which belongs to a request like q.
 func (c *conn) receive(q kmsg.Request) kmsg.Response {
-	body, err := c.read(hangs)
+	body, err := c.read(c.patience)
 	if err != nil {
 		c.t.Helper()
 		c.t.Fatalf("%s has no answer: %v", nameOf(q), err)

@@ -48,6 +48,13 @@ func underPressure(t *testing.T, load func(*testing.T, *harness.Node)) {
 	}
 }
 
+// dialCrowd connects one of a load's many clients. Their requests take turns, so the last one waits for all others.
+func dialCrowd(t *testing.T, n *harness.Node) *conn {
+	c := dial(t, n)
+	c.patience = 4 * hangs
+	return c
+}
+
 func keepSteady(t *testing.T, n *harness.Node, done <-chan struct{}) {
 	c := dial(t, n)
 	var resident int64
@@ -93,7 +100,7 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 		}
 		half := new(conn).frame(produce("orders", batch(filler(1, 7<<20)...)))[:3<<20]
 		together(t, scaletest.Pick(40, 200), func(t *testing.T, i int) {
-			c := dial(t, n)
+			c := dialCrowd(t, n)
 			c.write(tooLarge[i%len(tooLarge)])
 			same(t, "the code", codeOf(c.receive(produce("orders"))), 10)
 			if i%2 == 0 {
@@ -102,7 +109,7 @@ func TestMemory_withManyBadRequests(t *testing.T) {
 				c.write(half)
 				harness.Must(t, c.Conn.(*net.TCPConn).CloseWrite())
 			}
-			c.wantClosedWithin(hangs) // it may wait for its turn
+			c.wantClosedWithin(c.patience)
 		})
 		dial(t, n).wantLog("orders", 0, "")
 	})
@@ -114,7 +121,7 @@ func TestMemory_withManyHighlyCompressedBatches(t *testing.T) {
 		q := produce("orders", compressed(t, "gzip", batch(filler(9, 1<<20)...)))
 		var all []*conn
 		for range scaletest.Pick(70, 300) {
-			all = append(all, dial(t, n))
+			all = append(all, dialCrowd(t, n))
 		}
 		for _, c := range all {
 			c.send(q, q)
@@ -135,9 +142,9 @@ func TestMemory_withManyDenseRequests(t *testing.T) {
 			new(conn).frame(offsetFetch("app", "missing", make([]int32, 60_000)...)),
 		}
 		together(t, scaletest.Pick(16, 60), func(t *testing.T, i int) {
-			c := dial(t, n)
+			c := dialCrowd(t, n)
 			c.write(frames[i%len(frames)])
-			_, err := c.read(hangs)
+			_, err := c.read(c.patience)
 			harness.Must(t, err)
 		})
 	})
@@ -153,9 +160,9 @@ func TestMemory_withManyWideFetches(t *testing.T) {
 		}
 		frame := new(conn).frame(q)
 		together(t, scaletest.Pick(16, 60), func(t *testing.T, _ int) {
-			c := dial(t, n)
+			c := dialCrowd(t, n)
 			c.write(frame)
-			if _, err := c.read(hangs); errors.Is(err, os.ErrDeadlineExceeded) {
+			if _, err := c.read(c.patience); errors.Is(err, os.ErrDeadlineExceeded) {
 				t.Error(err)
 			}
 		})
@@ -180,7 +187,7 @@ func manyFetchers(t *testing.T, batches int, values []string) {
 		}
 		together(t, scaletest.Pick(30, 100), func(t *testing.T, _ int) {
 			next := int64(0)
-			dial(t, n).each("orders", 0, func(r *kgo.Record) {
+			dialCrowd(t, n).each("orders", 0, func(r *kgo.Record) {
 				if r.Offset != next || string(r.Value) != values[0] {
 					t.Fatalf("V10: %d bytes at offset %d, where %d is due", len(r.Value), r.Offset, next)
 				}
@@ -197,7 +204,7 @@ func TestMemory_withManyFetchesOfCommitMetadata(t *testing.T) {
 		dial(t, n).want(0, annotated("app", 0, fullMetadata))
 		q := offsetFetch("app", "orders", make([]int32, 4096)...)
 		together(t, 40, func(t *testing.T, _ int) {
-			partitions := dial(t, n).want(0, q).(*kmsg.OffsetFetchResponse).Topics[0].Partitions
+			partitions := dialCrowd(t, n).want(0, q).(*kmsg.OffsetFetchResponse).Topics[0].Partitions
 			same(t, "K4: the last partition's metadata", *partitions[4095].Metadata, fullMetadata)
 		})
 	})
