@@ -25,8 +25,9 @@ const upgradeWaitMax = 3 * time.Second
 // Three nodes of the last release are upgraded one by one under load, and the first one is downgraded
 // once in between. At the end the nodes use the new features. Then they all roll back if the old release knows
 // today's format, and otherwise refuse a node of it.
+//
+// It runs alone, because it times the gaps between confirms.
 func TestUpgrade_rolling(t *testing.T) {
-	t.Parallel()
 	release := harness.LastRelease
 	c := rig.NewWatchedCluster(t, release.StartCluster(t, 3), nil)
 	worst := time.Duration(0)
