@@ -11,11 +11,11 @@
 // added wait. Two more counts have fixed limits: the syncs per confirm on 200 streams, and the syncs
 // per create.
 //
-// A metric over its limit is measured again for up to 35 s, and fails only if every attempt is
-// over it. Baselines are medians, so a loss a few points above 25 % can pass. The guard sees no
-// contention between cores, no latency tails and not the cost of a lone message. After an intended
-// change of speed, or for another kind of processor, run make bench OF=guard RECORD=1 on a quiet
-// machine, and commit the baselines.
+// A metric over its limit gets four to eight attempts, and fails only if every one is over it.
+// Baselines are medians, so a loss a few points above 25 % can pass. The guard sees no contention
+// between cores, no latency tails and not the cost of a lone message. After an intended change of
+// speed, or for another kind of processor, run make bench OF=guard RECORD=1 on a quiet machine, and
+// commit the baselines.
 //
 // The exported functions also serve integration/peers, which compares Millrace with other brokers.
 // Both need Linux.

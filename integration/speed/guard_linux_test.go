@@ -50,9 +50,11 @@ const (
 	readBytes        = 24 << 20
 	burstsPerRound   = 8
 	recordedAttempts = 5
-	// No scenario is repeated later than this after the start.
-	repeatWithin = 35 * time.Second
+	// A scenario that is over its limit gets attemptsMin attempts however slow the machine is, and
+	// more until repeatWithin after the start.
+	attemptsMin  = 4
 	attemptsMax  = 8
+	repeatWithin = 35 * time.Second
 )
 
 func TestMain(m *testing.M) {
@@ -119,7 +121,7 @@ func TestGuard(t *testing.T) {
 	tooSlow := func(name string) bool { return slices.Min(attempts[name]) > base.limit(name) }
 	for i := range attemptsMax {
 		pending = slices.DeleteFunc(pending, func(s scenario) bool {
-			return i > 0 && time.Since(begin) > repeatWithin || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
+			return i >= attemptsMin && time.Since(begin) > repeatWithin || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
 		})
 	}
 	for name := range base {
