@@ -34,6 +34,7 @@ func newCheckout(t *testing.T) checkout {
 		c.write(name, string(text))
 	}
 	c.mock("", "mocks/strace", "mocks/gcc", "mocks/chromium", "mocks/apt-get", "scripts/promtool.sh") // install nothing
+	c.mock(`echo "${CORES:-2}"`, "scripts/cores.sh")
 	return c
 }
 

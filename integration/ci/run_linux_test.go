@@ -71,6 +71,14 @@ func TestRun_ignoresOptionsOfMakeInTheEnvironment(t *testing.T) {
 	}
 }
 
+func TestRun_fitsTheCasesToTheCores(t *testing.T) {
+	t.Parallel()
+	c := newMockedCheckout(t)
+	wantParts(t, c.run(".ci/run cases", 0, "CORES=1"), " -parallel 4 ")
+	wantParts(t, c.run(".ci/run cases", 0, "CORES=2"), " -parallel 8 ")
+	wantParts(t, c.run(".ci/run full cases", 0, "CORES=2"), " -parallel 4 ")
+}
+
 func TestRun_aFailedStepHidesNoOther(t *testing.T) {
 	t.Parallel()
 	c := newMockedCheckout(t)
