@@ -253,3 +253,28 @@ func TestCompact_aRecoveryEndsTheWait(t *testing.T) {
 		c.wantUpTo(10)
 	})
 }
+
+// After a recovery from another node, nothing keeps a waiting reader from its outdated copy. So it must be told.
+func TestCompact_aRecoveryElsewhereEndsTheReader(t *testing.T) {
+	inMesh(t, nil, func(t *testing.T, m *mesh) {
+		m.append(10, 8)
+		m.makeCompact()
+		m.append(5, 8, "n2")
+		n := m.nodes["n2"]
+		c := n.consume()
+		k := n.openKafka(t)
+		if got, err := k.fetch(1 << 20); len(got) > 0 || err != nil {
+			t.Fatalf("got %v, %v", got, err)
+		}
+		m.cut("n2", "n1", "n3")
+		s := m.stream()
+		m.catalog.do(t, &catalog.RecoverStreams{Streams: []catalog.Recovery{{Stream: s.Incarnation, Epoch: s.Epoch, Version: s.ConfigVersion, From: "n1"}}})
+		time.Sleep(2 * time.Second)
+		if got, err := k.fetch(1 << 20); len(got) > 0 || k.next != 0 {
+			t.Errorf("a Fetch gets %v and %v, and moves on to %d", got, err, k.next)
+		}
+		c.stream.SetDeadline(peerDeadline())
+		c.stream.await(wire.KeyMetadataUpdate)
+		want[*amqp091.ConnectionClose](c.amqp)
+	})
+}

@@ -84,6 +84,8 @@ type Start struct {
 	Spec  segstore.Spec
 	Ahead bool         // the source (the replica that consumers read) has not reached Spec or floor yet
 	floor chunk.Offset // see relay_floor.go
+	// resets is the Relay's count of recoveries when the floor was set.
+	resets uint64
 	// Deleted is the stream's start when the subscription began. Spec usually lies at or after it, but the chunk there
 	// may begin with deleted messages, which the reader must drop.
 	Deleted catalog.Trim

@@ -45,6 +45,7 @@ func (s *Start) SetFloor(relay *Relay, floor chunk.Offset) {
 	}
 	relay.all.mu.Lock()
 	relay.search.floor = max(relay.search.floor, floor)
+	s.resets = relay.resets.Load()
 	relay.all.mu.Unlock()
 	s.floor = floor
 	if _, next := relay.Committed(); next < floor {
@@ -61,4 +62,10 @@ func (s *Start) isBelowFloor(relay *Relay, next chunk.Offset) bool {
 	relay.all.mu.Lock()
 	defer relay.all.mu.Unlock()
 	return next < relay.search.floor
+}
+
+// hasLostFloor reports whether a recovery has ended the Relay's Readers since SetFloor. The start must end with them,
+// because the Relay may now take any replica, also an outdated one that the recovery has not chosen.
+func (s *Start) hasLostFloor(relay *Relay) bool {
+	return s.floor > 0 && s.resets != relay.resets.Load()
 }

@@ -61,8 +61,16 @@ type sourceEnd struct {
 // Attach opens the Reader of a start that is Ahead: beyond what that replica had when the consumer
 // subscribed. It returns nil until the Relay has reached the start.
 //
-// Errors: segstore.ErrNotReady, after which any goroutine calls wake, or those of Relay.Attach.
+// Errors: segstore.ErrNotReady, after which any goroutine calls wake, ErrUnavailable after a recovery, or those of Relay.Attach.
 func (s *Start) Attach(relay *Relay, wake func()) (*segstore.Reader, error) {
+	reader, err := s.attach(relay, wake)
+	if s.hasLostFloor(relay) { // checked last, because the recovery may happen during the search
+		return nil, errRecovered
+	}
+	return reader, err
+}
+
+func (s *Start) attach(relay *Relay, wake func()) (*segstore.Reader, error) {
 	spec := s.Spec
 	for {
 		if !s.search.begun() {
