@@ -149,6 +149,7 @@ func TestDeleteOffsets_limit(t *testing.T) {
 		groups = append(groups, fmt.Sprint("g", i))
 		c.commitEach(groups[i], "orders", 0)
 	}
+	c.patience = 2 * hangs                     // as long as the request's timeout
 	c.want(0, createPartitions("orders", 100)) // each group gets an offset in each new partition
 	same(t, "refused groups", strings.Count(c.deletionCodes(deleteGroups(groups...)), "!44"), len(groups))
 	same(t, "groups", len(strings.Fields(c.groups())), len(groups))
