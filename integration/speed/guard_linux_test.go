@@ -121,7 +121,8 @@ func TestGuard(t *testing.T) {
 	tooSlow := func(name string) bool { return slices.Min(attempts[name]) > base.limit(name) }
 	for i := range attemptsMax {
 		pending = slices.DeleteFunc(pending, func(s scenario) bool {
-			return i >= attemptsMin && time.Since(begin) > repeatWithin || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
+			isLate := i >= attemptsMin && time.Since(begin) > repeatWithin
+			return isLate || !slices.ContainsFunc(s.attempt(t, attempts), tooSlow)
 		})
 	}
 	for name := range base {

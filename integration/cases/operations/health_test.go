@@ -241,7 +241,7 @@ func TestHealth_ofAStoppedReplica(t *testing.T) {
 	said(n1, 2, "the replica on n3 has stopped", "check", "stream", "orders")
 	said(n1, 2, "only n1 would be (n3: ", "check", "quorum", n2.Name)
 	said(n1, 0, "n3 may be stopped", "check", "quorum", n3.Name)
-	// The leader reports its follower only after replication.DelayMax, so fewer problems are no lasting state.
+	// The leader reports the follower as behind after replication.DelayMax. Wait for that state, because only it lasts.
 	problems := []string{"disk_failed", "follower_behind", "replica_stopped", "under_replicated"}
 	for _, n := range []*harness.Node{n1, n2} {
 		agree(t, n, "a replica has stopped, asked at "+n.Name, true, "", problems...)
