@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -109,6 +111,47 @@ func TestLinks_bothDialAtOnce(t *testing.T) {
 			// While they agree on one connection a may have seen it go, and come, before.
 			a.wait("b down as often as up", func() bool { return a.count("down b") == a.count("up b") && !a.links.Connected("b") })
 			b.wait("a is down", func() bool { return !b.links.Connected("a") })
+		}
+	})
+}
+
+// lateConn hands over what it has read only after a pause, as a busy process does.
+type lateConn struct {
+	net.Conn
+	pause func()
+}
+
+func (c lateConn) Read(p []byte) (int, error) {
+	defer c.pause()
+	return c.Conn.Read(p)
+}
+
+// If each node admitted the other's dial and gave up its own, both would wait for the handshake's timeout.
+func TestLinks_crossedDialsCauseNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var mu sync.Mutex // guards random
+		random := rand.New(rand.NewPCG(1, 1))
+		pause := func() {
+			mu.Lock()
+			d := time.Microsecond << random.IntN(12)
+			mu.Unlock()
+			time.Sleep(d)
+		}
+		a, b := pair(t, func(config *MuxConfig, _ *Config) {
+			dial := config.Dial
+			config.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+				pause()
+				conn, err := dial(ctx, network, addr)
+				return lateConn{conn, pause}, err
+			}
+		})
+		b.links.Connect("a")
+		for i := range 500 {
+			b.links.find("a").breakLink(errors.New("cut"))
+			time.Sleep(200 * time.Millisecond)
+			if !a.links.Connected("b") || !b.links.Connected("a") {
+				t.Fatalf("the link is still down after cut %d", i)
+			}
 		}
 	})
 }

@@ -116,8 +116,13 @@ func (p *peer) dial() {
 	h := hello{purpose: PurposeLink, slots: slots, to: p.node}
 	first, err := p.links.mux.dial(ctx, h, func() {
 		p.mu.Lock()
+		defer p.mu.Unlock()
 		p.cancelDial = cancel
-		p.mu.Unlock()
+		// The peer's dial was admitted while this one was connecting. If this one went on, the peer could
+		// give up its own for it, and each node would wait for the rest of a bundle that nobody dials.
+		if p.bundle != nil {
+			cancel()
+		}
 	})
 	p.mu.Lock()
 	p.cancelDial = nil
