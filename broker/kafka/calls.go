@@ -8,11 +8,13 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 // call is a kind of request that the port serves.
 type call struct {
-	oldest, newest int16 // versions; the next ones name topics by id, or add nothing that the port has
+	oldest, newest int16 // versions; the next ones reach data by a topic's id, or add nothing that the port has
+	added          int16 // how many of them the previous release lacks; see newFrom
 	// handle runs in the writer goroutine. It is nil for the calls that session.accept takes itself.
 	handle func(*handlers, kmsg.Request) kmsg.Response
 }
@@ -25,7 +27,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.Fetch:            {oldest: 4, newest: 12},
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
 	kmsg.SyncGroup:        {oldest: 0, newest: 5},
-	kmsg.OffsetCommit:     {oldest: 1, newest: 8},
+	kmsg.OffsetCommit:     call{oldest: 1, newest: 9}.newFrom(9),
 	kmsg.OffsetFetch:      {oldest: 1, newest: 7},
 
 	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
@@ -63,6 +65,15 @@ func handled[Q kmsg.Request, A kmsg.Response](oldest, newest int16, fill func(*h
 	}}
 }
 
+// newFrom marks the versions from one on, which may be all, as unknown to the previous release.
+//
+// A node announces those only once all nodes know them, because some clients ask one node for its versions, and use them
+// on all. But it always serves them, because another node may hear of the upgrade first.
+func (c call) newFrom(version int16) call {
+	c.added = c.newest - version + 1
+	return c
+}
+
 // handlers is what those calls need of a connection.
 type handlers struct {
 	config *Config
@@ -84,7 +95,7 @@ func isServed(key kmsg.Key, version int16) bool {
 }
 
 // apiVersions lists the calls. A newer client gets the list in version 0 with an error, and then asks again.
-func apiVersions(version int16) kmsg.Response {
+func apiVersions(version int16, view *catalog.State) kmsg.Response {
 	a := kmsg.NewPtrApiVersionsResponse()
 	if isServed(kmsg.ApiVersions, version) {
 		a.Version = version
@@ -92,7 +103,13 @@ func apiVersions(version int16) kmsg.Response {
 		a.ErrorCode = unsupportedVersion
 	}
 	for _, key := range slices.Sorted(maps.Keys(calls)) {
-		a.ApiKeys = append(a.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: calls[key].oldest, MaxVersion: calls[key].newest})
+		c := calls[key]
+		if view.Agreed() < catalog.Release011 {
+			c.newest -= c.added
+		}
+		if c.oldest <= c.newest {
+			a.ApiKeys = append(a.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: int16(key), MinVersion: c.oldest, MaxVersion: c.newest})
+		}
 	}
 	return a
 }
