@@ -28,10 +28,11 @@ var calls = map[kmsg.Key]call{
 	kmsg.JoinGroup:        {oldest: 0, newest: 7},
 	kmsg.SyncGroup:        {oldest: 0, newest: 5},
 	kmsg.OffsetCommit:     call{oldest: 1, newest: 9}.newFrom(9),
-	kmsg.OffsetFetch:      {oldest: 1, newest: 7},
+	kmsg.OffsetFetch:      call{oldest: 1, newest: 9}.newFrom(8),
 
-	kmsg.Metadata:         handled(0, 10, (*handlers).metadata), // 11 lacks a field that Java's describeCluster may send
-	kmsg.FindCoordinator:  handled(0, 3, (*handlers).findCoordinator),
+	kmsg.Metadata:         handled(0, 12, (*handlers).metadata).newFrom(11),
+	kmsg.DescribeCluster:  handled(0, 2, (*handlers).describeCluster).newFrom(0),
+	kmsg.FindCoordinator:  handled(0, 4, (*handlers).findCoordinator).newFrom(4),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.DescribeLogDirs:  handled(0, 4, (*handlers).describeLogDirs),
 	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
@@ -43,7 +44,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.DescribeGroups:   handled(0, 5, (*handlers).describeGroups),
 	kmsg.CreateTopics:     handled(0, 7, (*handlers).createTopics),
 	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
-	kmsg.DeleteTopics:     handled(0, 5, (*handlers).deleteTopics),
+	kmsg.DeleteTopics:     handled(0, 6, (*handlers).deleteTopics).newFrom(6),
 	kmsg.DescribeConfigs:  handled(0, 4, (*handlers).describeConfigs),
 	kmsg.AlterConfigs:     handled(0, 2, (*handlers).alterConfigs),
 	kmsg.DeleteRecords:    handled(0, 2, (*handlers).deleteRecords),

@@ -59,6 +59,9 @@ const (
 	fencedInstanceID                   = 82
 	groupSubscribedToTopic             = 86
 	invalidRecord                      = 87
+	unknownTopicID                     = 100
+	mismatchedEndpointType             = 114
+	unsupportedEndpointType            = 115
 )
 
 // refusal is an error of this package, with the code that the client gets.

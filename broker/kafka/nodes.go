@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"net"
@@ -99,8 +100,9 @@ func (h *handlers) isUp(node string) bool {
 	return node == h.client.Config().NodeName || h.client.Directory().Up(node)
 }
 
-func (h *handlers) brokers() brokers {
-	var members []member
+func (h *handlers) brokers() brokers { return listBrokers(h.members(), h.client.Config().NodeName) }
+
+func (h *handlers) members() (members []member) {
 	for n := range h.client.Directory().View().Nodes() {
 		m := member{name: string(n.ID), rack: n.Rack, address: n.Kafka, up: h.isUp(string(n.ID)), drained: n.Draining}
 		if h.client.Conn().Secure() {
@@ -110,32 +112,58 @@ func (h *handlers) brokers() brokers {
 		}
 		members = append(members, m)
 	}
-	return listBrokers(members, h.client.Config().NodeName)
+	return members
 }
+
+// coordinatorKeysMax bounds the keys that one FindCoordinator resolves, because each repeats a host's name in the answer.
+// Clients ask again for the others.
+const coordinatorKeysMax = 10_000
+
+var errCoordinatorKeys = errors.New("too many keys")
 
 // findCoordinator spreads groups over the nodes that are not drained, by rendezvous hashing. Any node would do, but all
 // must name the same one, because clients start over whenever the answer changes.
 func (h *handlers) findCoordinator(q *kmsg.FindCoordinatorRequest, a *kmsg.FindCoordinatorResponse) {
-	b, err := h.coordinator(q)
-	a.ErrorCode = codeOf(err, coordinatorNotAvailable)
-	a.ErrorMessage = messageOf(err)
-	a.NodeID = b.NodeID
-	a.Host = b.Host
-	a.Port = b.Port
+	const ofGroup = 0
+	brokers := h.brokers()
+	var refused error
+	switch {
+	case q.CoordinatorType != ofGroup:
+		h.client.Warn(errTransactions)
+		refused = errTransactions
+	case len(brokers.list) == 0:
+		refused = errOutOfContact
+	}
+	if q.Version < 4 {
+		c := brokers.answerKey(q.CoordinatorKey, refused)
+		a.ErrorCode = c.ErrorCode
+		a.ErrorMessage = c.ErrorMessage
+		a.NodeID = c.NodeID
+		a.Host = c.Host
+		a.Port = c.Port
+		return
+	}
+	answered := map[string]bool{}
+	for _, key := range q.CoordinatorKeys {
+		if len(answered) == coordinatorKeysMax {
+			refused = errCoordinatorKeys
+		}
+		if !answered[key] {
+			answered[key] = true
+			a.Coordinators = append(a.Coordinators, brokers.answerKey(key, refused))
+		}
+	}
 }
 
-func (h *handlers) coordinator(q *kmsg.FindCoordinatorRequest) (kmsg.MetadataResponseBroker, error) {
-	const ofGroup = 0
-	none := kmsg.MetadataResponseBroker{NodeID: -1, Port: -1}
-	if q.CoordinatorType != ofGroup {
-		h.client.Warn(errTransactions)
-		return none, errTransactions
+func (all brokers) answerKey(key string, refused error) kmsg.FindCoordinatorResponseCoordinator {
+	b := kmsg.MetadataResponseBroker{NodeID: -1, Port: -1}
+	if refused == nil {
+		b = all.coordinator(key)
 	}
-	brokers := h.brokers()
-	if len(brokers.list) == 0 {
-		return none, errOutOfContact
+	return kmsg.FindCoordinatorResponseCoordinator{
+		Key: key, NodeID: b.NodeID, Host: b.Host, Port: b.Port,
+		ErrorCode: codeOf(refused, coordinatorNotAvailable), ErrorMessage: messageOf(refused),
 	}
-	return brokers.coordinator(q.CoordinatorKey), nil
 }
 
 // coordinator needs at least one broker.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -18,28 +19,41 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-type fetchedOffset = kmsg.OffsetFetchResponseTopicPartition
+type (
+	askedGroup    = kmsg.OffsetFetchRequestGroup // without topics, it asks for all
+	fetchedGroup  = kmsg.OffsetFetchResponseGroup
+	fetchedTopic  = kmsg.OffsetFetchResponseGroupTopic
+	fetchedOffset = kmsg.OffsetFetchResponseGroupTopicPartition
+)
 
-// fetchedMetadataBytesMax bounds the metadata in one answer, which may be a thousand times larger than its request.
-// It holds full values for four of the largest topics.
-const fetchedMetadataBytesMax = 16 << 20
+const (
+	// fetchedBytesMax bounds what an answer has beyond the partitions that its request names, which may be a thousand
+	// times larger than the request. It holds full metadata for four of the largest topics.
+	fetchedBytesMax = 16 << 20
+	// fetchedEntryBytes is the memory of a topic or partition in an answer.
+	fetchedEntryBytes = 80
+)
 
-var errFetchedMetadata = refuse(offsetMetadataTooLarge, "the offsets of one request may have %d bytes of metadata: ask for fewer partitions", fetchedMetadataBytesMax)
+var errFetchedMetadata = refuse(offsetMetadataTooLarge, "the offsets of one request may have %d bytes of metadata: ask for fewer partitions", fetchedBytesMax)
 
-// offsetFetch writes the answer. How much metadata it has is known only once the leaders have answered. So the first
-// attempt keeps only a small amount, and counts the rest. If there is more, it reserves that, and asks again.
+// offsetFetch writes the answer. How large that is, is known only once the leaders have answered. So the first attempt
+// keeps only a small amount of metadata, and counts the rest. If there is more, it reserves that, and asks again.
 func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, out *output, correlation int32) error {
 	granted := make(chan struct{}, 1)
 	claim := h.client.Account().ClaimForLists(granted)
 	defer claim.Release()
+	groups := askedGroups(q)
 	for room := admission.TightBytes; ; {
-		metadata := &fetchedMetadata{room: int64(room)}
-		a := h.fetchOffsets(q, metadata)
-		found := int(metadata.bytes.Load())
-		if found <= room || a.ErrorCode != 0 {
+		f := h.newOffsetFetch(room)
+		a := &kmsg.OffsetFetchResponse{Version: q.Version}
+		for _, g := range groups {
+			a.Groups = append(a.Groups, h.fetchOffsets(g, f))
+		}
+		found := int(f.bytes.Load())
+		if found <= room {
 			return cmp.Or(out.answerOffsets(correlation, a, claim), h.followSwitch(a))
 		}
-		room = min(2*found, fetchedMetadataBytesMax) // commits may add some meanwhile
+		room = min(2*found, fetchedBytesMax) // commits may add some meanwhile
 		for !claim.Reserve(nil, room) {
 			select {
 			case <-granted:
@@ -51,55 +65,118 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, out *output, correlat
 	}
 }
 
-// fetchedMetadata counts the metadata of one answer, which keeps those that fit its room.
-type fetchedMetadata struct {
-	bytes atomic.Int64
-	room  int64
+// askedGroups returns each group of a request once, with all that is asked about it.
+func askedGroups(q *kmsg.OffsetFetchRequest) (groups []askedGroup) {
+	if q.Version < 8 {
+		g := askedGroup{Group: q.Group}
+		if q.Topics != nil {
+			g.Topics = make([]kmsg.OffsetFetchRequestGroupTopic, len(q.Topics))
+		}
+		for i, t := range q.Topics {
+			g.Topics[i] = kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions}
+		}
+		return []askedGroup{g}
+	}
+	places := map[string]int{}
+	for _, g := range q.Groups {
+		i, repeated := places[g.Group]
+		switch {
+		case !repeated:
+			places[g.Group] = len(groups)
+			groups = append(groups, g)
+		case g.Topics == nil || groups[i].Topics == nil:
+			groups[i].Topics = nil
+		default:
+			groups[i].Topics = append(groups[i].Topics, g.Topics...)
+		}
+	}
+	return groups
 }
 
-func (h *handlers) fetchOffsets(q *kmsg.OffsetFetchRequest, metadata *fetchedMetadata) *kmsg.OffsetFetchResponse {
-	a := q.ResponseKind().(*kmsg.OffsetFetchResponse)
-	topics := q.Topics
-	all := topics == nil
-	if all {
-		topics = h.allPartitions()
+// offsetFetch is one attempt at an answer. It has what the groups share.
+type offsetFetch struct {
+	leaders       *leaders
+	catchUp       func() error
+	allPartitions func() []kmsg.OffsetFetchRequestGroupTopic
+	deadline      time.Time // for the start of another group
+
+	// bytes counts the metadata, and the entries of all but the first group that has asked for all topics. The answer keeps
+	// what fits the room.
+	bytes     atomic.Int64
+	room      int64
+	listedAll bool // that first group has been answered
+}
+
+func (h *handlers) newOffsetFetch(room int) *offsetFetch {
+	return &offsetFetch{
+		leaders: &leaders{client: h.client}, catchUp: sync.OnceValue(h.client.CatchUp), allPartitions: sync.OnceValue(h.allPartitions),
+		deadline: time.Now().Add(h.client.Config().RequestTimeout), room: int64(room),
 	}
-	leaders := &leaders{client: h.client}
-	catchUp := sync.OnceValue(h.client.CatchUp)
-	invalid := checkGroupID(q.Group)
+}
+
+// fetchOffsets answers for one group. If the earlier ones have used up the answer's time or size, it gets a code at which
+// clients ask again.
+func (h *handlers) fetchOffsets(g askedGroup, f *offsetFetch) fetchedGroup {
+	if time.Now().After(f.deadline) {
+		return fetchedGroup{Group: g.Group, ErrorCode: coordinatorLoadInProgress}
+	}
+	all := g.Topics == nil
+	if all {
+		g.Topics = f.allPartitions()
+	}
+	before := f.bytes.Load()
+	a := h.askLeadersForOffsets(g, f)
+	if f.bytes.Load()-before > fetchedBytesMax {
+		h.client.Warn(errFetchedMetadata, "group", g.Group)
+		failTogether(&a, offsetMetadataTooLarge)
+	}
+	failTogether(&a, coordinatorLoadInProgress)
+	if all {
+		entries := dropPartitionsWithoutOffset(&a)
+		if f.listedAll {
+			f.bytes.Add(int64(entries * fetchedEntryBytes))
+		}
+		f.listedAll = true
+	}
+	switch bytes := f.bytes.Load(); {
+	case a.ErrorCode != 0: // it has kept nothing
+		f.bytes.Store(before)
+	case bytes > fetchedBytesMax:
+		f.bytes.Store(before)
+		return fetchedGroup{Group: g.Group, ErrorCode: coordinatorLoadInProgress}
+	case bytes > f.room: // another attempt follows
+		a.Topics = nil
+	}
+	return a
+}
+
+func (h *handlers) askLeadersForOffsets(g askedGroup, f *offsetFetch) fetchedGroup {
+	invalid := checkGroupID(g.Group)
+	a := fetchedGroup{Group: g.Group, ErrorCode: codeOf(invalid, invalidGroupID)}
 	noMetadata := new("")
 	var tasks []func()
-	for _, t := range topics {
+	for _, t := range g.Topics {
 		answers := make([]fetchedOffset, len(t.Partitions))
-		a.Topics = append(a.Topics, kmsg.OffsetFetchResponseTopic{Topic: t.Topic, Partitions: answers})
+		a.Topics = append(a.Topics, fetchedTopic{Topic: t.Topic, Partitions: answers})
 		for i, partition := range t.Partitions {
 			p := &answers[i]
 			*p = fetchedOffset{Partition: partition, Offset: noOffset, LeaderEpoch: -1, Metadata: noMetadata}
-			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: partition}, catchUp)
+			stream, err := h.surelyToRead(topicPartition{topic: t.Topic, partition: partition}, f.catchUp)
 			switch err = cmp.Or(invalid, err); {
 			case err == nil:
-				tasks = append(tasks, func() { h.fetchOffset(leaders, stream, q.Group, p, metadata) })
+				tasks = append(tasks, func() { h.fetchOffset(stream, g.Group, p, f) })
 			case !errors.Is(err, errUnknownTopic): // as on Kafka, an unknown partition just has no offset
 				p.ErrorCode = codeOf(err, coordinatorLoadInProgress)
 			}
 		}
 	}
 	runAll(tasks)
-	a.ErrorCode = codeOf(invalid, invalidGroupID)
-	if metadata.bytes.Load() > fetchedMetadataBytesMax {
-		h.client.Warn(errFetchedMetadata, "group", q.Group)
-		failTogether(a, offsetMetadataTooLarge)
-	}
-	failTogether(a, coordinatorLoadInProgress)
-	if all {
-		dropPartitionsWithoutOffset(a)
-	}
 	return a
 }
 
-func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
+func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestGroupTopic) {
 	for _, name := range h.topics.all() {
-		asked := kmsg.OffsetFetchRequestTopic{Topic: name}
+		asked := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
 		t, _ := h.topics.find(name) // one that has just been deleted has no streams
 		for i, stream := range t.Streams {
 			if h.client.May(catalog.Read, stream) { // the client has not asked for the others, so they are no refusal to log
@@ -111,9 +188,9 @@ func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestTopic) {
 	return list
 }
 
-func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group string, p *fetchedOffset, all *fetchedMetadata) {
+func (h *handlers) fetchOffset(stream *catalog.Stream, group string, p *fetchedOffset, f *offsetFetch) {
 	var metadata string
-	err := leaders.ask(stream, func(leader *route.Target) (err error) {
+	err := f.leaders.ask(stream, func(leader *route.Target) (err error) {
 		p.Offset, metadata, err = h.position(leader, group)
 		return err
 	})
@@ -121,7 +198,7 @@ func (h *handlers) fetchOffset(leaders *leaders, stream *catalog.Stream, group s
 	metadata = asJavaText(metadata)
 	switch {
 	case metadata == "" || h.config.PacedCommits: // paced commits don't replace it, so it may be outdated
-	case all.bytes.Add(int64(len(metadata))) > all.room:
+	case f.bytes.Add(int64(len(metadata))) > f.room:
 		p.ErrorCode = offsetMetadataTooLarge
 	default:
 		p.Metadata = &metadata
@@ -157,10 +234,10 @@ func (h *handlers) position(leader *route.Target, group string) (offset int64, m
 	return int64(next), committed.Metadata, nil
 }
 
-// failTogether spreads a partition's failure to the whole answer. Some clients read only its code, and others only the
+// failTogether spreads a partition's failure to its whole group. Some clients read only its code, and others only the
 // partitions' codes. Either would take a bare -1 for "no offset".
-func failTogether(a *kmsg.OffsetFetchResponse, code int16) {
-	hasFailed := func(t kmsg.OffsetFetchResponseTopic) bool {
+func failTogether(a *fetchedGroup, code int16) {
+	hasFailed := func(t fetchedTopic) bool {
 		return slices.ContainsFunc(t.Partitions, func(p fetchedOffset) bool { return p.ErrorCode == code })
 	}
 	if !slices.ContainsFunc(a.Topics, hasFailed) {
@@ -177,9 +254,16 @@ func failTogether(a *kmsg.OffsetFetchResponse, code int16) {
 	}
 }
 
-func dropPartitionsWithoutOffset(a *kmsg.OffsetFetchResponse) {
-	for i, t := range a.Topics {
-		a.Topics[i].Partitions = slices.DeleteFunc(t.Partitions, func(p fetchedOffset) bool { return p.Offset == noOffset })
+// dropPartitionsWithoutOffset frees their memory too. It returns how many topics and partitions are left.
+func dropPartitionsWithoutOffset(a *fetchedGroup) (entries int) {
+	var kept []fetchedTopic
+	for _, t := range a.Topics {
+		t.Partitions = slices.Clone(slices.DeleteFunc(t.Partitions, func(p fetchedOffset) bool { return p.Offset == noOffset }))
+		if len(t.Partitions) > 0 {
+			kept = append(kept, t)
+			entries += 1 + len(t.Partitions)
+		}
 	}
-	a.Topics = slices.DeleteFunc(a.Topics, func(t kmsg.OffsetFetchResponseTopic) bool { return len(t.Partitions) == 0 })
+	a.Topics = kept
+	return entries
 }

@@ -29,23 +29,46 @@ func (o *output) answerOffsets(correlation int32, a *kmsg.OffsetFetchResponse, c
 	})
 }
 
-// encodeOffsets calls flush after each piece, and at the end.
+// encodeOffsets calls flush after each piece, and at the end. It reads a.Groups in all versions. Those before 8 have one
+// group, without a length, a name and tags.
 //
-//	from version 3: throttle i32 │ topics: name │ partitions:
-//	    number i32 │ offset i64 │ from version 5: leader epoch i32 │ metadata │ error i16
-//	from version 2: error i16
+//	from version 3: throttle i32 │ groups: name │ topics │ from version 2: error i16
+//	topics: name │ partitions: number i32 │ offset i64 │ from version 5: leader epoch i32 │ metadata │ error i16
 func encodeOffsets(e *encoder, a *kmsg.OffsetFetchResponse, flush func() error) error {
 	if a.Version >= 3 {
 		e.int32(0)
 	}
-	e.length(len(a.Topics))
-	for _, t := range a.Topics {
+	listsGroups := a.Version >= 8
+	if listsGroups {
+		e.length(len(a.Groups))
+	}
+	for _, g := range a.Groups {
+		if listsGroups {
+			e.text(g.Group)
+		}
+		if err := encodeFetchedTopics(e, g.Topics, a.Version, flush); err != nil {
+			return err
+		}
+		if a.Version >= 2 {
+			e.int16(g.ErrorCode)
+		}
+		if listsGroups {
+			e.tags()
+		}
+	}
+	e.tags()
+	return flush()
+}
+
+func encodeFetchedTopics(e *encoder, topics []fetchedTopic, version int16, flush func() error) error {
+	e.length(len(topics))
+	for _, t := range topics {
 		e.text(t.Topic)
 		e.length(len(t.Partitions))
 		for _, p := range t.Partitions {
 			e.int32(p.Partition)
 			e.int64(p.Offset)
-			if a.Version >= 5 {
+			if version >= 5 {
 				e.int32(p.LeaderEpoch)
 			}
 			e.text(*p.Metadata)
@@ -60,9 +83,5 @@ func encodeOffsets(e *encoder, a *kmsg.OffsetFetchResponse, flush func() error) 
 		}
 		e.tags()
 	}
-	if a.Version >= 2 {
-		e.int16(a.ErrorCode)
-	}
-	e.tags()
-	return flush()
+	return nil
 }

@@ -11,9 +11,14 @@ import (
 
 func TestEncodeOffsets_agreesWithKmsg(t *testing.T) {
 	partition := fetchedOffset{Partition: 1, Offset: 2, LeaderEpoch: 3, Metadata: new(strings.Repeat("m", 4096)), ErrorCode: 4}
-	topics := []kmsg.OffsetFetchResponseTopic{{Topic: "empty"}, {Topic: "orders", Partitions: slices.Repeat([]fetchedOffset{partition}, 20)}}
+	topics := []fetchedTopic{{Topic: "empty"}, {Topic: "orders", Partitions: slices.Repeat([]fetchedOffset{partition}, 20)}}
+	oldPartitions := slices.Repeat([]kmsg.OffsetFetchResponseTopicPartition{kmsg.OffsetFetchResponseTopicPartition(partition)}, 20)
+	oldTopics := []kmsg.OffsetFetchResponseTopic{{Topic: "empty"}, {Topic: "orders", Partitions: oldPartitions}}
 	for version := calls[kmsg.OffsetFetch].oldest; version <= calls[kmsg.OffsetFetch].newest; version++ {
-		a := &kmsg.OffsetFetchResponse{Version: version, Topics: topics, ErrorCode: 5}
+		a := &kmsg.OffsetFetchResponse{Version: version, Topics: oldTopics, ErrorCode: 5, Groups: []fetchedGroup{{Group: "a", Topics: topics, ErrorCode: 5}}}
+		if version >= 8 {
+			a.Groups = append(a.Groups, fetchedGroup{Group: "b", ErrorCode: 6})
+		}
 		e := &encoder{flexible: a.IsFlexible()}
 		var pieces [][]byte
 		err := encodeOffsets(e, a, func() error {

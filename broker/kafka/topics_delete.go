@@ -9,12 +9,26 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
+// An id is a hash of the name, so it can't tell a recreated topic from the one that the client means. The code is not that
+// of an unknown id, which tools take for "already deleted".
+var errDeletesByID = refuse(invalidRequest, "Millrace deletes a topic only by its name")
+
 func (h *handlers) deleteTopics(q *kmsg.DeleteTopicsRequest, a *kmsg.DeleteTopicsResponse) {
 	catchUp := sync.OnceValue(h.client.CatchUp)
-	for _, name := range q.TopicNames {
-		err := h.deleteTopic(name, catchUp)
-		h.sendAwayAfter(name, err)
-		a.Topics = append(a.Topics, kmsg.DeleteTopicsResponseTopic{Topic: &name, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)})
+	for _, name := range q.TopicNames { // until version 5
+		q.Topics = append(q.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &name})
+	}
+	for _, t := range q.Topics {
+		err := errDeletesByID
+		if t.Topic != nil && t.TopicID == noTopicID {
+			err = h.deleteTopic(*t.Topic, catchUp)
+			h.sendAwayAfter(*t.Topic, err)
+		}
+		answer := kmsg.DeleteTopicsResponseTopic{Topic: t.Topic, TopicID: t.TopicID, ErrorCode: changeCode(err), ErrorMessage: messageOf(err)}
+		if err == nil {
+			answer.TopicID = topicID(*t.Topic)
+		}
+		a.Topics = append(a.Topics, answer)
 	}
 }
 
