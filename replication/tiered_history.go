@@ -14,7 +14,7 @@ import (
 // start by the local limits, and adds the messages before it to stats, restore points and reports. Followers
 // and the protocol see only a log start that moves.
 
-// History is a stream's messages in a bucket. Only Search, Locate and FindTimeSpan may wait.
+// History is a stream's messages in a bucket. Only Search, Locate and the searches by time may wait.
 type History interface {
 	segstore.History
 	// Saved returns false if the stream is not saved.

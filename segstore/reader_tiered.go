@@ -15,7 +15,7 @@ import (
 //	Log.Attach:         History's Cursor ─────────┤ log ──────────▶
 //	NewReader, Through: a Cursor alone ───────────────────────────▶
 
-// History has the committed chunks that precede a log's start. Only FindTimeSpan may wait.
+// History has the committed chunks that precede a log's start. Only FindTimeSpan and HighestTime may wait.
 type History interface {
 	// First returns the offset at which the stream begins. A Reader skips what lies below it.
 	First() chunk.Offset
@@ -25,6 +25,8 @@ type History interface {
 	Open() Cursor
 	// FindTimeSpan returns the first span between two offsets that may have a record whose own timestamp reaches a time.
 	FindTimeSpan(ctx context.Context, from, below chunk.Offset, t chunk.Timestamp) (_ TimeSpan, found bool, _ error)
+	// HighestTime returns the highest time for which FindTimeSpan finds a span between two offsets.
+	HighestTime(ctx context.Context, from, below chunk.Offset) (chunk.Timestamp, error)
 }
 
 // Cursor supplies one Reader with committed user chunks. One goroutine at a time uses it.

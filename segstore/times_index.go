@@ -93,6 +93,35 @@ func (x *timeIndex) look(base chunk.Offset, spans []segfile.TimeSpan, from chunk
 	return step
 }
 
+// highestTime returns the highest time of the known spans with offsets of a range. If the file of a complete index has
+// become unusable, it returns that of the whole segment, and a search for that time builds the file again.
+func (s *segment) highestTime(from, until chunk.Offset) chunk.Timestamp {
+	x := &s.times
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	whole := x.highest.Load()
+	sum := s.summary.Load() // after whole, which is nil until this is set
+	if whole != nil && from <= s.base && sum.NextOffset <= until {
+		return *whole
+	}
+	spans, loaded := s.loadTimes(sum)
+	if !loaded {
+		spans = x.spans
+	}
+	highest := recordtime.None
+	covered := s.base
+	for _, span := range spans {
+		if span.Next > from && covered < until {
+			highest = max(highest, span.Highest)
+		}
+		covered = span.Next
+	}
+	if whole != nil && covered < min(until, sum.NextOffset) {
+		return *whole
+	}
+	return highest
+}
+
 func (x *timeIndex) finish(spans []segfile.TimeSpan) {
 	highest := recordtime.None
 	for _, span := range spans {

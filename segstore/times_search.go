@@ -27,8 +27,11 @@ type TimeSpan struct {
 // are committed, and the search need not go beyond them.
 type TimeQuery struct {
 	From, Until chunk.Offset
-	Time        chunk.Timestamp
+	Time        chunk.Timestamp // or AtHighestTime
 }
+
+// AtHighestTime asks for the first of the records with the highest timestamp.
+const AtHighestTime = recordtime.None
 
 const (
 	// timeReadsMax bounds the spans that a node reads at once from its disk, and again from the bucket. Each takes
@@ -77,11 +80,14 @@ type timeSearch struct {
 //
 // Errors: those of ctx, and of Reader.Next.
 func (l *Log) FindTime(ctx context.Context, q TimeQuery, commit chunk.LSN) (_ recordtime.Record, found bool, _ error) {
+	if q.Time == AtHighestTime {
+		return l.findHighestTime(ctx, q, commit)
+	}
 	s := &timeSearch{TimeQuery: q, log: l, commit: commit}
 	for estimates := 0; s.match == nil && s.From < s.Until; {
 		span, err := s.nextSpan(ctx)
 		if err == nil {
-			err = s.scan(ctx, span)
+			err = s.scan(ctx, span, func(c *chunk.Content) { s.findIn(c, span.Estimated) })
 		}
 		if err != nil {
 			return recordtime.Record{}, false, l.folder.wrap("search by time", err)
@@ -158,8 +164,8 @@ func (s *timeSearch) spanIn(ctx context.Context, segment *segment, from chunk.Of
 	}
 }
 
-// scan reads a span up to its first match, and moves From to its end.
-func (s *timeSearch) scan(ctx context.Context, span TimeSpan) error {
+// scan shows a span's chunks to visit until there is a match, and moves From to its end.
+func (s *timeSearch) scan(ctx context.Context, span TimeSpan, visit func(*chunk.Content)) error {
 	s.From = max(s.From, span.From)
 	end := min(span.Next, s.Until)
 	if s.From >= end {
@@ -179,7 +185,7 @@ func (s *timeSearch) scan(ctx context.Context, span TimeSpan) error {
 		r.VerifyAll()
 		r.KeepPacked()
 		for s.match == nil && s.From < end {
-			if err := cmp.Or(ctx.Err(), s.scanChunk(r, span.Estimated)); err != nil {
+			if err := cmp.Or(ctx.Err(), s.scanChunk(r, visit)); err != nil {
 				return err
 			}
 		}
@@ -187,7 +193,7 @@ func (s *timeSearch) scan(ctx context.Context, span TimeSpan) error {
 	})
 }
 
-func (s *timeSearch) scanChunk(r *Reader, estimated bool) error {
+func (s *timeSearch) scanChunk(r *Reader, visit func(*chunk.Content)) error {
 	v, ok, err := r.Next(s.commit)
 	switch {
 	case err != nil:
@@ -200,12 +206,16 @@ func (s *timeSearch) scanChunk(r *Reader, estimated bool) error {
 	}
 	defer v.Release()
 	content := chunk.ContentOf(&v.Header, v.Head, v.Data)
-	if record, found := s.times.Find(&content, s.From, s.Time); found {
+	visit(&content)
+	s.From = max(s.From, content.Next())
+	return nil
+}
+
+func (s *timeSearch) findIn(content *chunk.Content, estimated bool) {
+	if record, found := s.times.Find(content, s.From, s.Time); found {
 		s.match = &record
 	}
 	if estimated && s.byStoring == nil && content.Timestamp >= s.Time {
 		s.byStoring = &recordtime.Record{Offset: max(s.From, content.BaseOffset), Time: content.Timestamp}
 	}
-	s.From = max(s.From, content.Next())
-	return nil
 }

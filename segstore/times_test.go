@@ -72,6 +72,21 @@ func (k *timedLog) wantFound(from chunk.Offset, at chunk.Timestamp) {
 	}
 }
 
+// wantHighest compares a search for the highest time with a walk over all records.
+func (k *timedLog) wantHighest(from, until chunk.Offset) {
+	k.t.Helper()
+	var want *recordtime.Record
+	for _, r := range k.records {
+		if from <= r.Offset && r.Offset < until && (want == nil || r.Time > want.Time) {
+			want = &r
+		}
+	}
+	got, found, err := k.log.FindTime(context.Background(), TimeQuery{From: from, Until: until, Time: AtHighestTime}, k.log.Tail().LSN)
+	if err != nil || found != (want != nil) || found && got != *want {
+		k.t.Fatalf("the highest from offset %d until %d is %+v, %v, %v; want %+v", from, until, got, found, err, want)
+	}
+}
+
 func (k *timedLog) keep(wanted func(recordtime.Record) bool) {
 	k.records = slices.DeleteFunc(k.records, func(r recordtime.Record) bool { return !wanted(r) })
 }
@@ -122,6 +137,8 @@ func TestFindTime_seeds(t *testing.T) {
 			}
 			if random.IntN(2) == 0 {
 				k.wantFound(chunk.Offset(random.Uint64N(uint64(k.log.Next())+1)), draw()-chunk.Timestamp(random.IntN(500)))
+			} else if random.IntN(3) == 0 {
+				k.wantHighest(chunk.Offset(random.Uint64N(uint64(k.log.Next())+1)), k.log.Next())
 			}
 		}
 		k.wantFound(0, math.MaxInt64)
@@ -151,6 +168,8 @@ func (k *timedLog) wantAllFound() {
 		for at := chunk.Timestamp(5); at < 50; at += 10 {
 			k.wantFound(from, at)
 		}
+		k.wantHighest(from, k.log.Next())
+		k.wantHighest(0, from)
 	}
 }
 
@@ -183,6 +202,7 @@ func TestFindTime_trustsNoBadFile(t *testing.T) {
 	} {
 		k.edit(file, func([]byte) []byte { return content })
 		k.restart()
+		k.wantHighest(0, 3)
 		k.wantAllFound()
 		if rebuilt, _ := vfs.ReadFile(k.fs, k.log.folder.file(file)); !bytes.Equal(rebuilt, good) {
 			t.Errorf("%s: the file is not rebuilt", name)
@@ -203,8 +223,10 @@ func TestFindTime_reportsDamage(t *testing.T) {
 	k.restart()
 	k.wantFound(0, 10)
 	k.wantFound(2, 15)
-	if record, _, err := k.find(t.Context(), 0, 15); !errors.Is(err, ErrDamaged) {
-		t.Errorf("found %+v, %v", record, err)
+	for _, at := range []chunk.Timestamp{15, AtHighestTime} {
+		if record, _, err := k.find(t.Context(), 0, at); !errors.Is(err, ErrDamaged) {
+			t.Errorf("at %d, found %+v, %v", at, record, err)
+		}
 	}
 	if files := k.timeFiles(); len(files) > 0 {
 		t.Errorf("the damaged segment has %v", files)
@@ -242,6 +264,11 @@ func TestIndexTimes_leavesASearchOneSpanToRead(t *testing.T) {
 		k.wantFound(0, 190)
 		if read := counter.bytes.Load(); read > 2*timeSpanBytes {
 			t.Errorf("a search has read %d bytes", read)
+		}
+		counter.bytes.Store(0)
+		k.wantHighest(5, k.log.Next())
+		if read := counter.bytes.Load(); read > 2*timeSpanBytes {
+			t.Errorf("a search for the highest time has read %d bytes", read)
 		}
 	})
 }
@@ -297,6 +324,29 @@ func (s *savedChunks) FindTimeSpan(_ context.Context, from, below chunk.Offset, 
 	return TimeSpan{}, false, nil
 }
 
+func (s *savedChunks) HighestTime(_ context.Context, from, below chunk.Offset) (chunk.Timestamp, error) {
+	highest := recordtime.None
+	for _, b := range s.chunks {
+		if h, _ := chunk.Decode(testIncarnation, b); h.Next() > from && h.Start() < below {
+			highest = max(highest, h.Timestamp)
+		}
+	}
+	return highest, nil
+}
+
+// The index of a span also counts its deleted records, and those that are not committed yet.
+func TestFindTime_highestIgnoresRecordsOutsideItsRange(t *testing.T) {
+	t.Parallel()
+	k := newTimedLog(t)
+	k.write(timeSpanBytes/4, 90, 20)
+	k.write(timeSpanBytes/4, 10, 30)
+	k.write(10, 30, 25)
+	k.write(10, 80)
+	for from := range k.log.Next() {
+		k.wantHighest(from, 6)
+	}
+}
+
 func TestFindTime_inAHistoryWithEstimates(t *testing.T) {
 	t.Parallel()
 	k := newTimedLog(t)
@@ -311,6 +361,8 @@ func TestFindTime_inAHistoryWithEstimates(t *testing.T) {
 	k.wantFound(0, 3)
 	k.wantFound(5, 7)
 	k.wantFound(0, testTime+1000)
+	k.wantHighest(0, k.log.Next())
+	k.wantHighest(4, 7)
 	first, _ := chunk.Decode(testIncarnation, saved.chunks[0])
 	if got, _, err := k.find(t.Context(), 0, 6); err != nil || got != (recordtime.Record{Time: first.Timestamp}) {
 		t.Errorf("after three parts without a match, found %+v, %v", got, err)

@@ -35,7 +35,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.FindCoordinator:  handled(0, 4, (*handlers).findCoordinator).newFrom(4),
 	kmsg.InitProducerID:   handled(0, 4, (*handlers).initProducerID),
 	kmsg.DescribeLogDirs:  handled(0, 4, (*handlers).describeLogDirs),
-	kmsg.ListOffsets:      handled(1, 6, (*handlers).listOffsets),
+	kmsg.ListOffsets:      handled(1, 7, (*handlers).listOffsets).newFrom(7),
 	kmsg.OffsetDelete:     handled(0, 0, (*handlers).offsetDelete),
 	kmsg.DeleteGroups:     handled(0, 2, (*handlers).deleteGroups),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),

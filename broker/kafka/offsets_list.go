@@ -15,6 +15,9 @@ const (
 	earliest = -2
 )
 
+// highestTime stands for the record with the highest timestamp, from version 7 of ListOffsets on.
+const highestTime = -3
+
 // noOffset is the answer for a group without a stored offset, and for a time after the last record.
 const noOffset = -1
 
@@ -28,7 +31,10 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 			p := &answers[i]
 			*p = kmsg.ListOffsetsResponseTopicPartition{Partition: asked.Partition, Offset: noOffset, Timestamp: -1, LeaderEpoch: -1}
 			stream, err := h.topics.toRead(topicPartition{topic: t.Topic, partition: asked.Partition})
-			if err == nil && asked.Timestamp == latest && h.hidesEnd(stream) {
+			if err == nil {
+				err = checkListedTime(asked.Timestamp, q.Version)
+			}
+			if nearEnd := asked.Timestamp == latest || asked.Timestamp == highestTime; err == nil && nearEnd && h.hidesEnd(stream) {
 				h.refusedForSite = true
 				h.client.Warn(errSwitched, "stream", stream.Name, "call", "ListOffsets")
 				err = errSwitched
@@ -44,6 +50,17 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 	runAll(tasks)
 }
 
+func checkListedTime(timestamp int64, version int16) error {
+	lowest := int64(earliest)
+	if version >= 7 {
+		lowest = highestTime
+	}
+	if timestamp < lowest {
+		return refuse(unsupportedVersion, "the time %d needs a later version of ListOffsets", timestamp)
+	}
+	return nil
+}
+
 // findOffset fills in p, unless it fails.
 func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.ListOffsetsResponseTopicPartition) error {
 	first, end, err := confirmedRange(leader)
@@ -53,8 +70,6 @@ func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.Lis
 	case timestamp == latest:
 		p.Offset = int64(end)
 		return nil
-	case timestamp < earliest:
-		return refuse(unsupportedVersion, "the time %d needs a later version of ListOffsets", timestamp)
 	}
 	if first, err = visibleFirst(leader, first, end); err != nil {
 		return err
@@ -63,7 +78,11 @@ func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.Lis
 		p.Offset = int64(first)
 		return nil
 	}
-	record, found, err := search(h.client, leader, segstore.TimeQuery{From: first, Until: end, Time: chunk.Timestamp(timestamp)})
+	q := segstore.TimeQuery{From: first, Until: end, Time: chunk.Timestamp(timestamp)}
+	if timestamp == highestTime {
+		q.Time = segstore.AtHighestTime
+	}
+	record, found, err := search(h.client, leader, q)
 	if found && err == nil {
 		p.Offset = int64(record.Offset)
 		p.Timestamp = int64(record.Time)

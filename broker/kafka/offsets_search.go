@@ -24,6 +24,13 @@ func search(c *broker.Client, leader *route.Target, q segstore.TimeQuery) (_ rec
 }
 
 func searchByStoring(c *broker.Client, leader *route.Target, q segstore.TimeQuery) (none recordtime.Record, found bool, _ error) {
+	if q.Time == segstore.AtHighestTime && q.From < q.Until { // the times of storing never fall
+		last, err := readHeader(c, leader.Stream, q.Until-1)
+		if err != nil {
+			return none, false, err
+		}
+		q.Time = last.Timestamp
+	}
 	offset, err := leader.Resolve(segstore.Spec{Kind: segstore.AtTimestamp, Timestamp: q.Time})
 	if offset = max(offset, q.From); err != nil || offset >= q.Until {
 		return none, false, err

@@ -3,11 +3,13 @@ package history
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync"
 
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/recordtime"
@@ -46,6 +48,17 @@ func (p *timePages) skip(l label, from chunk.Offset, t chunk.Timestamp) chunk.Of
 	return from
 }
 
+// at returns a page with an offset.
+func (p *timePages) at(l label, o chunk.Offset) (_ timePage, known bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	i := slices.IndexFunc(p.pages, func(page timePage) bool { return page.holds(o) })
+	if i < 0 || p.label != l {
+		return timePage{}, false
+	}
+	return p.pages[i], true
+}
+
 func (p timePage) holds(o chunk.Offset) bool { return p.from <= o && o < p.next }
 
 // add remembers a page unless a known one has its start, and forgets those before the stream's first offset.
@@ -70,35 +83,73 @@ func (h *Stream) FindTimeSpan(ctx context.Context, from, below chunk.Offset, t c
 	s := h.known()
 	l := labelOf(s)
 	for from = h.times.skip(l, from, t); from < below; from = h.times.skip(l, from, t) {
-		folder, err := h.service.folder(s)
-		var parts []timedPart
-		var more bool
-		if err == nil {
-			parts, more, err = h.service.cache.listPage(ctx, folder, l, from, below)
-		}
+		older, span, err := h.searchPage(ctx, s, from, below, t)
 		if err != nil {
-			return segstore.TimeSpan{}, false, fmt.Errorf("%w: %w", segstore.ErrHistory, err)
+			return segstore.TimeSpan{}, false, err
 		}
-		page := timePage{from: from, highest: recordtime.None}
-		for _, p := range parts {
-			switch {
-			case p.First > from:
-				return segstore.TimeSpan{From: from, Next: min(p.First, below)}, true, nil
-			case p.highest >= t:
-				return segstore.TimeSpan{From: from, Next: min(p.Next, below), Estimated: !p.noted}, true, nil
-			case p.Next >= below:
-				return segstore.TimeSpan{}, false, nil
-			}
-			from = p.Next
-			page.highest = max(page.highest, p.highest)
+		if span != nil {
+			return *span, true, nil
 		}
-		if !more || len(parts) == 0 {
-			return segstore.TimeSpan{From: from, Next: below}, true, nil
-		}
-		page.next = from
-		h.times.add(l, s.Stored.First, page)
+		from = older.next
 	}
 	return segstore.TimeSpan{}, false, nil
+}
+
+// HighestTime implements segstore.History. It lists only the pages that are unknown, or partly outside the offsets.
+func (h *Stream) HighestTime(ctx context.Context, from, below chunk.Offset) (chunk.Timestamp, error) {
+	const anyTime = math.MaxInt64
+	s := h.known()
+	highest := recordtime.None
+	for from < below {
+		page, known := h.times.at(labelOf(s), from)
+		if !known || page.from < from || page.next > below {
+			end := below
+			if known { // so that the next known page is met at its start
+				end = min(below, page.next)
+			}
+			var missing *segstore.TimeSpan
+			var err error
+			if page, missing, err = h.searchPage(ctx, s, from, end, anyTime); err != nil || missing != nil {
+				return anyTime, err
+			}
+		}
+		highest = max(highest, page.highest)
+		from = page.next
+	}
+	return highest, nil
+}
+
+// searchPage makes one list request. It returns the first span that may reach a time, or else the parts that it has passed.
+func (h *Stream) searchPage(ctx context.Context, s *catalog.Stream, from, below chunk.Offset, t chunk.Timestamp) (older timePage, _ *segstore.TimeSpan, _ error) {
+	l := labelOf(s)
+	folder, err := h.service.folder(s)
+	var parts []timedPart
+	var more bool
+	if err == nil {
+		parts, more, err = h.service.cache.listPage(ctx, folder, l, from, below)
+	}
+	if err != nil {
+		return older, nil, fmt.Errorf("%w: %w", segstore.ErrHistory, err)
+	}
+	older = timePage{from: from, next: from, highest: recordtime.None}
+	for _, p := range parts {
+		switch {
+		case p.First > older.next:
+			return older, &segstore.TimeSpan{From: older.next, Next: min(p.First, below)}, nil
+		case p.highest >= t:
+			return older, &segstore.TimeSpan{From: older.next, Next: min(p.Next, below), Estimated: !p.noted}, nil
+		}
+		older.next = p.Next
+		older.highest = max(older.highest, p.highest)
+		if p.Next >= below {
+			return older, nil, nil
+		}
+	}
+	if !more || len(parts) == 0 {
+		return older, &segstore.TimeSpan{From: older.next, Next: below}, nil
+	}
+	h.times.add(l, s.Stored.First, older)
+	return older, nil, nil
 }
 
 // timedPart is a part with the highest timestamp of its records. Unless that is noted, it is the part's Time.

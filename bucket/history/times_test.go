@@ -1,6 +1,7 @@
 package history
 
 import (
+	"math"
 	"testing"
 
 	"github.com/millrace/millrace/bucket/layout"
@@ -27,6 +28,13 @@ func (w *world) wantSpan(from, below chunk.Offset, at chunk.Timestamp, want segs
 	}
 }
 
+func (w *world) wantHighest(from, below chunk.Offset, want chunk.Timestamp) {
+	w.Helper()
+	if got, err := w.history.HighestTime(w.Context(), from, below); err != nil || got != want {
+		w.Errorf("the highest time from %d below %d is %d, %v; want %d", from, below, got, err, want)
+	}
+}
+
 func TestFindTimeSpan(t *testing.T) {
 	inWorld(t, 1<<20, func(w *world) {
 		w.putKey(0, 10, 1, 500)
@@ -42,6 +50,10 @@ func TestFindTimeSpan(t *testing.T) {
 		w.wantSpan(0, 45, 3001, segstore.TimeSpan{})
 		w.wantSpan(0, 60, 3001, segstore.TimeSpan{From: 45, Next: 50}) // the part is missing
 		w.wantSpan(50, 70, 4001, segstore.TimeSpan{From: 60, Next: 70})
+		w.wantHighest(0, 10, 500)
+		w.wantHighest(0, 45, 3000)
+		w.wantHighest(20, 45, 1000)
+		w.wantHighest(0, 60, math.MaxInt64)
 	})
 }
 
@@ -64,5 +76,12 @@ func TestFindTimeSpan_listsALongHistoryOnce(t *testing.T) {
 			t.Errorf("two searches have made %d requests", lists)
 		}
 		w.wantSpan(early+1, parts, 4900, segstore.TimeSpan{From: 2900, Next: 2901})
+		before = w.requests()
+		w.wantHighest(7, parts, 2000+parts-1)
+		if lists := w.requests() - before; lists != 4 {
+			t.Errorf("the highest time has taken %d requests", lists)
+		}
+		w.wantHighest(0, 2500, 5000)
+		w.wantHighest(early+1, 2500, 2000+2499)
 	})
 }

@@ -23,6 +23,17 @@ type Record struct {
 	Time   chunk.Timestamp
 }
 
+// NoRecord is what every record beats.
+var NoRecord = Record{Offset: math.MaxUint64, Time: None}
+
+// Beats reports whether a record has a higher timestamp than another, or the same one and comes first.
+func (r Record) Beats(other Record) bool {
+	if r.Time == other.Time {
+		return r.Offset < other.Offset
+	}
+	return r.Time > other.Time
+}
+
 // Reader keeps the decompressors for sub-batches. The zero value is ready.
 type Reader struct{ unpacker compress.Unpacker }
 
@@ -56,6 +67,23 @@ func (r *Reader) Find(c *chunk.Content, from chunk.Offset, t chunk.Timestamp) (f
 		})
 	}
 	return first, found
+}
+
+// FindHighest returns the record from an offset on that beats all others and best, or else best.
+func (r *Reader) FindHighest(c *chunk.Content, from chunk.Offset, best Record) Record {
+	for entries := c.Walk(); entries.Next(); {
+		e := entries.Entry()
+		older := e.Packed && !(Record{Offset: e.Offset, Time: chunk.Timestamp(kafka.HighestTimeOf(&e))}).Beats(best)
+		if older || e.Offset+chunk.Offset(e.Records) <= from {
+			continue
+		}
+		r.each(&e, c.Timestamp, func(record Record) {
+			if record.Offset >= from && record.Beats(best) {
+				best = record
+			}
+		})
+	}
+	return best
 }
 
 // each visits an entry's records. Those that can't be unpacked have the time of storing, so that a search does not hide
