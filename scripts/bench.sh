@@ -24,6 +24,9 @@
 #   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
 #   rebalance MEMBERS (50) Kafka members on PARTITIONS (500) beside Kafka: all but one settle, and the last joins;
 #             RUN=Millrace, Kafka or /eager takes a part
+#   join      the last of MEMBERS (100) Kafka members on PARTITIONS (1000) joins and leaves, ROUNDS (7) times, beside Kafka;
+#             RUN=Millrace, Kafka, /consumer or /cooperative takes a part
+#   crowd     MEMBERS (3000) Kafka members join at once and then idle, beside Kafka; RUN as for join
 #   assignments  the metadata's files, and the time to create a stream, during ROUNDS (1000) rebalances of 500 kB
 #   client    the Go client's cost for a message
 #   service   publishing, ConsumeBatch and Relay beside the last release's client in ROUNDS (5), and on PARTITIONS (48);
@@ -201,10 +204,16 @@ bench_group() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestGroupPause$' -count 1 -v -args -group-rounds "${ROUNDS:-6}"
 }
 
-bench_rebalance() {
-  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -run "^TestRebalance\$/${RUN:-}" -count 1 -timeout 0 -v \
-    -args -out "$PWD/build/bench-rebalance" -members "${MEMBERS:-50}" -partitions "${PARTITIONS:-500}"
+kafka_group() { # test members flags…
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go -C integration/peers test -run "^$1\$/${RUN:-}" -count 1 -timeout 0 -v \
+    -args -out "$PWD/build/bench-rebalance" -members "${MEMBERS:-$2}" "${@:3}"
 }
+
+bench_rebalance() { kafka_group TestRebalance 50 -partitions "${PARTITIONS:-500}"; }
+
+bench_join() { kafka_group TestJoin 100 -partitions "${PARTITIONS:-1000}" -rounds "${ROUNDS:-7}"; }
+
+bench_crowd() { RUN=/${RUN:-} kafka_group TestCrowd 3000; } # the first level of its subtests is the shape of the groups
 
 bench_assignments() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestAssignments$' -count 1 -timeout 0 -v -args -assignments "${ROUNDS:-1000}"

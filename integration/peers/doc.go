@@ -7,6 +7,7 @@
 //
 // `make bench OF=kafka` runs it with the rows of kafkaport_rows_test.go, which measure the Kafka port.
 // `make bench OF=rebalance` runs TestRebalance, which measures a large Kafka group on Millrace and on Kafka.
+// OF=join and OF=crowd run TestJoin and TestCrowd, which do so for one more member and for thousands at once.
 //
 // The package is a module of its own, which keeps their clients out of the product's dependencies.
 // It needs Linux.

@@ -23,11 +23,12 @@ import (
 )
 
 var (
-	groupMembers    = flag.Int("members", 0, "members of the Kafka group; TestRebalance runs only with it")
+	groupMembers    = flag.Int("members", 0, "Kafka members; TestRebalance, TestJoin and TestCrowd run only with it")
 	groupPartitions = flag.Int("partitions", 500, "partitions of that group's topic")
 )
 
 const (
+	groupName  = "app"
 	groupTopic = "orders"
 	// groupPace is the time between two records of a partition, and so the shortest pause that can be measured.
 	groupPace = 250 * time.Millisecond
@@ -37,7 +38,8 @@ const (
 
 // A groupBroker is one node with a Kafka port.
 type groupBroker struct {
-	addr string
+	name, addr string
+	millrace   *harness.Node // nil for Kafka
 	// writes lists what the broker has stored about groups, apart from their offsets. It may stop the broker.
 	writes func() []groupWrite
 }
@@ -47,40 +49,50 @@ type groupWrite struct {
 	bytes int
 }
 
-// TestRebalance starts all members but one together, lets them settle, and adds the last. They have franz-go's default
-// settings, apart from the assignor.
-func TestRebalance(t *testing.T) {
+// groupProtocols are the options that make franz-go use each protocol.
+var groupProtocols = map[string][]kgo.Opt{
+	"eager":       {kgo.Balancers(kgo.RangeBalancer())},
+	"cooperative": {kgo.Balancers(kgo.CooperativeStickyBalancer())},
+	"consumer":    {kgo.Balancers(kgo.StickyBalancer()), kgo.ServerSideBalancer()}, // the assignor `uniform`
+}
+
+// forGroupBrokers runs a subtest for each protocol on a new node of Millrace, and then on one of Kafka.
+func forGroupBrokers(t *testing.T, protocols []string, test func(t *testing.T, b groupBroker, protocol string)) {
 	if *groupMembers == 0 {
-		t.Skip("measures for minutes; make bench OF=rebalance runs it")
+		t.Skip("measures for minutes; scripts/bench.sh runs it")
 	}
 	check(t, os.MkdirAll(*outDir, 0o755))
-	starts := map[string]func(*testing.T) groupBroker{"Millrace": startMillraceForGroup, "Kafka": startKafkaForGroup}
-	balancers := map[string]kgo.GroupBalancer{"eager": kgo.RangeBalancer(), "cooperative": kgo.CooperativeStickyBalancer()}
-	for _, protocol := range []string{"eager", "cooperative"} {
-		for _, name := range []string{"Millrace", "Kafka"} {
-			t.Run(name+"/"+protocol, func(t *testing.T) {
-				b := starts[name](t)
-				g := startMeasuredGroup(t, b.addr, balancers[protocol])
-				first := g.add(*groupMembers - 1)
-				calm := g.phase(func() { time.Sleep(groupCalm) })
-				last := g.add(1)
-				g.close()
-				writes := b.writes()
-				fmt.Printf("FIGURE %s, %s: %d members on %d partitions settle in %.1f s, with %s\n",
-					name, protocol, *groupMembers-1, *groupPartitions, first.settled.Seconds(), first.written(writes))
-				fmt.Printf("FIGURE %s, %s: one more joins in %.1f s, with %s; %d partitions move, and the longest pause is %.1f s (%.1f s without a join)\n",
-					name, protocol, last.settled.Seconds(), last.written(writes), last.moved, last.pauseMax.Seconds(), calm.pauseMax.Seconds())
-			})
-		}
+	for _, protocol := range protocols {
+		t.Run("Millrace/"+protocol, func(t *testing.T) { test(t, startMillraceForGroup(t), protocol) })
+		t.Run("Kafka/"+protocol, func(t *testing.T) { test(t, startKafkaForGroup(t), protocol) })
 	}
 }
 
-// A measuredGroup reads a topic whose partitions all get records at groupPace.
+// TestRebalance starts all members but one together, lets them settle, and adds the last, while records arrive.
+// They have franz-go's default settings, apart from the assignor.
+func TestRebalance(t *testing.T) {
+	forGroupBrokers(t, []string{"eager", "cooperative"}, func(t *testing.T, b groupBroker, protocol string) {
+		g := startMeasuredGroup(t, b.addr, protocol)
+		g.startProducer()
+		first := g.add(*groupMembers - 1)
+		calm := g.phase(func() { time.Sleep(groupCalm) })
+		last := g.add(1)
+		g.close()
+		writes := b.writes()
+		fmt.Printf("FIGURE %s, %s: %d members on %d partitions settle in %.1f s, with %s\n",
+			b.name, protocol, *groupMembers-1, *groupPartitions, first.settled.Seconds(), first.written(writes))
+		fmt.Printf("FIGURE %s, %s: one more joins in %.1f s, with %s; %d partitions move, and the longest pause is %.1f s (%.1f s without a join)\n",
+			b.name, protocol, last.settled.Seconds(), last.written(writes), last.moved, last.pauseMax.Seconds(), calm.pauseMax.Seconds())
+	})
+}
+
+// A measuredGroup reads groupTopic.
 type measuredGroup struct {
-	t       *testing.T
-	options []kgo.Opt
-	members []*kgo.Client
-	close   func()
+	t        *testing.T
+	options  []kgo.Opt
+	members  []*kgo.Client
+	producer *kgo.Client
+	halt     func() // stops the producer; nil until it has started
 
 	mu       sync.Mutex // guards what follows
 	holders  map[int32]*kgo.Client
@@ -96,53 +108,71 @@ type groupPhase struct {
 	moved             int
 }
 
-func startMeasuredGroup(t *testing.T, addr string, balancer kgo.GroupBalancer) *measuredGroup {
+// createGroupTopic returns a producer, and the topic's id, once each partition has stored a record.
+func createGroupTopic(t *testing.T, addr string, partitions int) (producer *kgo.Client, id [16]byte) {
 	producer, err := kgo.NewClient(kgo.SeedBrokers(addr), kgo.DefaultProduceTopic(groupTopic), kgo.RecordPartitioner(kgo.ManualPartitioner()))
 	check(t, err)
+	t.Cleanup(producer.Close)
 	create := kmsg.NewPtrCreateTopicsRequest()
-	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: groupTopic, NumPartitions: int32(*groupPartitions), ReplicationFactor: 1}}
+	create.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: groupTopic, NumPartitions: int32(partitions), ReplicationFactor: 1}}
 	created, err := create.RequestWith(t.Context(), producer)
 	check(t, err)
-	if code := created.Topics[0].ErrorCode; code != 0 {
-		t.Fatalf("CreateTopics got %d", code)
-	}
-	round := func(ctx context.Context) error {
-		records := make([]*kgo.Record, *groupPartitions)
-		for p := range records {
-			records[p] = &kgo.Record{Partition: int32(p), Value: make([]byte, 100)}
-		}
-		return producer.ProduceSync(ctx, records...).FirstErr()
-	}
-	await(t, "the partitions", func() error { return round(t.Context()) })
+	check(t, kerr.ErrorForCode(created.Topics[0].ErrorCode))
+	await(t, "the partitions", func() error { return produceRound(t.Context(), producer, partitions) })
+	described, err := (&kmsg.MetadataRequest{Topics: []kmsg.MetadataRequestTopic{{Topic: new(groupTopic)}}}).RequestWith(t.Context(), producer)
+	check(t, err)
+	return producer, described.Topics[0].TopicID
+}
 
+// produceRound adds a record to each partition.
+func produceRound(ctx context.Context, producer *kgo.Client, partitions int) error {
+	records := make([]*kgo.Record, partitions)
+	for p := range records {
+		records[p] = &kgo.Record{Partition: int32(p), Value: make([]byte, 100)}
+	}
+	return producer.ProduceSync(ctx, records...).FirstErr()
+}
+
+func startMeasuredGroup(t *testing.T, addr, protocol string) *measuredGroup {
 	g := &measuredGroup{t: t, holders: map[int32]*kgo.Client{}, lastRead: map[int32]time.Time{}}
-	g.options = []kgo.Opt{
-		kgo.SeedBrokers(addr), kgo.ConsumerGroup("app"), kgo.ConsumeTopics(groupTopic), kgo.Balancers(balancer),
+	g.producer, _ = createGroupTopic(t, addr, *groupPartitions)
+	g.options = append([]kgo.Opt{
+		kgo.SeedBrokers(addr), kgo.ConsumerGroup(groupName), kgo.ConsumeTopics(groupTopic),
 		kgo.OnPartitionsAssigned(g.assigned), kgo.OnPartitionsLost(g.lost),
 		kgo.OnPartitionsRevoked(func(ctx context.Context, member *kgo.Client, partitions map[string][]int32) {
 			_ = member.CommitUncommittedOffsets(ctx) // as the default callback does; a failure only repeats records
 			g.lost(ctx, member, partitions)
 		}),
-	}
-	ctx, cancel := context.WithCancel(t.Context())
+	}, groupProtocols[protocol]...)
+	t.Cleanup(g.close)
+	return g
+}
+
+// startProducer gives all partitions records at groupPace.
+func (g *measuredGroup) startProducer() {
+	ctx, cancel := context.WithCancel(g.t.Context())
 	var running sync.WaitGroup
 	running.Go(func() {
 		for began := time.Now(); wait.Sleep(ctx, groupPace-time.Since(began)); {
 			began = time.Now()
-			if err := round(ctx); err != nil && ctx.Err() == nil {
-				t.Errorf("produce: %v", err)
+			if err := produceRound(ctx, g.producer, *groupPartitions); err != nil && ctx.Err() == nil {
+				g.t.Errorf("produce: %v", err)
 			}
 		}
 	})
-	g.close = sync.OnceFunc(func() {
-		cancel()
-		for _, c := range append(g.members, producer) {
-			running.Go(c.Close)
-		}
-		running.Wait()
-	})
-	t.Cleanup(g.close)
-	return g
+	g.halt = func() { cancel(); running.Wait() }
+}
+
+func (g *measuredGroup) close() {
+	if g.halt != nil {
+		g.halt()
+	}
+	var closing sync.WaitGroup
+	for _, member := range g.members {
+		closing.Go(member.Close)
+	}
+	closing.Wait()
+	g.members = nil
 }
 
 func (g *measuredGroup) assigned(_ context.Context, member *kgo.Client, partitions map[string][]int32) {
@@ -199,6 +229,16 @@ func (g *measuredGroup) add(count int) groupPhase {
 	})
 }
 
+// removeLast lets the newest member leave, and waits until the group has settled.
+func (g *measuredGroup) removeLast() groupPhase {
+	return g.phase(func() {
+		last := len(g.members) - 1
+		g.members[last].Close()
+		g.members = g.members[:last]
+		await(g.t, "the group", g.checkSettled)
+	})
+}
+
 func (g *measuredGroup) phase(do func()) groupPhase {
 	g.mu.Lock()
 	before := maps.Clone(g.holders)
@@ -212,13 +252,14 @@ func (g *measuredGroup) phase(do func()) groupPhase {
 	return groupPhase{began: began, ended: time.Now(), settled: g.changed.Sub(began), pauseMax: g.pauseMax, moved: len(before)}
 }
 
-// checkSettled wants equal shares that have lasted for groupCalm, and a record from each partition since.
+// checkSettled wants equal shares that have lasted for groupCalm, and a record from each partition since, if any arrive.
 func (g *measuredGroup) checkSettled() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	shares := make([]int, len(g.members))
 	for p := range int32(*groupPartitions) {
-		if g.holders[p] == nil || g.lastRead[p].Before(g.changed) {
+		stalled := g.halt != nil && g.lastRead[p].Before(g.changed)
+		if g.holders[p] == nil || stalled {
 			return fmt.Errorf("nobody reads partition %d", p)
 		}
 		shares[slices.Index(g.members, g.holders[p])]++
@@ -243,7 +284,7 @@ func (p groupPhase) written(writes []groupWrite) string {
 // startMillraceForGroup counts all entries of the metadata's raft log as writes.
 func startMillraceForGroup(t *testing.T) groupBroker {
 	n := harness.Start(t, harness.WithKafka)
-	return groupBroker{addr: n.Kafka, writes: func() (writes []groupWrite) {
+	return groupBroker{name: "Millrace", addr: n.Kafka, millrace: n, writes: func() (writes []groupWrite) {
 		n.Kill() // a stop may take a snapshot
 		store, err := raftstore.Open(n.DataDir, hclog.NewNullLogger(), func(error) {})
 		check(t, err)
@@ -271,13 +312,13 @@ func startKafkaForGroup(t *testing.T) groupBroker {
 	check(t, err)
 	t.Cleanup(reader.Close)
 	await(t, "the coordinator", func() error { // the first request creates its topic
-		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: "app"}).RequestWith(t.Context(), reader)
+		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: groupName}).RequestWith(t.Context(), reader)
 		if err != nil {
 			return err
 		}
 		return kerr.ErrorForCode(answer.ErrorCode)
 	})
-	return groupBroker{addr: addr, writes: func() (writes []groupWrite) {
+	return groupBroker{name: "Kafka", addr: addr, writes: func() (writes []groupWrite) {
 		reader.AddConsumeTopics("__consumer_offsets")
 		for atEnd := false; !atEnd; {
 			fetches := reader.PollFetches(t.Context())
