@@ -31,7 +31,7 @@ func (a *auditor) audit(body Body) bool {
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *RecordBaselines, *FollowSource, *RenameStream,
 		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
 		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep, *JoinKafkaGroup, *AssignKafkaMember, *LeaveKafkaGroup,
-		*JoinLedGroup, *EndLedJoins, *AssignLedGroup, *CleanMirrors:
+		*ChangeKafkaMembers, *JoinLedGroup, *EndLedJoins, *AssignLedGroup, *CleanMirrors:
 		// These commands are the cluster's own, even if a user's request leads to one.
 	default:
 		return a.auditLifecycle(body) || a.auditStreams(body) || a.auditExchanges(body) || a.auditAccess(body) || a.auditCluster(body) || a.auditSites(body)

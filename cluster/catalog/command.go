@@ -204,6 +204,7 @@ func init() { // the registration table
 	enterSince[SetKafkaConfigs](Release010)
 	enterSince[DeleteKafkaRecords](Release010)
 	enterSince[EndLedJoins](Release011)
+	enterSince[ChangeKafkaMembers](Release011)
 	enterSince[RaiseStarts](Release011)
 	enterSince[StartCleaning](Release011)
 	enterSince[DeleteOrphans](Release011)

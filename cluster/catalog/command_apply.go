@@ -45,6 +45,8 @@ type edit struct {
 	at      chunk.Timestamp
 	by      Actor
 	changes []Change
+	// revisit has the keys of Kafka groups for followStreamConsumers. It may repeat them.
+	revisit []string
 }
 
 // Apply carries one command out. A repetition of a remembered request returns
@@ -69,6 +71,7 @@ func (s *State) Do(c Command) (*State, Result, []Change) {
 	}
 	result := Result{Outcomes: c.Body.apply(e)}
 	e.followKafkaTopics(s)
+	e.followStreamConsumers()
 	if e.by != (Actor{}) {
 		for _, event := range c.events(s, &e.State) {
 			e.record.add(event)

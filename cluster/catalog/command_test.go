@@ -37,6 +37,10 @@ func golden(t *testing.T, name string, got []byte) {
 // story is one command of each kind, in an order in which all are carried out.
 func story() []Body {
 	table := KafkaConfigs{Text: `{"cleanup.policy":"compact"}`, Cleanup: CleanupCompact}
+	reconciling := func(id string, isNew bool) JoinKafkaGroup {
+		c := KafkaConsumer{ID: id, Nonce: "hash-" + id, Assignor: "uniform", Topics: []string{"table"}, Names: []string{"table"}, Pattern: "t.*"}
+		return JoinKafkaGroup{VHost: "/", Group: "new", New: isNew, Consumer: c}
+	}
 	consumer := KafkaConsumer{
 		ID: "static-1", Nonce: "n", User: "ada", ByToken: true, Topics: []string{"full", "restored"}, Assignor: "range",
 		SessionMS: 45_000, RebalanceMS: 300_000, InstanceID: "pod-1", ClientID: "worker", Host: "10.0.0.7", Node: "n1",
@@ -229,6 +233,17 @@ func story() []Body {
 		&SwitchVHosts{By: 1_600_000_000_005, Undo: true},
 		&SwitchVHosts{By: 1_600_000_000_005},
 		&CleanMirrors{Mirrors: []CleanMirror{{Stream: 0xc09, Before: 7}}},
+		&ChangeKafkaMembers{VHost: "/", Group: "new", Changes: []KafkaMemberChange{
+			{Reconcile: &ReconcileKafkaMember{Join: reconciling("pod", true), Takes: true}},
+			{Reconcile: &ReconcileKafkaMember{Join: reconciling("c", true), Takes: true, Withheld: KafkaPartitions{"table": {0}}}},
+			{Join: &JoinKafkaGroup{VHost: "/", Group: "new", New: true, Consumer: KafkaConsumer{ID: "classic"}}},
+			{Assign: &AssignKafkaMember{Member: KafkaMemberRef{"/", "new", "classic"}, Generation: 1}},
+		}},
+		&ChangeKafkaMembers{VHost: "/", Group: "new", Changes: []KafkaMemberChange{
+			{Pause: &KafkaGeneration{"pod", 5}},
+			{Reconcile: &ReconcileKafkaMember{Join: reconciling("c", false), Epoch: 6, AckedEpoch: 6}},
+			{Leave: &KafkaGeneration{"classic", 1}},
+		}},
 	}
 }
 

@@ -24,6 +24,8 @@ type Group struct {
 	// Slot, unless it is 0, is the stream's place among the partitions of all topics of a KafkaGroup, counted from 1. It
 	// then chooses the active member. Partition can't do that, because stream consumers must name the same one.
 	Slot int `json:"slot,omitempty" since:"9"`
+	// Target, unless it is zero, is the member that should be active. A KafkaGroup sets it; see kafka_targets.go.
+	Target MemberID `json:"target,omitzero" since:"11"`
 	// Members are in the order of joining, but see sortMembers. The list is never empty. At most one connected member
 	// is Active, and none is while another is Stopping. A PresumedDown member is never
 	// Stopping.
@@ -186,6 +188,12 @@ func (g *Group) elect(active int) int {
 	if led := g.ledEntry(); led >= 0 {
 		return led
 	}
+	if g.Target != (MemberID{}) {
+		if at := g.member(g.Target); at >= 0 && g.Members[at].Reach == Connected {
+			return at
+		}
+		return active // it has gone in this command, at whose end followStreamConsumers sets another target
+	}
 	var fit []int
 	for i, m := range g.Members {
 		if m.Reach == Connected {
@@ -195,14 +203,20 @@ func (g *Group) elect(active int) int {
 	switch {
 	case len(fit) == 0:
 		return -1
-	case g.Slot > 0:
-		return fit[(g.Slot-1)%len(fit)]
-	case g.Partition != Plain:
-		return fit[g.Partition%len(fit)]
+	case g.number() != Plain:
+		return fit[g.number()%len(fit)]
 	case active >= 0:
 		return active
 	}
 	return fit[0]
+}
+
+// number returns the number which, modulo the count of members, names the active one. It is Plain if there is none.
+func (g *Group) number() int {
+	if g.Slot > 0 {
+		return g.Slot - 1
+	}
+	return g.Partition
 }
 
 // GroupRef names a group.
@@ -373,8 +387,14 @@ func (g *Group) clone() *Group {
 	return &c
 }
 
-// putGroup evaluates and stores a group, or drops it with its last member.
+// putGroup stores a group whose stream consumers have changed.
 func (e *edit) putGroup(g *Group) {
+	e.storeGroup(g)
+	e.revisitKafkaGroup(g.VHost, g.Name)
+}
+
+// storeGroup evaluates and stores a group, or drops it with its last member.
+func (e *edit) storeGroup(g *Group) {
 	id := key(g.VHost, g.Stream, g.Name)
 	before, _ := e.groups.get(id)
 	g.evaluate()

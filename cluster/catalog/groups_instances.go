@@ -67,9 +67,12 @@ func (g *Group) joinInstance(id MemberID, instance Instance) (changed bool, _ *R
 // sortMembers gives all partitions of a super stream the same order of members, so that elect spreads them
 // evenly. Members without an id follow in the order of joining.
 func (g *Group) sortMembers() {
-	if g.Partition == Plain && g.Slot == 0 {
-		return
+	if g.number() != Plain {
+		slices.SortStableFunc(g.Members, func(a, b Member) int { return cmp.Compare(a.sortKey(), b.sortKey()) })
 	}
+}
+
+func (m *Member) sortKey() string {
 	const last = "\xff" // above all UTF-8
-	slices.SortStableFunc(g.Members, func(a, b Member) int { return cmp.Compare(cmp.Or(a.Instance.ID, last), cmp.Or(b.Instance.ID, last)) })
+	return cmp.Or(m.Instance.ID, last)
 }

@@ -25,14 +25,6 @@ import (
 //
 // An eager member owns nothing during a join, so its first Join frees the partition.
 
-const (
-	// kafkaGroupSubscriptionsMax bounds a group's entries, because each of its commands walks them all.
-	kafkaGroupSubscriptionsMax = 25_000
-	// Members outlive their connections, so only these bound the memory that they take on every node.
-	kafkaSubscriptionsMax = 250_000
-	kafkaMembersMax       = 20_000
-)
-
 // JoinKafkaGroup is the first half of a join. It adds or updates a member, which gives up the partitions that it
 // does not list. AssignKafkaMember is the second half.
 type JoinKafkaGroup struct {
@@ -49,47 +41,36 @@ type JoinKafkaGroup struct {
 
 func (*JoinKafkaGroup) kind() string { return "kafka.join" }
 
-// apply refuses with ErrStaleVersion if the group is led, so that the caller proposes JoinLedGroup instead.
+func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
+	return e.changeKafkaMembers(c.VHost, c.Group, KafkaMemberChange{Join: c})
+}
+
+// enter refuses with ErrStaleVersion if the group is led, so that the caller proposes JoinLedGroup instead.
 //
 // A static member that has restarted keeps the roles of the earlier process, so nothing moves. But it holds
 // nothing until AssignKafkaMember, because the new process has not read anything yet.
-//
-// The limits apply only to a join that adds subscriptions, so that lowering a limit stops no member
-// that is running. g is a copy, so a refusal changes nothing.
-func (c *JoinKafkaGroup) apply(e *edit) []Outcome {
-	if r := c.check(&e.State); r != nil {
-		return singleResult(r)
+func (c *JoinKafkaGroup) enter(k *kafkaEdit) *Refusal {
+	if r := c.check(k.topics); r != nil {
+		return r
 	}
-	g := e.modifyKafkaGroup(c.VHost, c.Group)
+	g := k.group
 	if g.IsLed() {
-		return singleResult(refuse(ErrStaleVersion, "a client leads group %q", g.Name))
+		return refuse(ErrStaleVersion, "a client leads group %q", g.Name)
 	}
 	at, r := c.place(g)
 	if r != nil {
-		return singleResult(r)
+		return r
 	}
-	g.Generation = g.Generation%math.MaxInt32 + 1 // it never gets negative; clients take -1 for "none"
-	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: g.Generation, Joining: true}
-	topics := newKafkaTopics(&e.State)
-	joined.Subscriptions = topics.subscriptions(c.VHost, joined.Topics)
-
-	var earlier KafkaMember
-	if at < 0 {
-		g.Members = append(g.Members, joined)
-	} else {
-		earlier = g.Members[at]
-		if earlier.Nonce == joined.Nonce {
-			joined.Held = c.kept(earlier.Held, topics)
-		}
-		g.Members[at] = joined
+	generation := g.Generation%math.MaxInt32 + 1 // it never gets negative; clients take -1 for "none"
+	joined := KafkaMember{KafkaConsumer: c.Consumer, Generation: generation, Joining: true}
+	if at >= 0 && g.Members[at].Nonce == joined.Nonce {
+		joined.Held = c.kept(g.Members[at].Held, k.topics)
 	}
-	if more := joined.Subscriptions - earlier.Subscriptions; more > 0 {
-		if r := c.checkLimits(&e.State, g, more, at < 0); r != nil {
-			return singleResult(r)
-		}
+	if r := k.admit(c, at, joined); r != nil {
+		return r
 	}
-	e.putKafkaGroup(g, topics, topics)
-	return singleResult(nil)
+	g.Generation = generation
+	return nil
 }
 
 // place returns the index of the member that a join updates, or −1 for a new one. It tells the processes that have had
@@ -114,7 +95,8 @@ func (c *JoinKafkaGroup) place(g *KafkaGroup) (at int, _ *Refusal) {
 	return at, nil
 }
 
-func (c *JoinKafkaGroup) check(s *State) *Refusal {
+func (c *JoinKafkaGroup) check(topics *kafkaTopics) *Refusal {
+	s := topics.state
 	if _, ok := s.VHost(c.VHost); !ok {
 		return refuse(ErrVHostMissing, "%q", c.VHost)
 	}
@@ -128,10 +110,8 @@ func (c *JoinKafkaGroup) check(s *State) *Refusal {
 		if misplaced := i > 0 && topic <= c.Consumer.Topics[i-1]; misplaced || !slices.IsSorted(c.Owned[topic]) {
 			return refuse(ErrBadArgument, "the topics or partitions of a join are out of order")
 		}
-		for _, name := range s.KafkaTopic(c.VHost, topic).Streams {
-			if stream, ok := s.Stream(c.VHost, name); ok && stream.Mirror.Switched {
-				return refuse(ErrUnsafe, "a switch has moved the consumer groups of %q to another site", name)
-			}
+		if name := topics.firstSwitched(c.VHost, topic); name != "" {
+			return refuse(ErrUnsafe, "a switch has moved the consumer groups of %q to another site", name)
 		}
 	}
 	return nil
@@ -152,30 +132,6 @@ func (c *JoinKafkaGroup) kept(held KafkaPartitions, topics *kafkaTopics) KafkaPa
 	return kept
 }
 
-// checkLimits gets the group as it would be after the join.
-func (c *JoinKafkaGroup) checkLimits(s *State, g *KafkaGroup, more int, isNew bool) *Refusal {
-	members, subscriptions := s.kafkaTotals()
-	switch {
-	case g.subscriptions() > kafkaGroupSubscriptionsMax:
-		return refuse(ErrLimit, "the members of group %q may subscribe to %d partitions together", g.Name, kafkaGroupSubscriptionsMax)
-	case subscriptions+more > kafkaSubscriptionsMax:
-		return refuse(ErrLimit, "the members of all Kafka groups may subscribe to %d partitions together", kafkaSubscriptionsMax)
-	case isNew && members >= kafkaMembersMax:
-		return refuse(ErrLimit, "all Kafka groups may have %d members together", kafkaMembersMax)
-	case c.UserMax != nil && s.KafkaSubscriptionsOf(c.Consumer.User)+more > *c.UserMax:
-		return refuse(ErrLimit, "the member's partitions would exceed the %s of user %q", MaxChannels, c.Consumer.User)
-	}
-	return nil
-}
-
-func (s *State) kafkaTotals() (members, subscriptions int) {
-	for g := range s.KafkaGroups() {
-		members += len(g.Members)
-		subscriptions += g.subscriptions()
-	}
-	return members, subscriptions
-}
-
 func missingKafkaMember(group string) *Refusal {
 	return refuse(ErrGroupMissing, "the Kafka group %q has no such member", group)
 }
@@ -194,32 +150,22 @@ type AssignKafkaMember struct {
 func (*AssignKafkaMember) kind() string { return "kafka.assign" }
 
 func (c *AssignKafkaMember) apply(e *edit) []Outcome {
-	g := e.modifyKafkaGroup(c.Member.VHost, c.Member.Group)
-	at := g.member(c.Member.ID)
+	return e.changeKafkaMembers(c.Member.VHost, c.Member.Group, KafkaMemberChange{Assign: c})
+}
+
+func (c *AssignKafkaMember) take(k *kafkaEdit) *Refusal {
+	at := k.group.member(c.Member.ID)
 	if at < 0 {
-		return singleResult(missingKafkaMember(g.Name))
+		return missingKafkaMember(k.group.Name)
 	}
-	m := &g.Members[at]
-	if !m.Joining || m.Generation != c.Generation || g.IsLed() {
-		return singleResult(refuse(ErrStaleVersion, "the member has joined again"))
+	m := k.group.Members[at]
+	if !m.Joining || m.Generation != c.Generation || k.group.IsLed() {
+		return refuse(ErrStaleVersion, "the member has joined again")
 	}
-	held := KafkaPartitions{}
-	for topic, partitions := range m.Held { // order-free: it copies a map
-		held[topic] = slices.Clone(partitions)
-	}
-	for sub := range e.subscriptionsOf(c.Member, m) {
-		if sub.role == Active && !m.Held.Has(sub.topic, sub.partition) && !c.Withheld.Has(sub.topic, sub.partition) {
-			held[sub.topic] = append(held[sub.topic], sub.partition)
-		}
-	}
-	for _, partitions := range held { // order-free: each list is sorted by itself
-		slices.Sort(partitions)
-	}
-	m.Held = held
+	m.Held = m.Held.with(m.available(m.Topics, c.Withheld))
 	m.Joining = false
-	topics := newKafkaTopics(&e.State)
-	e.putKafkaGroup(g, topics, topics)
-	return singleResult(nil)
+	k.replace(at, m)
+	return nil
 }
 
 // LeaveKafkaGroup removes members, and answers for each. They all leave before another becomes active.
@@ -239,24 +185,22 @@ type KafkaGeneration struct {
 func (*LeaveKafkaGroup) kind() string { return "kafka.leave" }
 
 func (c *LeaveKafkaGroup) apply(e *edit) []Outcome {
-	g := e.modifyKafkaGroup(c.VHost, c.Group)
-	count := len(g.Members)
-	outcomes := make([]Outcome, len(c.Members))
-	for i, leaving := range c.Members {
-		switch at := g.member(leaving.ID); {
-		case at < 0:
-			outcomes[i].Refusal = missingKafkaMember(c.Group)
-		case g.Members[at].Generation != leaving.Generation:
-			outcomes[i].Refusal = refuse(ErrStaleVersion, "the member has joined again")
-		default:
-			g.Members = slices.Delete(g.Members, at, at+1)
-		}
+	changes := make([]KafkaMemberChange, len(c.Members))
+	for i := range changes {
+		changes[i].Leave = &c.Members[i]
 	}
-	if len(g.Members) < count {
-		topics := newKafkaTopics(&e.State)
-		e.putKafkaGroup(g, topics, topics)
+	return e.changeKafkaMembers(c.VHost, c.Group, changes...)
+}
+
+// findIn returns the member's index, unless it has left or joined again.
+func (found *KafkaGeneration) findIn(g *KafkaGroup) (at int, _ *Refusal) {
+	switch at = g.member(found.ID); {
+	case at < 0:
+		return at, missingKafkaMember(g.Name)
+	case g.Members[at].Generation != found.Generation:
+		return at, refuse(ErrStaleVersion, "the member has joined again")
 	}
-	return outcomes
+	return at, nil
 }
 
 // dropKafkaMember removes a member that has lost a partition without its answer. Its client then returns to the

@@ -1,19 +1,16 @@
 package catalog
 
-import (
-	"maps"
-	"slices"
-)
+import "slices"
 
-// This file keeps the Kafka members' entries in the groups of their partitions. Invariant: after each command, a
-// member has an entry for each partition of its topics and for no other, and the entry's Held agrees with the member's.
+// This file keeps the Kafka members' entries in the groups of their partitions.
 //
-// A KafkaGroup lists members with their topics, but partitions are assigned in a Group, of which each
+// A KafkaGroup lists members with their topics, but roles change in a Group, of which each
 // stream has its own. An entry is the Member that stands for a Kafka member there. A join or a leave
 // changes only the KafkaGroup, and putKafkaGroup then derives the entries anew.
-
-// rangeAssignor is the one that promises co-partitioning: the same partition of all topics goes to one member.
-const rangeAssignor = "range"
+//
+// Invariant: after each command, a partition has entries for its holder and its target, and an entry's Held agrees with
+// its member's. A member with neither has an entry in its first partition, so that operators see it. Before Release011
+// there are no targets, and each member has an entry in every partition of its topics.
 
 // ledEntryID is the ID of a led group's only entry in a partition, which is always held. The catalog does not know
 // which member reads there. No member's ID has a space.
@@ -29,143 +26,6 @@ func (g *Group) ledEntry() int {
 
 func kafkaEntryID(member string) MemberID { return MemberID{Connection: member} }
 
-// kafkaTopics finds topics in one state, each only once.
-type kafkaTopics struct {
-	state *State
-	found map[[2]string]KafkaTopic
-}
-
-func newKafkaTopics(s *State) *kafkaTopics {
-	return &kafkaTopics{state: s, found: map[[2]string]KafkaTopic{}}
-}
-
-func (ts *kafkaTopics) find(vhost, name string) KafkaTopic {
-	t, ok := ts.found[[2]string{vhost, name}]
-	if !ok {
-		t = ts.state.KafkaTopic(vhost, name)
-		ts.found[[2]string{vhost, name}] = t
-	}
-	return t
-}
-
-// stream returns a partition, or nil.
-func (ts *kafkaTopics) stream(vhost, topic string, partition int32) *Stream {
-	if streams := ts.find(vhost, topic).Streams; int(partition) < len(streams) {
-		stream, _ := ts.state.Stream(vhost, streams[partition])
-		return stream
-	}
-	return nil
-}
-
-func (ts *kafkaTopics) subscriptions(vhost string, topics []string) (n int) {
-	for _, topic := range topics {
-		n += max(len(ts.find(vhost, topic).Streams), 1)
-	}
-	return max(n, 1)
-}
-
-// kafkaEntries is what the group of one partition should have.
-type kafkaEntries struct {
-	partition int             // Group.Partition, if the group must be created
-	slot      int             // Group.Slot; see entries
-	members   map[string]bool // by ID; the partitions of a topic share it
-	holder    string          // the ID of the member that may be reading the partition, or ""
-}
-
-// entries returns the entries by stream.
-//
-// Each partition's Group chooses its active member alone: with n members in the order of their IDs,
-// it takes number (slot-1) mod n. So the slots decide how the work is spread. With the members a and
-// b, and the topics x, y and z:
-//
-//	partition                        x/0    y/0    y/1    y/2    z/0
-//	slots run on across the topics   1: a   2: b   3: a   4: b   5: a
-//	slots restart in each topic      1: a   1: a   2: b   3: a   1: a
-//
-// The first row is the default, because the second gives one member every topic that has a single
-// partition. But only the second is co-partitioned, so it applies once any member uses the range
-// assignor. A group with only one topic has no slots (0), and chooses as stream consumers do.
-//
-// Two topics can lead to one stream. A partition such as orders-eu belongs to the topic orders, and
-// is also a topic of its own. Such a stream gets the subscribers of both, and its slot from the
-// topic whose name sorts first.
-func (g *KafkaGroup) entries(topics *kafkaTopics) map[string]*kafkaEntries {
-	if g.IsLed() {
-		return g.ledEntries(topics)
-	}
-	subscribers := g.subscribersByTopic()
-	hasOneTopic := len(subscribers) == 1
-	copartitioned := slices.ContainsFunc(g.Members, func(m KafkaMember) bool { return m.Assignor == rangeAssignor })
-	all := map[string]*kafkaEntries{}
-	for _, name := range slices.Sorted(maps.Keys(subscribers)) {
-		topic := topics.find(g.VHost, name)
-		for i, stream := range topic.Streams {
-			if shared := all[stream]; shared != nil {
-				shared.members = maps.Clone(shared.members) // or the first topic's other partitions would change too
-				maps.Copy(shared.members, subscribers[name])
-				continue
-			}
-			next := &kafkaEntries{partition: Plain, members: subscribers[name]}
-			if topic.Super {
-				next.partition = i
-			}
-			switch {
-			case hasOneTopic:
-			case copartitioned:
-				next.slot = 1 + i
-			default:
-				next.slot = 1 + len(all)
-			}
-			all[stream] = next
-		}
-	}
-	g.markHolders(all, topics)
-	return all
-}
-
-func (g *KafkaGroup) ledEntries(topics *kafkaTopics) map[string]*kafkaEntries {
-	members := map[string]bool{ledEntryID: true}
-	all := map[string]*kafkaEntries{}
-	for _, name := range slices.Backward(g.Topics()) {
-		topic := topics.find(g.VHost, name)
-		for i, stream := range topic.Streams {
-			all[stream] = &kafkaEntries{partition: Plain, members: members, holder: ledEntryID}
-			if topic.Super {
-				all[stream].partition = i
-			}
-		}
-	}
-	return all
-}
-
-// subscribersByTopic returns the IDs of the members that subscribe to each topic.
-func (g *KafkaGroup) subscribersByTopic() map[string]map[string]bool {
-	subscribers := map[string]map[string]bool{}
-	for i := range g.Members {
-		m := &g.Members[i]
-		for _, topic := range m.Topics {
-			if subscribers[topic] == nil {
-				subscribers[topic] = map[string]bool{}
-			}
-			subscribers[topic][m.ID] = true
-		}
-	}
-	return subscribers
-}
-
-// markHolders sets the holder of each stream. It skips held partitions that have been deleted.
-func (g *KafkaGroup) markHolders(all map[string]*kafkaEntries, topics *kafkaTopics) {
-	for i := range g.Members {
-		for topic, partitions := range g.Members[i].Held { // order-free: all name the same holder
-			for _, partition := range partitions {
-				if stream := topics.stream(g.VHost, topic, partition); stream != nil {
-					all[stream.Name].holder = g.Members[i].ID
-				}
-			}
-		}
-	}
-}
-
 // putKafkaGroup stores a group, or drops it with its last member, and updates the groups of its partitions.
 //
 // It must also clear the streams that the group has left. A command may have changed which streams a
@@ -174,63 +34,76 @@ func (g *KafkaGroup) markHolders(all map[string]*kafkaEntries, topics *kafkaTopi
 func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	if g.IsLed() {
 		e.advance(g)
-		g.countSubscriptions(now)
 	}
-	wanted := g.entries(now)
+	g.countSubscriptions(now)
+	plan := newKafkaPlan(g, now)
+	if e.setsTargets() && !g.IsLed() {
+		plan.setTargets(&e.State, g)
+	}
+	for _, wanted := range plan.partitions {
+		e.putKafkaEntries(g, plan, wanted)
+	}
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {
-		for stream := range old.entries(before) { // order-free: it fills a map
-			if wanted[stream] == nil {
-				wanted[stream] = &kafkaEntries{} // no Kafka members and no slot; stream consumers stay
+		for _, topic := range old.Topics() {
+			for _, stream := range before.find(g.VHost, topic).Streams {
+				if plan.byStream[stream] == nil {
+					e.putKafkaEntries(g, plan, &kafkaEntries{stream: stream}) // no Kafka members and no slot; stream consumers stay
+				}
 			}
-		}
-	}
-	for _, stream := range slices.Sorted(maps.Keys(wanted)) {
-		if _, exists := e.Stream(g.VHost, stream); exists { // a deleted stream's groups went with it
-			e.putKafkaEntries(g, stream, wanted[stream])
 		}
 	}
 	if len(g.Members) == 0 {
 		e.kafkaGroups = e.kafkaGroups.remove(key(g.VHost, g.Name))
 	} else {
-		e.kafkaGroups = e.kafkaGroups.put(key(g.VHost, g.Name), g)
+		e.putKafkaRoles(g, plan)
 	}
 }
 
 // putKafkaEntries makes one stream's group match wanted. The entries that stay keep their roles, new
-// ones begin as Waiting, and putGroup then changes the roles as far as is safe.
-func (e *edit) putKafkaEntries(of *KafkaGroup, stream string, wanted *kafkaEntries) {
-	g, exists := e.Group(of.VHost, stream, of.Name)
+// ones begin as Waiting, and storeGroup then changes the roles as far as is safe.
+func (e *edit) putKafkaEntries(of *KafkaGroup, plan *kafkaPlan, wanted *kafkaEntries) {
+	g, exists := e.Group(of.VHost, wanted.stream, of.Name)
 	if !exists {
-		g = &Group{VHost: of.VHost, Stream: stream, Name: of.Name, Partition: wanted.partition}
+		if _, exists := e.Stream(of.VHost, wanted.stream); !exists { // a deleted stream's groups went with it
+			return
+		}
+		g = &Group{VHost: of.VHost, Stream: wanted.stream, Name: of.Name, Partition: wanted.partition}
 	}
-	if wanted.areIn(g) {
+	if plan.matches(wanted, g) {
 		return
 	}
 	g = g.clone()
 	g.Slot = wanted.slot
-	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return m.Kafka && !wanted.members[m.Instance.ID] })
-	present := map[string]bool{}
+	g.Target = wanted.target
+	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return m.Kafka && plan.entryOf(wanted, &m) == noMember })
+	present := map[int]bool{}
 	for i := range g.Members {
 		if m := &g.Members[i]; m.Kafka {
-			present[m.Instance.ID] = true
-			m.Held = m.Instance.ID == wanted.holder
+			at := plan.entryOf(wanted, m)
+			present[at] = true
+			m.Held = at == wanted.holder
 		}
 	}
-	add := func(id string) {
-		if wanted.members[id] && !present[id] {
-			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true, Held: id == ledEntryID})
+	for _, at := range wanted.members {
+		if id := plan.ids[at]; !present[at] {
+			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true, Held: at == wanted.holder})
 		}
-	}
-	add(ledEntryID)
-	for i := range of.Members {
-		add(of.Members[i].ID)
 	}
 	g.sortMembers()
-	e.putGroup(g)
+	e.storeGroup(g)
 }
 
-// areIn spares most partitions a copy, because a join changes few of them.
-func (wanted *kafkaEntries) areIn(g *Group) bool {
+// entryOf returns the member of an entry that should stay, or noMember.
+func (plan *kafkaPlan) entryOf(wanted *kafkaEntries, entry *Member) int {
+	at, known := plan.index[entry.Instance.ID]
+	if _, stays := slices.BinarySearch(wanted.members, at); known && stays {
+		return at
+	}
+	return noMember
+}
+
+// matches spares most partitions a copy, because a join changes few of them.
+func (plan *kafkaPlan) matches(wanted *kafkaEntries, g *Group) bool {
 	count := 0
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -238,9 +111,9 @@ func (wanted *kafkaEntries) areIn(g *Group) bool {
 			continue
 		}
 		count++
-		if !wanted.members[m.Instance.ID] || m.Held != (m.Instance.ID == wanted.holder) {
+		if at := plan.entryOf(wanted, m); at == noMember || m.Held != (at == wanted.holder) {
 			return false
 		}
 	}
-	return count == len(wanted.members) && g.Slot == wanted.slot
+	return count == len(wanted.members) && g.Slot == wanted.slot && g.Target == wanted.target
 }

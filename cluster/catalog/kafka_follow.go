@@ -34,9 +34,34 @@ func (e *edit) followKafkaTopics(before *State) {
 	}
 }
 
+// revisitKafkaGroup has the command end with followStreamConsumers for the Kafka group of that name, if there is one.
+func (e *edit) revisitKafkaGroup(vhost, name string) {
+	if _, exists := e.KafkaGroup(vhost, name); exists {
+		e.revisit = append(e.revisit, key(vhost, name))
+	}
+}
+
+// followStreamConsumers ends each command too. If that has changed the stream consumers which share partitions with a
+// Kafka group, the group's targets and its members' roles follow in the same step.
+func (e *edit) followStreamConsumers() {
+	slices.Sort(e.revisit)
+	for _, id := range slices.Compact(e.revisit) {
+		was, exists := e.kafkaGroups.get(id)
+		if !exists || was.IsLed() {
+			continue
+		}
+		g := e.modifyKafkaGroup(was.VHost, was.Name)
+		if topics := newKafkaTopics(&e.State); e.setsTargets() {
+			e.putKafkaGroup(g, topics, topics)
+		} else {
+			e.putKafkaRoles(g, newKafkaPlan(g, topics))
+		}
+	}
+}
+
 // mayChangeTopics is false for the frequent commands, such as elections.
 func (e *edit) mayChangeTopics(before *State) bool {
-	if e.names.root != before.names.root || e.exchanges.root != before.exchanges.root {
+	if !e.sameTopics(before) {
 		return true
 	}
 	return slices.ContainsFunc(e.changes, func(c Change) bool { return c.Kind == StreamChanged && !keepsPositions(c.Before, c.Stream) })

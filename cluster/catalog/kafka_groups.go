@@ -9,12 +9,13 @@ import (
 // A Kafka consumer subscribes to topics, but Group works by partition. So each consumer is recorded twice:
 //
 //	KafkaGroup "billing"                    Group orders-0/billing   Group orders-1/billing
-//	  member a: topic orders, holds 0  ───→   a: active, held          a: waiting
-//	  member b: topic orders, holds 1  ───→   b: waiting               b: active, held
+//	  member a: topic orders, holds 0  ───→   a: active, held
+//	  member b: topic orders, holds 1  ───→                            b: active, held
 //	                                          a stream consumer        a stream consumer
 //
-// The entries on the right follow from the left (kafka_entries.go), and Group.evaluate gives them their roles, as it
-// does for stream consumers. So both kinds share the work, and no client computes an assignment.
+// The entries on the right follow from the left (kafka_entries.go), and so does each partition's target, which is the
+// member that should read it (kafka_targets.go). Group.evaluate then changes the roles, as it does for stream consumers.
+// So both kinds share the work, and no client computes an assignment.
 //
 // A stream consumer is told of each new role at once. A Kafka consumer learns only at its next join, which may be
 // minutes away. So the catalog records what each member holds: the partitions that it was given, and has not given
@@ -23,7 +24,8 @@ import (
 // A member belongs to no node or connection. Any node can answer its requests from the catalog, and a node's restart
 // causes no rebalance. Only the timeouts need a clock, so the metadata's leader keeps those.
 //
-// Connect, Kafka Streams and custom assignors need a client to assign after all; see kafka_led.go.
+// A member speaks Kafka's classic protocol (kafka_commands.go) or its consumer protocol (kafka_reconcile.go). Connect,
+// Kafka Streams and custom assignors need a client to assign after all; see kafka_led.go.
 
 // KafkaGroup is the Kafka consumers of one virtual host that share a group id.
 type KafkaGroup struct {
@@ -56,6 +58,10 @@ type KafkaConsumer struct {
 	CustomAssignors []string `json:"custom_assignors,omitempty" since:"10"`
 	PreferredCustom int      `json:"preferred_custom,omitempty" since:"10"`
 
+	// Names and Pattern are the subscription of a member of the consumer protocol. Its Topics follow from them.
+	Names   []string `json:"names,omitempty" since:"11"`
+	Pattern string   `json:"pattern,omitempty" since:"11"`
+
 	// These are for operators.
 	InstanceID string `json:"instance_id,omitempty"` // of a static member
 	ClientID   string `json:"client_id,omitempty"`
@@ -66,19 +72,26 @@ type KafkaConsumer struct {
 // KafkaMember is one consumer of a KafkaGroup.
 type KafkaMember struct {
 	KafkaConsumer
-	Generation int32 `json:"generation"` // of its last join
+	Generation int32 `json:"generation"` // of its last join; the consumer protocol calls it the member's epoch
 	// Joining means that this join still lacks its assignment.
 	Joining bool `json:"joining,omitempty"`
 	// Held are the partitions that the client may be reading. Some may have been deleted since.
 	Held KafkaPartitions `json:"held,omitempty"`
-	// Subscriptions counts the partitions of its topics towards the limits; see countSubscriptions.
+	// Subscriptions is what it counts towards the limits; see countSubscriptions.
 	Subscriptions int `json:"subscriptions"`
+
+	// These belong to the consumer protocol. FirstEpoch is the Generation with which the member began, and is never 0
+	// there. AckedEpoch is the one that its client had in the last change.
+	FirstEpoch int32 `json:"first_epoch,omitempty" since:"11"`
+	AckedEpoch int32 `json:"acked_epoch,omitempty" since:"11"`
 
 	// These belong to a led group. LedGeneration is the last one that the member was part of, and is 0 before its
 	// first. Only until then may it have Held partitions.
 	LedGeneration int32         `json:"led_generation,omitempty" since:"10"`
 	Protocols     []LedProtocol `json:"protocols,omitempty" since:"10"`
 	Assignment    []byte        `json:"assignment,omitempty" since:"10"`
+
+	roles []KafkaRole // derived from its entries; see Roles
 }
 
 // KafkaPartitions lists partitions by topic, in ascending order.
@@ -101,7 +114,19 @@ func (p KafkaPartitions) within(topics []string) KafkaPartitions {
 	return some
 }
 
-func (p KafkaPartitions) count() (n int) {
+// with returns the union of two lists that share no partition.
+func (p KafkaPartitions) with(more KafkaPartitions) KafkaPartitions {
+	all := KafkaPartitions{}
+	maps.Copy(all, p)
+	for topic, partitions := range more { // order-free: each list is sorted by itself
+		all[topic] = slices.Concat(p[topic], partitions)
+		slices.Sort(all[topic])
+	}
+	return all
+}
+
+// Count counts the partitions of all topics.
+func (p KafkaPartitions) Count() (n int) {
 	for _, partitions := range p { // order-free: a sum
 		n += len(partitions)
 	}
@@ -171,113 +196,4 @@ func (g *KafkaGroup) isWellFormed() bool {
 		}
 	}
 	return len(g.Members) > 0 && g.isWellLed()
-}
-
-// countSubscriptions counts a missing topic as one, and each member at least as one. A led group has only one entry in a
-// partition, so there a topic counts only for its oldest subscriber.
-func (g *KafkaGroup) countSubscriptions(topics *kafkaTopics) {
-	counted := map[string]bool{}
-	for i := range g.Members {
-		m := &g.Members[i]
-		own := m.Topics
-		if g.IsLed() && g.repeatsTopics(i) {
-			own = nil
-		} else if g.IsLed() {
-			own = slices.DeleteFunc(slices.Clone(own), func(topic string) bool { return counted[topic] })
-			for _, topic := range own {
-				counted[topic] = true
-			}
-		}
-		m.Subscriptions = topics.subscriptions(g.VHost, own)
-	}
-}
-
-func (g *KafkaGroup) subscriptions() (n int) {
-	for i := range g.Members {
-		n += g.Members[i].Subscriptions
-	}
-	return n
-}
-
-// KafkaSubscriptionsOf counts the subscriptions of a user's members, which its limit MaxChannels covers.
-func (s *State) KafkaSubscriptionsOf(user string) (n int) {
-	for g := range s.KafkaGroups() {
-		for i := range g.Members {
-			if g.Members[i].User == user {
-				n += g.Members[i].Subscriptions
-			}
-		}
-	}
-	return n
-}
-
-// kafkaSubscription is one partition of a member's topics.
-type kafkaSubscription struct {
-	topic     string
-	partition int32
-	group     *Group
-	role      Role
-}
-
-// subscriptionsOf yields a stream that is in two of the member's topics only for the first, because it has only one offset.
-func (s *State) subscriptionsOf(ref KafkaMemberRef, m *KafkaMember) iter.Seq[kafkaSubscription] {
-	return func(yield func(kafkaSubscription) bool) {
-		seen := map[string]bool{}
-		for _, topic := range m.Topics {
-			for i, stream := range s.KafkaTopic(ref.VHost, topic).Streams {
-				g, exists := s.Group(ref.VHost, stream, ref.Group)
-				if !exists || seen[stream] {
-					continue
-				}
-				seen[stream] = true
-				entry, _ := g.Member(kafkaEntryID(m.ID))
-				if !yield(kafkaSubscription{topic: topic, partition: int32(i), group: g, role: entry.Role}) {
-					return
-				}
-			}
-		}
-	}
-}
-
-// KafkaAssignment returns the partitions that a member holds and may keep. settled is false if it must join again,
-// to give up others or to get more. It need not join for the withheld ones.
-func (s *State) KafkaAssignment(ref KafkaMemberRef, withheld KafkaPartitions) (assigned KafkaPartitions, settled bool) {
-	m, ok := s.KafkaMember(ref)
-	if !ok {
-		return nil, false
-	}
-	assigned = KafkaPartitions{}
-	getsMore := false
-	for sub := range s.subscriptionsOf(ref, m) {
-		if sub.role != Active {
-			continue
-		}
-		if m.Held.Has(sub.topic, sub.partition) {
-			assigned[sub.topic] = append(assigned[sub.topic], sub.partition)
-		} else if !withheld.Has(sub.topic, sub.partition) {
-			getsMore = true
-		}
-	}
-	return assigned, !m.Joining && !getsMore && assigned.count() == m.Held.count()
-}
-
-// KafkaJoinMayWait reports whether a joining member will get more partitions once others have stopped. It is false
-// while the member must give up one itself, because two members could otherwise wait for each other.
-func (s *State) KafkaJoinMayWait(ref KafkaMemberRef) (waits bool) {
-	m, ok := s.KafkaMember(ref)
-	if !ok {
-		return false
-	}
-	for sub := range s.subscriptionsOf(ref, m) {
-		if sub.role == Stopping {
-			return false
-		}
-		if g := sub.group; !waits && sub.role == Waiting && g.awaitsMember() {
-			waits = g.Members[g.elect(-1)].MemberID == kafkaEntryID(m.ID)
-		}
-		if waits && len(m.Held) == 0 {
-			break
-		}
-	}
-	return waits
 }

@@ -1,8 +1,10 @@
 package catalog
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
-	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,9 +20,11 @@ type kafkaWorld struct {
 	streams chunk.Incarnation // counts them
 }
 
-func newKafkaWorld(t *testing.T) *kafkaWorld {
+func newKafkaWorld(t *testing.T) *kafkaWorld { return newKafkaWorldAt(t, Version) }
+
+func newKafkaWorldAt(t *testing.T, version int) *kafkaWorld {
 	w := &kafkaWorld{world: newWorld(t)}
-	w.ok(&PutNode{ID: "n1", Disk: "disk", Version: ReleaseOf(Version)})
+	w.ok(&PutNode{ID: "n1", Disk: "disk", Version: ReleaseOf(version)})
 	w.ok(w.state.Raise())
 	return w
 }
@@ -108,7 +112,7 @@ func TestKafkaGroup_spreadsTopicsUnlessAMemberNeedsRanges(t *testing.T) {
 	w.want("roundrobin", with("roundrobin", "roundrobin"), spread)
 	w.want("during a deploy", with("roundrobin", "range"), ranges)
 	w.want("range", with("range", "range"), ranges)
-	w.want("sticky", with("sticky", "sticky"), spread)
+	w.want("sticky", with("sticky", "sticky"), "[x:[0] y:[0] z:[0]] [y:[1 2]]")
 
 	// Stream consumers name a partition's own number, and have the group as it was once Kafka's have left.
 	w.ok(&JoinGroup{GroupRef{"/", "y-1", "app"}, 1, member("s")})
@@ -155,7 +159,9 @@ func TestKafkaGroup_movesACooperativeMembersPartitionInTwoJoins(t *testing.T) {
 	wantEntries := func(when string, a Role, aHolds bool, b Role, bHolds bool) {
 		t.Helper()
 		g, _ := w.state.Group("/", "x-1", "app")
-		got := fmt.Sprint(g.Members[0].Role, g.Members[0].Held, g.Members[1].Role, g.Members[1].Held)
+		first, _ := g.Member(kafkaEntryID("a"))
+		second, _ := g.Member(kafkaEntryID("b"))
+		got := fmt.Sprint(cmp.Or(first.Role, Waiting), first.Held, second.Role, second.Held)
 		w.want(when, got, fmt.Sprint(a, aHolds, b, bHolds))
 	}
 	join("b")
@@ -229,7 +235,7 @@ func TestKafkaGroup_refuses(t *testing.T) {
 		{func(c *JoinKafkaGroup) { c.Consumer.ByToken = true }, ErrGroupMissing},
 		{func(c *JoinKafkaGroup) { c.Consumer.ID = "b"; c.New = false }, ErrGroupMissing},
 		{func(c *JoinKafkaGroup) { c.Consumer.Nonce = "old"; c.New = false }, ErrMemberReplaced},
-		{func(c *JoinKafkaGroup) { c.Consumer.ID = "b"; c.UserMax = new(3) }, ErrLimit},
+		{func(c *JoinKafkaGroup) { c.Consumer.ID = "b"; c.UserMax = new(2) }, ErrLimit},
 	} {
 		join := kafkaJoin("a", "range", "x")
 		row.change(join)
@@ -245,7 +251,7 @@ func TestKafkaGroup_refuses(t *testing.T) {
 
 func TestKafkaGroup_limits(t *testing.T) {
 	const partitions = 500
-	w := newKafkaWorld(t)
+	w := newKafkaWorldAt(t, Release010) // each member counts each partition
 	w.ok(w.createTopic("x", partitions))
 	members := kafkaGroupSubscriptionsMax / partitions
 	for i := range members {
@@ -274,19 +280,54 @@ func TestKafkaGroup_limits(t *testing.T) {
 	w.refused(kafkaJoin("a", "range"), ErrLimit)
 }
 
-// checkKafkaGroups holds the invariant of kafka_entries.go, and that a member is active or stopping where it holds.
+func TestKafkaGroup_countsAPartitionOnce(t *testing.T) {
+	w := newKafkaWorldAt(t, Release010)
+	w.ok(w.createTopic("x", 8))
+	w.ok(w.createTopic("y", 2))
+	before := w.settle(kafkaJoin("a", "sticky", "x", "y"), kafkaJoin("b", "sticky", "x", "y"))
+	w.want("subscriptions", w.state.KafkaSubscriptionsOf("ada"), 20)
+
+	w.ok(&PutNode{ID: "n1", Disk: "disk", Version: ReleaseOf(Version)})
+	w.ok(w.state.Raise())
+	checkState(t, w.state)
+	w.want("after the upgrade", w.state.KafkaSubscriptionsOf("ada"), 12)
+	w.want("the assignment", w.settle(kafkaJoin("a", "sticky", "x", "y"), kafkaJoin("b", "sticky", "x", "y")), before)
+
+	// A join sees those before it in the same command.
+	var changes []KafkaMemberChange
+	for _, id := range []string{"c", "d", "e"} {
+		join := kafkaJoin(id, "sticky", "x", "y")
+		join.UserMax = new(16)
+		changes = append(changes, KafkaMemberChange{Join: join})
+	}
+	outcomes := w.do(&ChangeKafkaMembers{VHost: "/", Group: "app", Changes: changes}).Outcomes
+	w.want("the joins", fmt.Sprint(outcomes[0].Err(), outcomes[1].Err(), errors.Is(outcomes[2].Err(), ErrLimit)), "<nil> <nil> true")
+	checkState(t, w.state)
+}
+
+// checkKafkaGroups holds the invariant of kafka_entries.go, that a member is active or stopping where it holds, and that
+// the members' roles and the targets are up to date.
 func checkKafkaGroups(t *testing.T, s *State) {
 	t.Helper()
 	type entry struct {
 		group GroupRef
 		id    string
 	}
-	want := map[entry]bool{} // whether it is held
+	possible := map[entry]bool{} // whether it is held
+	listed := map[KafkaMemberRef]bool{}
 	for g := range s.KafkaGroups() {
 		if !g.isWellFormed() {
 			t.Fatalf("a snapshot could not hold %+v", g)
 		}
-		counted := (&edit{State: *s}).modifyKafkaGroup(g.VHost, g.Name)
+		e := &edit{State: *s}
+		if !g.IsLed() {
+			topics := newKafkaTopics(s)
+			e.putKafkaGroup(e.modifyKafkaGroup(g.VHost, g.Name), topics, topics)
+			if again, _ := e.KafkaGroup(g.VHost, g.Name); len(e.changes) > 0 || !reflect.DeepEqual(again, g) {
+				t.Fatalf("storing %+v again makes it %+v, and changes %+v", g, again, e.changes)
+			}
+		}
+		counted := e.modifyKafkaGroup(g.VHost, g.Name)
 		if counted.countSubscriptions(newKafkaTopics(s)); counted.subscriptions() != g.subscriptions() {
 			t.Fatalf("%+v should have %d subscriptions", g, counted.subscriptions())
 		}
@@ -297,24 +338,34 @@ func checkKafkaGroups(t *testing.T, s *State) {
 					if g.IsLed() {
 						e.id = ledEntryID
 					}
-					want[e] = want[e] || g.IsLed() || slices.Contains(m.Held[topic], int32(i))
+					possible[e] = possible[e] || g.IsLed() || slices.Contains(m.Held[topic], int32(i))
+					listed[KafkaMemberRef{g.VHost, g.Name, e.id}] = false
+					if p, exists := s.Group(g.VHost, stream, g.Name); !exists || s.setsTargets() && !g.IsLed() && p.member(p.Target) < 0 {
+						t.Fatalf("%s has no target: %+v", stream, p)
+					}
 				}
 			}
 		}
 	}
-	got := map[entry]bool{}
 	for g := range s.Groups() {
 		for _, m := range g.Members {
 			if !m.Kafka {
 				continue
 			}
-			got[entry{GroupRef{g.VHost, g.Stream, g.Name}, m.Instance.ID}] = m.Held
+			e := entry{GroupRef{g.VHost, g.Stream, g.Name}, m.Instance.ID}
+			if held, subscribes := possible[e]; !subscribes || held != m.Held {
+				t.Fatalf("the entry %+v in %+v", m, g)
+			}
+			delete(possible, e)
+			listed[KafkaMemberRef{g.VHost, g.Name, e.id}] = true
 			if m.Held && m.Role == Waiting && !(m.IsLedGroup() && g.awaitsMember()) || !m.Held && m.Role == Stopping {
 				t.Fatalf("the role of %+v in %+v", m, g)
 			}
 		}
 	}
-	if !maps.Equal(got, want) {
-		t.Fatalf("the entries are %v, want %v", got, want)
+	for e, held := range possible {
+		if held || !s.setsTargets() || !listed[KafkaMemberRef{e.group.VHost, e.group.Name, e.id}] {
+			t.Fatalf("the entry %v is missing", e)
+		}
 	}
 }

@@ -128,19 +128,27 @@ func (m *KafkaMember) MayMissRebalance() bool { return m.InstanceID != "" && len
 // generationEpoch is the start of 2026, in seconds since 1970.
 const generationEpoch = 1_767_225_600
 
-// nextGeneration counts a group's rebalances.
-//
-// An empty group is forgotten, but its clients' records are not: Connect does not record a task's failure over a status
-// of a higher generation. So a group's first generation exceeds every earlier one of this cluster. It is also at least
-// the seconds since generationEpoch, which puts it above those of the cluster that a backup or a mirror came from.
+// nextGeneration counts a led group's rebalances.
 func (e *edit) nextGeneration(g *KafkaGroup) int32 {
-	last := g.Led.Generation
-	if last == 0 {
-		seconds := min(max(int64(e.at)/1000-generationEpoch, 0), math.MaxInt32/2)
-		last = max(e.ledGeneration, g.Generation, int32(seconds))
+	if g.Led.Generation == 0 {
+		return e.firstGeneration(g)
 	}
+	return e.generationAfter(g.Led.Generation)
+}
+
+// firstGeneration returns a number above the generations and epochs that this cluster has given out. It is also at least
+// the seconds since generationEpoch, which puts it above those of the cluster that a backup or a mirror came from.
+//
+// An empty group is forgotten, but its clients remember. Connect does not record a task's failure over a status of a
+// higher generation. And a client of the consumer protocol keeps its id, so only the epoch tells its memberships apart.
+func (e *edit) firstGeneration(g *KafkaGroup) int32 {
+	seconds := min(max(int64(e.at)/1000-generationEpoch, 0), math.MaxInt32/2)
+	return e.generationAfter(max(e.topGeneration, g.Generation, int32(seconds)))
+}
+
+func (e *edit) generationAfter(last int32) int32 {
 	next := last%math.MaxInt32 + 1
-	e.ledGeneration = max(e.ledGeneration, next)
+	e.topGeneration = max(e.topGeneration, next)
 	return next
 }
 

@@ -26,7 +26,8 @@ const LedProtocolsMax = 16
 // JoinKafkaGroup instead. It refuses with ErrGroupDiffers if the member does not fit the others.
 func (c *JoinLedGroup) apply(e *edit) []Outcome {
 	join := &c.Join
-	if r := cmp.Or(join.check(&e.State), c.check()); r != nil {
+	topics := newKafkaTopics(&e.State)
+	if r := cmp.Or(join.check(topics), c.check()); r != nil {
 		return singleResult(r)
 	}
 	g := e.modifyKafkaGroup(join.VHost, join.Group)
@@ -52,7 +53,6 @@ func (c *JoinLedGroup) apply(e *edit) []Outcome {
 	if g.vote() == "" {
 		return singleResult(refuse(ErrGroupDiffers, "the member offers no protocol that all members of group %q offer", g.Name))
 	}
-	topics := newKafkaTopics(&e.State)
 	if !keepsTopics {
 		g.countSubscriptions(topics)
 	}

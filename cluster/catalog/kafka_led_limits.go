@@ -29,7 +29,7 @@ func (g *KafkaGroup) load() kafkaLoad {
 func (s *State) checkLedLimits(g *KafkaGroup, before kafkaLoad, join *JoinKafkaGroup) *Refusal {
 	if more := g.subscriptions() - before.subscriptions; more > 0 {
 		isNew := len(g.Members) > before.members
-		if r := join.checkLimits(s, g, more, isNew); r != nil {
+		if r := join.checkLimits(s, g.subscriptions(), more, isNew); r != nil {
 			return r
 		}
 		if r := s.checkKafkaShare(g.VHost, more, isNew); r != nil {

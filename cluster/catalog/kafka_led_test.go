@@ -209,10 +209,10 @@ func TestLedGroup_handover(t *testing.T) {
 	w.want("it waits for the member between its halves", w.led().Phase, LedJoining)
 	w.refuses("that second half", &AssignKafkaMember{Member: appMember("eager"), Generation: halfway.Generation}, ErrStaleVersion)
 	m, _ := w.state.KafkaMember(appMember("ready"))
-	w.want("held until all have joined", m.Held.count(), 1)
+	w.want("held until all have joined", m.Held.Count(), 1)
 	w.ok(eager)
 	m, _ = w.state.KafkaMember(appMember("ready"))
-	w.want("held afterwards", m.Held.count(), 0)
+	w.want("held afterwards", m.Held.Count(), 0)
 	w.want("above the members' own generations", w.led().Generation > halfway.Generation, true)
 	w.assignLed()
 

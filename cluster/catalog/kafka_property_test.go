@@ -17,6 +17,10 @@ type modelClient struct {
 	joining bool
 	// positions has the timeline in which it began to read each partition.
 	positions map[modelPartition]int64
+
+	// These belong to the consumer protocol.
+	heartbeats bool
+	epoch      int32
 }
 
 type modelPartition struct {
@@ -24,20 +28,52 @@ type modelPartition struct {
 	number int32
 }
 
-// step takes the next half of a join.
+// follow makes the client read just its assignment.
+func (c *modelClient) follow(s *State, assigned KafkaPartitions) {
+	maps.DeleteFunc(c.positions, func(p modelPartition, _ int64) bool { return !assigned.Has(p.topic, p.number) })
+	for topic, numbers := range assigned {
+		for _, number := range numbers {
+			if p := (modelPartition{topic, number}); c.positions[p] == 0 {
+				c.positions[p] = p.stream(s).Timeline().ID
+			}
+		}
+	}
+}
+
+func (c *modelClient) owned() KafkaPartitions {
+	owned := KafkaPartitions{}
+	for p := range c.positions {
+		owned[p.topic] = append(owned[p.topic], p.number)
+		slices.Sort(owned[p.topic])
+	}
+	return owned
+}
+
+// heartbeat sends the client's list. It ignores the answer if that is lost.
+func (c *modelClient) heartbeat(w *kafkaWorld, isLost bool) {
+	consumer := c.join.Consumer
+	if m, known := w.state.KafkaMember(appMember(consumer.ID)); !known || !m.HasHadEpoch(c.epoch) {
+		clear(c.positions)
+		c.epoch = 0
+	}
+	epoch, assigned := w.heartbeat(consumer, c.epoch, c.owned())
+	if !isLost {
+		c.epoch = epoch
+		c.follow(w.state, assigned)
+	}
+}
+
+// step takes the next half of a join, or sends a heartbeat.
 func (c *modelClient) step(w *kafkaWorld) {
 	id := c.join.Consumer.ID
+	if c.heartbeats {
+		c.heartbeat(w, false)
+		return
+	}
 	if c.joining && w.has(id) {
 		w.assign(id, c.join.Owned)
 		assigned, _ := w.state.KafkaAssignment(appMember(id), nil)
-		maps.DeleteFunc(c.positions, func(p modelPartition, _ int64) bool { return !assigned.Has(p.topic, p.number) })
-		for topic, numbers := range assigned {
-			for _, number := range numbers {
-				if p := (modelPartition{topic, number}); c.positions[p] == 0 {
-					c.positions[p] = p.stream(w.state).Timeline().ID
-				}
-			}
-		}
+		c.follow(w.state, assigned)
 		c.joining = false
 		return
 	}
@@ -45,11 +81,7 @@ func (c *modelClient) step(w *kafkaWorld) {
 	maps.DeleteFunc(c.positions, func(p modelPartition, _ int64) bool {
 		return c.join.Consumer.Assignor != "cooperative-sticky" || !slices.Contains(c.join.Consumer.Topics, p.topic)
 	})
-	c.join.Owned = KafkaPartitions{}
-	for p := range c.positions {
-		c.join.Owned[p.topic] = append(c.join.Owned[p.topic], p.number)
-		slices.Sort(c.join.Owned[p.topic])
-	}
+	c.join.Owned = c.owned()
 	w.ok(c.join)
 	c.joining = true
 }
@@ -65,7 +97,7 @@ func checkReaders(t *testing.T, s *State, clients []*modelClient) {
 		m, member := s.KafkaMember(appMember(c.join.Consumer.ID))
 		for p, timeline := range c.positions {
 			stream := p.stream(s)
-			if !member || stream == nil || c.joining && !m.Held.Has(p.topic, p.number) {
+			if !member || stream == nil || c.heartbeats && !m.HasHadEpoch(c.epoch) || c.joining && !m.Held.Has(p.topic, p.number) {
 				continue
 			}
 			g, _ := s.Group("/", stream.Name, "app")
@@ -83,25 +115,29 @@ func checkReaders(t *testing.T, s *State, clients []*modelClient) {
 // Whatever happens to the members and their topics, no partition has two readers, and all are read in the end.
 func TestKafkaGroup_randomHistories(t *testing.T) {
 	t.Parallel()
-	for seed := range scaletest.Pick[uint64](10, 300) {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { randomKafkaHistory(t, rand.New(rand.NewPCG(seed, 1))) })
+	for seed := range scaletest.Pick[uint64](12, 300) {
+		version := []int{Release010, Version, Version, Version}[seed%4]
+		t.Run(fmt.Sprint(seed), func(t *testing.T) { randomKafkaHistory(newKafkaWorldAt(t, version), rand.New(rand.NewPCG(seed, 1))) })
 	}
 }
 
-func randomKafkaHistory(t *testing.T, random *rand.Rand) {
-	w := newKafkaWorld(t)
+func randomKafkaHistory(w *kafkaWorld, random *rand.Rand) {
+	t := w.t
 	topics := []string{"all", "plain", "x", "y"}
 	draw := func(id string) *JoinKafkaGroup {
 		some := slices.DeleteFunc(slices.Clone(topics), func(string) bool { return random.IntN(3) == 0 })
-		return kafkaJoin(id, []string{"range", "roundrobin", "cooperative-sticky", "cooperative-sticky"}[random.IntN(4)], some...)
+		assignors := []string{"range", "roundrobin", "sticky", "cooperative-sticky", "cooperative-sticky", "cooperative-sticky"}
+		return kafkaJoin(id, assignors[random.IntN(len(assignors))], some...)
 	}
 	var clients []*modelClient
 	for i := range 4 {
-		clients = append(clients, &modelClient{join: draw(fmt.Sprint("m", i)), positions: map[modelPartition]int64{}})
+		clients = append(clients, &modelClient{join: draw(fmt.Sprint("m", i)), positions: map[modelPartition]int64{}, heartbeats: i < 2 && w.state.setsTargets()})
 	}
 	for range 300 {
 		c := clients[random.IntN(len(clients))]
 		switch n := random.IntN(20); {
+		case n < 2 && c.heartbeats:
+			c.heartbeat(w, true)
 		case n < 11:
 			c.step(w)
 		case n == 11:
@@ -114,9 +150,11 @@ func randomKafkaHistory(t *testing.T, random *rand.Rand) {
 		checkState(t, w.state)
 		checkReaders(t, w.state, clients)
 	}
-	if restored, err := Restore(w.state.Encode()); err != nil || !bytes.Equal(restored.Encode(), w.state.Encode()) {
+	restored, err := Restore(w.state.Encode())
+	if err != nil || !bytes.Equal(restored.Encode(), w.state.Encode()) {
 		t.Fatalf("the snapshot differs: %v", err)
 	}
+	checkState(t, restored)
 
 	w.ok(&LeaveGroups{Node: "n1", Connections: []string{"s"}})
 	for range 4 {

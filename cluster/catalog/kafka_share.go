@@ -13,12 +13,12 @@ const (
 // Call it before proposing the join. It is no part of apply, because nodes of two releases must decide a command
 // alike. So joins at the same moment can exceed the share a little.
 func (c *JoinKafkaGroup) CheckShare(s *State) *Refusal {
-	more := newKafkaTopics(s).subscriptions(c.VHost, c.Consumer.Topics)
-	earlier, known := s.KafkaMember(KafkaMemberRef{VHost: c.VHost, Group: c.Group, ID: c.Consumer.ID})
-	if known {
-		more -= earlier.Subscriptions
+	g, exists := s.KafkaGroup(c.VHost, c.Group)
+	if !exists {
+		g = &KafkaGroup{VHost: c.VHost, Name: c.Group}
 	}
-	return s.checkKafkaShare(c.VHost, more, !known)
+	at := g.member(c.Consumer.ID)
+	return s.checkKafkaShare(c.VHost, newSubscriptionCounter(g, newKafkaTopics(s)).added(at, c.Consumer.Topics), at < 0)
 }
 
 func (s *State) checkKafkaShare(vhost string, more int, isNew bool) *Refusal {

@@ -77,3 +77,58 @@ func (s *State) numberedOwner(vhost, stream string) (owner string, ok bool) {
 	x, ok := s.SuperStream(vhost, stream[:at])
 	return stream[:at], ok && n < len(x.Partitions) && x.Partitions[n].Stream == stream && isNumbered(x)
 }
+
+// SameTopicsAndPermissions reports whether two states surely have the same topics with the same streams, and give users the
+// same permissions. It takes no time, so that callers can keep what they have derived from those.
+func (s *State) SameTopicsAndPermissions(other *State) bool {
+	return s.sameTopics(other) && s.permissions.root == other.permissions.root
+}
+
+func (s *State) sameTopics(other *State) bool {
+	return s.names.root == other.names.root && s.exchanges.root == other.exchanges.root
+}
+
+// kafkaTopics finds topics in one state, each only once.
+type kafkaTopics struct {
+	state    *State
+	found    map[[2]string]KafkaTopic
+	switched map[[2]string]string // the results of firstSwitched
+}
+
+func newKafkaTopics(s *State) *kafkaTopics {
+	return &kafkaTopics{state: s, found: map[[2]string]KafkaTopic{}, switched: map[[2]string]string{}}
+}
+
+func (ts *kafkaTopics) find(vhost, name string) KafkaTopic {
+	t, ok := ts.found[[2]string{vhost, name}]
+	if !ok {
+		t = ts.state.KafkaTopic(vhost, name)
+		ts.found[[2]string{vhost, name}] = t
+	}
+	return t
+}
+
+// stream returns a partition, or nil.
+func (ts *kafkaTopics) stream(vhost, topic string, partition int32) *Stream {
+	if streams := ts.find(vhost, topic).Streams; int(partition) < len(streams) {
+		stream, _ := ts.state.Stream(vhost, streams[partition])
+		return stream
+	}
+	return nil
+}
+
+// firstSwitched returns a partition that a switch has moved to another site, or "".
+func (ts *kafkaTopics) firstSwitched(vhost, topic string) string {
+	first, known := ts.switched[[2]string{vhost, topic}]
+	if known {
+		return first
+	}
+	for _, name := range ts.find(vhost, topic).Streams {
+		if stream, ok := ts.state.Stream(vhost, name); ok && stream.Mirror.Switched {
+			first = name
+			break
+		}
+	}
+	ts.switched[[2]string{vhost, topic}] = first
+	return first
+}

@@ -79,7 +79,7 @@ func (s *State) snapshot() *snapshot {
 		Events:      slices.Collect(s.Events()),
 		EventsSince: s.record.since,
 
-		LedGeneration: s.ledGeneration,
+		LedGeneration: s.topGeneration,
 	}
 	for _, id := range s.requests.order.all() {
 		r, _ := s.requests.by.get(id)
@@ -170,12 +170,12 @@ func (shot *snapshot) state() (*State, error) {
 	for _, g := range shot.Groups {
 		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
 	}
-	e.ledGeneration = shot.LedGeneration
+	e.topGeneration = shot.LedGeneration
 	for _, g := range shot.KafkaGroups {
 		if g == nil || !g.isWellFormed() {
 			return nil, fmt.Errorf("%w: snapshot: a Kafka group is empty or in no valid phase, or a member holds a partition outside its topics", ErrMalformed)
 		}
-		e.kafkaGroups = e.kafkaGroups.put(key(g.VHost, g.Name), g)
+		e.putKafkaRoles(g, newKafkaPlan(g, newKafkaTopics(&e.State)))
 	}
 	e.record.since = shot.EventsSince
 	for _, event := range shot.Events {
