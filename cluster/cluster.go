@@ -56,6 +56,7 @@ type Cluster struct {
 	surveyor     *surveyor
 	groups       *groups
 	heartbeats   *heartbeats
+	kafkaChanges kafkaChanges
 	deletions    deletions
 	stale        atomic.Bool
 
