@@ -217,6 +217,8 @@ func reason(g *catalog.Group, m *catalog.Member, contact int) string {
 		return "was told to stop and has not answered; the next one waits for that"
 	case m.Role == catalog.Active && m.IsLedGroup():
 		return "the group's leader assigns this partition; kafka-consumer-groups shows to which member"
+	case m.Role == catalog.Active && m.MemberID == g.Target:
+		return "the Kafka group's assignment gives it this partition"
 	case m.Role == catalog.Active && g.Slot > 0:
 		return fmt.Sprintf("among the group's topics, this partition is assigned to reachable member %d, counted from 0", (g.Slot-1)%contact)
 	case m.Role == catalog.Active && g.Partition != catalog.Plain:

@@ -59,7 +59,7 @@ func kafkaConsumerCount(r *Request) (n int) {
 	}
 	for g := range r.View.KafkaGroups() {
 		for i := range g.Members {
-			n += g.Members[i].Subscriptions
+			n += g.Members[i].Subscriptions + len(g.Members[i].Roles()) // a partition that moves has two entries
 		}
 	}
 	return n

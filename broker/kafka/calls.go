@@ -40,7 +40,7 @@ var calls = map[kmsg.Key]call{
 	kmsg.DeleteGroups:     handled(0, 2, (*handlers).deleteGroups),
 	kmsg.Heartbeat:        handled(0, 4, (*handlers).heartbeat),
 	kmsg.LeaveGroup:       handled(0, 4, (*handlers).leaveGroup),
-	kmsg.ListGroups:       handled(0, 4, (*handlers).listGroups),
+	kmsg.ListGroups:       handled(0, 5, (*handlers).listGroups).newFrom(5),
 	kmsg.DescribeGroups:   handled(0, 5, (*handlers).describeGroups),
 	kmsg.CreateTopics:     handled(0, 7, (*handlers).createTopics),
 	kmsg.CreatePartitions: handled(0, 3, (*handlers).createPartitions),
@@ -52,6 +52,8 @@ var calls = map[kmsg.Key]call{
 	kmsg.CreateACLs:       handled(0, 3, (*handlers).createACLs),
 	kmsg.DeleteACLs:       handled(0, 3, (*handlers).deleteACLs),
 
+	kmsg.ConsumerGroupHeartbeat:     call{oldest: 1, newest: 1}.newFrom(1), // version 0 was a preview
+	kmsg.ConsumerGroupDescribe:      handled(0, 1, (*handlers).describeConsumerGroups).newFrom(0),
 	kmsg.IncrementalAlterConfigs:    handled(0, 1, (*handlers).incrementalAlterConfigs),
 	kmsg.AlterPartitionAssignments:  handled(0, 0, (*handlers).alterReassignments),
 	kmsg.ListPartitionReassignments: handled(0, 0, (*handlers).listReassignments),
@@ -84,6 +86,9 @@ type handlers struct {
 	names  *offsetNames
 
 	pacer assignmentPacer // the node's
+
+	lastSubscription lastSubscription
+	fenced           fencedMember
 
 	connected      time.Time
 	renewed        time.Time // when a commit last counted as a heartbeat

@@ -60,8 +60,12 @@ const (
 	groupSubscribedToTopic             = 86
 	invalidRecord                      = 87
 	unknownTopicID                     = 100
+	fencedMemberEpoch                  = 110
+	unreleasedInstanceID               = 111
+	unsupportedAssignor                = 112
 	mismatchedEndpointType             = 114
 	unsupportedEndpointType            = 115
+	invalidRegularExpression           = 128
 )
 
 // refusal is an error of this package, with the code that the client gets.

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"context"
 	"crypto/rand"
 	"crypto/sha256"
 	"errors"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // The catalog keeps the groups and assigns their partitions (catalog.KafkaGroup). This port only translates, and
@@ -44,22 +46,22 @@ const (
 
 // newMemberID returns the id for a first join. The catalog deals out the partitions in the order of these ids.
 //
-// With a sticky assignor, a dynamic member's id begins with the time, as a stream consumer's does. So a new member sorts
-// last, and takes nothing from a group that has enough members. But then a process with many consumers gets all
-// partitions if it starts first. So for other assignors, a hash of the client id precedes the time. Spring uses the same
-// series of client ids in each process, so the processes then take turns, as on Kafka.
+// With a sticky assignor, that order counts only beside stream consumers. A dynamic member's id then begins with the
+// time, as theirs do, so a new member sorts last, and takes nothing from a group that has enough members. But then a process
+// with many consumers gets all partitions if it starts first. So for other assignors, a hash of the client id precedes the
+// time. Spring uses the same series of client ids in each process, so the processes then take turns, as on Kafka.
 //
 // No node remembers the ids that it has handed out. So they are marked as new, and the answer to the join removes the
 // mark. That tells a newcomer from a member that was removed, whose client must be told.
-func newMemberID(user string, j *joining) memberID {
+func newMemberID(user string, instanceID *string, clientID, assignor string) memberID {
 	m := memberID{nonce: rand.Text()[:nonceLength], isNew: true}
-	if j.instanceID != nil {
-		m.id = staticID(user, *j.instanceID)
+	if instanceID != nil {
+		m.id = staticID(user, *instanceID)
 		return m
 	}
 	m.id = time.Now().UTC().Format("20060102T150405.000000Z-") + rand.Text()[:nonceLength]
-	if !j.subscription.isSticky() {
-		m.id = fmt.Sprintf("%s%.4x-%s", clientPrefix, sha256.Sum256([]byte(j.clientID)), m.id)
+	if !catalog.IsStickyAssignor(assignor) {
+		m.id = fmt.Sprintf("%s%.4x-%s", clientPrefix, sha256.Sum256([]byte(clientID)), m.id)
 	}
 	return m
 }
@@ -99,18 +101,31 @@ type caller struct {
 	client *broker.Client
 	ref    catalog.KafkaMemberRef
 	nonce  string
+	// choseID means that the client speaks the consumer protocol. Then nonce alone names the member, and ref has no ID.
+	// The member must have had the epoch, unless anyEpoch is set.
+	choseID, anyEpoch bool
+	epoch             int32
 	// Only a tool's LeaveGroup sets these.
 	anyNonce, anyUser bool
-	catchUp           func() error // does so once for the request
+
+	catchUp      func() error // does so once for the request
+	changeMember func(ctx context.Context, vhost, group string, change catalog.KafkaMemberChange) error
 }
 
 func (h *handlers) caller(group string, id memberID) *caller {
 	ref := catalog.KafkaMemberRef{VHost: h.client.VHost(), Group: group, ID: id.id}
-	return &caller{client: h.client, ref: ref, nonce: id.nonce, catchUp: sync.OnceValue(h.client.CatchUp)}
+	return &caller{client: h.client, ref: ref, nonce: id.nonce, catchUp: sync.OnceValue(h.client.CatchUp), changeMember: h.config.ChangeMember}
+}
+
+func (c *caller) refTo(m *catalog.KafkaMember) catalog.KafkaMemberRef {
+	return catalog.KafkaMemberRef{VHost: c.ref.VHost, Group: c.ref.Group, ID: m.ID}
 }
 
 // findIn finds the member, if it belongs to the connection's user.
 func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
+	if c.choseID {
+		return c.findByNonce(view)
+	}
 	m, known := view.KafkaMember(c.ref)
 	switch user := c.client.Login().Identity(); {
 	case !known, !c.anyUser && (m.User != user.Name || m.ByToken != user.ByToken()):
@@ -119,6 +134,15 @@ func (c *caller) findIn(view *catalog.State) (*catalog.KafkaMember, error) {
 		return nil, errFenced
 	}
 	return m, nil
+}
+
+// findByNonce refuses another epoch as it does an unknown member. After STALE_MEMBER_EPOCH, clients would repeat their
+// commit under the new epoch.
+func (c *caller) findByNonce(view *catalog.State) (*catalog.KafkaMember, error) {
+	if m, known := view.KafkaMemberByNonce(c.ref.VHost, c.ref.Group, c.nonce); known && (c.anyEpoch || m.HasHadEpoch(c.epoch)) {
+		return m, nil
+	}
+	return nil, errUnknownMember
 }
 
 // findAfterJoin finds the member in a view that knows all that its client knows. The client may have joined through
@@ -132,7 +156,10 @@ func (c *caller) findAfterJoin(generation int32) (*catalog.State, *catalog.Kafka
 }
 
 func hasAnswered(m *catalog.KafkaMember, generation int32) bool {
-	if m.LedGeneration != 0 {
+	switch {
+	case m.SpeaksConsumerProtocol():
+		return m.HasHadEpoch(generation)
+	case m.LedGeneration != 0:
 		return m.LedGeneration == generation
 	}
 	return m.Generation == generation && !m.Joining
@@ -158,10 +185,34 @@ func (c *caller) propose(command catalog.Body) error {
 	return c.client.Directory().Change(ctx, command)
 }
 
+// change is propose for a change that may share its command with those of other members.
+func (c *caller) change(change catalog.KafkaMemberChange) error {
+	ctx, cancel := c.client.RequestContext()
+	defer cancel()
+	return c.changeMember(ctx, c.ref.VHost, c.ref.Group, change)
+}
+
+// checkNotEnding precedes a join. Once the connection is ending, the client may have joined through another one, and
+// this older request would undo that join.
+func (c *caller) checkNotEnding() error {
+	select {
+	case <-c.client.Waiter().Stopping:
+		return wait.ErrClosed
+	default:
+		return nil
+	}
+}
+
+func (c *caller) changeUnlessEnding(change catalog.KafkaMemberChange) error {
+	if err := c.checkNotEnding(); err != nil {
+		return err
+	}
+	return c.change(change)
+}
+
 // leave removes the member, unless it has joined again.
 func (c *caller) leave(m *catalog.KafkaMember) error {
-	members := []catalog.KafkaGeneration{{ID: m.ID, Generation: m.Generation}}
-	return c.propose(&catalog.LeaveKafkaGroup{VHost: c.ref.VHost, Group: c.ref.Group, Members: members})
+	return c.change(catalog.KafkaMemberChange{Leave: &catalog.KafkaGeneration{ID: m.ID, Generation: m.Generation}})
 }
 
 // leaveNow removes the member as this node sees it. If that fails, the session timeout does it.

@@ -14,7 +14,8 @@ func (h *handlers) deleteGroups(q *kmsg.DeleteGroupsRequest, a *kmsg.DeleteGroup
 	refusal := h.checkDeleter(kmsg.DeleteGroups)
 	var running map[string]runningGroup
 	if refusal == nil {
-		running = h.runningGroups(h.client.Directory().View())
+		view := h.client.Directory().View()
+		running = h.runningGroups(view, h.readableTopics(view))
 	}
 	results := map[string]error{}
 	var names, stopped []string

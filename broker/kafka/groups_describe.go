@@ -3,8 +3,8 @@ package kafka
 import (
 	"cmp"
 	"fmt"
+	"iter"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -24,9 +24,18 @@ const (
 	stateStable      = "Stable"
 	stateRebalancing = "PreparingRebalance"
 	stateSyncing     = "CompletingRebalance" // only a led group
+	stateReconciling = "Reconciling"         // only a group of the type consumer
 	stateEmpty       = "Empty"               // it has only stored offsets
 	stateDead        = "Dead"                // it does not exist
 )
+
+// Kafka's types of a group.
+const (
+	classicGroup  = "classic"
+	consumerGroup = "consumer"
+)
+
+var errNoConsumerGroup = refuse(groupIDNotFound, "no member of the group speaks the consumer protocol")
 
 // streamAssignor is shown for a group that has only stream consumers.
 const streamAssignor = "millrace"
@@ -39,23 +48,14 @@ type runningGroup struct {
 }
 
 // runningGroups returns those that the user may see, by name. A member without any partition shows only to its own user.
-func (h *handlers) runningGroups(view *catalog.State) map[string]runningGroup {
+func (h *handlers) runningGroups(view *catalog.State, readable readableTopics) map[string]runningGroup {
 	vhost := h.client.VHost()
 	all := map[string]runningGroup{}
-	seen := map[[2]string]bool{} // group and member
 	for g := range view.Groups() {
-		if g.VHost != vhost || checkGroupID(g.Name) != nil || !h.client.May(catalog.Read, g.Stream) {
-			continue
-		}
-		all[g.Name] = runningGroup{partitions: append(all[g.Name].partitions, g)}
-		for i := range g.Members {
-			if m := &g.Members[i]; m.Kafka {
-				seen[[2]string{g.Name, m.Instance.ID}] = true
-			}
+		if g.VHost == vhost && checkGroupID(g.Name) == nil && h.client.May(catalog.Read, g.Stream) {
+			all[g.Name] = runningGroup{partitions: append(all[g.Name].partitions, g)}
 		}
 	}
-	user := h.client.Login().Identity().Name
-	readable := h.readableTopics(view)
 	for g := range view.KafkaGroups() {
 		if g.VHost != vhost {
 			continue
@@ -63,15 +63,42 @@ func (h *handlers) runningGroups(view *catalog.State) map[string]runningGroup {
 		running := all[g.Name]
 		if g.IsLed() {
 			running.led = &g.Led
-			running.kafka = h.visibleLedMembers(g, readable.hasAny)
-		} else {
-			running.kafka = slices.DeleteFunc(slices.Clone(g.Members), func(m catalog.KafkaMember) bool { return m.User != user && !seen[[2]string{g.Name, m.ID}] })
 		}
-		if len(running.kafka) > 0 {
+		if running.kafka = h.visibleMembers(g, readable); len(running.kafka) > 0 {
 			all[g.Name] = running
 		}
 	}
 	return all
+}
+
+// visibleMembers returns the members that the user may see.
+func (h *handlers) visibleMembers(g *catalog.KafkaGroup, readable readableTopics) []catalog.KafkaMember {
+	if g.IsLed() && g.Led.Type != catalog.ConsumerType {
+		if h.client.May(catalog.Read, catalog.GroupResource(g.Name)) {
+			return g.Members
+		}
+		return nil
+	}
+	user := h.client.Login().Identity().Name
+	return slices.DeleteFunc(slices.Clone(g.Members), func(m catalog.KafkaMember) bool {
+		return m.User != user && !slices.ContainsFunc(m.Topics, readable.hasAny)
+	})
+}
+
+// kind returns the group's type, which is classic unless a member speaks the consumer protocol.
+func (g runningGroup) kind() string {
+	if slices.ContainsFunc(g.kafka, func(m catalog.KafkaMember) bool { return m.SpeaksConsumerProtocol() }) {
+		return consumerGroup
+	}
+	return classicGroup
+}
+
+// listedState is state in the words of the group's type.
+func (g runningGroup) listedState() string {
+	if state := g.state(); state == stateStable || g.kind() == classicGroup {
+		return state
+	}
+	return stateReconciling
 }
 
 func (g runningGroup) protocolType() string {
@@ -147,13 +174,14 @@ func (h *handlers) consumerNames(of []chunk.Incarnation) ([]string, error) {
 }
 
 func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsResponse) {
-	wanted := func(state string) bool {
-		return len(q.StatesFilter) == 0 || slices.ContainsFunc(q.StatesFilter, func(s string) bool { return strings.EqualFold(s, state) })
+	passes := func(filter []string, value string) bool {
+		return len(filter) == 0 || slices.ContainsFunc(filter, func(s string) bool { return strings.EqualFold(s, value) })
 	}
+	wanted := func(state, kind string) bool { return passes(q.StatesFilter, state) && passes(q.TypesFilter, kind) }
 	err := h.client.CatchUp()
 	view := h.client.Directory().View()
 	var stored map[string]bool
-	if err == nil && wanted(stateEmpty) {
+	if err == nil && wanted(stateEmpty, classicGroup) {
 		stored, err = h.storedGroups(view)
 	}
 	if a.ErrorCode = codeOf(err, coordinatorLoadInProgress); err != nil {
@@ -163,14 +191,14 @@ func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsRespo
 	for name := range stored {
 		states[name] = stateEmpty
 	}
-	running := h.runningGroups(view)
+	running := h.runningGroups(view, h.readableTopics(view))
 	for name, g := range running {
-		states[name] = g.state()
+		states[name] = g.listedState()
 	}
 	brokers := h.brokers()
 	for _, name := range slices.Sorted(maps.Keys(states)) {
-		if wanted(states[name]) && brokers.listsGroup(name) {
-			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: running[name].protocolType(), GroupState: states[name]})
+		if g := running[name]; wanted(states[name], g.kind()) && brokers.listsGroup(name) {
+			a.Groups = append(a.Groups, kmsg.ListGroupsResponseGroup{Group: name, ProtocolType: g.protocolType(), GroupState: states[name], GroupType: g.kind()})
 		}
 	}
 }
@@ -178,23 +206,18 @@ func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsRespo
 func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.DescribeGroupsResponse) {
 	behind := h.client.CatchUp()
 	view := h.client.Directory().View()
-	running := h.runningGroups(view)
+	readable := h.readableTopics(view)
+	running := h.runningGroups(view, readable)
 	stored := sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })
 	numbers := sync.OnceValue(func() map[string]topicPartition { return h.partitionNumbers(view) })
-	readable := h.readableTopics(view)
-	named := map[string]bool{}
-	for _, name := range q.Groups {
-		if named[name] { // a small request must not get a huge answer
-			continue
-		}
-		named[name] = true
+	for name := range eachOnce(q.Groups) {
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
 		if g, runs := running[name]; g.led != nil && err == nil {
 			g.describeLed(readable, &answer)
 		} else if runs && err == nil {
-			g.describe(view, h.client.VHost(), numbers, &answer)
+			g.describe(g.members(readable, numbers), &answer)
 		} else if err == nil {
 			var names map[string]bool
 			names, err = stored()
@@ -209,80 +232,48 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 	}
 }
 
-// partitionNumbers tells under which topic a stream is listed.
-func (h *handlers) partitionNumbers(view *catalog.State) map[string]topicPartition {
-	return numberPartitions(view, h.client.VHost(), listTopics(view, h.client.VHost(), h.topics.maySee))
+// describeConsumerGroups answers "not found" for a classic group, after which clients ask DescribeGroups.
+func (h *handlers) describeConsumerGroups(q *kmsg.ConsumerGroupDescribeRequest, a *kmsg.ConsumerGroupDescribeResponse) {
+	behind := h.client.CatchUp()
+	view := h.client.Directory().View()
+	readable := h.readableTopics(view)
+	running := h.runningGroups(view, readable)
+	numbers := sync.OnceValue(func() map[string]topicPartition { return h.partitionNumbers(view) })
+	for name := range eachOnce(q.Groups) {
+		answer := kmsg.NewConsumerGroupDescribeResponseGroup()
+		answer.Group = name
+		err := cmp.Or(checkGroupID(name), behind)
+		if g := running[name]; err == nil && g.kind() == consumerGroup {
+			g.describeAsConsumerGroup(g.members(readable, numbers), &answer)
+		} else if err == nil {
+			err = errNoConsumerGroup
+		}
+		answer.ErrorCode = codeOf(err, coordinatorLoadInProgress)
+		answer.ErrorMessage = messageOf(err)
+		a.Groups = append(a.Groups, answer)
+	}
 }
 
-// numberPartitions finds each stream in the first of the topics that has it.
-func numberPartitions(view *catalog.State, vhost string, topics []string) map[string]topicPartition {
+// eachOnce leaves out repeated names, because a small request must not get a huge answer.
+func eachOnce(names []string) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		seen := map[string]bool{}
+		for _, name := range names {
+			if !seen[name] && !yield(name) {
+				return
+			}
+			seen[name] = true
+		}
+	}
+}
+
+// partitionNumbers finds each stream in the first of the listed topics that has it.
+func (h *handlers) partitionNumbers(view *catalog.State) map[string]topicPartition {
 	numbers := map[string]topicPartition{}
-	for _, name := range slices.Backward(topics) {
-		for i, stream := range view.KafkaTopic(vhost, name).Streams {
+	for _, name := range slices.Backward(listTopics(view, h.client.VHost(), h.topics.maySee)) {
+		for i, stream := range view.KafkaTopic(h.client.VHost(), name).Streams {
 			numbers[stream] = topicPartition{topic: name, partition: int32(i)}
 		}
 	}
 	return numbers
-}
-
-// describedMember gathers a member's entries.
-type describedMember struct {
-	kmsg.DescribeGroupsResponseGroupMember
-	numbers  map[string]topicPartition // by stream
-	topics   map[string]bool
-	assigned catalog.KafkaPartitions
-}
-
-// describe leaves the nonce out of each member's id, so that it can't be used for a commit.
-func (g runningGroup) describe(view *catalog.State, vhost string, listed func() map[string]topicPartition, a *kmsg.DescribeGroupsResponseGroup) {
-	a.State = g.state()
-	a.ProtocolType = catalog.ConsumerType
-	a.Protocol = streamAssignor
-	members := map[string]*describedMember{}
-	add := func(id, clientID, host string, numbers map[string]topicPartition) *describedMember {
-		m := &describedMember{numbers: numbers, topics: map[string]bool{}, assigned: catalog.KafkaPartitions{}}
-		m.MemberID = id
-		m.ClientID = clientID
-		m.ClientHost = "/" + host
-		members[id] = m
-		return m
-	}
-	for _, m := range g.kafka {
-		a.Protocol = m.Assignor
-		if described := add(m.ID, m.ClientID, m.Host, numberPartitions(view, vhost, m.Topics)); m.InstanceID != "" {
-			described.InstanceID = new(m.InstanceID)
-		}
-	}
-	for _, p := range g.partitions {
-		for _, entry := range p.Members {
-			id := cmp.Or(entry.Instance.ID, entry.Connection)
-			m := members[id]
-			if m == nil { // a stream consumer
-				address, _, _ := strings.Cut(entry.Connection, " -> ")
-				host, _, _ := net.SplitHostPort(address)
-				m = add(id, entry.Instance.ConnectionName, host, listed())
-			}
-			m.add(p.Stream, &entry)
-		}
-	}
-	for _, id := range slices.Sorted(maps.Keys(members)) {
-		m := members[id]
-		for _, partitions := range m.assigned {
-			slices.Sort(partitions)
-		}
-		m.ProtocolMetadata = encodeSubscription(slices.Sorted(maps.Keys(m.topics)))
-		m.MemberAssignment = encodeAssignment(m.assigned)
-		a.Members = append(a.Members, m.DescribeGroupsResponseGroupMember)
-	}
-}
-
-func (m *describedMember) add(stream string, entry *catalog.Member) {
-	at, isTopic := m.numbers[stream]
-	if !isTopic {
-		return
-	}
-	m.topics[at.topic] = true
-	if entry.Role != catalog.Waiting && entry.Reach != catalog.PresumedDown {
-		m.assigned[at.topic] = append(m.assigned[at.topic], at.partition)
-	}
 }

@@ -13,20 +13,6 @@ import (
 
 var ledStates = map[catalog.LedPhase]string{catalog.LedJoining: stateRebalancing, catalog.LedSyncing: stateSyncing, catalog.LedStable: stateStable}
 
-// visibleLedMembers returns the members that the user may see. isVisible tells whether it may read a topic's partition.
-func (h *handlers) visibleLedMembers(g *catalog.KafkaGroup, isVisible func(topic string) bool) []catalog.KafkaMember {
-	if g.Led.Type != catalog.ConsumerType {
-		if h.client.May(catalog.Read, catalog.GroupResource(g.Name)) {
-			return g.Members
-		}
-		return nil
-	}
-	user := h.client.Login().Identity().Name
-	return slices.DeleteFunc(slices.Clone(g.Members), func(m catalog.KafkaMember) bool {
-		return m.User != user && !slices.ContainsFunc(m.Topics, isVisible)
-	})
-}
-
 // readableTopics tells which partitions of a topic the user may read. It looks each topic up once.
 type readableTopics struct {
 	h     *handlers

@@ -71,7 +71,7 @@ func (h *handlers) keepAlive(view *catalog.State, ref catalog.KafkaMemberRef, m 
 }
 
 func (h *handlers) blocksOthers(view *catalog.State, ref catalog.KafkaMemberRef, m *catalog.KafkaMember) bool {
-	name := h.firstUnreadable(view, m.Topics)
+	name := h.resolveStored(view, m.Topics, "").unreadable
 	return name != "" && mayBlockOthers(view, ref, m, name)
 }
 

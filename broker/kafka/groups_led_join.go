@@ -56,7 +56,10 @@ func (h *handlers) checkMayJoinAlone(j *joining) error {
 func (h *handlers) joinLed(c *caller, j *joining, id memberID, a *kmsg.JoinGroupResponse) error {
 	command, err := h.ledJoinCommand(h.client.Directory().View(), j, id)
 	if err == nil {
-		err = h.proposeJoin(c, command)
+		err = c.checkNotEnding()
+	}
+	if err == nil {
+		err = c.propose(command)
 	}
 	if err != nil {
 		c.leaveIfRefused(err)

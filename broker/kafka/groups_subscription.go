@@ -9,11 +9,11 @@ import (
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
-// This file has the consumer protocol: the bytes that clients exchange inside the calls for groups.
+// This file has the bytes that classic consumers exchange inside the calls for groups.
 
 const cooperativeAssignor = "cooperative-sticky"
 
-// assignors are those whose promises the catalog's assignment keeps, apart from stickiness and racks. The last three
+// assignors are those whose promises the catalog's assignment keeps, apart from racks. The last three
 // are KafkaJS's, kafka-go's and brod's. Any other is a custom assignor, which only a client can run.
 var assignors = []string{"range", "roundrobin", "sticky", cooperativeAssignor, "RoundRobinAssigner", "rack-affinity", "roundrobin_v2"}
 
@@ -22,10 +22,6 @@ type subscription struct {
 	assignor string
 	topics   []string // sorted
 	owned    catalog.KafkaPartitions
-}
-
-func (s subscription) isSticky() bool {
-	return s.assignor == "sticky" || s.assignor == cooperativeAssignor
 }
 
 func isKnownAssignor(name string) bool { return slices.Contains(assignors, name) }
@@ -42,9 +38,7 @@ func readSubscription(protocol kmsg.JoinGroupRequestProtocol) (subscription, err
 	if decoded.ReadFrom(data) != nil {
 		return subscription{}, refuse(inconsistentGroupProtocol, "the consumer's subscription is truncated or malformed")
 	}
-	s.topics = slices.DeleteFunc(decoded.Topics, func(name string) bool { return name == "" || catalog.GroupName(name) != nil }) // no stream has such a name
-	slices.Sort(s.topics)
-	s.topics = slices.Compact(s.topics)
+	s.topics = sortedTopics(decoded.Topics)
 	for _, t := range decoded.OwnedPartitions {
 		if _, subscribed := slices.BinarySearch(s.topics, t.Topic); subscribed {
 			s.owned[t.Topic] = append(s.owned[t.Topic], t.Partitions...)
@@ -54,6 +48,13 @@ func readSubscription(protocol kmsg.JoinGroupRequestProtocol) (subscription, err
 		slices.Sort(partitions)
 	}
 	return s, nil
+}
+
+// sortedTopics sorts names in place, and drops repeated ones and those that no stream can have.
+func sortedTopics(names []string) []string {
+	names = slices.DeleteFunc(names, func(name string) bool { return name == "" || catalog.GroupName(name) != nil })
+	slices.Sort(names)
+	return slices.Compact(names)
 }
 
 func encodeSubscription(topics []string) []byte {

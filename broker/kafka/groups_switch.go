@@ -17,7 +17,7 @@ func (h *handlers) followSwitch(a kmsg.Response) error {
 	if h.sendsToolAway(a) {
 		return errSendAway
 	}
-	if !refusesMember(a) {
+	if !refusesMember(a) || h.fenced.isRemembered() { // a new connection would take that member's commits
 		return nil
 	}
 	for stream := range h.client.Directory().View().StreamsOf(h.client.VHost()) {

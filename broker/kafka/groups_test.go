@@ -60,8 +60,8 @@ func FuzzSubscription(f *testing.F) {
 
 func FuzzMemberID(f *testing.F) {
 	for _, id := range []memberID{
-		newMemberID("ada", &joining{clientID: "a: \xff"}), newMemberID("ada", &joining{subscription: subscription{assignor: cooperativeAssignor}}),
-		newMemberID("ada", &joining{instanceID: new("pod-1")}), {id: "a", nonce: "AAAAAAAA"},
+		newMemberID("ada", nil, "a: \xff", "range"), newMemberID("ada", nil, "", cooperativeAssignor),
+		newMemberID("ada", new("pod-1"), "", "range"), {id: "a", nonce: "AAAAAAAA"},
 	} {
 		if parsed := parseMemberID(id.String()); parsed != id {
 			f.Errorf("%q is read as %+v", id, parsed)

@@ -77,9 +77,9 @@ func (h *handlers) isSettled(view *catalog.State, ref catalog.KafkaMemberRef, m 
 	return settled
 }
 
-// mustJoin reports whether a request comes from a member whose next heartbeat gets errRebalancing.
+// mustJoin reports whether a request comes from a classic member whose next heartbeat gets errRebalancing.
 func (h *handlers) mustJoin(c *caller) bool {
 	view := h.client.Directory().View()
 	m, err := c.findIn(view)
-	return err == nil && !h.isSettled(view, c.ref, m)
+	return err == nil && !c.choseID && !h.isSettled(view, c.ref, m)
 }

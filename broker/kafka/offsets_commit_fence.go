@@ -41,16 +41,26 @@ const renewEvery = time.Second
 // So a can commit its last work, and b can't overwrite it with a position from an earlier time
 // when it had the partition.
 //
+// The consumer protocol has the same rule, with heartbeats in place of joins. Its commits need an epoch that the member has
+// had; see also fencedMember. Its clients keep their ids outside a group, and then send the epoch −1. That counts as no id.
+//
 // In a led group, only the leader knows who holds a partition, and Kafka's rule applies; see checkLedCommit.
 type committer struct {
 	*caller
 	isMember   bool // the request has a member id or a generation
 	generation int32
+	isVoid     bool  // all its offsets are dropped
 	err        error // refuses the whole request
 }
 
 func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
-	c := committer{caller: h.caller(q.Group, parseMemberID(q.MemberID)), isMember: q.MemberID != "" || q.Generation > 0, generation: q.Generation, err: checkGroupID(q.Group)}
+	id := parseMemberID(q.MemberID)
+	c := committer{caller: h.caller(q.Group, id), isMember: q.MemberID != "" || q.Generation > 0, generation: q.Generation, err: checkGroupID(q.Group)}
+	if q.MemberID != "" && id == (memberID{}) {
+		c.caller = h.consumerCaller(q.Group, q.MemberID, q.Generation)
+		c.isVoid = h.fenced.is(c.caller)
+		c.isMember = q.Generation >= 0 || c.isVoid
+	}
 	switch {
 	case c.err != nil:
 	case c.isMember:
@@ -75,7 +85,7 @@ func (h *handlers) checkCommittingMember(c committer) error {
 	if err == nil {
 		err = c.checkLedCommit(view)
 	}
-	if err == nil && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
+	if err == nil && !c.choseID && time.Since(h.renewed) >= renewEvery { // as on Kafka; KafkaJS sends no heartbeat during a batch
 		h.renewed = time.Now()
 		h.keepAlive(view, c.ref, m)
 	}
@@ -126,7 +136,7 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		if err == nil {
 			err = c.checkLedCommit(view)
 		}
-		if err != nil {
+		if err != nil || c.isVoid {
 			return false, err
 		}
 		holds := m.Held.Has(at.topic, at.partition) || ledGeneration(view, c.ref) != 0 && isReadByLedGroup(view, stream, c.ref.Group)

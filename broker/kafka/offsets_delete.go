@@ -194,7 +194,7 @@ func isFinal(err error) bool {
 // checkGroupExists agrees with DescribeGroups.
 func (h *handlers) checkGroupExists(leaders *leaders, group string) error {
 	view := h.client.Directory().View()
-	if _, runs := h.runningGroups(view)[group]; runs {
+	if _, runs := h.runningGroups(view, h.readableTopics(view))[group]; runs {
 		return nil
 	}
 	stored, err := h.storedPositions(leaders, h.readableStreams(view, h.topics.all()), []string{group})

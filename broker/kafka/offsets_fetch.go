@@ -120,6 +120,7 @@ func (h *handlers) fetchOffsets(g askedGroup, f *offsetFetch) fetchedGroup {
 	if time.Now().After(f.deadline) {
 		return fetchedGroup{Group: g.Group, ErrorCode: coordinatorLoadInProgress}
 	}
+	h.fenced.noteOffsetFetch(g.Group)
 	all := g.Topics == nil
 	if all {
 		g.Topics = f.allPartitions()

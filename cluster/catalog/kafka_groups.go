@@ -103,6 +103,16 @@ func (p KafkaPartitions) Has(topic string, partition int32) bool {
 	return found
 }
 
+// Covers reports whether it lists all partitions of another list.
+func (p KafkaPartitions) Covers(other KafkaPartitions) bool {
+	for topic, partitions := range other { // order-free: any missing one gives the same answer
+		if slices.ContainsFunc(partitions, func(partition int32) bool { return !p.Has(topic, partition) }) {
+			return false
+		}
+	}
+	return true
+}
+
 // within returns the partitions of some topics.
 func (p KafkaPartitions) within(topics []string) KafkaPartitions {
 	some := KafkaPartitions{}

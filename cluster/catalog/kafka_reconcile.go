@@ -70,6 +70,14 @@ func (c *ReconcileKafkaMember) Changes(m *KafkaMember) bool {
 	return !sameSubscription || !sameSettings || kept.Count() < m.Held.Count() || len(c.Gains(m)) > 0
 }
 
+// Made reports whether the command can be the last one that has changed a member.
+func (c *ReconcileKafkaMember) Made(m *KafkaMember) bool {
+	if c.Join.New {
+		return m.Generation == m.FirstEpoch
+	}
+	return m.Generation == c.Epoch+1 && m.HasHadEpoch(c.Epoch)
+}
+
 // kept returns the partitions that stay held. One is free only when the assignment and the client's list both lack it,
 // because a client that has just been given a partition does not list it yet.
 //

@@ -242,9 +242,14 @@ func (w *world) awaitQuietGroups() {
 			if led, exists := w.catalogView().KafkaGroup(g.app.vhost, g.name); exists && led.IsLed() {
 				return cmp.Or(unsettled(led, len(g.members)), g.imbalance())
 			}
+			kafkaMembers := 0
+			if kafka, exists := w.catalogView().KafkaGroup(g.app.vhost, g.name); exists {
+				kafkaMembers = len(kafka.Members)
+			}
 			for entry := range w.catalogView().Groups() {
-				if entry.Name == g.name && len(entry.Members) != len(g.members) {
-					return fmt.Sprintf("%s has %d processes, but these members on %s: %+v", g.name, len(g.members), entry.Stream, entry.Members)
+				streamConsumers := slices.DeleteFunc(slices.Clone(entry.Members), func(m catalog.Member) bool { return m.Kafka })
+				if entry.Name == g.name && kafkaMembers+len(streamConsumers) != len(g.members) {
+					return fmt.Sprintf("%s has %d processes, but %d Kafka members, and these on %s: %+v", g.name, len(g.members), kafkaMembers, entry.Stream, entry.Members)
 				}
 			}
 			return g.imbalance()

@@ -35,6 +35,8 @@ func (c *Config) settings() []setting {
 			"ignored, with a warning: compact topics are always accepted"),
 		row("kafka.commits", &c.KafkaCommits, "synced", oneOf(nil, "synced", "paced"),
 			"synced: answer a Kafka client's commit once a majority has synced it; paced: answer at once and drop its metadata, so a crash can lose the last commits"),
+		row("kafka.session_timeout", &c.KafkaSessionTimeout, 45*time.Second, span("6s", "30m"),
+			"how long a Kafka consumer with group.protocol=consumer may stay silent before its partitions move"),
 		row("kafka.anonymous_user", &c.KafkaAnonymousUser, "", spelled(synonyms{"none": ""}),
 			"user whose rights a Kafka client gets without logging in; empty or none = such a client is refused; dev takes guest"),
 		row("tls.cert", &c.TLSCert, "", filePath,

@@ -11,11 +11,12 @@ import (
 
 // kafkaPortsOf has the settings that act only on Kafka's ports, each with the addresses of those ports.
 var kafkaPortsOf = map[string][]string{
-	"kafka.advertised":     {"kafka.addr"},
-	"kafka.tls.advertised": {"kafka.tls.addr"},
-	"kafka.auto_create":    {"kafka.addr", "kafka.tls.addr"},
-	"kafka.commits":        {"kafka.addr", "kafka.tls.addr"},
-	"kafka.anonymous_user": {"kafka.addr", "kafka.tls.addr"},
+	"kafka.advertised":      {"kafka.addr"},
+	"kafka.tls.advertised":  {"kafka.tls.addr"},
+	"kafka.auto_create":     {"kafka.addr", "kafka.tls.addr"},
+	"kafka.session_timeout": {"kafka.addr", "kafka.tls.addr"},
+	"kafka.commits":         {"kafka.addr", "kafka.tls.addr"},
+	"kafka.anonymous_user":  {"kafka.addr", "kafka.tls.addr"},
 }
 
 // ignored names the settings of the previous release that have no effect any more.

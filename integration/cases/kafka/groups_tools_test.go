@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -73,13 +74,19 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 	}
 	wantLag(2)
 
+	idle := a.consumer("app", "orders") // it has one row, although it has no partition
+	join := idle.join()
+	join.InstanceID = new("last") // by its id
+	idle.wantAssignment(join, "")
 	var rows []string
 	for _, c := range rig.GetJSON[admin.Across[admin.Consumer]](t, n, "/api/v1/consumers").Items {
 		rows = append(rows, fmt.Sprint(c.Reference, " ", c.Stream, " ", c.Protocol, " ", c.Node, " ", c.Activity, " ", c.Why != ""))
 	}
-	same(t, "consumers", strings.Join(rows, ", "), "app orders-0 kafka n1 single_active true, app orders-0 kafka n2 waiting true, "+
-		"app orders-1 kafka n1 waiting true, app orders-1 kafka n2 single_active true")
-	same(t, "rows of consumer list", strings.Count(n.Run(t, "consumer", "list", "--group", "app").Want(0), "orders-"), 4)
+	slices.Sort(rows)
+	same(t, "consumers", strings.Join(rows, ", "), "app orders-0 kafka n1 single_active true, app orders-0 kafka n1 waiting true, "+
+		"app orders-1 kafka n2 single_active true")
+	same(t, "rows of consumer list", strings.Count(n.Run(t, "consumer", "list", "--group", "app").Want(0), "orders-"), 3)
+	idle.want(0, idle.at(-1))
 	same(t, "consumer groups names the client", strings.Count(n.Run(t, "consumer", "groups").Want(0), "test"), 2)
 
 	for _, stream := range []string{"orders", "orders-0"} {

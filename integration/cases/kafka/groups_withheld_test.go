@@ -12,7 +12,7 @@ import (
 // A partition without a quorum keeps its member neither from joining nor from learning the other partitions' offsets.
 func TestGroups_withholdAPartitionWithoutAQuorum(t *testing.T) {
 	t.Parallel()
-	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest)
+	cluster := harness.StartCluster(t, 3, harness.WithKafka, asGuest, patient)
 	n := cluster.MetaLeader()
 	doomed := cluster.Others(n)[0]
 	here := map[string]string{"initial-cluster-size": "1", "queue-leader-locator": "client-local"}
@@ -32,8 +32,14 @@ func TestGroups_withholdAPartitionWithoutAQuorum(t *testing.T) {
 	m.await(27, m.commit("lost", 0, 0))
 	m.wantJoin("later/0 sound/0")
 	m.want(0, m.heartbeat())
+	modern := dial(t, n).consumer("modern", m.topics...)
+	modern.wantAssignment(modern.join(), "later/0 sound/0")
+	epoch := modern.epoch
+	modern.wantAssignment(modern.beat(), "later/0 sound/0")
+	same(t, "the epoch while the partition is withheld", modern.epoch, epoch)
 
 	doomed.Restart()
+	modern.awaitAssignment("later/0 lost/0 sound/0")
 	m.await(27, m.heartbeat())
 	m.wantJoin("later/0 lost/0 sound/0")
 	c.await(0, offsetFetch("app", "lost", 0))

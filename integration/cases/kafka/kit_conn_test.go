@@ -189,6 +189,10 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.ErrorCode
 	case *kmsg.HeartbeatResponse:
 		return a.ErrorCode
+	case *kmsg.ConsumerGroupHeartbeatResponse:
+		return a.ErrorCode
+	case *kmsg.ConsumerGroupDescribeResponse:
+		return a.Groups[0].ErrorCode
 	case *kmsg.LeaveGroupResponse:
 		if len(a.Members) > 0 {
 			return a.Members[0].ErrorCode
