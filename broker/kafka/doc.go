@@ -17,7 +17,8 @@
 //   - produce, producers: how records come in.
 //   - fetch: how they go out.
 //   - offsets: a partition's ends, and a group's stored offsets.
-//   - groups: joins, heartbeats, and what tools see of the members. In a led group, a client assigns the partitions.
+//   - groups: joins, heartbeats, and what tools see of the members. groups_consumer has the consumer protocol. In a led
+//     group, a client assigns the partitions.
 //   - switch: which clients a former primary sends away.
 //
 // Not here: the bytes of records (wire/kafka, internal/packed), and anything that must outlive a connection. The catalog

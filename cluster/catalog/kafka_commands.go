@@ -20,8 +20,8 @@ import (
 //	b: Join                           stopping, held    waiting
 //	a: Join, with 1 in Owned          stopping, held    waiting
 //	a: Assign                         stopping, held    waiting    a's assignment lacks 1
-//	a: Join, without 1 in Owned       waiting           active
-//	b: Assign                         waiting           active, held
+//	a: Join, without 1 in Owned                         active
+//	b: Assign                                           active, held
 //
 // An eager member owns nothing during a join, so its first Join frees the partition.
 

@@ -13,12 +13,12 @@ import (
 // crowdIdle outlasts a session timeout, so that a session that is renewed by a write would show.
 const crowdIdle = 50 * time.Second
 
-// crowdShapes stay within the limits on subscriptions.
 var crowdShapes = []struct {
 	name               string
 	groups, partitions int
 }{
 	{name: "one-group", groups: 1, partitions: 8},
+	{name: "wide-group", groups: 1, partitions: 1_000},
 	{name: "many-groups", groups: 60, partitions: 50},
 }
 
