@@ -74,7 +74,7 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 	}
 	wantLag(2)
 
-	idle := a.consumer("app", "orders") // it has one row, although it has no partition
+	idle := dial(t, n).consumer("app", "orders") // it has one row, although it has no partition
 	join := idle.join()
 	join.InstanceID = new("last") // by its id
 	idle.wantAssignment(join, "")
@@ -83,7 +83,7 @@ func TestGroups_areSeenByOperators(t *testing.T) {
 		rows = append(rows, fmt.Sprint(c.Reference, " ", c.Stream, " ", c.Protocol, " ", c.Node, " ", c.Activity, " ", c.Why != ""))
 	}
 	slices.Sort(rows)
-	same(t, "consumers", strings.Join(rows, ", "), "app orders-0 kafka n1 single_active true, app orders-0 kafka n1 waiting true, "+
+	same(t, "consumers", strings.Join(rows, ", "), "app orders-0 kafka n1 single_active true, app orders-0 kafka n3 waiting true, "+
 		"app orders-1 kafka n2 single_active true")
 	same(t, "rows of consumer list", strings.Count(n.Run(t, "consumer", "list", "--group", "app").Want(0), "orders-"), 3)
 	idle.want(0, idle.at(-1))
