@@ -244,7 +244,7 @@ func (h *handlers) describeConsumerGroups(q *kmsg.ConsumerGroupDescribeRequest, 
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
 		if g := running[name]; err == nil && g.kind() == consumerGroup {
-			g.describeAsConsumerGroup(g.members(readable, numbers), &answer)
+			g.describeAsConsumerGroup(g.members(readable, numbers), h.client.Login().Identity().Name, &answer)
 		} else if err == nil {
 			err = errNoConsumerGroup
 		}

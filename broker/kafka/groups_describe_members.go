@@ -120,7 +120,7 @@ const (
 )
 
 // describeAsConsumerGroup answers ConsumerGroupDescribe. A group has no epoch of its own, so it shows its members' highest.
-func (g runningGroup) describeAsConsumerGroup(members []*describedMember, a *kmsg.ConsumerGroupDescribeResponseGroup) {
+func (g runningGroup) describeAsConsumerGroup(members []*describedMember, user string, a *kmsg.ConsumerGroupDescribeResponseGroup) {
 	a.State = g.listedState()
 	for _, m := range members {
 		described := kmsg.ConsumerGroupDescribeResponseGroupMember{
@@ -134,20 +134,23 @@ func (g runningGroup) describeAsConsumerGroup(members []*describedMember, a *kms
 			described.MemberType = consumerMember
 			a.AssignorName = m.kafka.Assignor
 			a.Epoch = max(a.Epoch, m.kafka.Generation)
-			m.describeSubscription(&described)
+			m.describeSubscription(user, &described)
 		}
 		a.Members = append(a.Members, described)
 	}
 	a.AssignmentEpoch = a.Epoch
 }
 
-// describeSubscription shows a pattern apart from the names, and a paused member's epoch as Kafka does.
-func (m *describedMember) describeSubscription(a *kmsg.ConsumerGroupDescribeResponseGroupMember) {
+// describeSubscription shows a pattern apart from the names, and a paused member's epoch, as Kafka does. Only the member's
+// own user sees the pattern, because it may name topics that are hidden from others.
+func (m *describedMember) describeSubscription(user string, a *kmsg.ConsumerGroupDescribeResponseGroupMember) {
 	a.SubscribedTopics = slices.DeleteFunc(m.topics, func(topic string) bool {
 		_, named := slices.BinarySearch(m.kafka.Names, topic)
 		return !named
 	})
-	a.SubscribedTopicRegex = new(m.kafka.Pattern)
+	if m.kafka.User == user {
+		a.SubscribedTopicRegex = new(m.kafka.Pattern)
+	}
 	if m.kafka.IsPaused() {
 		a.MemberEpoch = pauseEpoch
 	}

@@ -315,6 +315,7 @@ func checkKafkaGroups(t *testing.T, s *State) {
 	}
 	possible := map[entry]bool{} // whether it is held
 	listed := map[KafkaMemberRef]bool{}
+	hasTarget := map[GroupRef]bool{}
 	for g := range s.KafkaGroups() {
 		if !g.isWellFormed() {
 			t.Fatalf("a snapshot could not hold %+v", g)
@@ -339,15 +340,18 @@ func checkKafkaGroups(t *testing.T, s *State) {
 						e.id = ledEntryID
 					}
 					possible[e] = possible[e] || g.IsLed() || slices.Contains(m.Held[topic], int32(i))
-					listed[KafkaMemberRef{g.VHost, g.Name, e.id}] = false
-					if p, exists := s.Group(g.VHost, stream, g.Name); !exists || s.setsTargets() && !g.IsLed() && p.member(p.Target) < 0 {
-						t.Fatalf("%s has no target: %+v", stream, p)
+					hasTarget[e.group] = s.setsTargets() && !g.IsLed()
+					if _, exists := s.Group(g.VHost, stream, g.Name); !exists {
+						t.Fatalf("%s has no group", stream)
 					}
 				}
 			}
 		}
 	}
 	for g := range s.Groups() {
+		if want := hasTarget[GroupRef{g.VHost, g.Stream, g.Name}]; want != (g.Target != MemberID{}) || want && g.member(g.Target) < 0 {
+			t.Fatalf("the target of %+v", g)
+		}
 		for _, m := range g.Members {
 			if !m.Kafka {
 				continue

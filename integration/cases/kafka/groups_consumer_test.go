@@ -183,6 +183,11 @@ func resolvesAPattern(t *testing.T, n *harness.Node, c *conn, x string) {
 	a.want(128, join)
 	join.SubscribedTopicRegex = new("pat.*")
 	a.wantAssignment(join, "pattern/0 pattern/1")
+	shownTo := func(c *conn) *string {
+		return c.want(0, describeConsumerGroup(x)).(*kmsg.ConsumerGroupDescribeResponse).Groups[0].Members[0].SubscribedTopicRegex
+	}
+	says(t, shownTo(a.conn), "pat.*")
+	same(t, "the pattern for another user", shownTo(c), nil)
 	c.create("pattern.half", 2)
 	c.create("pattern.new", 1)
 	a.wantAssignment(a.beat(), "pattern/0 pattern/1 pattern.new/0")
