@@ -15,6 +15,8 @@ import (
 	"strings"
 
 	"golang.org/x/crypto/argon2"
+
+	"github.com/millrace/millrace/cluster/password/scram"
 )
 
 // ErrBadHash reports a stored hash that cannot be parsed.
@@ -138,9 +140,16 @@ func (h pbkdf2Hash) proves(password []byte) bool {
 	return err == nil && subtle.ConstantTimeCompare(sum, h.sum) == 1
 }
 
-// parseHash reads a stored hash. The error never holds the hash.
+// parseHash reads the part of a stored text that decides logins by password. The error never holds the hash.
 func parseHash(text string) (storedHash, error) {
-	parts := strings.Split(text, "$")
+	credentials, err := scram.Parse(text)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrBadHash, err)
+	}
+	if credentials.KeysArePassword() {
+		return keysHash{credentials.Keys[0]}, nil
+	}
+	parts := strings.Split(credentials.Hash, "$")
 	if len(parts) < 2 || parts[0] != "" {
 		return nil, fmt.Errorf("%w: it names no form", ErrBadHash)
 	}

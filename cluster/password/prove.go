@@ -4,8 +4,11 @@ import (
 	"crypto/rand"
 	"runtime"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"time"
+
+	"github.com/millrace/millrace/cluster/password/scram"
 )
 
 const (
@@ -47,17 +50,18 @@ func (p *Prover) Proves(stored string, password []byte) bool {
 		return true
 	}
 	h, err := parseHash(stored)
-	_, fast := h.(saltedHash)
+	_, salted := h.(saltedHash)
+	_, keys := h.(keysHash)
 	ok := err == nil && h.proves(password)
-	if err != nil || fast {
+	if fast := salted || keys; err != nil || fast {
 		p.decoy.proves(password)
 	}
 	return ok
 }
 
-// IsGuest reports whether a stored hash is one of the password guest. Unless it is GuestHash, that costs as much as a login.
+// IsGuest reports whether a stored hash, or any of its keys, is of the password guest. Unless it is GuestHash, that costs as much as a login.
 func IsGuest(stored string) bool {
-	if stored == GuestHash {
+	if stored == GuestHash || slices.ContainsFunc(scram.Read(stored).Keys, func(k scram.Keys) bool { return k.Matches([]byte(Guest)) }) {
 		return true
 	}
 	h, err := parseHash(stored)
