@@ -14,7 +14,7 @@ import (
 func changesDefinitions(body catalog.Body) bool {
 	switch body.(type) {
 	case *catalog.CreateVHost, *catalog.UpdateVHostMetadata, *catalog.LimitVHost, *catalog.DeleteVHost,
-		*catalog.PutUser, *catalog.ChangeUser, *catalog.LimitUser, *catalog.DeleteUser,
+		*catalog.PutUser, *catalog.ChangeUser, *catalog.ChangeScramKeys, *catalog.LimitUser, *catalog.DeleteUser,
 		*catalog.SetPermission, *catalog.ClearPermission, *catalog.SetTopicPermission, *catalog.ClearTopicPermissions,
 		*catalog.DeclareExchange, *catalog.DeleteExchange, *catalog.Bind, *catalog.Unbind,
 		*catalog.CreateSuperStream, *catalog.DeleteSuperStream, *catalog.BindPartition, *catalog.BindPartitions, *catalog.UnbindPartition,

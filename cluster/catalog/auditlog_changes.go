@@ -244,6 +244,13 @@ func (a *auditor) auditAccess(body Body) bool {
 		a.user(c.Name)
 	case *ChangeUser:
 		a.user(c.Name)
+	case *ChangeScramKeys:
+		if c.Set != "" {
+			a.user(c.Name)
+		} else {
+			changed := differs(func(s *State) (*User, bool) { return s.User(c.Name) }, a)
+			a.add(changed, AuditEntry{AccessEvent, "deleted SCRAM keys of user", "", c.Name, string(c.Delete)})
+		}
 	case *DeleteUser:
 		a.user(c.Name)
 	case *LimitUser:
@@ -402,8 +409,12 @@ func (a *auditor) user(name string) {
 		return
 	}
 	tags := either(len(now.Tags) > 0, "tags "+strings.Join(now.Tags, ", "), "no tags")
-	a.add(!was, AuditEntry{AccessEvent, "created user", "", name, tags})
-	a.add(was && old.Hash != now.Hash, AuditEntry{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, ""})
+	var keys []string
+	for _, m := range now.Credentials().Mechanisms() {
+		keys = append(keys, string(m)+" keys")
+	}
+	a.add(!was, AuditEntry{AccessEvent, "created user", "", name, strings.Join(append([]string{tags}, keys...), "; ")})
+	a.add(was && old.Hash != now.Hash, AuditEntry{AccessEvent, either(now.Hash != "", "changed", "removed") + " the password of user", "", name, strings.Join(keys, "; ")})
 	a.add(was && !slices.Equal(old.Tags, now.Tags), AuditEntry{AccessEvent, "changed the tags of user", "", name, tags})
 }
 

@@ -141,6 +141,7 @@ func init() { // the registration table
 	enter[ActivateGroup]()
 	enter[ReachMembers]()
 	enter[SetGossipKey]()
+	enterSince[ChangeScramKeys](Release011)
 	enterSince[ChangeGroups](2)
 	enterSince[RaiseVersion](Release02)
 	enterSince[LimitVHost](Release02)

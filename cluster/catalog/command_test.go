@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/millrace/millrace/cluster/password/scram"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -53,7 +54,7 @@ func story() []Body {
 	full.Creator = "ada"
 	plain, part := newStream("plain", "n1"), newStream("super-0", "n1")
 	return []Body{
-		&RaiseVersion{To: Version},
+		&RaiseVersion{To: Version, DecoyKey: bytes.Repeat([]byte{8}, DecoyKeyBytes)},
 		&BeginTakeOver{URL: "s3://b/p", Cluster: "lost", Serial: 7},
 		&FinishTakeOver{Cluster: "lost", ClockMillis: 9000},
 		&StopBucket{"lost"},
@@ -244,6 +245,9 @@ func story() []Body {
 			{Reconcile: &ReconcileKafkaMember{Join: reconciling("c", false), Epoch: 6, AckedEpoch: 6}},
 			{Leave: &KafkaGeneration{"classic", 1}},
 		}},
+		&ChangeScramKeys{Name: "moved", Set: keysOf(scram.SHA256, "salt")},
+		&ChangeScramKeys{Name: "moved", Set: keysOf(scram.SHA512, "salt")},
+		&ChangeScramKeys{Name: "moved", Delete: scram.SHA512},
 	}
 }
 

@@ -106,7 +106,7 @@ func (c *LimitUser) apply(e *edit) []Outcome {
 	if r != nil {
 		return singleResult(r)
 	}
-	e.users = e.users.put(c.Name, &after)
+	e.putUser(&after)
 	e.accessChanged()
 	return singleResult(nil)
 }

@@ -38,6 +38,7 @@ type snapshot struct {
 	Balancing Balancing       `json:"balancing,omitzero" since:"5"`
 	Founded   int             `json:"founded,omitempty" since:"6"`
 	IDSalt    chunk.Timestamp `json:"id-salt,omitempty" since:"9"`
+	DecoyKey  []byte          `json:"decoy-key,omitempty" since:"11"`
 
 	KafkaGroups   []*KafkaGroup `json:"kafka-groups,omitempty" since:"9"`
 	LedGeneration int32         `json:"led-generation,omitempty" since:"10"`
@@ -68,6 +69,7 @@ func (s *State) snapshot() *snapshot {
 		Balancing:   s.balancing,
 		Founded:     s.founded,
 		IDSalt:      s.idSalt,
+		DecoyKey:    s.decoyKey,
 		Deleted:     slices.Collect(values(s.deleted.all())),
 		Feeds:       slices.Collect(s.Feeds()),
 		Copied:      slices.Collect(s.CopiedItems()),
@@ -99,7 +101,7 @@ func collect[K interface{ ~string | ~uint64 }, V any](t tree[K, V]) []V {
 func (shot *snapshot) state() (*State, error) {
 	e := &edit{State: State{
 		agreed: shot.Format, founded: shot.Founded, idSalt: shot.IDSalt, version: shot.Version,
-		gossipKey: shot.GossipKey, bucket: shot.Bucket, balancing: shot.Balancing,
+		gossipKey: shot.GossipKey, decoyKey: shot.DecoyKey, bucket: shot.Bucket, balancing: shot.Balancing,
 	}}
 	if shot.Bucket != nil && shot.Bucket.compile() != nil {
 		return nil, fmt.Errorf("%w: snapshot: the bucket has a bad pattern", ErrMalformed)
@@ -114,7 +116,7 @@ func (shot *snapshot) state() (*State, error) {
 		e.vhosts = e.vhosts.put(v.Name, v)
 	}
 	for _, u := range shot.Users {
-		e.users = e.users.put(u.Name, u)
+		e.putUser(u)
 	}
 	for _, p := range shot.Permissions {
 		if r := p.compile(); r != nil {

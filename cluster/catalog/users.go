@@ -105,10 +105,10 @@ func (c *PutUser) apply(e *edit) []Outcome {
 		}
 		user.Limits = before.Limits
 	}
-	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(c.Tags)); r != nil {
+	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(c.Tags), e.refuseBadKeys(c.Hash)); r != nil {
 		return singleResult(r)
 	}
-	e.users = e.users.put(c.Name, &user)
+	e.putUser(&user)
 	e.accessChanged()
 	return singleResult(nil)
 }
@@ -127,10 +127,10 @@ func (c *ChangeUser) apply(e *edit) []Outcome {
 		return singleResult(refuse(ErrUserMissing, "%q", c.Name))
 	}
 	_, after := c.user(&e.State)
-	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(after.Tags)); r != nil {
+	if r := cmp.Or(e.refuseLockout(c), e.refuseTags(after.Tags), e.refuseBadKeys(after.Hash)); r != nil {
 		return singleResult(r)
 	}
-	e.users = e.users.put(c.Name, &after)
+	e.putUser(&after)
 	e.accessChanged()
 	return singleResult(nil)
 }
@@ -173,7 +173,7 @@ func (c *DeleteUser) apply(e *edit) []Outcome {
 	if r := e.refuseLockout(c); r != nil {
 		return singleResult(r)
 	}
-	e.users = e.users.remove(c.Name)
+	e.removeUser(c.Name)
 	before := e.State
 	for p := range before.Permissions() {
 		if p.User == c.Name {

@@ -7,8 +7,18 @@ import (
 
 // CanAdminister reports whether the user is an administrator who can log in. The HTTP APIs
 // take no certificate, and basic authentication can't carry a name with a colon.
-func (u *User) CanAdminister() bool {
-	return slices.Contains(u.Tags, AdministratorTag) && u.Hash != "" && !strings.Contains(u.Name, ":")
+func (u *User) CanAdminister() bool { return u.isAdministrator() && u.Credentials().HasPassword() }
+
+func (u *User) isAdministrator() bool {
+	return slices.Contains(u.Tags, AdministratorTag) && !strings.Contains(u.Name, ":")
+}
+
+// canAdminister is CanAdminister as all members decide it. Older releases take scram.Locked for a password.
+func (s *State) canAdminister(u *User) bool {
+	if s.Agreed() < Release011 {
+		return u.isAdministrator() && u.Hash != ""
+	}
+	return u.CanAdminister()
 }
 
 // A userChange is a Body that can take a user's password or tags away.
@@ -46,11 +56,11 @@ func (s *State) refuseLockout(c userChange) *Refusal {
 		return nil
 	}
 	name, after := c.user(s)
-	if before, ok := s.User(name); !ok || !before.CanAdminister() || after.CanAdminister() {
+	if before, ok := s.User(name); !ok || !s.canAdminister(before) || s.canAdminister(&after) {
 		return nil
 	}
 	for u := range s.Users() {
-		if u.Name != name && u.CanAdminister() {
+		if u.Name != name && s.canAdminister(u) {
 			return nil
 		}
 	}

@@ -1,10 +1,17 @@
 package catalog
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/millrace/millrace/cluster/password/scram"
+)
 
 // hashVersion returns the version that a node must know to check passwords against a hash, or 0.
 // An older node would store the hash, and then refuse the user's logins.
 func hashVersion(hash string) int {
+	if scram.HasKeys(hash) {
+		return Release011
+	}
 	if strings.HasPrefix(hash, "$rabbit-pbkdf2_sha256$") {
 		return Release03
 	}

@@ -3,6 +3,7 @@ package membership
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 
@@ -149,6 +150,10 @@ func (m *Members) raiseVersion(ctx context.Context) error {
 	body := m.c.Raft.View().Raise()
 	if body == nil {
 		return nil
+	}
+	if raise, ok := body.(*catalog.RaiseVersion); ok && raise.To >= catalog.Release011 {
+		raise.DecoyKey = make([]byte, catalog.DecoyKeyBytes)
+		rand.Read(raise.DecoyKey) // never fails
 	}
 	err := m.c.Raft.Do(ctx, body)
 	if errors.Is(err, catalog.ErrOldMember) {
