@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password"
+	"github.com/millrace/millrace/cluster/password/scram"
 )
 
 // Secret is a password, or a hash imported from RabbitMQ. A user with an empty Secret can
@@ -22,6 +23,8 @@ type Secret struct {
 	// (the default), rabbit_password_hashing_sha512 or rabbit_password_hashing_pbkdf2_sha256.
 	Hash      string `json:"password_hash,omitempty"`
 	Algorithm string `json:"hashing_algorithm,omitempty"`
+	// Scram also makes the keys with which Kafka's clients log in by SCRAM. It needs Password.
+	Scram bool `json:"scram,omitempty"`
 }
 
 // passwordBytesMax keeps a password within the 8 KiB frame that a client may send before
@@ -29,8 +32,14 @@ type Secret struct {
 const passwordBytesMax = 4 << 10
 
 // Stored returns the hash to store in the catalog. It is "" for an empty Secret.
-func (s Secret) Stored() (string, error) {
+func (s Secret) Stored() (string, error) { return s.Replacing("") }
+
+// Replacing is Stored for a user who has a hash already. A password renews that user's SCRAM keys, and anything else
+// drops them, so they never outlast the old password.
+func (s Secret) Replacing(old string) (string, error) {
 	switch {
+	case s.Scram && s.Password == "":
+		return "", fmt.Errorf("%w: SCRAM keys can be made only from a password", catalog.ErrBadArgument)
 	case s.Password != "" && s.Hash != "":
 		return "", fmt.Errorf("%w: give a password or a hash, not both", catalog.ErrBadArgument)
 	case s.Hash != "":
@@ -46,7 +55,11 @@ func (s Secret) Stored() (string, error) {
 	case strings.ContainsRune(s.Password, 0):
 		return "", fmt.Errorf("%w: the password has a zero byte, which no client can send", catalog.ErrBadArgument)
 	}
-	return password.Hash([]byte(s.Password)), nil
+	mechanisms := scram.Read(old).Mechanisms()
+	if s.Scram {
+		mechanisms = scram.Mechanisms
+	}
+	return scram.Credentials{Hash: password.Hash([]byte(s.Password)), Keys: password.Keys([]byte(s.Password), mechanisms)}.Text(), nil
 }
 
 // NewUser is the request to create a user.
@@ -63,11 +76,12 @@ type UserTags struct {
 
 // User is somebody who may log in.
 type User struct {
-	Name     string   `json:"name"`
-	Tags     []string `json:"tags"`
-	Password bool     `json:"password"` // false if the user needs a certificate
-	VHosts   []string `json:"vhosts"`   // in which the user has a permission
-	Limits   Limits   `json:"limits,omitempty"`
+	Name     string            `json:"name"`
+	Tags     []string          `json:"tags"`
+	Password bool              `json:"password"`        // false if the user needs a certificate, or SCRAM
+	Scram    []scram.Mechanism `json:"scram,omitempty"` // for which the user has keys
+	VHosts   []string          `json:"vhosts"`          // in which the user has a permission
+	Limits   Limits            `json:"limits,omitempty"`
 }
 
 // Permission is what a user may do in a virtual host. Each regular expression is searched
@@ -191,7 +205,11 @@ func (usersAPI) listUsers(r *Request) (any, error) {
 	}
 	list := []User{}
 	for u := range r.View.Users() {
-		list = append(list, User{Name: u.Name, Tags: orEmpty(u.Tags), Password: u.Hash != "", VHosts: orEmpty(vhosts[u.Name]), Limits: LimitsOf(u.Limits)})
+		credentials := u.Credentials()
+		list = append(list, User{
+			Name: u.Name, Tags: orEmpty(u.Tags), Password: credentials.HasPassword(), Scram: credentials.Mechanisms(),
+			VHosts: orEmpty(vhosts[u.Name]), Limits: LimitsOf(u.Limits),
+		})
 	}
 	return list, nil
 }
@@ -223,7 +241,7 @@ func (a usersAPI) setPassword(r *Request, body Secret) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	hash, err := body.Stored()
+	hash, err := body.Replacing(user.Hash)
 	if err != nil {
 		return nil, err
 	}

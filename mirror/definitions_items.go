@@ -30,7 +30,9 @@ func visitItems(file *definitions.File, visit func(_ catalog.Item, value string)
 	}
 	for _, u := range file.Users {
 		add(catalog.UserItem, "", u.Name, "", slices.Compact(slices.Sorted(slices.Values(u.TagList()))))
-		if u.Hash != "" {
+		if len(u.Keys) > 0 {
+			add(catalog.PasswordItem, "", u.Name, "", u.Hash, u.Keys)
+		} else if u.Hash != "" {
 			add(catalog.PasswordItem, "", u.Name, "", u.Hash)
 		}
 		limits := valuesOf(u.Limits)

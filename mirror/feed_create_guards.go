@@ -58,7 +58,7 @@ const keptPassword = "user %q keeps its password here, which may differ from the
 func noteKeptPassword(r *admin.Request, source *definitions.File) error {
 	caller, exists := r.View.User(r.User)
 	for _, there := range source.Users {
-		if exists && there.Name == r.User && there.Hash != definitions.UserOf(caller).Hash {
+		if exists && there.Name == r.User && !there.SamePassword(definitions.UserOf(caller)) {
 			return r.Report(Finding{Kind: KindRights, Severity: Noted, Text: fmt.Sprintf(keptPassword, r.User)})
 		}
 	}

@@ -130,13 +130,15 @@ func (a *audit) user(there *definitions.User, hasPermission bool) {
 	}
 	here := definitions.UserOf(u)
 	switch {
-	case here.Hash == there.Hash:
+	case here.SamePassword(*there):
 	case u.Name == a.caller:
 		if a.feed.Replace || a.switching || a.rehearsing {
 			a.add(Noted, KindRights, qualifiedName{}, keptPassword, u.Name)
 		}
 	case here.Hash == "":
 		a.add(Refuses, KindRights, qualifiedName{}, "user %q has no password here; set it with millrace user passwd", u.Name)
+	case len(here.Keys) < len(there.Keys):
+		a.add(Refuses, KindRights, qualifiedName{}, "user %q lacks SCRAM keys here; make them with millrace user passwd --scram", u.Name)
 	default:
 		a.add(Noted, KindRights, qualifiedName{}, "user %q has another password hash here, so its password may differ", u.Name)
 	}

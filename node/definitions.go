@@ -180,7 +180,7 @@ func keepingAccess(file *definitions.File, view *catalog.State) *definitions.Fil
 		if old, exists := view.User(u.Name); exists {
 			f.Users[i].Tags = nil
 			if u.Name != password.Guest || old.Hash != password.GuestHash {
-				f.Users[i].Secret = admin.Secret{}
+				f.Users[i].DropPassword()
 			}
 		}
 	}

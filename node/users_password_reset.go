@@ -22,6 +22,7 @@ import (
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/password/scram"
 	"github.com/millrace/millrace/internal/wait"
 )
 
@@ -52,6 +53,8 @@ type resetRequest struct {
 	ID   string `json:"id"`
 	User string `json:"user"`
 	Hash string `json:"hash"`
+	// Keys renew those that the user has. They stand apart, because a node of release 0.10 would refuse them in Hash.
+	Keys []scram.Keys `json:"scram,omitempty"`
 }
 
 type resetAnswer struct {
@@ -60,8 +63,9 @@ type resetAnswer struct {
 	Promoted bool   `json:"promoted,omitempty"`
 }
 
-// ResetPassword has the node that runs in a data directory store a hash for a user. If the
-// cluster has no administrator who can log in, the user becomes one, and promoted is true.
+// ResetPassword has the node that runs in a data directory store a hash for a user. Of the SCRAM keys
+// in the hash, it stores only those that renew the user's. If the cluster has no administrator who
+// can log in, the user becomes one, and promoted is true.
 func ResetPassword(ctx context.Context, dir, user, hash string) (promoted bool, err error) {
 	if !utf8.ValidString(user) { // JSON would turn it into another user's name
 		return false, fmt.Errorf("%w: %q", catalog.ErrUserMissing, user)
@@ -80,7 +84,8 @@ func ResetPassword(ctx context.Context, dir, user, hash string) (promoted bool, 
 			return false, ErrResetUnanswered
 		}
 	}
-	request := resetRequest{rand.Text(), user, hash}
+	credentials := scram.Read(hash)
+	request := resetRequest{ID: rand.Text(), User: user, Hash: credentials.Hash, Keys: credentials.Keys}
 	if err := writeReset(dir, resetRequestFile, request); err != nil {
 		return false, err
 	}
@@ -193,8 +198,13 @@ func reset(ctx context.Context, c *cluster.Cluster, request resetRequest) (promo
 	if err != nil {
 		return false, err
 	}
+	credentials := scram.Credentials{Hash: request.Hash}
+	if user, exists := c.View().User(request.User); exists {
+		had := user.Credentials().Mechanisms()
+		credentials.Keys = slices.DeleteFunc(request.Keys, func(k scram.Keys) bool { return !slices.Contains(had, k.Mechanism) })
+	}
 	by := catalog.Actor{User: "(data directory)", Port: "file", Node: string(c.Node())}
-	return tags != nil, c.ChangeUser(actor.With(ctx, by), request.User, &request.Hash, tags)
+	return tags != nil, c.ChangeUser(actor.With(ctx, by), request.User, new(credentials.Text()), tags)
 }
 
 // tagsAfterReset returns nil if the user keeps its tags. Older releases could lose their last

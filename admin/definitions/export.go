@@ -89,12 +89,13 @@ const ownAlgorithm = "millrace_argon2id"
 
 // UserOf describes a user. A hash that came from RabbitMQ gets its original form back.
 func UserOf(u *catalog.User) User {
-	secret := admin.Secret{Hash: u.Hash, Algorithm: ownAlgorithm}
-	if rest, ok := strings.CutPrefix(u.Hash, "$rabbit-"); ok {
+	stored, keys := exportKeys(u.Credentials())
+	secret := admin.Secret{Hash: stored, Algorithm: ownAlgorithm}
+	if rest, ok := strings.CutPrefix(stored, "$rabbit-"); ok {
 		digest, hash, _ := strings.Cut(rest, "$")
 		secret = admin.Secret{Hash: hash, Algorithm: "rabbit_password_hashing_" + digest}
 	}
-	return User{u.Name, secret, encode(append([]string{}, u.Tags...)), encode(admin.LimitsOf(u.Limits))}
+	return User{Name: u.Name, Secret: secret, Keys: keys, Tags: encode(append([]string{}, u.Tags...)), Limits: encode(admin.LimitsOf(u.Limits))}
 }
 
 // PermissionOf describes a permission with its patterns as they were written.

@@ -110,6 +110,7 @@ func isSection(key string) bool { return slices.Contains(sections, strings.ToLow
 type User struct {
 	Name string `json:"name"`
 	admin.Secret
+	Keys []ScramKeys `json:"millrace_scram,omitempty"`
 	// Tags is a list, or one string with commas.
 	Tags   json.RawMessage `json:"tags"`
 	Limits json.RawMessage `json:"limits,omitempty"`

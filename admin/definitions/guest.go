@@ -36,12 +36,12 @@ func isDefaultGuest(u User) bool {
 	switch {
 	case u.Name != Guest:
 		return false
+	case slices.ContainsFunc(u.Keys, func(k ScramKeys) bool { return k.keys().Check() == nil && k.keys().Matches([]byte(Guest)) }):
+		return true
 	case u.Hash == "":
 		return u.Password == Guest
-	case u.Algorithm == ownAlgorithm:
-		return password.IsGuest(u.Hash)
 	}
-	hash, err := u.Stored()
+	hash, err := u.hash("")
 	return err == nil && password.IsGuest(hash)
 }
 
@@ -57,13 +57,13 @@ func (p *Plan) keepGuestOut(f *File) *File {
 	}
 	// An unchanged hash needs no check, which saves a feed its time at each reading of the source.
 	at := slices.IndexFunc(f.Users, func(u User) bool { return u.Name == Guest })
-	isUnchanged := at < 0 || f.Users[at].Secret == UserOf(old).Secret
+	isUnchanged := at < 0 || f.Users[at].SamePassword(UserOf(old))
 	if isUnchanged || p.options.AccessOnly || !isDefaultGuest(f.Users[at]) || password.IsGuest(old.Hash) {
 		return f
 	}
 	p.note(Entry{Kind: "password", Name: Guest}, Ignored, "it would become guest, so the user keeps its own")
 	kept := *f
 	kept.Users = slices.Clone(f.Users)
-	kept.Users[at].Secret = admin.Secret{}
+	kept.Users[at].DropPassword()
 	return &kept
 }

@@ -38,7 +38,7 @@ If no administrator can log in, the user also becomes one.`,
 		if err != nil {
 			return err
 		}
-		hash, err := admin.Secret{Password: password}.Stored()
+		hash, err := admin.Secret{Password: password, Scram: password != ""}.Stored() // the node keeps only the keys that the user has
 		if err != nil || hash == "" {
 			return terminal.Usage("%w", cmp.Or(err, errors.New("the new password is empty")))
 		}

@@ -26,7 +26,7 @@ func preferExisting(f, existing *definitions.File) (kept []definitions.Entry) {
 	for i, u := range f.Users {
 		if old, ok := users[u.Name]; ok {
 			limits, differ := mergeLimits(u.Limits, old.Limits)
-			keep(differ || u.Hash != old.Hash || !bytes.Equal(u.Tags, old.Tags), "user", "", u.Name)
+			keep(differ || !u.SamePassword(old) || !bytes.Equal(u.Tags, old.Tags), "user", "", u.Name)
 			f.Users[i] = definitions.User{Name: u.Name, Tags: old.Tags, Limits: limits} // without a hash, the import keeps the existing password
 		}
 	}

@@ -9,6 +9,7 @@ const passwordFields = [
   { key: "again", label: "Repeat the password", type: "password", required: true },
 ];
 const tagsField = (value) => ({ key: "tags", label: "Tags", type: "checkboxes", value, options: ["administrator", "impersonator", "kafka-alter", "management", "monitoring", "policymaker", "resume"] });
+const scramField = { key: "scram", label: "Kafka clients", type: "checkboxes", value: [], options: ["allow logins by SCRAM"] };
 const endsSessions = async () => ({ text: "A change signs the user out of the console." });
 
 function passwordOf(v) {
@@ -16,21 +17,27 @@ function passwordOf(v) {
   return v.password;
 }
 
+/** @typedef {{name: string, tags: string[], password: boolean, scram?: string[]}} User An entry of /api/v1/users. */
+
+/** A node of an older release refuses the field, so it is left out unless it is set. @type {(v: {scram?: string[]}) => true | undefined} */
+const wantsScram = (v) => (v.scram?.length ? true : undefined);
+
 export const addUser = () => ({
   label: "Add user",
   title: "Add a user",
-  fields: [nameField, ...passwordFields, tagsField([])],
-  command: (v) => command("user add", [v.name || "NAME"], { tags: v.tags.join(",") }),
-  run: (v, guard) => guard.call("POST", "/api/v1/users", { name: v.name, tags: v.tags, password: passwordOf(v) }),
+  fields: [nameField, ...passwordFields, scramField, tagsField([])],
+  command: (v) => command("user add", [v.name || "NAME"], { tags: v.tags.join(","), scram: wantsScram(v) }),
+  run: (v, guard) => guard.call("POST", "/api/v1/users", { name: v.name, tags: v.tags, password: passwordOf(v), scram: wantsScram(v) }),
 });
 
-export const changePassword = ({ name }) => ({
+/** Existing SCRAM keys are renewed anyway, so only a user who lacks some gets the choice. @param {User} user */
+export const changePassword = ({ name, scram = [] }) => ({
   label: "Set password",
   title: `Set the password of ${name}`,
-  fields: passwordFields,
-  command: () => command("user passwd", [name]),
+  fields: scram.length < 2 ? [...passwordFields, scramField] : passwordFields,
+  command: (v) => command("user passwd", [name], { scram: wantsScram(v) }),
   preview: endsSessions,
-  run: (v, guard) => guard.call("PUT", url("/api/v1/user/password", { user: name }), { password: passwordOf(v) }),
+  run: (v, guard) => guard.call("PUT", url("/api/v1/user/password", { user: name }), { password: passwordOf(v), scram: wantsScram(v) }),
 });
 
 export const changeTags = ({ name, tags }) => ({

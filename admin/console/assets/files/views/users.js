@@ -8,13 +8,15 @@ import { Card, Heading } from "../lib/parts.js";
 import { buttons, number, Table, text } from "../lib/table.js";
 
 const nameOf = (row) => row.name;
+/** @param {import("../actions/users.js").User} user */
+const loginsOf = ({ password, scram = [] }) => (password ? ["password", ...scram] : scram).join(", ") || "certificate";
 const pattern = (expression) => (expression ? html`<code>${expression}</code>` : html`<small>nothing</small>`);
 const limitsColumn = { ...text("Quotas", (row) => Object.entries(row.limits ?? {}).map((pair) => pair.join(" ")).join(", ")), csv: "Limits" };
 
 const userColumns = [
   text("Name", nameOf),
   text("Tags", (u) => u.tags.join(", ")),
-  text("Login", (u) => (u.password ? "password" : "certificate")),
+  text("Login", loginsOf),
   limitsColumn,
   buttons((u) => [changeTags, changePassword, deleteUser].map((action) => actionButton(action(u)))),
 ];
