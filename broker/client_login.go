@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password/scram"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -26,6 +27,26 @@ func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Iden
 		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.access.user(), secret)
 	})
 }
+
+// AuthenticateByKey checks the client key of a SCRAM login, under the limits of a password.
+func (c *Client) AuthenticateByKey(port logins.Port, user string, key scram.ClientKey) (logins.Identity, error) {
+	return c.check(func() (logins.Identity, error) {
+		if err := c.broker.logins.ClientKey(c.broker.context, c.origin(port).Origin, user, key); err != nil {
+			return logins.Identity{}, err
+		}
+		return logins.Identity{Name: user}, nil
+	})
+}
+
+// AuthenticateByToken checks a token, and takes no password in its place.
+func (c *Client) AuthenticateByToken(port logins.Port, token []byte) (logins.Identity, error) {
+	return c.check(func() (logins.Identity, error) {
+		return c.broker.logins.Token(c.broker.context, c.origin(port).Origin, token)
+	})
+}
+
+// TakesTokens reports whether the node has an issuer of tokens.
+func (c *Client) TakesTokens() bool { return c.broker.logins.TakesTokens() }
 
 // CertifiedUser returns the name in the client's verified certificate, or "".
 func (c *Client) CertifiedUser(port logins.Port) string {

@@ -1,4 +1,4 @@
-// Package logins finds out who a client is, by its password, token or certificate.
+// Package logins finds out who a client is, by its password, SCRAM proof, token or certificate.
 //
 // A Guard decides whether a client may log in now. All ports share one. It limits wrong passwords,
 // and the cost of checking passwords. A login gives an Identity, which says what the user may do.
@@ -12,7 +12,8 @@
 // repeating one old password has made one guess. Beyond the limit, only that pair is refused, until
 // its minute is over. A password that succeeded from that address in the last ten minutes is still
 // accepted. A guess is counted before the check and refunded if it was right, so parallel guesses
-// can't exceed the limit.
+// can't exceed the limit. SCRAM's client key counts as a password, but a wrong one differs at each
+// attempt, so there every retry is a new guess.
 //
 // An address that guesses for many users is only slowed, because refusing it would lock out other
 // clients behind the same proxy. Its passwords are checked one at a time, with pauses. Addresses

@@ -92,7 +92,7 @@ type Guard struct {
 	scheduler scheduler
 }
 
-// digest is the HMAC of user, stored hash and password.
+// digest is the HMAC of user, stored hash and secret.
 type digest [sha256.Size]byte
 
 // attempt identifies credentials used from one address.
@@ -106,6 +106,9 @@ type attempt struct {
 type pairKey struct {
 	address      netip.Addr
 	user, stored string
+	// futile keeps SCRAM logins of a user without keys apart. They guess nothing, so they must not lock out its other
+	// logins. But they are counted and checked like guesses, or the time of the answer would show who has keys.
+	futile bool
 }
 
 // pair holds one minute's distinct wrong passwords, including those still being checked.
@@ -130,13 +133,17 @@ func New(config Config) *Guard {
 
 // Password checks a login by password. It returns nil or wraps one of this package's errors.
 func (g *Guard) Password(ctx context.Context, from Origin, user string, password []byte) error {
+	return g.recordFailure(from, user, g.admit(ctx, from.Address, user, secret{bytes: password}))
+}
+
+// admit checks a secret, and then the address.
+func (g *Guard) admit(ctx context.Context, address netip.Addr, user string, s secret) error {
 	ctx, cancel := context.WithTimeout(ctx, g.config.Timeout)
 	defer cancel()
-	err := g.password(ctx, from.Address, user, password)
-	if err == nil {
-		err = g.allowed(from.Address, user)
+	if err := g.password(ctx, address, user, s); err != nil {
+		return err
 	}
-	return g.recordFailure(from, user, err)
+	return g.allowed(address, user)
 }
 
 // Certified checks a login by a certificate that TLS has verified. Certificates can't be guessed,
@@ -157,12 +164,13 @@ func (g *Guard) allowed(address netip.Addr, user string) error {
 	return nil
 }
 
-func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, password []byte) error {
+func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, s secret) error {
 	if len(user) > userBytesMax {
 		return ErrWrong
 	}
 	stored, _ := g.config.Stored(user)
-	id := g.digest(user, stored, password)
+	id := g.digest(user, stored, s)
+	futile := s.isFutile(stored)
 	address, local := admission.AddressKey(peer)
 	at := attempt{address, id}
 	g.mu.Lock()
@@ -170,7 +178,7 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 	now := time.Now()
 	var here *pair // nil for loopback, which has no limit
 	if !local {
-		here = g.pairLocked(pairKey{address, user, stored}, now)
+		here = g.pairLocked(pairKey{address, user, stored, futile}, now)
 	}
 	switch {
 	case here.full(g.config.WrongMax, id) && !now.Before(g.trusted[at]):
@@ -182,7 +190,7 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, pass
 		here.count(id)
 		return ErrWrong
 	}
-	c := g.scheduler.ask(at, stored, password, here, now)
+	c := g.scheduler.ask(at, stored, s, here, now)
 	if c == nil {
 		return ErrLate
 	}
@@ -241,8 +249,8 @@ func (g *Guard) wakeLocked(after time.Duration) {
 
 // check computes one hash.
 func (g *Guard) check(c *check) {
-	right := g.config.Proves(c.stored, c.password)
-	clear(c.password)
+	right := g.proves(c.stored, c.secret)
+	clear(c.secret.bytes)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := time.Now()
@@ -304,9 +312,9 @@ func (g *Guard) trustLocked(at attempt, now time.Time) {
 }
 
 // digest computes a cache key that does not reveal the credentials.
-func (g *Guard) digest(user, stored string, password []byte) (id digest) {
+func (g *Guard) digest(user, stored string, s secret) (id digest) {
 	m := hmac.New(sha256.New, g.key[:])
-	for _, part := range [][]byte{[]byte(user), []byte(stored), password} {
+	for _, part := range [][]byte{[]byte(user), []byte(stored), []byte(s.mechanism), s.bytes} {
 		var size [8]byte
 		binary.BigEndian.PutUint64(size[:], uint64(len(part)))
 		m.Write(size[:])

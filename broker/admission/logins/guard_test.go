@@ -250,8 +250,8 @@ func TestLogins_isBounded(t *testing.T) {
 		}
 		now := time.Now()
 		for i := range 3 * keptMax {
-			_ = w.pairLocked(pairKey{stranger, fmt.Sprint(i), ""}, now)
-			keep(w.wrong, w.digest("ann", "", fmt.Append(nil, i)), now.Add(rememberedFor), now)
+			_ = w.pairLocked(pairKey{address: stranger, user: fmt.Sprint(i)}, now)
+			keep(w.wrong, w.digest("ann", "", secret{bytes: fmt.Append(nil, i)}), now.Add(rememberedFor), now)
 		}
 		if len(w.pairs) > keptMax || len(w.wrong) > keptMax || len(w.pairs) < keptMax/2 {
 			t.Errorf("%d pairs and %d outcomes are kept", len(w.pairs), len(w.wrong))

@@ -30,6 +30,9 @@ func (id Identity) ByToken() bool { return id.token != nil }
 // Expired reports whether the client has logged in with a token that is no longer valid.
 func (id Identity) Expired() bool { return id.ByToken() && !time.Now().Before(id.token.Expires) }
 
+// Remaining returns how long the token is still valid. It is only for an identity that is ByToken.
+func (id Identity) Remaining() time.Duration { return time.Until(id.token.Expires) }
+
 // Is reports whether a user name that the client has sent refers to this identity.
 func (id Identity) Is(name string) bool {
 	return name == id.Name || id.ByToken() && name == id.token.User

@@ -101,6 +101,9 @@ type lateError struct{ error }
 
 func (e lateError) Unwrap() []error { return []error{e.error, ErrLate} }
 
+// TakesTokens reports whether the node has an issuer of tokens.
+func (g *Guard) TakesTokens() bool { return g.config.Tokens != nil }
+
 // LoginBytesMax is the frame size that a port must accept during the handshake, so that the largest OAuth token fits.
 // It is 0 if the node accepts no tokens.
 func (g *Guard) LoginBytesMax() int {

@@ -42,7 +42,7 @@ type source struct {
 type check struct {
 	at              attempt
 	stored          string
-	password        []byte // its own copy
+	secret          secret // its own copy
 	from            *source
 	here            *pair // counts this guess; nil for loopback
 	asked           int   // clients that wait for it
@@ -53,7 +53,7 @@ type check struct {
 }
 
 // ask queues a check, or joins an identical one. It returns nil if the queue is full.
-func (t *scheduler) ask(at attempt, stored string, password []byte, here *pair, now time.Time) *check {
+func (t *scheduler) ask(at attempt, stored string, s secret, here *pair, now time.Time) *check {
 	if c := t.checks[at]; c != nil {
 		c.asked++
 		return c
@@ -67,7 +67,7 @@ func (t *scheduler) ask(at attempt, stored string, password []byte, here *pair, 
 	if len(from.waiting) >= waitingMax {
 		return nil
 	}
-	c := &check{at: at, stored: stored, password: bytes.Clone(password), from: from, here: here, asked: 1, done: make(chan struct{})}
+	c := &check{at: at, stored: stored, secret: secret{s.mechanism, bytes.Clone(s.bytes)}, from: from, here: here, asked: 1, done: make(chan struct{})}
 	t.checks[at] = c
 	if len(from.waiting) == 0 {
 		t.order = append(t.order, from)
