@@ -57,6 +57,10 @@ var calls = map[kmsg.Key]call{
 	kmsg.IncrementalAlterConfigs:    handled(0, 1, (*handlers).incrementalAlterConfigs),
 	kmsg.AlterPartitionAssignments:  handled(0, 0, (*handlers).alterReassignments),
 	kmsg.ListPartitionReassignments: handled(0, 0, (*handlers).listReassignments),
+
+	kmsg.DescribeUserSCRAMCredentials: handled(0, 0, (*handlers).describeScram).newFrom(0),
+	kmsg.AlterUserSCRAMCredentials:    handled(0, 0, (*handlers).alterScram).newFrom(0),
+	kmsg.DescribeClientQuotas:         handled(0, 1, (*handlers).describeClientQuotas).newFrom(0),
 }
 
 // handled returns a call whose handler fills in an answer of the request's version.
@@ -89,6 +93,8 @@ type handlers struct {
 
 	lastSubscription lastSubscription
 	fenced           fencedMember
+
+	isAnonymous func() bool // the client has not logged in, and runs as kafka.anonymous_user
 
 	connected      time.Time
 	renewed        time.Time // when a commit last counted as a heartbeat

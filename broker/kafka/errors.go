@@ -34,6 +34,7 @@ const (
 	rebalanceInProgress                = 27
 	topicAuthorizationFailed           = 29
 	groupAuthorizationFailed           = 30
+	clusterAuthorizationFailed         = 31
 	unsupportedSASLMechanism           = 33
 	unsupportedVersion                 = 35
 	topicAlreadyExists                 = 36
@@ -59,6 +60,9 @@ const (
 	fencedInstanceID                   = 82
 	groupSubscribedToTopic             = 86
 	invalidRecord                      = 87
+	resourceNotFound                   = 91
+	duplicateResource                  = 92
+	unacceptableCredential             = 93
 	unknownTopicID                     = 100
 	fencedMemberEpoch                  = 110
 	unreleasedInstanceID               = 111

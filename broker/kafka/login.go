@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -16,6 +17,8 @@ import (
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/password/scram"
 	"github.com/millrace/millrace/internal/wait"
 )
 
@@ -31,13 +34,15 @@ const (
 )
 
 const (
-	plainMechanism = "PLAIN"
-	defaultVHost   = "/"
+	plainMechanism     = "PLAIN"
+	bearerMechanism    = "OAUTHBEARER"
+	anonymousMechanism = "ANONYMOUS"
+	defaultVHost       = "/"
 )
 
 var (
-	errNoLogin      = fmt.Errorf("%w: the client has not logged in: give it security.protocol=SASL_PLAINTEXT or SASL_SSL and sasl.mechanism=PLAIN, or set kafka.anonymous_user", errRequest)
-	errLoginOrder   = fmt.Errorf("%w: a login is one SaslHandshake and then one SaslAuthenticate, before all other calls", errRequest)
+	errNoLogin      = fmt.Errorf("%w: the client has not logged in: give it security.protocol=SASL_PLAINTEXT or SASL_SSL and a sasl.mechanism such as PLAIN, or set kafka.anonymous_user", errRequest)
+	errLoginOrder   = fmt.Errorf("%w: a login is one SaslHandshake and then SaslAuthenticate, before all other calls, and only OAUTHBEARER may repeat it", errRequest)
 	errLoginRefused = errors.New("login was refused; the node's log has the reason")
 )
 
@@ -45,8 +50,11 @@ var (
 type login struct {
 	client        *broker.Client
 	anonymousUser string
+	renewed       func() // is called when a new token has replaced the rights
 	step          loginStep
-	mechanism     string // never changes once the connection is open
+	mechanism     string          // never changes once the connection is open
+	scram         *scram.Exchange // between its two tokens
+	renewing      bool            // an open connection has sent SaslHandshake again
 
 	mu         sync.Mutex
 	properties map[string]string // what the client says about itself
@@ -95,7 +103,7 @@ func (l *login) withoutSASL() error {
 	l.mechanism = "EXTERNAL"
 	if name == "" {
 		name = l.anonymousUser
-		l.mechanism = "ANONYMOUS"
+		l.mechanism = anonymousMechanism
 	}
 	if name == "" {
 		return errNoLogin
@@ -110,57 +118,92 @@ func (l *login) withoutSASL() error {
 
 // split reads "user" or "vhost:user". The name of an existing user may contain a colon, as a URI does.
 func (l *login) split(name string) (vhost, user string) {
-	vhost, user, found := strings.Cut(name, ":")
-	if _, exists := l.client.Directory().View().User(name); exists || !found {
+	if _, exists := l.client.Directory().View().User(name); exists {
 		return defaultVHost, name
 	}
-	return vhost, user
+	return cutVHost(name)
+}
+
+func cutVHost(name string) (vhost, user string) {
+	if vhost, user, found := strings.Cut(name, ":"); found {
+		return vhost, user
+	}
+	return defaultVHost, name
+}
+
+// mechanisms lists what the port offers. Nobody can have SCRAM keys while a node of the previous release is a member.
+func (l *login) mechanisms() []string {
+	offered := []string{plainMechanism}
+	if l.client.Directory().View().Agreed() >= catalog.Release011 {
+		offered = append(offered, string(scram.SHA256), string(scram.SHA512))
+	}
+	if l.client.TakesTokens() {
+		offered = append(offered, bearerMechanism)
+	}
+	return offered
 }
 
 // handshake may return both an answer and the error that ends the connection after it. So may authenticate.
 func (l *login) handshake(q *kmsg.SASLHandshakeRequest) (kmsg.Response, error) {
-	a := &kmsg.SASLHandshakeResponse{Version: q.Version, SupportedMechanisms: []string{plainMechanism}}
+	a := &kmsg.SASLHandshakeResponse{Version: q.Version, SupportedMechanisms: l.mechanisms()}
+	mayRenew := l.step == loggedIn && l.mechanism == bearerMechanism && !l.renewing
 	switch {
+	case mayRenew && q.Mechanism == bearerMechanism && q.Version > 0:
+		l.renewing = true
+		return a, nil
 	case l.step != greeted:
 		return nil, errLoginOrder
-	case q.Mechanism != plainMechanism:
+	case !slices.Contains(a.SupportedMechanisms, q.Mechanism):
 		a.ErrorCode = unsupportedSASLMechanism
-		return a, fmt.Errorf("%w: the SASL mechanism is %.40q: use PLAIN", errRequest, q.Mechanism)
+		return a, fmt.Errorf("%w: the SASL mechanism is %.40q: use %s", errRequest, q.Mechanism, strings.Join(a.SupportedMechanisms, " or "))
 	case q.Version == 0:
 		l.step = awaitsBareToken
 	default:
 		l.step = awaitsToken
 	}
+	l.mechanism = q.Mechanism
 	return a, nil
 }
 
 func (l *login) authenticate(q *kmsg.SASLAuthenticateRequest) (kmsg.Response, error) {
-	if l.step != awaitsToken {
+	if l.step != awaitsToken && !l.renewing {
 		return nil, errLoginOrder
 	}
-	a := &kmsg.SASLAuthenticateResponse{Version: q.Version}
-	err := l.plain(q.SASLAuthBytes)
-	if errors.Is(err, errLoginRefused) {
+	l.renewing = false
+	answer, err := l.exchange(q.SASLAuthBytes)
+	a := &kmsg.SASLAuthenticateResponse{Version: q.Version, SASLAuthBytes: answer}
+	switch {
+	case errors.Is(err, errLoginRefused), errors.Is(err, errScramRefused):
 		a.ErrorCode = saslAuthenticationFailed
 		a.ErrorMessage = messageOf(err)
-	} else if err != nil {
+	case err != nil:
 		return nil, err
+	default:
+		a.SessionLifetimeMillis = l.lifetimeMillis()
 	}
 	return a, err
 }
 
-// plain logs the client in by a token of PLAIN. Clients give up at errLoginRefused, so a temporary cause, such as a
-// quota or a busy node, only closes the connection.
-func (l *login) plain(token []byte) error {
+// exchange takes a client's token, and returns the server's. Clients give up at a refusal, so a temporary cause, such
+// as a quota or a busy node, only closes the connection.
+func (l *login) exchange(token []byte) (answer []byte, err error) {
 	l.client.Ticket().Answering()
-	l.mechanism = plainMechanism
 	arrived := time.Now()
-	err := l.tryPlain(token)
+	refused := errLoginRefused
+	switch l.mechanism {
+	case plainMechanism:
+		err = l.tryPlain(token)
+	case bearerMechanism:
+		err = l.tryBearer(token)
+	default:
+		answer, err = l.tryScram(token)
+		refused = errScramRefused
+	}
 	if err == nil || errors.Is(err, logins.ErrLate) || errors.Is(err, admission.ErrQuota) {
-		return err
+		return answer, err
 	}
 	l.client.DelayRefusal(arrived)
-	return errLoginRefused
+	return nil, refused
 }
 
 // tryPlain reads "authorization id, 00, user, 00, password". Some clients repeat the user as the authorization id.
@@ -196,6 +239,8 @@ func (l *login) enter(id logins.Identity, vhost string) error {
 	}
 	return nil
 }
+
+func (l *login) isAnonymous() bool { return l.mechanism == anonymousMechanism }
 
 // note keeps the first value that the client gives for a property.
 func (l *login) note(property, value string) {

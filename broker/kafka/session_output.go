@@ -110,8 +110,8 @@ func (o *output) answer(correlation int32, a kmsg.Response) error {
 	return o.socket.Flush()
 }
 
-func (o *output) answerEmpty() error {
-	o.socket.Buf = append(o.socket.Buf, 0, 0, 0, 0)
+func (o *output) answerBare(token []byte) error {
+	o.socket.Buf = append(binary.BigEndian.AppendUint32(o.socket.Buf, uint32(len(token))), token...)
 	return o.socket.Flush()
 }
 

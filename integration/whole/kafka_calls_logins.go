@@ -35,7 +35,7 @@ func (t *callTrial) logins() {
 	c.expectTopics(private)
 
 	c = dial()
-	a := exchange[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "SCRAM-SHA-256"})
+	a := exchange[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Mechanism: "GSSAPI"})
 	t.expect("another mechanism", kerr.ErrorForCode(a.ErrorCode), kerr.UnsupportedSaslMechanism)
 	c = dial()
 	exchange[*kmsg.SASLHandshakeResponse](c, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"})

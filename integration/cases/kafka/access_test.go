@@ -194,10 +194,10 @@ func TestLogin_refusals(t *testing.T) {
 	n, c := start(t, refuseAtOnce)
 	addUser(t, n, "app")
 	permit(t, n, "/", "app", everything)
-	a := c.want(33, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "SCRAM-SHA-256"}).(*kmsg.SASLHandshakeResponse)
-	same(t, "mechanisms", fmt.Sprint(a.SupportedMechanisms), "[PLAIN]")
+	a := c.want(33, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "GSSAPI"}).(*kmsg.SASLHandshakeResponse)
+	same(t, "mechanisms", fmt.Sprint(a.SupportedMechanisms), "[PLAIN SCRAM-SHA-256 SCRAM-SHA-512]")
 	c.wantClosed()
-	awaitLog(t, n, "SCRAM-SHA-256")
+	awaitLog(t, n, "GSSAPI")
 	for _, token := range [][]string{{"", "app", "wrong"}, {"", "app", ""}, {"", "nobody", "app"}, {"guest", "app", "app"}, {"", "", ""}} {
 		c := dial(t, n)
 		same(t, fmt.Sprintf("the code for %q", token), c.authenticate(token[0], token[1], token[2]), 58)

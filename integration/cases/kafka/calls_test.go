@@ -62,6 +62,11 @@ var calls = map[kmsg.Key]call{
 	kmsg.IncrementalAlterConfigs:    {request: func(t string) kmsg.Request { return editConfigs(t, "flush.ms=7") }, missing: 3, needs: []string{"CRcw"}},
 	kmsg.AlterPartitionAssignments:  {request: func(t string) kmsg.Request { return reassign(t, 1) }, done: 38, missing: 38},
 	kmsg.ListPartitionReassignments: {request: func(string) kmsg.Request { return &kmsg.ListPartitionReassignmentsRequest{} }},
+
+	// No user of these tests may manage others; see TestScramCredentials.
+	kmsg.DescribeUserSCRAMCredentials: {request: func(string) kmsg.Request { return describeKeys() }, done: 31, missing: 31},
+	kmsg.AlterUserSCRAMCredentials:    {request: func(string) kmsg.Request { return deleteKeys("guest", sha256Keys) }, done: 31, missing: 31},
+	kmsg.DescribeClientQuotas:         {request: func(string) kmsg.Request { return &kmsg.DescribeClientQuotasRequest{} }},
 }
 
 var loginCalls = []kmsg.Key{kmsg.ApiVersions, kmsg.SASLHandshake, kmsg.SASLAuthenticate}

@@ -220,6 +220,12 @@ func codeOf(answer kmsg.Response) int16 {
 		return a.Resources[0].ErrorCode
 	case *kmsg.DeleteRecordsResponse:
 		return a.Topics[0].Partitions[0].ErrorCode
+	case *kmsg.DescribeClientQuotasResponse:
+		return a.ErrorCode
+	case *kmsg.DescribeUserSCRAMCredentialsResponse:
+		return a.ErrorCode
+	case *kmsg.AlterUserSCRAMCredentialsResponse:
+		return a.Results[0].ErrorCode
 	case *kmsg.DescribeACLsResponse:
 		return a.ErrorCode
 	case *kmsg.CreateACLsResponse:
