@@ -106,15 +106,13 @@ type attempt struct {
 type pairKey struct {
 	address      netip.Addr
 	user, stored string
-	// futile keeps SCRAM logins of a user without keys apart. They guess nothing, so they must not lock out its other
-	// logins. But they are counted and checked like guesses, or the time of the answer would show who has keys.
-	futile bool
 }
 
 // pair holds one minute's distinct wrong passwords, including those still being checked.
 type pair struct {
 	since   time.Time
 	guesses map[digest]bool
+	scram   scramGuesses
 }
 
 // New returns a Guard that has seen no attempt yet.
@@ -178,23 +176,36 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, s se
 	now := time.Now()
 	var here *pair // nil for loopback, which has no limit
 	if !local {
-		here = g.pairLocked(pairKey{address, user, stored, futile}, now)
+		here = g.pairLocked(pairKey{address, user, stored}, now)
 	}
+	var err error
+	if here.full(g.config.WrongMax, id) && !now.Before(g.trusted[at]) {
+		err = g.beyondLimitLocked(ctx, at, stored, s, &here.scram)
+	} else {
+		err = g.verifyLocked(ctx, at, stored, s, here)
+		here.noteScram(id, s, futile)
+	}
+	if err == nil {
+		g.trustLocked(at, time.Now())
+	}
+	return err
+}
+
+// verifyLocked answers from the cache, or else unlocks the guard while it waits for a check. It counts a wrong secret in here.
+func (g *Guard) verifyLocked(ctx context.Context, at attempt, stored string, s secret, here *pair) error {
+	now := time.Now()
 	switch {
-	case here.full(g.config.WrongMax, id) && !now.Before(g.trusted[at]):
-		return ErrLimited
-	case now.Before(g.right[id]):
-		g.trustLocked(at, now)
+	case now.Before(g.right[at.id]):
 		return nil
-	case now.Before(g.wrong[id]):
-		here.count(id)
+	case now.Before(g.wrong[at.id]):
+		here.count(at.id)
 		return ErrWrong
 	}
 	c := g.scheduler.ask(at, stored, s, here, now)
 	if c == nil {
 		return ErrLate
 	}
-	here.count(id) // refunded if it is right
+	here.count(at.id) // refunded if it is right
 	g.startLocked(now)
 	g.mu.Unlock()
 	select {
@@ -205,13 +216,12 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, s se
 	switch {
 	case !c.finished:
 		if g.scheduler.leave(c) {
-			here.refund(id) // it was never checked
+			here.refund(at.id) // it was never checked
 		}
 		return fmt.Errorf("%w: %w", ErrLate, ctx.Err())
 	case !c.passwordMatches:
 		return ErrWrong
 	}
-	g.trustLocked(at, time.Now())
 	return nil
 }
 

@@ -47,3 +47,44 @@ func (g *Guard) proves(stored string, s secret) bool {
 	keys, hasKeys := scram.Read(stored).KeysOf(s.mechanism)
 	return hasKeys && keys.Accepts(scram.ClientKey{Mechanism: s.mechanism, Bytes: s.bytes})
 }
+
+// scramGuesses is SCRAM's share of a pair's guesses.
+//
+// The attempts for a user without keys are futile. They guess nothing, so a misconfigured client must not lock out that
+// user's other logins. But if they didn't count, a stranger could send some, and learn who has keys from whether HTTP
+// then reports the limit, or from how fast it does. So all attempts count, and each buys one check of a password beyond
+// the limit. That check lets a right password in only if all attempts were futile. A wrong one always gets ErrLimited.
+type scramGuesses struct {
+	wrong  map[digest]bool
+	isReal bool  // one of them was not futile
+	spare  *pair // the passwords that were checked beyond the limit
+}
+
+// noteScram records a client key that has stayed among the pair's guesses.
+func (p *pair) noteScram(id digest, s secret, futile bool) {
+	if p == nil || s.mechanism == "" || !p.guesses[id] {
+		return
+	}
+	if p.scram.wrong == nil {
+		p.scram = scramGuesses{wrong: map[digest]bool{}, spare: &pair{}}
+	}
+	p.scram.wrong[id] = true
+	p.scram.isReal = p.scram.isReal || !futile
+}
+
+// beyondLimitLocked decides a login whose pair is full.
+func (g *Guard) beyondLimitLocked(ctx context.Context, at attempt, stored string, s secret, bought *scramGuesses) error {
+	if s.mechanism != "" || bought.spare == nil || bought.spare.full(len(bought.wrong), at.id) {
+		return ErrLimited
+	}
+	counted := bought.spare
+	if bought.isReal { // a refund would show that the password is right
+		counted.count(at.id)
+		counted = nil
+	}
+	err := g.verifyLocked(ctx, at, stored, s, counted)
+	if admitted := err == nil && !bought.isReal; admitted || errors.Is(err, ErrLate) {
+		return err
+	}
+	return ErrLimited
+}

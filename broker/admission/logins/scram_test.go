@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 	"testing"
@@ -92,6 +93,48 @@ func TestClientKey_takesAsLongForEveryName(t *testing.T) {
 		if !strings.Contains(log, "has no keys for SCRAM-SHA-256") || !strings.Contains(log, "does not exist") {
 			t.Errorf("the log doesn't say why:\n%s", log)
 		}
+	})
+}
+
+// HTTP tells a client when it is over the limit, and does not delay its refusals.
+func TestClientKey_theLimitRevealsNoUser(t *testing.T) {
+	for seed := range uint64(50) {
+		inWorld(t, func(t *testing.T, w *world) {
+			w.setKeys("ann", "key")
+			random := rand.New(rand.NewPCG(seed, 0))
+			for step := range 16 {
+				byScram, guess := random.IntN(2) == 0, fmt.Sprint("guess", random.IntN(8))
+				var seen []string
+				for _, user := range []string{"ann", "bob", "nobody"} {
+					began := time.Now()
+					limited := false
+					if byScram {
+						_ = w.tryKey(user, scram.SHA256, guess) // the port has one text for all causes
+					} else {
+						limited = errors.Is(w.try(stranger, user, guess), ErrLimited)
+					}
+					seen = append(seen, fmt.Sprint(limited, time.Since(began)))
+				}
+				if seen[0] != seen[1] || seen[0] != seen[2] {
+					t.Fatalf("seed %d, step %d: users with keys, without keys, and unknown ones get %q", seed, step, seen)
+				}
+				if step == 7 {
+					time.Sleep(guessWindow)
+				}
+			}
+		})
+	}
+}
+
+func TestClientKey_withoutKeysBuysNoGuesses(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.want(t, ErrWrong, stranger, "bob", "first")
+		for i := range 10 {
+			_ = w.tryKey("bob", scram.SHA256, fmt.Sprint(i))
+		}
+		w.want(t, ErrLimited, stranger, "bob", "second")
+		w.want(t, ErrLimited, stranger, "bob", "third")
+		w.want(t, ErrLimited, stranger, "bob", "right")
 	})
 }
 
