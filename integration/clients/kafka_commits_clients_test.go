@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // A commitClient commits for one group, in all partitions of countedTopic. Its client id is the group's name.
@@ -118,7 +119,7 @@ func (c franzCommitClient) fetch() (positions []groupPosition, err error) {
 	answer, err := request.RequestWith(c.ctx, c.client)
 	// franz-go looks for another coordinator if a commit's connection is refused, but not if this call's is.
 	if errors.Is(err, syscall.ECONNREFUSED) {
-		answer, err = request.RequestWith(c.ctx, retryingBroker{c.client.SeedBrokers()[0]})
+		answer, err = request.RequestWith(c.ctx, kafkaforms.Broker{Requestor: retryingBroker{c.client.SeedBrokers()[0]}})
 	}
 	if err != nil {
 		return nil, err

@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // A ruleCluster is three nodes that advertise proxies. Clients hide most answers from their applications, so the
@@ -200,6 +201,7 @@ func (c *ruleCluster) record(call ruleCall, body []byte) bool {
 	call.answered = time.Now()
 	call.code = -1
 	if call.answer.ReadFrom(body) == nil {
+		kafkaforms.Unlist(call.answer)
 		call.code = ruleCode(call.answer)
 	}
 	c.mu.Lock()

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/integration/rig"
 )
 
@@ -116,7 +117,7 @@ func ruleOneCoordinator(g *ruleGroup, kind scriptedKind) {
 	g.settle(members...)
 	ports := map[int32]bool{}
 	for _, broker := range g.producer.SeedBrokers() {
-		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: g.name}).RequestWith(g.t.Context(), broker)
+		answer, err := (&kmsg.FindCoordinatorRequest{CoordinatorKey: g.name}).RequestWith(g.t.Context(), kafkaforms.Broker{Requestor: broker})
 		harness.Must(g.t, err)
 		ports[answer.Port] = true
 	}

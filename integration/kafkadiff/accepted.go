@@ -43,7 +43,7 @@ var accepted = []row{
 	{
 		title: "authorized operations", kafka: "lists them on request", millrace: "leaves them unset",
 		reason:  "It has [permissions](kafka.md#logins-and-permissions) instead of ACLs.",
-		matches: []match{{path: "AuthorizedOperations", kafka: `\d+`, millrace: "-2147483648"}},
+		matches: []match{{path: "(Cluster)?AuthorizedOperations", kafka: `\d+`, millrace: "-2147483648"}},
 	},
 	{
 		title: "a login out of order", kafka: "may answer `ILLEGAL_SASL_STATE`", millrace: "closes the connection, and logs why",
@@ -93,6 +93,7 @@ var accepted = []row{
 			{step: noted("Produce", "an unknown codec|the wrong codec|a gap in its offsets|too (high|low) a count"), path: code, kafka: "-1|2", millrace: "87"},
 			{step: noted("Produce", "a truncated batch"), path: code, kafka: "87", millrace: "2"},
 			{step: "Produce", path: "LogStartOffset", kafka: "-1", millrace: "0", when: besideError},
+			{step: "ConsumerGroupHeartbeat", path: "MemberEpoch", kafka: "0", when: besideError},
 			{step: "JoinGroup", path: "Protocol", kafka: "null", millrace: `""`, when: besideError},
 			{step: noted("Metadata", "by id"), path: "Brokers listed|ClusterID|ControllerID|TopicID"},
 			{step: "ListOffsets", path: code, kafka: "35", millrace: "3"},
@@ -120,6 +121,14 @@ var accepted = []row{
 		title: "`a.b` beside `a_b`", kafka: "refuses the second topic", millrace: "creates it",
 		reason:  "Their metrics don't collide.",
 		matches: []match{{step: noted("CreateTopics", "a name with an underscore"), path: code, kafka: "17", millrace: "0", diverges: true}},
+	},
+	{
+		title: "deleting a topic by its id", kafka: "deletes it, or answers `UNKNOWN_TOPIC_ID`", millrace: "answers `INVALID_REQUEST`",
+		reason: "An id is a hash of the name, so it can't tell a recreated topic from its predecessor.",
+		matches: []match{
+			{step: noted("DeleteTopics", "by id"), path: code, kafka: "100", millrace: "42"},
+			{step: noted("DeleteTopics", "by id") + ".*Topic:", path: `topic\S+ listed`, diverges: true},
+		},
 	},
 	{
 		title: "groups in new partitions", kafka: "leaves it to `auto.offset.reset` where a group begins", millrace: "gives each group of the topic the offset 0 there",
@@ -228,6 +237,11 @@ var accepted = []row{
 		},
 	},
 	{
+		title: "the highest timestamp", kafka: "may find it in a record that DeleteRecords has deleted", millrace: "finds it among the remaining records",
+		reason:  "No reader can start at a deleted record.",
+		matches: []match{{step: "ListOffsets 7 .*Timestamp:-3", path: "Offset|Timestamp", when: isBeforeLogStart}},
+	},
+	{
 		title: "a new producer above sequence 0", kafka: "stores its batch", millrace: "answers `UNKNOWN_PRODUCER_ID`; most clients begin a new epoch, but [some keep failing](kafka.md#producing)",
 		reason:  "An earlier batch may still be on its way, and would then be lost as a duplicate.",
 		matches: []match{{step: noted("Produce", "a first sequence above 0"), path: code, kafka: "0", millrace: "59", diverges: true}},
@@ -300,10 +314,37 @@ var accepted = []row{
 		title: "described members", kafka: "shows each member's whole id, metadata and assignment", millrace: "shows a part of the id, and only a consumer's partitions and the topics that exist",
 		reason: "With the whole id, another client could commit for the member. Other metadata may hold anything.",
 		matches: []match{
-			{step: "DescribeGroups", path: "MemberID", kafka: `m\d+`, millrace: "another id"},
+			{step: "DescribeGroups|ConsumerGroupDescribe", path: "MemberID", kafka: `"?m\d+"?`, millrace: "another id"},
 			{step: "DescribeGroups", path: "ProtocolMetadata", kafka: `".*\.b,.*missing"`, millrace: `".*\.a,.*\.b"`},
 			{step: "DescribeGroups", path: "ProtocolMetadata|MemberAssignment", millrace: `""`, when: isOfAnotherType},
 		},
+	},
+	{
+		title: "heartbeats of the consumer protocol", kafka: "asks for one every 5 s, and repeats the member's id", millrace: "asks for one every 2 s, and answers the id as null",
+		reason: "A rebalance takes one interval. librdkafka would misread an id that stands beside a large epoch.",
+		matches: []match{
+			{step: "ConsumerGroupHeartbeat", path: "HeartbeatIntervalMillis", kafka: "5000|0", millrace: "2000"},
+			{step: "ConsumerGroupHeartbeat", path: "MemberID", millrace: "null"},
+		},
+	},
+	{
+		title: "an unknown member or epoch", kafka: "answers `UNKNOWN_MEMBER_ID` or `GROUP_ID_NOT_FOUND`, and a commit also `STALE_MEMBER_EPOCH`", millrace: "answers a heartbeat of the consumer protocol with `FENCED_MEMBER_EPOCH`, and a commit with `UNKNOWN_MEMBER_ID`",
+		reason: "Only at the first do all clients join again. After a stale epoch, they would repeat a void commit under the new one.",
+		matches: []match{
+			{step: noted("ConsumerGroupHeartbeat", "an unknown member"), path: code, kafka: "25|69", millrace: "110"},
+			{step: "OffsetCommit 9", path: code, kafka: "69", millrace: "25"},
+			{step: noted("OffsetCommit", "a later epoch"), path: code, kafka: "113", millrace: "25"},
+		},
+	},
+	{
+		title: "a static member's repeated join", kafka: "answers `UNRELEASED_INSTANCE_ID`, even under the same member id", millrace: "lets that member begin anew",
+		reason:  "Its client may have missed the first answer.",
+		matches: []match{{step: "ConsumerGroupHeartbeat .*InstanceID:", path: code, kafka: "111", millrace: "0", when: hasJoinedBefore}},
+	},
+	{
+		title: "DescribeGroups in the consumer protocol", kafka: "calls such a group dead", millrace: "describes it",
+		reason:  "Older lag monitors then work.",
+		matches: []match{{step: noted("DescribeGroups", "the consumer protocol"), path: `State|Protocol|ProtocolType|member\S+ listed`, kafka: `"Dead"|""|absent`}},
 	},
 	{
 		title: "a group's leader", kafka: "lets a member compute the assignment, for any assignor and protocol type", millrace: "[assigns the partitions itself](kafka.md#assignment) for the usual assignors, and refuses a consumer whose topics it can't read from the join",

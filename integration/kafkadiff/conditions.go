@@ -125,7 +125,16 @@ func hasNoOffsets(d Difference) bool {
 }
 
 // isLogStart holds if Millrace's value is where the partition begins.
-func isLogStart(d Difference) bool {
+func isLogStart(d Difference) bool { return d.Millrace == d.logStart() }
+
+// isBeforeLogStart holds if Kafka's offset is that of a deleted record.
+func isBeforeLogStart(d Difference) bool {
+	offset, _ := strconv.Atoi(d.neighbour("Offset")) // both are numbers
+	start, _ := strconv.Atoi(d.logStart())
+	return 0 <= offset && offset < start
+}
+
+func (d Difference) logStart() string {
 	partition := subjectsOf(d.Path[strings.Index(d.Path, "topic("):]) + " "
 	start := "0"
 	for i, step := range d.program.Steps[:d.index] {
@@ -140,7 +149,7 @@ func isLogStart(d Difference) bool {
 			}
 		}
 	}
-	return d.Millrace == start
+	return start
 }
 
 // hasLostOffsetZero holds if the group is at offset 0, and DeleteRecords has deleted that record.
@@ -163,6 +172,17 @@ func isInAddedPartition(d Difference) bool {
 			if name := subject("topic", q.Topics[0].Topic); isAbout(d.Path, name) && d.answers[i][name+code] == "0" {
 				return true
 			}
+		}
+	}
+	return false
+}
+
+// hasJoinedBefore holds if Kafka has accepted an earlier heartbeat with the step's member id.
+func hasJoinedBefore(d Difference) bool {
+	id := d.Step.request.(*kmsg.ConsumerGroupHeartbeatRequest).MemberID
+	for i, step := range d.program.Steps[:d.index] {
+		if q, beats := step.request.(*kmsg.ConsumerGroupHeartbeatRequest); beats && q.MemberID == id && d.answers[i][d.Path] == "0" {
+			return true
 		}
 	}
 	return false

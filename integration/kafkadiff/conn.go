@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // timeout bounds each wait for a broker, on a busy machine.
@@ -53,7 +55,7 @@ func (c *conn) close() { _ = c.socket.Close() }
 
 func (c *conn) send(q kmsg.Request) error {
 	c.sent++
-	return c.write(c.formatter.AppendRequest(nil, q, c.sent))
+	return c.write(c.formatter.AppendRequest(nil, kafkaforms.WithList(q), c.sent))
 }
 
 func (c *conn) write(frame []byte) error {
@@ -95,7 +97,9 @@ func (c *conn) ask(q kmsg.Request) (kmsg.Response, error) {
 	if len(frame) < headerBytes || int32(binary.BigEndian.Uint32(frame)) != c.sent {
 		return nil, fmt.Errorf("the answer % .20x does not belong to request %d", frame, c.sent)
 	}
-	return a, a.ReadFrom(frame[headerBytes:])
+	err = a.ReadFrom(frame[headerBytes:])
+	kafkaforms.Unlist(a)
+	return a, err
 }
 
 // ask is conn.ask for a caller that knows the answer's type.

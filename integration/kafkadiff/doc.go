@@ -11,7 +11,7 @@
 //
 //   - Each program has its own topics and groups, and sends one request at a time.
 //   - Kafka creates, changes and deletes topics in the background, so such a step waits until that is done.
-//   - A join or a leave lasts until all members have their partitions again.
+//   - A join or a leave lasts until all members have their partitions again, in both protocols.
 //   - A Fetch is repeated until it has reached the high watermark, because brokers may cut answers where they like.
 //   - Only DeleteRecords deletes records, because no limit is low enough, and no session times out.
 //

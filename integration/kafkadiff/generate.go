@@ -44,7 +44,9 @@ var actions = []struct {
 
 	{12, (*generator).commit},
 	{5, (*generator).fetchOffsets},
+	{2, (*generator).fetchOffsetsOfGroups},
 	{2, (*generator).findCoordinator},
+	{1, (*generator).findCoordinators},
 	{3, (*generator).deleteOffsets},
 
 	{6, (*generator).join},
@@ -57,8 +59,11 @@ var actions = []struct {
 	{3, (*generator).deleteGroups},
 
 	{5, (*generator).metadata},
+	{2, (*generator).metadataByID},
+	{2, (*generator).describeCluster},
 	{5, (*generator).createOddTopic},
 	{2, (*generator).deleteTopics},
+	{1, (*generator).deleteTopicByID},
 	{2, (*generator).createPartitions},
 	{2, (*generator).describeLogDirs},
 	{1, (*generator).alterReassignments},
@@ -103,6 +108,9 @@ func Generate(seed uint64) Program {
 	g.useLedGroups()
 	g.searchByTime("CreateTime")
 	g.searchByTime("LogAppendTime")
+	if !g.program.NeedsKafka3 {
+		g.useConsumerProtocol()
+	}
 	return g.program
 }
 
@@ -118,6 +126,9 @@ func (g *generator) readEverything() {
 	g.listGroups()
 	for range calls[kmsg.DescribeLogDirs].newest + 1 { // in each version
 		g.describeLogDirs()
+	}
+	for range calls[kmsg.DeleteACLs].newest + 1 {
+		g.manageACLs()
 	}
 }
 

@@ -75,7 +75,7 @@ func (g *generator) listOffsets() {
 	for _, list := range g.somePartitions() {
 		t := kmsg.ListOffsetsRequestTopic{Topic: list[0].topic}
 		for _, p := range list {
-			timestamp := mostly[int64](g, 2, pick[int64](g, latest, earliest), 0, recordMillis+500, futureMillis, math.MaxInt64, -3, -4, -100)
+			timestamp := mostly[int64](g, 2, pick[int64](g, latest, earliest), 0, recordMillis+500, futureMillis, math.MaxInt64, highestTime, -4, -100)
 			t.Partitions = append(t.Partitions, kmsg.ListOffsetsRequestTopicPartition{Partition: p.number, CurrentLeaderEpoch: -1, Timestamp: p.searchable(timestamp)})
 		}
 		q.Topics = append(q.Topics, t)

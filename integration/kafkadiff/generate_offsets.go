@@ -83,15 +83,19 @@ func (g *generator) listEnds(commit *kmsg.OffsetCommitRequest) {
 }
 
 func (g *generator) readOffsetsBack(group string, byTopic [][]*partitionModel) {
-	q := &kmsg.OffsetFetchRequest{Version: g.version(kmsg.OffsetFetch), Group: group, RequireStable: g.oneIn(2), Topics: []kmsg.OffsetFetchRequestTopic{}}
+	g.add(&kmsg.OffsetFetchRequest{Version: g.version(kmsg.OffsetFetch), Group: group, RequireStable: g.oneIn(2), Topics: askedOffsets(byTopic)})
+}
+
+func askedOffsets(byTopic [][]*partitionModel) []kmsg.OffsetFetchRequestTopic {
+	topics := []kmsg.OffsetFetchRequestTopic{} // nil would ask for all
 	for _, list := range byTopic {
 		t := kmsg.OffsetFetchRequestTopic{Topic: list[0].topic}
 		for _, p := range list {
 			t.Partitions = append(t.Partitions, p.number)
 		}
-		q.Topics = append(q.Topics, t)
+		topics = append(topics, t)
 	}
-	g.add(q)
+	return topics
 }
 
 func (g *generator) fetchOffsets() {

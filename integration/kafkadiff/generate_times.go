@@ -6,11 +6,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
+// highestTime asks for the record with the highest timestamp.
+const highestTime = -3
+
 // searchable replaces a search by time in a lasting partition that has lost records. Such a partition has several
 // segments on Kafka, which looks only into the first one that reaches the time. If that one's late records are deleted,
 // Kafka finds nothing. searchByTime covers deleted records in one segment.
 func (p *partitionModel) searchable(timestamp int64) int64 {
-	if p.hasDeletions && timestamp >= 0 {
+	if searches := timestamp >= 0 || timestamp == highestTime; p.hasDeletions && searches {
 		return earliest
 	}
 	return timestamp
@@ -41,9 +44,13 @@ func (g *generator) searchByTime(timestampType string) {
 		}
 	}
 	search := func() {
-		for _, timestamp := range []int64{0, recordMillis + g.Int64N(spreadMillis), recordMillis + g.Int64N(spreadMillis), recordMillis + spreadMillis, pick[int64](g, futureMillis, math.MaxInt64)} {
+		for _, timestamp := range []int64{0, recordMillis + g.Int64N(spreadMillis), recordMillis + g.Int64N(spreadMillis), recordMillis + spreadMillis, pick[int64](g, futureMillis, math.MaxInt64), highestTime} {
+			version := g.version(kmsg.ListOffsets)
+			if timestamp == highestTime {
+				version = g.versionFrom(kmsg.ListOffsets, 7)
+			}
 			partition := kmsg.ListOffsetsRequestTopicPartition{CurrentLeaderEpoch: -1, Timestamp: timestamp}
-			g.add(&kmsg.ListOffsetsRequest{Version: g.version(kmsg.ListOffsets), ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
+			g.add(&kmsg.ListOffsetsRequest{Version: version, ReplicaID: -1, Topics: []kmsg.ListOffsetsRequestTopic{
 				{Topic: p.topic, Partitions: []kmsg.ListOffsetsRequestTopicPartition{partition}},
 			}})
 		}

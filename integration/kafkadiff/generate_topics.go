@@ -176,8 +176,8 @@ func (g *generator) metadata() {
 		}
 	}
 	step := Step{request: q}
-	if q.Version >= 10 {
-		g.vary(&step, 4, []variation{{"by id", func() { q.Topics = []kmsg.MetadataRequestTopic{{TopicID: [16]byte{1}}} }}})
+	if q.Version == 10 || q.Version == 11 { // they have the field, but no broker serves it
+		g.vary(&step, 4, []variation{{"by id", func() { q.Topics = []kmsg.MetadataRequestTopic{{TopicID: unknownTopicID}} }}})
 	}
 	g.addStep(step)
 }

@@ -17,15 +17,16 @@ type session struct {
 	nodeID int32
 	conn   *conn
 
-	topics  map[string]bool // those that the broker has created
-	groups  map[string]bool // those that any step has named
-	members []*member       // in the order of their first joins, also those that have left
-	markers int             // see awaitConfigs
+	topics    map[string][16]byte  // the ids of those that the broker has created
+	groups    map[string]bool      // those that any step has named
+	members   []*member            // in the order of their first joins, also those that have left
+	consumers map[string]*consumer // by id
+	markers   int                  // see awaitConfigs
 }
 
 // Run returns the answer to each step. The broker must be a single node, which has not run this program before.
 func Run(p Program, addr string) (answers []Answer, err error) {
-	s := &session{addr: addr, prefix: p.prefix(), topics: map[string]bool{}, groups: map[string]bool{}}
+	s := &session{addr: addr, prefix: p.prefix(), topics: map[string][16]byte{}, groups: map[string]bool{}, consumers: map[string]*consumer{}}
 	if err := s.reconnect(); err != nil {
 		return nil, err
 	}
@@ -82,6 +83,9 @@ func (s *session) close() {
 	for _, m := range s.members {
 		m.conn.close()
 	}
+	for _, c := range s.consumers {
+		c.conn.close()
+	}
 }
 
 // cleanUp removes the members and the topics, so that later programs don't get slower.
@@ -89,6 +93,10 @@ func (s *session) cleanUp() error {
 	var errs []error
 	for _, m := range s.members {
 		_, err := s.conn.ask(&kmsg.LeaveGroupRequest{Version: 3, Group: m.join.Group, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.id, InstanceID: m.join.InstanceID}}})
+		errs = append(errs, err)
+	}
+	for id, c := range s.consumers {
+		_, err := c.conn.ask(&kmsg.ConsumerGroupHeartbeatRequest{Version: 1, Group: c.join.Group, MemberID: id, MemberEpoch: leaveEpoch, RebalanceTimeoutMillis: -1})
 		errs = append(errs, err)
 	}
 	_, err := s.conn.ask(&kmsg.DeleteTopicsRequest{Version: 5, TopicNames: slices.Collect(maps.Keys(s.topics)), TimeoutMillis: timeoutMillis})
@@ -117,6 +125,8 @@ func (s *session) do(step Step) (Answer, error) {
 		return s.fetch(q)
 	case *kmsg.JoinGroupRequest:
 		return s.join(step, q)
+	case *kmsg.ConsumerGroupHeartbeatRequest:
+		return s.consumerHeartbeat(step, q)
 	case *kmsg.ProduceRequest:
 		if q.Acks == 0 {
 			return s.produceSilently(q)

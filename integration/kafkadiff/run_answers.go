@@ -6,6 +6,7 @@ import (
 	"net"
 	"reflect"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -33,6 +34,7 @@ func (s *session) read(step Step, response kmsg.Response) Answer {
 	answer := Answer{}
 	path := pathOf(step)
 	answer.add(path, reflect.ValueOf(response), s.meaning)
+	maps.DeleteFunc(answer, func(field, _ string) bool { return isUnsent(step.request, field) })
 	if listsAll(step.request) {
 		maps.DeleteFunc(answer, func(field, _ string) bool {
 			found := ownName.FindStringSubmatch(strings.TrimPrefix(field, path))
@@ -42,6 +44,17 @@ func (s *session) read(step Step, response kmsg.Response) Answer {
 	return answer
 }
 
+// isUnsent reports whether a field is only a zero of kmsg, which would pass for a value: the request's version lacks it.
+func isUnsent(q kmsg.Request, field string) bool {
+	switch q := q.(type) {
+	case *kmsg.FindCoordinatorRequest:
+		return q.CoordinatorKeys != nil && field == "NodeID"
+	case *kmsg.OffsetFetchRequest, *kmsg.OffsetCommitRequest:
+		return strings.HasSuffix(field, " TopicID")
+	}
+	return false
+}
+
 func listsAll(q kmsg.Request) bool {
 	switch q := q.(type) {
 	case *kmsg.MetadataRequest:
@@ -49,7 +62,7 @@ func listsAll(q kmsg.Request) bool {
 	case *kmsg.DescribeLogDirsRequest:
 		return q.Topics == nil
 	case *kmsg.OffsetFetchRequest:
-		return q.Topics == nil
+		return q.Topics == nil && q.Groups == nil
 	}
 	return kmsg.Key(q.Key()) == kmsg.ListGroups
 }
@@ -67,13 +80,15 @@ func (s *session) meaning(field string, value reflect.Value) (string, bool) {
 		return ifEqual(text, port, "the broker's"), true
 	case "MemberID", "LeaderID":
 		return s.memberName(text), true
+	case "SubscribedTopics":
+		return fmt.Sprint(slices.Sorted(slices.Values(value.Interface().([]string)))), true
 	case "ClusterID", "TopicID", "Dir":
 		return strconv.FormatBool(!value.IsZero() && text != `""`), true
 	case "ProducerID", "TotalBytes", "UsableBytes", "FinalizedFeaturesEpoch":
 		return "valid", value.Int() >= 0
 	case "Timestamp", "LogAppendTime":
 		return showTime(value.Int()), true
-	case "Generation", "SessionID":
+	case "Generation", "SessionID", "Epoch", "AssignmentEpoch", "MemberEpoch":
 		return "valid", value.Int() > 0
 	}
 	return "", false

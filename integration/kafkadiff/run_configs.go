@@ -14,7 +14,7 @@ import (
 // The second one appears only when the broker has finished all that came with the first, also in its logs.
 func (s *session) awaitConfigs() error {
 	topic := "marker." + s.prefix
-	if !s.topics[topic] {
+	if _, exists := s.topics[topic]; !exists {
 		q := &kmsg.CreateTopicsRequest{Version: 4, TimeoutMillis: timeoutMillis, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: topic, NumPartitions: 1, ReplicationFactor: 1}}}
 		a, err := ask[*kmsg.CreateTopicsResponse](s.conn, q)
 		if err == nil {

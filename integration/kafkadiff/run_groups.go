@@ -36,7 +36,7 @@ func (s *session) memberName(id string) string {
 			return m.name
 		}
 	}
-	if id == `""` || id == showText(stranger) || id == "-1" {
+	if _, isChosen := s.consumers[strings.Trim(id, `"`)]; isChosen || id == "null" || id == `""` || id == showText(stranger) || id == "-1" {
 		return id
 	}
 	return "another id"

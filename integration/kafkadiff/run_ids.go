@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // This file translates between a program's names and the ids that a broker chooses.
@@ -17,14 +19,15 @@ const theBroker = 1_234_567
 
 // complete returns a step's request with the broker's id, and with its member's id and generation.
 func (s *session) complete(step Step) kmsg.Request {
-	q := step.request
+	q := kafkaforms.WithList(step.request)
 	copied := kmsg.RequestForKey(q.Key())
 	copied.SetVersion(q.GetVersion())
 	if err := copied.ReadFrom(q.AppendTo(nil)); err != nil {
 		panic(fmt.Sprintf("%v does not decode: %v", step, err))
 	}
 	s.nameBroker(reflect.ValueOf(copied).Elem())
-	if step.member != "" {
+	s.nameTopicsByID(copied)
+	if step.member != "" && !s.nameConsumer(copied) {
 		nameMember(copied, cmp.Or(s.sender(step), &member{generation: 1}))
 	}
 	return copied
@@ -44,6 +47,24 @@ func (s *session) nameBroker(v reflect.Value) {
 		v.SetInt(int64(s.nodeID))
 	case v.Kind() == reflect.String && v.String() == fmt.Sprint(theBroker):
 		v.SetString(fmt.Sprint(s.nodeID))
+	}
+}
+
+// nameTopicsByID replaces theTopicID.
+func (s *session) nameTopicsByID(q kmsg.Request) {
+	switch q := q.(type) {
+	case *kmsg.MetadataRequest:
+		for i, t := range q.Topics {
+			if t.TopicID == theTopicID {
+				q.Topics[i] = kmsg.MetadataRequestTopic{Topic: new(""), TopicID: s.topics[*t.Topic]}
+			}
+		}
+	case *kmsg.DeleteTopicsRequest:
+		for i, t := range q.Topics {
+			if t.TopicID == theTopicID {
+				q.Topics[i] = kmsg.DeleteTopicsRequestTopic{TopicID: s.topics[*t.Topic]}
+			}
+		}
 	}
 }
 
@@ -90,6 +111,15 @@ func (s *session) neutralize(step Step, response kmsg.Response) {
 				m := &g.Members[i]
 				m.ProtocolMetadata = []byte(strings.Join(subscribedTopics(m.ProtocolMetadata), ","))
 				m.MemberAssignment = describeAssignment(m.MemberAssignment, s.newestOf(m.ClientID))
+			}
+		}
+	case *kmsg.ConsumerGroupDescribeResponse:
+		for _, g := range a.Groups {
+			for i := range g.Members {
+				m := &g.Members[i]
+				c := cmp.Or(s.consumers[m.ClientID], new(consumer))
+				c.dropIfOwned(&m.Assignment)
+				c.dropIfOwned(&m.TargetAssignment)
 			}
 		}
 	case *kmsg.DescribeConfigsResponse, *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:

@@ -15,10 +15,14 @@ func (s *session) awaitCreated(q *kmsg.CreateTopicsRequest, a *kmsg.CreateTopics
 		if t.ErrorCode != 0 || q.ValidateOnly {
 			continue
 		}
-		s.topics[t.Topic] = true
 		if err := s.awaitServed(t.Topic, 1); err != nil {
 			return err
 		}
+		described, err := ask[*kmsg.MetadataResponse](s.conn, &kmsg.MetadataRequest{Version: 10, Topics: []kmsg.MetadataRequestTopic{{Topic: &t.Topic}}})
+		if err != nil {
+			return err
+		}
+		s.topics[t.Topic] = described.Topics[0].TopicID
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ const (
 // group returns the group of a request that names one.
 func (s Step) group() (name string, ok bool) {
 	field := reflect.ValueOf(s.request).Elem().FieldByName("Group")
-	if !field.IsValid() {
+	if q, fetches := s.request.(*kmsg.OffsetFetchRequest); !field.IsValid() || fetches && q.Groups != nil {
 		return "", false
 	}
 	return field.String(), true
@@ -104,7 +104,7 @@ func showRequest(v reflect.Value) string {
 // changes reports whether the step may change a broker's state.
 func (s Step) changes() bool {
 	switch kmsg.Key(s.request.Key()) {
-	case kmsg.Produce, kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.LeaveGroup, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
+	case kmsg.Produce, kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
 		kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DeleteRecords, kmsg.DeleteGroups, kmsg.OffsetDelete:
 		return true
 	}

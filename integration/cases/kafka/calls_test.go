@@ -29,6 +29,7 @@ type call struct {
 // versions, logins, permissions and tenants.
 var calls = map[kmsg.Key]call{
 	kmsg.FindCoordinator:  {request: func(string) kmsg.Request { return &kmsg.FindCoordinatorRequest{Version: 3, CoordinatorKey: "app"} }},
+	kmsg.DescribeCluster:  {request: func(string) kmsg.Request { return &kmsg.DescribeClusterRequest{Version: 2, EndpointType: 1} }},
 	kmsg.InitProducerID:   {request: func(string) kmsg.Request { return &kmsg.InitProducerIDRequest{Version: 4} }},
 	kmsg.Metadata:         {request: func(t string) kmsg.Request { return metadata(t) }, missing: 3, needs: []string{"R", "W"}},
 	kmsg.Produce:          {request: func(t string) kmsg.Request { return produce(t, batch("new")) }, missing: 3, needs: []string{"Ww"}},
@@ -59,6 +60,8 @@ var calls = map[kmsg.Key]call{
 		return &kmsg.DeleteACLsRequest{Version: 3, Filters: []kmsg.DeleteACLsRequestFilter{{}}}
 	}, done: 54, missing: 54},
 
+	kmsg.ConsumerGroupHeartbeat:     {request: func(t string) kmsg.Request { return new(conn).consumer("of-"+t, t).join() }, needs: []string{"r"}},
+	kmsg.ConsumerGroupDescribe:      {request: func(string) kmsg.Request { return describeConsumerGroup("app") }, done: 69, missing: 69},
 	kmsg.IncrementalAlterConfigs:    {request: func(t string) kmsg.Request { return editConfigs(t, "flush.ms=7") }, missing: 3, needs: []string{"CRcw"}},
 	kmsg.AlterPartitionAssignments:  {request: func(t string) kmsg.Request { return reassign(t, 1) }, done: 38, missing: 38},
 	kmsg.ListPartitionReassignments: {request: func(string) kmsg.Request { return &kmsg.ListPartitionReassignmentsRequest{} }},
@@ -131,6 +134,8 @@ func wantEffect(c *conn, topic string, answer kmsg.Response) {
 		same(t, "the leader epoch", a.Topics[0].Partitions[0].LeaderEpoch, -1)
 	case *kmsg.FindCoordinatorResponse:
 		same(t, "the port", int(a.Port), c.RemoteAddr().(*net.TCPAddr).Port)
+	case *kmsg.DescribeClusterResponse:
+		same(t, "the port", int(a.Brokers[0].Port), c.RemoteAddr().(*net.TCPAddr).Port)
 	case *kmsg.InitProducerIDResponse:
 		c.want(0, produce(topic, sequenced(a.ProducerID, 0, "c")))
 		c.want(45, produce(topic, sequenced(a.ProducerID, 0, "c", "d")))

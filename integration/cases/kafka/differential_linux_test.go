@@ -30,13 +30,16 @@ const (
 	programsAtOnce = 4
 )
 
-// comparedNode has the defaults of a server, but the programs' wrong passwords don't lock guest out.
-var comparedNode = []string{harness.WithKafka, "MILLRACE_STREAM__FAILED_LOGINS_PER_MINUTE=10000"}
+// comparedNode has the defaults of a server, but the programs' wrong passwords don't lock guest out, and no session ends.
+var comparedNode = []string{harness.WithKafka, "MILLRACE_STREAM__FAILED_LOGINS_PER_MINUTE=10000", "--kafka-session-timeout=10m"}
 
 // comparedKafka keeps Kafka's defaults, apart from those that would make answers depend on time.
 // The cleaner has a timer of its own, and would expire the programs' old records in a compact,delete topic.
 var comparedKafka = harness.KafkaLogins() + `auto.create.topics.enable=false
 group.initial.rebalance.delay.ms=0
+group.consumer.assignment.interval.ms=0
+group.consumer.session.timeout.ms=600000
+group.consumer.max.session.timeout.ms=600000
 log.cleaner.backoff.ms=86400000
 log.initial.task.delay.ms=86400000
 offsets.topic.num.partitions=1

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/integration/rig"
 )
 
@@ -63,7 +64,7 @@ func (c *conn) frame(q kmsg.Request) []byte {
 		c.sent++
 		correlation = c.sent
 	}
-	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, q, correlation)
+	return kmsg.NewRequestFormatter(kmsg.FormatterClientID("test")).AppendRequest(nil, kafkaforms.WithList(q), correlation)
 }
 
 func sized(body []byte) []byte {
@@ -110,6 +111,7 @@ func (c *conn) receive(q kmsg.Request) kmsg.Response {
 		body = body[1:]
 	}
 	same(c.t, "the error of decoding", a.ReadFrom(body), nil)
+	kafkaforms.Unlist(a)
 	return a
 }
 
@@ -159,6 +161,8 @@ func codeOf(answer kmsg.Response) int16 {
 	case *kmsg.SASLAuthenticateResponse:
 		return a.ErrorCode
 	case *kmsg.FindCoordinatorResponse:
+		return a.ErrorCode
+	case *kmsg.DescribeClusterResponse:
 		return a.ErrorCode
 	case *kmsg.InitProducerIDResponse:
 		return a.ErrorCode

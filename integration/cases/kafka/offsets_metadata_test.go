@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/integration/rig"
 	"github.com/millrace/millrace/tracking"
 )
@@ -95,6 +96,20 @@ func TestCommitMetadata_limits(t *testing.T) {
 	refused := c.want(offsetMetadataTooLarge, offsetFetch("app", "orders", make([]int32, 4097)...)).(*kmsg.OffsetFetchResponse)
 	hasOffset := func(p kmsg.OffsetFetchResponseTopicPartition) bool { return p.ErrorCode == 0 }
 	same(t, "a partition looks answered", slices.ContainsFunc(refused.Topics[0].Partitions, hasOffset), false)
+
+	// The groups of one request share that limit. One that does not fit may ask again.
+	c.want(0, annotated("small", 2, "m"))
+	repeated := func(group string, times int) kmsg.OffsetFetchRequestGroup {
+		return kafkaforms.Group(group, offsetFetch(group, "orders", make([]int32, times)...).Topics)
+	}
+	var answers []string
+	q := &kmsg.OffsetFetchRequest{Version: 9, Groups: []kmsg.OffsetFetchRequestGroup{
+		repeated("gone1", 4097), repeated("app", 4090), repeated("gone2", 7), kafkaforms.Group("small", nil),
+	}}
+	for _, g := range c.ask(q).(*kmsg.OffsetFetchResponse).Groups {
+		answers = append(answers, fmt.Sprint(g.ErrorCode, " with ", len(g.Topics)))
+	}
+	same(t, "the groups' codes and topics", fmt.Sprint(answers), "[12 with 1 0 with 1 14 with 0 0 with 1]")
 }
 
 func TestCommitMetadata_isDroppedByPacedCommits(t *testing.T) {

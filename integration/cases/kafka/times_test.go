@@ -7,6 +7,7 @@ import (
 	"math"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
+	"github.com/millrace/millrace/integration/tables"
 	"github.com/millrace/millrace/wire/amqp"
 )
 
@@ -56,6 +58,44 @@ func (c *conn) wantSearches(topic string) {
 		}
 		got := c.search(topic, at)
 		same(c.t, fmt.Sprint("K21: the search of ", topic, " for ", at), fmt.Sprint(got.Offset, " at ", got.Timestamp), want)
+	}
+	c.wantHighest(topic)
+}
+
+// wantHighest compares the search for the highest timestamp with what Fetch shows.
+func (c *conn) wantHighest(topic string) {
+	c.t.Helper()
+	const highestTime = -3
+	want := slices.MaxFunc(c.shownTimes(topic), func(a, b *kgo.Record) int { return a.Timestamp.Compare(b.Timestamp) })
+	q := listOffsets(topic, highestTime)
+	q.Version = 7
+	got := c.want(0, q).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0]
+	same(c.t, "K21: the highest time of "+topic, fmt.Sprint(got.Offset, " at ", got.Timestamp), fmt.Sprint(want.Offset, " at ", want.Timestamp.UnixMilli()))
+}
+
+// A record that the cleaner has removed no longer counts, although its batch stays.
+func TestSearch_forTheHighestTimeInACompactTopic(t *testing.T) {
+	n, c := start(t, rig.RetainOften...)
+	producer := franz(t, n.Kafka, kgo.ProducerBatchCompression(kgo.ZstdCompression()), kgo.ProducerLinger(time.Minute), kgo.ManualFlushing())
+	write := func(topic string, timesByKey ...int64) {
+		for pair := range slices.Chunk(timesByKey, 2) {
+			r := keyed(fmt.Sprint(pair[0]), strings.Repeat("v", 200))
+			r.Topic = topic
+			r.Timestamp = time.UnixMilli(pair[1])
+			producer.Produce(bounded(t), r, nil)
+		}
+		harness.Must(t, producer.Flush(bounded(t)))
+	}
+	for topic, compression := range map[string]string{"packed": packing, "plain": "compression.type=uncompressed"} {
+		c.create(topic, 1, append([]string{compression}, tables.Eager...)...)
+		write(topic, 1, 5000, 2, 9000, 3, 7000)
+		c.wantHighest(topic)
+		write(topic, 2, 1000)
+		rig.Eventually(t, "the replaced record is gone", func() bool {
+			write(topic, 4, 2000) // only an ended segment is cleaned
+			return c.shownTimes(topic)[1].Offset != 1
+		})
+		c.wantHighest(topic)
 	}
 }
 
@@ -136,12 +176,13 @@ func TestAppendTime_inProduceFetchAndSearch(t *testing.T) {
 	}
 }
 
-// In each stage of an upgrade, every node answers a search, and takes records for every leader.
+// In each stage of an upgrade, every node answers a search, takes records for every leader, and announces the same versions.
 func TestSearch_duringAnUpgrade(t *testing.T) {
 	t.Parallel()
 	cluster := harness.Release010.StartCluster(t, 3, harness.WithKafka, asGuest)
 	c := dial(t, cluster.Nodes[0])
 	c.create("orders", 1)
+	oldVersions := c.announced()
 	began := time.Now().Add(-time.Second).UnixMilli()
 	c.await(0, produce("orders", timedBatch(t, "none", 3000, 1000, 5000)))
 	for i, upgraded := range cluster.Nodes[:2] {
@@ -153,7 +194,10 @@ func TestSearch_duringAnUpgrade(t *testing.T) {
 			c.await(0, listOffsets("orders", began))
 			same(t, fmt.Sprint("the search through ", n.Name, " in stage ", i), c.offset("orders", began), 0)
 		}
-		dial(t, upgraded).want(40, createTopic("stamped", 1, appendTime))
+		c := dial(t, upgraded)
+		c.want(40, createTopic("stamped", 1, appendTime))
+		same(t, "the versions beside a node of 0.10", fmt.Sprint(c.announced()), fmt.Sprint(oldVersions))
+		c.want(0, &kmsg.DescribeClusterRequest{}) // a client may know of it from a node that is ahead
 	}
 	last := cluster.Nodes[2]
 	last.Stop()
@@ -163,4 +207,5 @@ func TestSearch_duringAnUpgrade(t *testing.T) {
 	c.await(0, listOffsets("orders", began))
 	same(t, "the search after the upgrade", c.offset("orders", 4000), 2)
 	c.wantSearches("orders")
+	same(t, "the newest Metadata after the upgrade", c.announced()[kmsg.Metadata].MaxVersion, 12)
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/history"
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // commitsInRowMax bounds the commits between two fetches. A leader that is cut off answers no fetch, so only a commit
@@ -107,7 +108,7 @@ func (s *session) fetchCommit(broker kmsg.Requestor, group string) error {
 	q := kmsg.NewOffsetFetchRequest()
 	q.Group = group
 	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: s.stream.Name, Partitions: []int32{0}}}
-	a, err := q.RequestWith(context.Background(), broker)
+	a, err := q.RequestWith(context.Background(), kafkaforms.Broker{Requestor: broker})
 	if err != nil {
 		return s.end(op, err)
 	}
