@@ -19,7 +19,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K21:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K25:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
@@ -73,11 +73,13 @@ type kafkaApp struct {
 	// mixed changes its members and their protocols, static has lasting members, and absent runs only at the end. Each may be nil.
 	mixed, static, absent *kafkaGroup
 	led                   []*kafkaGroup // in the order of ledGroups
+	beating               *beatingGroup // or nil
 
 	partitions atomic.Int32 // of kafkaTopic
 	disasters  atomic.Int32 // the failovers and restores of kafkaTopic
 	paused     atomic.Bool  // the producers send nothing new
 	finishing  atomic.Bool  // the probes end
+	groupsEnd  atomic.Bool  // the beaters end
 	rolling    atomic.Bool  // K6 applies
 }
 
@@ -101,6 +103,9 @@ func (w *world) doForKafka(s step) (done bool) {
 	case s.verb == "produce":
 		w.startKafkaClients(s.words)
 	case s.verb == "burst":
+		if len(s.words) > 1 {
+			w.awaitProtocols(s.words[1])
+		}
 		if len(s.words) > 1 && s.words[1] == "kill" {
 			go w.kafka.commitInBurst(kafkaPartition(int32(w.number(s.words[2]))), w.duration(s.words[0]))
 		}
@@ -226,6 +231,7 @@ func (k *kafkaApp) autoCreates() bool { return !k.oneAddress }
 func openKafkaPort(c *config.Config, machine int, oneAddress bool) {
 	c.KafkaAddr = address(machine, kafkaPort)
 	c.KafkaAnonymousUser = "guest"
+	c.KafkaSessionTimeout = sessionTimeout
 	if oneAddress {
 		c.KafkaAdvertised = address(balancerMachine, kafkaPort)
 	}
@@ -349,6 +355,7 @@ func (w *world) catchUpKafka() kafkaLogs {
 	for _, g := range k.runningGroups() {
 		w.checkKafkaGroup(g, logs)
 	}
+	w.checkBeaters()
 	w.reportWorkload()
 	return logs
 }

@@ -57,6 +57,8 @@ var callTrials = []struct {
 	{"K12", "age", (*callTrial).retentionByAge},
 	{"K14", "commits", (*callTrial).commits},
 	{"K14", "lists", (*callTrial).commitsOfManyPartitions},
+	{"K14", "many", (*callTrial).offsetsOfManyGroups},
+	{"K14", "ids", (*callTrial).topicIDs},
 	{"K14", "notes", (*callTrial).commitMetadata},
 	{"K14", "versions", (*callTrial).groupsInEachVersion},
 	{"K14", "tools", (*callTrial).groupsInTools},
@@ -75,6 +77,10 @@ var callTrials = []struct {
 	{"K16", "cleanup", (*callTrial).cleanupBesidePolicies},
 	{"K21", "search", (*callTrial).searchByTime},
 	{"K21", "stamped", (*callTrial).searchByStoring},
+	{"K22", "slow", (*callTrial).slowHandover},
+	{"K23", "lives", (*callTrial).earlierLives},
+	{"K24", "unheard", (*callTrial).unheardPartition},
+	{"K25", "sticky", (*callTrial).stickyMoves},
 }
 
 // runCallTrials runs them at the same time.

@@ -90,6 +90,7 @@ func (t *callTrial) metadata() {
 	}
 	t.check(len(clusters) == 1 && len(ids) == 2 && ids[[16]byte{}] == "", "the nodes give the cluster the ids %v, and two topics %v", clusters, ids)
 	t.coordinators()
+	t.clusterDescriptions()
 	t.autoCreation()
 }
 
@@ -123,6 +124,71 @@ func (t *callTrial) coordinators() {
 		}
 		t.check(len(named) == 1, "the nodes name the coordinators %v", named)
 	}
+	const resolvedMax = 10_000
+	keys := []string{"0"}
+	for i := range resolvedMax + 1 {
+		keys = append(keys, fmt.Sprint(i))
+	}
+	many := exchange[*kmsg.FindCoordinatorResponse](conns[0], &kmsg.FindCoordinatorRequest{Version: 4, CoordinatorKeys: keys}).Coordinators
+	t.check(len(many) == resolvedMax+1, "%d keys get %d answers", resolvedMax+1, len(many))
+	for _, i := range []int{0, 1, 2, resolvedMax - 1} {
+		alone := exchange[*kmsg.FindCoordinatorResponse](conns[0], &kmsg.FindCoordinatorRequest{CoordinatorKey: fmt.Sprint(i)})
+		t.check(many[i].Key == fmt.Sprint(i) && many[i].ErrorCode == 0 && many[i].NodeID == alone.NodeID, "key %d gives %+v in a list, and %+v alone", i, many[i], alone)
+	}
+	t.expect("a key beyond the limit", kerr.ErrorForCode(many[resolvedMax].ErrorCode), kerr.CoordinatorNotAvailable)
+}
+
+// clusterDescriptions checks that DescribeCluster agrees with Metadata.
+func (t *callTrial) clusterDescriptions() {
+	c := t.connect()
+	want := c.describeTopics(false)
+	c.eachVersion(kmsg.DescribeCluster, func(int16) {
+		a := exchange[*kmsg.DescribeClusterResponse](c, &kmsg.DescribeClusterRequest{EndpointType: 1, IncludeFencedBrokers: true})
+		agrees := slices.EqualFunc(a.Brokers, want.Brokers, func(x kmsg.DescribeClusterResponseBroker, y kmsg.MetadataResponseBroker) bool {
+			return x.NodeID == y.NodeID && x.Host == y.Host && x.Port == y.Port && !x.IsFenced
+		})
+		t.check(a.ErrorCode == 0 && agrees && a.ClusterID == *want.ClusterID && a.ControllerID == want.ControllerID, "DescribeCluster gives %+v, and Metadata %+v", a, want)
+	})
+	controllers := exchange[*kmsg.DescribeClusterResponse](c, &kmsg.DescribeClusterRequest{Version: 1, EndpointType: 2})
+	t.expect("DescribeCluster for controllers", kerr.ErrorForCode(controllers.ErrorCode), kerr.MismatchedEndpointType)
+}
+
+// describeByID sends an empty name with each id, as Java does.
+func (c *trialConn) describeByID(ids ...[16]byte) []kmsg.MetadataResponseTopic {
+	q := &kmsg.MetadataRequest{Version: 12, AllowAutoTopicCreation: true}
+	for _, id := range ids {
+		q.Topics = append(q.Topics, kmsg.MetadataRequestTopic{Topic: new(""), TopicID: id})
+	}
+	return exchange[*kmsg.MetadataResponse](c, q).Topics
+}
+
+func (c *trialConn) expectUnknownID(what string, id [16]byte) {
+	got := c.describeByID(id)[0]
+	c.expect(what, kerr.ErrorForCode(got.ErrorCode), kerr.UnknownTopicID)
+	c.check(got.Topic == nil && got.TopicID == id && len(got.Partitions) == 0, "%s gives %+v", what, got)
+}
+
+// topicIDs checks that an id describes its topic through every node at once, and deletes nothing.
+func (t *callTrial) topicIDs() {
+	conns := t.connectToAll()
+	c := conns[0]
+	c.newStream("plain", "")
+	plain := c.describeTopic("plain").TopicID
+	created := exchange[*kmsg.CreateTopicsResponse](c, &kmsg.CreateTopicsRequest{
+		Version: 7, TimeoutMillis: 10_000, Topics: []kmsg.CreateTopicsRequestTopic{{Topic: "wide", NumPartitions: 2, ReplicationFactor: -1}},
+	})
+	wide := created.Topics[0].TopicID
+	for _, c := range slices.Backward(conns) {
+		got := c.describeByID(wide, plain, wide)
+		t.check(len(got) == 2 && got[0].ErrorCode == 0 && got[1].ErrorCode == 0, "Metadata for two ids gives %+v", got)
+		t.check(*got[0].Topic == "wide" && got[0].TopicID == wide && len(got[0].Partitions) == 2 && *got[1].Topic == "plain", "Metadata for two ids gives %+v", got)
+	}
+	c.expectUnknownID("Metadata for an unknown id", [16]byte{1})
+	byID := exchange[*kmsg.DeleteTopicsResponse](c, &kmsg.DeleteTopicsRequest{Version: 6, Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: wide}}}).Topics[0]
+	t.check(byID.ErrorCode == kerr.InvalidRequest.Code && byID.TopicID == wide, "a deletion by id gives %+v", byID)
+	c.expectTopics(map[string]int{"wide": 2, "plain": 1})
+	t.expect("a deletion", c.deleteTopic("wide"), nil)
+	c.expectUnknownID("Metadata for a deleted topic's id", wide)
 }
 
 // autoCreation needs both the setting and the client's consent. Versions below 4 always consent.

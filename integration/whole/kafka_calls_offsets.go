@@ -4,12 +4,14 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/tracking"
 )
 
@@ -175,4 +177,34 @@ func (t *callTrial) commitsOfManyPartitions() {
 	c.expectCommitted("one", idle.at(-1))
 	none := exchange[*kmsg.OffsetFetchResponse](c, &kmsg.OffsetFetchRequest{Group: "one", Topics: []kmsg.OffsetFetchRequestTopic{}})
 	t.check(len(none.Topics) == 0, "OffsetFetch for no topic gives %+v", none.Topics)
+}
+
+// offsetsOfManyGroups checks that each group of one OffsetFetch is answered once, with its own offsets and code.
+func (t *callTrial) offsetsOfManyGroups() {
+	c := t.connect()
+	wide := c.newTopic("wide", 2)
+	c.commitAll("one", wide[0].at(1), wide[1].at(2))
+	c.commitAll("two", wide[1].at(3))
+	c.commitAll("three", wide[0].at(4))
+	named := func(group string, partition int32) kmsg.OffsetFetchRequestGroup {
+		return kafkaforms.Group(group, []kmsg.OffsetFetchRequestTopic{{Topic: "wide", Partitions: []int32{partition}}})
+	}
+	stale := named("one", 1)
+	stale.MemberID = new("gone")
+	stale.MemberEpoch = 7
+	a := exchange[*kmsg.OffsetFetchResponse](c, &kmsg.OffsetFetchRequest{Version: 8, Groups: []kmsg.OffsetFetchRequestGroup{
+		named("one", 0), kafkaforms.Group("two", nil), named("", 0), stale, named("two", 0), kafkaforms.Group("three", nil), kafkaforms.Group("none", nil),
+	}})
+	var got []string
+	for _, g := range a.Groups {
+		text := fmt.Sprintf("%s(%d)", g.Group, g.ErrorCode)
+		for _, topic := range g.Topics {
+			for _, p := range topic.Partitions {
+				text += fmt.Sprintf(" %d=%d", p.Partition, p.Offset)
+			}
+		}
+		got = append(got, text)
+	}
+	want := []string{"one(0) 0=1 1=2", "two(0) 1=3", "(24) 0=-1", "three(0) 0=4", "none(0)"}
+	t.check(slices.Equal(got, want), "OffsetFetch for many groups gives %q, not %q", got, want)
 }

@@ -164,6 +164,11 @@ func (r *rightsTrial) tryDescriptions(c *trialConn) {
 	described := c.describeTopic("old")
 	r.expectAccess("Metadata", kerr.ErrorForCode(described.ErrorCode), r.may.sees())
 	r.check(r.may.sees() || len(described.Partitions) == 0, "a refused Metadata has partitions")
+	if id := r.owner.describeTopic("old").TopicID; r.may.sees() {
+		r.expect("Metadata by id", kerr.ErrorForCode(c.describeByID(id)[0].ErrorCode), nil)
+	} else {
+		c.expectUnknownID("Metadata for a hidden topic's id", id)
+	}
 	configs, err := c.configsOf("old")
 	r.expectAccess("DescribeConfigs", err, r.may.sees())
 	r.check(r.may.sees() || len(configs) == 0, "a refused DescribeConfigs has configs")

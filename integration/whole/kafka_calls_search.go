@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -30,7 +31,11 @@ func scatteredSamples(count, valueBytes int, around int64) (samples []sample) {
 func (c *trialConn) writeScattered(log *expectedLog, batches int) {
 	now := time.Now().UnixMilli()
 	for i := range batches {
-		c.write(log, scatteredSamples(8, 4<<10, now+int64(i-batches/2)*1000))
+		samples := scatteredSamples(8, 4<<10, now+int64(i-batches/2)*1000)
+		if log.end() == 0 { // the highest time, until it is deleted
+			samples[rand.IntN(8)].millis = now + time.Hour.Milliseconds()
+		}
+		c.write(log, samples)
 	}
 }
 
@@ -50,6 +55,19 @@ func (c *trialConn) expectSearches(log *expectedLog, count int) {
 		got := c.expectOffsetAt(log.topicPartition, millis, want.offset)
 		c.check(got == want, "a search for the time %d gives the time %d, not %d", millis, got.millis, want.millis)
 	}
+	highest := slices.MaxFunc(visible, func(a, b sample) int { return cmp.Compare(a.millis, b.millis) }).millis
+	at := slices.IndexFunc(visible, func(s sample) bool { return s.millis == highest })
+	c.expectHighest(log.topicPartition, listedOffset{offset: first + int64(at), millis: highest})
+}
+
+// highestTime asks ListOffsets for the record with the highest timestamp.
+const highestTime = -3
+
+func (c *trialConn) expectHighest(p topicPartition, want listedOffset) {
+	c.pinned[kmsg.ListOffsets] = 7
+	defer delete(c.pinned, kmsg.ListOffsets)
+	got := c.listOffset(p, highestTime)
+	c.check(got == want, "the highest time of %v is %+v, not %+v", p, got, want)
 }
 
 // searchAndTrim searches through each node, and again after DeleteRecords and a trim, which end inside batches.
@@ -79,6 +97,7 @@ func (t *callTrial) searchByTime() {
 	logs := c.newTopic("search", 2, fmt.Sprint("segment.bytes=", segmentBytes))
 	c.writeScattered(logs[0], 8)
 	c.expectOffsetAt(logs[1].topicPartition, 0, -1)
+	c.expectHighest(logs[1].topicPartition, listedOffset{offset: -1, millis: -1})
 	t.searchAndTrim(logs[0], 30)
 }
 
@@ -127,9 +146,11 @@ func (t *callTrial) searchByStoring() {
 				c.expectOffsetAt(log.topicPartition, found.millis+1, first)
 			} else {
 				c.expectOffsetAt(log.topicPartition, found.millis+1, -1)
+				c.expectHighest(log.topicPartition, found)
 			}
 		}
 		c.expectOffsetAt(log.topicPartition, 0, 0)
 		c.expectOffsetAt(logs[1].topicPartition, before[0], -1)
+		c.expectHighest(logs[1].topicPartition, listedOffset{offset: -1, millis: -1})
 	}
 }

@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // This file records a group's commits, and checks the part of K4 that concerns them.
@@ -157,7 +159,7 @@ func fetchPosition(ctx context.Context, node kmsg.Requestor, group string, p top
 	q := kmsg.NewOffsetFetchRequest()
 	q.Group = group
 	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: p.topic, Partitions: []int32{p.number}}}
-	answer, err := q.RequestWith(ctx, node)
+	answer, err := q.RequestWith(ctx, kafkaforms.Broker{Requestor: node})
 	if err != nil || len(answer.Topics) == 0 { // franz-go answers by itself if it finds no coordinator
 		return groupPosition{}, false
 	}

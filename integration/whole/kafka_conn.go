@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/integration/kafkaforms"
 )
 
 // kafkaConn sends requests exactly as they are given. A library would choose the version and the node, split a
@@ -31,11 +33,12 @@ type versionRange struct{ oldest, newest int16 }
 // servedVersions is the table of docs/reference/kafka.md.
 var servedVersions = map[kmsg.Key]versionRange{
 	kmsg.ApiVersions: {0, 3}, kmsg.SASLHandshake: {0, 1}, kmsg.SASLAuthenticate: {0, 2},
-	kmsg.Metadata: {0, 10}, kmsg.InitProducerID: {0, 4}, kmsg.Produce: {3, 9}, kmsg.Fetch: {4, 12},
-	kmsg.ListOffsets: {1, 6}, kmsg.FindCoordinator: {0, 3}, kmsg.OffsetCommit: {1, 8}, kmsg.OffsetFetch: {1, 7},
+	kmsg.Metadata: {0, 12}, kmsg.DescribeCluster: {0, 2}, kmsg.InitProducerID: {0, 4}, kmsg.Produce: {3, 9}, kmsg.Fetch: {4, 12},
+	kmsg.ListOffsets: {1, 7}, kmsg.FindCoordinator: {0, 4}, kmsg.OffsetCommit: {1, 9}, kmsg.OffsetFetch: {1, 9},
 	kmsg.JoinGroup: {0, 7}, kmsg.SyncGroup: {0, 5}, kmsg.Heartbeat: {0, 4}, kmsg.LeaveGroup: {0, 4},
-	kmsg.ListGroups: {0, 4}, kmsg.DescribeGroups: {0, 5}, kmsg.DeleteGroups: {0, 2}, kmsg.OffsetDelete: {0, 0}, kmsg.DescribeLogDirs: {0, 4},
-	kmsg.CreateTopics: {0, 7}, kmsg.DeleteTopics: {0, 5}, kmsg.DescribeConfigs: {0, 4}, kmsg.CreatePartitions: {0, 3},
+	kmsg.ListGroups: {0, 5}, kmsg.DescribeGroups: {0, 5}, kmsg.DeleteGroups: {0, 2}, kmsg.OffsetDelete: {0, 0}, kmsg.DescribeLogDirs: {0, 4},
+	kmsg.ConsumerGroupHeartbeat: {1, 1}, kmsg.ConsumerGroupDescribe: {0, 1},
+	kmsg.CreateTopics: {0, 7}, kmsg.DeleteTopics: {0, 6}, kmsg.DescribeConfigs: {0, 4}, kmsg.CreatePartitions: {0, 3},
 	kmsg.AlterConfigs: {0, 2}, kmsg.IncrementalAlterConfigs: {0, 1}, kmsg.DeleteRecords: {0, 2},
 	kmsg.DescribeACLs: {0, 3}, kmsg.CreateACLs: {0, 3}, kmsg.DeleteACLs: {0, 3},
 	kmsg.AlterPartitionAssignments: {0, 0}, kmsg.ListPartitionReassignments: {0, 0},
@@ -77,7 +80,7 @@ func (c *kafkaConn) send(q kmsg.Request) error {
 	if produce, is := q.(*kmsg.ProduceRequest); !is || produce.Acks != 0 {
 		c.pending = append(c.pending, pendingRequest{Request: q, correlation: c.sent})
 	}
-	return c.writeFrame(kmsg.NewRequestFormatter(kmsg.FormatterClientID(rawClientID)).AppendRequest(nil, q, c.sent)[4:])
+	return c.writeFrame(kmsg.NewRequestFormatter(kmsg.FormatterClientID(rawClientID)).AppendRequest(nil, kafkaforms.WithList(q), c.sent)[4:])
 }
 
 // receive returns the answer to the oldest request that has none yet.
@@ -99,6 +102,7 @@ func (c *kafkaConn) receive() (kmsg.Response, error) {
 	if body := frame[headerBytes:]; a.ReadFrom(body) != nil || len(a.AppendTo(nil)) != len(body) {
 		return nil, fmt.Errorf("%w: its %d bytes don't fit version %d", errBadAnswer, len(body), a.GetVersion())
 	}
+	kafkaforms.Unlist(a)
 	return a, nil
 }
 

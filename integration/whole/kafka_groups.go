@@ -24,12 +24,15 @@ type kafkaGroup struct {
 	lasting bool
 	// byRange means that partitions of the same number must stay together.
 	byRange bool
+	// protocols are those of which it always starts a member.
+	protocols []memberProtocol
 
 	mu      sync.Mutex   // guards all below
 	kinds   []memberKind // new processes take them in turn
 	started int
-	onKafka []*kafkaMember          // its processes on franz-go, also the ended ones
-	turns   map[kafkaTurn]time.Time // when each running turn began
+	speaks  map[*instance]memberProtocol // its processes
+	onKafka []*kafkaMember               // its processes on franz-go, also the ended ones
+	turns   map[kafkaTurn]time.Time      // when each running turn began
 	handled map[partitionOffset]kafkaHandling
 }
 
@@ -50,11 +53,22 @@ func (g *kafkaGroup) setKinds(kinds ...memberKind) {
 	g.kinds = kinds
 }
 
-func (g *kafkaGroup) nextKind() memberKind {
+// nextKind skips to a kind whose protocol the group lacks, if there is one.
+func (g *kafkaGroup) nextKind(in *instance) memberKind {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	maps.DeleteFunc(g.speaks, func(other *instance, _ memberProtocol) bool { return other.life.Err() != nil })
+	running := slices.Collect(maps.Values(g.speaks))
 	g.started++
-	return g.kinds[g.started%len(g.kinds)]
+	for skipped := range g.kinds {
+		if p := g.kinds[(g.started+skipped)%len(g.kinds)].protocol(); slices.Contains(g.protocols, p) && !slices.Contains(running, p) {
+			g.started += skipped
+			break
+		}
+	}
+	kind := g.kinds[g.started%len(g.kinds)]
+	g.speaks[in] = kind.protocol()
+	return kind
 }
 
 func (g *kafkaGroup) addKafkaMember(m *kafkaMember) {

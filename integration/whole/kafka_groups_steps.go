@@ -25,9 +25,9 @@ const memberLifetime = 20 * time.Second
 
 // mixedKinds alternate, so that any three members in a row differ in how they hand partitions over.
 var mixedKinds = []memberKind{
-	{assignor: rangeAssignor}, {assignor: cooperativeAssignor}, {},
-	{assignor: roundRobinAssignor}, {assignor: cooperativeAssignor, static: true}, {},
-	{assignor: stickyAssignor}, {assignor: cooperativeAssignor}, {},
+	{assignor: rangeAssignor}, {assignor: cooperativeAssignor}, {assignor: stickyAssignor, beats: true}, {},
+	{assignor: roundRobinAssignor}, {assignor: cooperativeAssignor, static: true}, {assignor: rangeAssignor, beats: true}, {},
+	{assignor: stickyAssignor}, {assignor: cooperativeAssignor}, {assignor: stickyAssignor, beats: true, static: true}, {},
 }
 
 // startKafkaGroups starts the mixed group, the static one, which uses an assignor, and those that a client leads.
@@ -36,7 +36,11 @@ func (w *world) startKafkaGroups(assignor string) {
 	if kafkaAssignors[assignor] == nil {
 		w.fail("the script has an unknown assignor: %s", assignor)
 	}
-	w.startMixedGroup(3)
+	if k.oneAddress { // the other seeds also get two members of one protocol, and groups that are sticky
+		w.startMixedGroup(allProtocols...)
+	} else {
+		w.startMixedGroup(consumerProtocol)
+	}
 	k.static = w.newKafkaGroup(k, "static", 2, memberLifetime, w.addTopic(plainTopic, 0), w.addCompactTopic(narrowTopic))
 	k.static.setKinds(memberKind{assignor: assignor, static: true})
 	k.static.lasting = true
@@ -46,20 +50,23 @@ func (w *world) startKafkaGroups(assignor string) {
 	k.startElection()
 }
 
-func (w *world) startMixedGroup(members int) {
+// startMixedGroup always has members of some protocols.
+func (w *world) startMixedGroup(protocols ...memberProtocol) {
 	k := w.kafka
 	topic := w.addTopic(kafkaTopic, firstPartitions)
 	k.absent = w.newKafkaGroup(k, "absent", 1, 0, topic)
 	k.absent.setKinds(memberKind{assignor: rangeAssignor})
-	k.mixed = w.newKafkaGroup(k, "mixed", members, memberLifetime, topic)
+	k.mixed = w.newKafkaGroup(k, "mixed", len(allProtocols), memberLifetime, topic)
+	k.mixed.protocols = protocols
 	k.mixed.setKinds(mixedKinds...)
 	k.mixed.started = k.seeds.IntN(len(mixedKinds))
 	k.mixed.members.start()
+	w.startBeaters()
 }
 
 // newKafkaGroup commits the beginning of each partition, and leaves the members stopped.
 func (w *world) newKafkaGroup(k *kafkaApp, name string, members int, lifetime time.Duration, topics ...*flow) *kafkaGroup {
-	g := &kafkaGroup{app: k, name: name, turns: map[kafkaTurn]time.Time{}, handled: map[partitionOffset]kafkaHandling{}}
+	g := &kafkaGroup{app: k, name: name, speaks: map[*instance]memberProtocol{}, turns: map[kafkaTurn]time.Time{}, handled: map[partitionOffset]kafkaHandling{}}
 	for _, f := range topics {
 		g.topics = append(g.topics, f.name)
 	}
@@ -99,6 +106,7 @@ func (w *world) catalogView() *catalog.State {
 // endKafkaGroups stops all members, and checks that the catalog forgets them.
 func (w *world) endKafkaGroups() {
 	k := w.kafka
+	k.groupsEnd.Store(true)
 	for _, g := range append(k.runningGroups(), k.absent) {
 		w.pass(g.members.stop)
 		t := w.trialIn(g.name)
@@ -231,6 +239,10 @@ func (w *world) rollSlowly(away time.Duration) {
 	w.sleep(2 * heartbeatEvery)
 	k.rolling.Store(false)
 	k.mixed.setKinds(mixedKinds...)
+	if slices.Contains(k.mixed.protocols, streamProtocol) {
+		w.pass(k.mixed.members.stop)
+		k.mixed.members.start()
+	}
 	k.resume()
 }
 

@@ -90,13 +90,14 @@ func unsettled(g *catalog.KafkaGroup, members int) string {
 	return unless(isQuiet, fmt.Sprintf("%s has %d processes, but is %s with %d members", g.Name, members, g.Led.Phase, len(g.Members)))
 }
 
-// countLedGroups notes which groups a client leads, and has given partitions, as a step begins.
-func (w *world) countLedGroups(s step) {
+// countGroups notes which groups a client leads, and has given partitions, as a step begins. It does the same for protocols.
+func (w *world) countGroups(s step) {
 	hitsAll := slices.Contains([]string{"kill", "cut", "switch", "failover"}, s.verb)
 	hitsTopic := slices.Contains([]string{"grow", "restore"}, s.verb) && slices.Contains(s.words, kafkaTopic)
 	if w.kafka == nil || !hitsAll && !hitsTopic {
 		return
 	}
+	w.countProtocols(s.verb)
 	for _, g := range w.kafka.led {
 		if w.isLed(g) && g.isWorking() {
 			w.events.add(g.name+" in a "+s.verb, 1)
@@ -104,7 +105,7 @@ func (w *world) countLedGroups(s step) {
 	}
 }
 
-// ledEvents returns what countLedGroups counts for some steps.
+// ledEvents returns what countGroups counts for some steps.
 func ledEvents(verbs ...string) (events []string) {
 	for _, verb := range verbs {
 		for _, led := range ledGroups {

@@ -35,8 +35,20 @@ const (
 type memberKind struct {
 	assignor string // or "" for Millrace's client, on the stream port
 	static   bool
+	// beats selects the consumer protocol, in which sticky is called uniform.
+	beats bool
 	// custom gives the assignor another name, so that a client leads. With fallsBack, the member offers both names.
 	custom, fallsBack bool
+}
+
+func (kind memberKind) protocol() memberProtocol {
+	switch {
+	case kind.assignor == "":
+		return streamProtocol
+	case kind.beats:
+		return consumerProtocol
+	}
+	return classicProtocol
 }
 
 func (kind memberKind) String() string {
@@ -45,6 +57,10 @@ func (kind memberKind) String() string {
 		return "stream"
 	case kind.custom:
 		return "custom " + kind.assignor
+	case kind.beats && kind.static:
+		return "beating static"
+	case kind.beats:
+		return "beating " + kind.assignor
 	case kind.static:
 		return "static"
 	}
@@ -75,7 +91,7 @@ func (kind memberKind) balancers() []kgo.GroupBalancer {
 }
 
 func (g *kafkaGroup) run(in *instance) error {
-	kind := g.nextKind()
+	kind := g.nextKind(in)
 	in.events.add(fmt.Sprint(kind, " members"), 1)
 	in.log.say(fmt.Sprintf("machine %d starts a %v member of %s", in.machine, kind, g.name))
 	if kind.assignor == "" {
@@ -114,7 +130,7 @@ func (g *kafkaGroup) consumeStreams(in *instance) error {
 type kafkaMember struct {
 	group  *kafkaGroup
 	in     *instance
-	synced atomic.Pointer[time.Time] // when it last read an answer to SyncGroup
+	synced atomic.Pointer[time.Time] // when it last read an answer with an assignment
 	joined atomic.Pointer[time.Time] // when it got the assignment that it last reported
 	fenced atomic.Bool
 	// hangsUntil blocks the next poll's handler until that channel is closed. The handler resets it.
@@ -135,6 +151,9 @@ func (m *kafkaMember) open(kind memberKind) *kgo.Client {
 	}
 	if kind.static {
 		options = append(options, kgo.InstanceID(staticName(m.in.machine)))
+	}
+	if kind.beats {
+		options = append(options, kgo.ServerSideBalancer(), kgo.OnPartitionsLost(m.removed))
 	}
 	if kind.custom { // only the leader notices added partitions
 		options = append(options, kgo.MetadataMaxAge(10*time.Second))
@@ -215,6 +234,26 @@ func (m *kafkaMember) lost(_ context.Context, _ *kgo.Client, partitions map[stri
 	m.eachTurn(partitions, m.group.end)
 }
 
+// removed is for the consumer protocol, in which franz-go joins anew without reporting an error.
+func (m *kafkaMember) removed(ctx context.Context, c *kgo.Client, partitions map[string][]int32) {
+	m.lost(ctx, c, partitions)
+	if len(partitions) > 0 && m.in.signaled.Err() == nil {
+		m.noteRemoval(m.joined.Swap(nil), kerr.FencedMemberEpoch)
+	}
+}
+
+// noteRemoval takes the time of the member's last assignment, or nil.
+func (m *kafkaMember) noteRemoval(joined *time.Time, err error) {
+	g := m.group
+	g.app.events.add("removed members", 1)
+	switch {
+	case g.app.rolling.Load():
+		g.app.fail("K6: during a rolling restart, a member of %s is removed: %v", g.name, err)
+	case joined != nil && g.mustKeep(*joined):
+		g.app.fail("K7: a member of %s is removed within its session: %v", g.name, err)
+	}
+}
+
 // OnGroupManageError implements kgo.HookGroupManageError.
 func (m *kafkaMember) OnGroupManageError(err error) {
 	g := m.group
@@ -230,10 +269,8 @@ func (m *kafkaMember) OnGroupManageError(err error) {
 			g.app.fail("K7: without any fault, the newest process of a static member of %s is fenced", g.name)
 		}
 	case kerr.UnknownMemberID, kerr.IllegalGeneration:
-		g.app.events.add("removed members", 1)
-		if joined != nil && g.mustKeep(*joined) {
-			g.app.fail("K7: a member of %s is removed within its session: %v", g.name, err)
-		}
+		m.noteRemoval(joined, err)
+	case kerr.UnreleasedInstanceID: // the process before it was killed, and franz-go tries again
 	default:
 		g.app.fail("K5: a member of %s gets an error that ends other clients: %v", g.name, err)
 	}
@@ -248,7 +285,7 @@ func (m *kafkaMember) OnBrokerWrite(_ kgo.BrokerMetadata, key int16, _ int, _, _
 
 // OnBrokerRead implements kgo.HookBrokerRead.
 func (m *kafkaMember) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
-	if key == int16(kmsg.SyncGroup) && err == nil {
+	if assigns := key == int16(kmsg.SyncGroup) || key == int16(kmsg.ConsumerGroupHeartbeat); assigns && err == nil {
 		m.synced.Store(new(time.Now()))
 	}
 }

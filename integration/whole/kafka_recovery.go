@@ -15,7 +15,7 @@ import (
 //  2. Those two are killed, and the follower returns. The topic has no quorum.
 //  3. The operator runs stream recover, which loses the newest records and leaves an offset gap.
 //
-// A producer and two groups on franz-go keep running throughout. They have a ledger of their own, because the other
+// A producer and three groups on franz-go keep running throughout. They have a ledger of their own, because the other
 // topics must lose nothing. Scripted connections to the two nodes without a replica check each single answer.
 
 const (
@@ -29,7 +29,7 @@ type recovery struct {
 	*callTrial
 	app       *kafkaApp
 	partition topicPartition
-	groups    []*kafkaGroup // a client leads the second one
+	groups    []*kafkaGroup // a client leads the second one, and the third speaks the consumer protocol
 	producer  *kafkaProducer
 
 	conn    *trialConn
@@ -109,8 +109,10 @@ func (w *world) beginRecovery() *recovery {
 	topic := &flow{name: recoveredTopic, packs: r.packs, declared: make(chan struct{})}
 	w.pass(func() { r.app.declare(topic, 0, false) })
 	r.groups = []*kafkaGroup{w.newKafkaGroup(r.app, "recovered", 2, 0, topic), w.newKafkaGroup(r.app, "led-recovered", 2, 0, topic)}
+	r.groups = append(r.groups, w.newKafkaGroup(r.app, "beating-recovered", 1, 0, topic))
 	r.groups[0].setKinds(memberKind{assignor: rangeAssignor}, memberKind{assignor: cooperativeAssignor})
 	r.groups[1].setKinds(memberKind{assignor: cooperativeAssignor, custom: true})
+	r.groups[2].setKinds(memberKind{assignor: stickyAssignor, beats: true})
 	for _, g := range r.groups {
 		g.members.start()
 	}

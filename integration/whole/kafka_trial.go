@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/node"
 )
 
@@ -155,7 +156,7 @@ func (t *trial) share(members ...*scriptedMember) {
 	}
 }
 
-// entries returns the streams of the group's entries in a node's catalog, once for each member.
+// entries returns the streams of the group's entries in a node's catalog, once for each entry.
 func (t *trial) entries(n *node.Node) (streams []string) {
 	for g := range n.AdminParts().Cluster.View().Groups() {
 		if g.Name == t.group {
@@ -165,10 +166,15 @@ func (t *trial) entries(n *node.Node) (streams []string) {
 	return streams
 }
 
-// expectEntries checks the number of the group's entries, which is one for each member and partition.
-func (t *trial) expectEntries(when string, want int) {
-	if got := t.entries(t.nodes[0]); len(got) != want {
-		t.fail("%s, the catalog has %d entries, not %d: %v", when, len(got), want, got)
+// expectMembers checks the group's members in the catalog, and that just the partitions of some topics have entries.
+func (t *trial) expectMembers(when string, want int, topics ...string) {
+	var members []catalog.KafkaMember
+	if g, exists := t.nodes[0].AdminParts().Cluster.View().KafkaGroup(t.app.vhost, t.group); exists {
+		members = g.Members
+	}
+	streams := slices.Compact(t.entries(t.nodes[0]))
+	if len(members) != want || len(streams) != len(t.app.partitionsOf(topics...)) {
+		t.fail("%s, the catalog has %d members on %v, not %d on %v", when, len(members), streams, want, topics)
 	}
 }
 

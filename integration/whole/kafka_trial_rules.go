@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -135,7 +136,7 @@ func (t *trial) silentMember() {
 			t.fail("a silent member stays for longer than its session of %v", shortSession)
 		}
 		if time.Since(heard) < shortSession-time.Second {
-			t.expectEntries("within the members' sessions", 2*len(t.app.partitionsOf(kafkaTopic)))
+			t.expectMembers("within the members' sessions", 2, kafkaTopic)
 		}
 	}
 	t.share(live)
@@ -211,7 +212,7 @@ func (t *trial) severalTopics() {
 		}
 		together(joins...)
 		t.share(members...)
-		t.expectEntries(fmt.Sprint("with the topics ", topics), len(members)*len(t.app.partitionsOf(topics...)))
+		t.expectMembers("after a change of topics", len(members), topics...)
 	}
 	subscribe(roundRobinAssignor, plainTopic, kafkaTopic)
 	subscribe(roundRobinAssignor, plainTopic, narrowTopic, kafkaTopic)
@@ -279,7 +280,7 @@ func (t *trial) refusedJoins() {
 	t.expect("a join with too short a session", hasty.join(), kerr.InvalidSessionTimeout)
 	t.expect("a new member's first join", t.newMember(rangeAssignor, kafkaTopic).joinOnce(), kerr.MemberIDRequired)
 	time.Sleep(spreadTime)
-	t.expectEntries("after joins that were refused or abandoned", 0)
+	t.expectMembers("after joins that were refused or abandoned", 0)
 }
 
 // descriptions asks each node about a running group, and then about a stopped one.
@@ -288,7 +289,7 @@ func (t *trial) descriptions() {
 	t.share(members...)
 	coordinators := map[int32]bool{}
 	for _, node := range t.admin.client.SeedBrokers() {
-		coordinators[ask[*kmsg.FindCoordinatorResponse](t, node, &kmsg.FindCoordinatorRequest{CoordinatorKey: t.group}).NodeID] = true
+		coordinators[ask[*kmsg.FindCoordinatorResponse](t, kafkaforms.Broker{Requestor: node}, &kmsg.FindCoordinatorRequest{CoordinatorKey: t.group}).NodeID] = true
 	}
 	if len(coordinators) != 1 {
 		t.fail("the nodes name the coordinators %v", coordinators)

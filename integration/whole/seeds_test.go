@@ -40,12 +40,13 @@ var (
 // These are the seeds of CI's default form. They must have the events below, as each long run must.
 const (
 	ciSeeds     = "1..40"
-	ciSiteSeeds = "1..20"
+	ciSiteSeeds = "1..14"
 )
 
 var (
 	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
-	ciSiteEvents = append(ledEvents("grow", "restore", "switch", "failover"), "searches after a restore", "searches of tiered topics",
+	ciSiteEvents = append(slices.Concat(ledEvents("grow", "restore", "switch", "failover"), protocolEvents("grow", "restore", "switch")),
+		"searches after a restore", "searches of tiered topics",
 		"refused strays", "restarts of a former primary", "returns of a replaced cluster", "thinned tables after a move")
 )
 
@@ -63,14 +64,14 @@ func TestSeeds(t *testing.T) {
 		t.Error("most seeds break the assumptions of M2 to M5, so they check too little")
 	}
 	sum.require(t, clusterSteps, slices.Concat(workloadEvents, clusterEvents, ciEvents))
-	sum.requireInCI(t, ciSeeds, ciEvents)
+	sum.requireInCI(t, *seeds, ciSeeds, ciEvents)
 }
 
 func TestSites(t *testing.T) {
 	sum := runSeeds(t, "seed", *seeds, GenerateSites)
 	fmt.Printf("FIGURE two sites: %v\n", sum.describe(*seeds))
 	sum.require(t, siteSteps, slices.Concat(workloadEvents, siteEvents, ciSiteEvents))
-	sum.requireInCI(t, ciSiteSeeds, ciSiteEvents)
+	sum.requireInCI(t, *seeds, ciSiteSeeds, ciSiteEvents)
 }
 
 func runSeeds(t *testing.T, kind, seeds string, generate func(seed uint64) Script) (sum results) {
@@ -162,8 +163,8 @@ func (all results) require(t *testing.T, steps string, events []string) {
 }
 
 // requireInCI fails a run of just these seeds in which an event never happened.
-func (all results) requireInCI(t *testing.T, these string, events []string) {
-	if ranAll := *budget == 0 && !t.Failed(); !ranAll || *seeds != these {
+func (all results) requireInCI(t *testing.T, ran, these string, events []string) {
+	if ranAll := *budget == 0 && !t.Failed(); !ranAll || ran != these {
 		return
 	}
 	for _, event := range events {

@@ -56,7 +56,7 @@ func (w *world) runSites(steps []step) {
 	w.route = &route{conns: map[int][]net.Conn{}}
 	p := &sites{world: w, password: "first", model: model{streams: map[streamName]*streamModel{}}}
 	for _, s := range append(steps, parseStep("sync")) {
-		p.awaitLedGroups(s)
+		p.awaitGroups(s)
 		w.begin(s)
 		if w.doForKafka(s) || w.doForWorkload(s) {
 			p.synced = false

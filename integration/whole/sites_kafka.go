@@ -22,7 +22,7 @@ func (p *sites) startKafka() {
 		t := p.newCallTrial("K21", "search")
 		p.conduct(func() { t.runAlone((*callTrial).searchTiered) })
 	}
-	p.startMixedGroup(2)
+	p.startMixedGroup(allProtocols...)
 	p.startLedGroups(false)
 	p.addCompactTopic(narrowTopic)
 	p.startSiteTable()
@@ -81,14 +81,19 @@ func (c *routedConn) Write(request []byte) (int, error) {
 	return c.Conn.Write(request)
 }
 
-// awaitLedGroups lets each switch and restore meet all groups that a client leads, because few seeds have those steps.
-func (p *sites) awaitLedGroups(next step) {
+// awaitGroups lets each switch and restore meet all protocols, and all groups that a client leads, because few seeds have
+// those steps.
+func (p *sites) awaitGroups(next step) {
 	k := p.kafka
 	if k == nil || next.verb != "switch" && next.verb != "restore" {
 		return
 	}
 	defer k.held.Store(k.held.Swap(true))
 	p.demand("K5", func() string {
+		if why := p.missingProtocol(); why != "" {
+			p.synced = false
+			return why
+		}
 		for _, g := range k.led {
 			if !p.isLed(g) || !g.isWorking() {
 				p.synced = false
