@@ -162,6 +162,29 @@ func TestFetch_ofATopicThatIsCreatedAgain(t *testing.T) {
 	c.wantLog("orders", 0, "0:new")
 }
 
+// The new topic is already longer than the former one when the readers ask again.
+func TestFetch_goesOnFromNoPositionInAFormerTopic(t *testing.T) {
+	n, c := start(t)
+	c.create("orders", 1)
+	c.store("orders", "old", "old")
+	unaware, aware, seeking := dial(t, n), dial(t, n), dial(t, n)
+	for _, reader := range []*conn{unaware, aware, seeking} {
+		reader.wantLog("orders", 0, "0:old 1:old")
+	}
+	c.want(0, deleteTopic("orders"))
+	aware.want(3, fetch("orders", 2))
+	c.create("orders", 1)
+	for _, value := range []string{"a", "b", "c"} {
+		c.store("orders", value)
+	}
+
+	for _, reader := range []*conn{unaware, aware} {
+		reader.want(1, fetch("orders", 2))
+		reader.wantLog("orders", 2, "2:c")
+	}
+	seeking.wantLog("orders", 1, "1:b 2:c")
+}
+
 func TestFetch_closesReadersThatNoRequestNames(t *testing.T) {
 	scaletest.FullOnly(t)
 	n, c := start(t)
