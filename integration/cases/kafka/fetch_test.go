@@ -7,7 +7,11 @@ import (
 	"slices"
 	"testing"
 	"time"
+	"uuid"
 
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -183,6 +187,40 @@ func TestFetch_goesOnFromNoPositionInAFormerTopic(t *testing.T) {
 		reader.wantLog("orders", 2, "2:c")
 	}
 	seeking.wantLog("orders", 1, "1:b 2:c")
+}
+
+// The releases 1.x of @platformatic/kafka fetch in this way.
+func TestFetch_takesAnIDInPlaceOfAName(t *testing.T) {
+	n, owner := start(t)
+	ids := map[string]string{}
+	for _, topic := range []string{"orders", "hidden"} {
+		owner.create(topic, 1)
+		owner.store(topic, topic)
+		ids[topic] = uuid.UUID(owner.want(0, metadata(topic)).(*kmsg.MetadataResponse).Topics[0].TopicID).String()
+	}
+	wantRecords := func(c *conn, name, want string) {
+		t.Helper()
+		answer := c.want(0, fetch(name, 0))
+		same(t, "the topic of the answer", answer.(*kmsg.FetchResponse).Topics[0].Topic, name)
+		same(t, "V1: the records", listed(recordsOf(t, fetched(answer)[0])), want)
+	}
+	addUser(t, n, "app")
+	permit(t, n, "/", "app", admin.Patterns{Read: "^orders"})
+	c := login(t, n, "app")
+	wantRecords(c, ids["orders"], "0:orders")
+	c.want(29, fetch(ids["hidden"], 0))
+	c.want(29, fetch(uuid.New().String(), 0))
+	owner.want(3, fetch(uuid.New().String(), 0))
+
+	wantRecords(owner, ids["hidden"], "0:hidden")
+	owner.create(ids["hidden"], 1)
+	owner.store(ids["hidden"], "namesake")
+	wantRecords(owner, ids["hidden"], "0:namesake")
+
+	permit(t, n, "/", "app", admin.Patterns{Read: "^(orders|hidden)"})
+	wantRecords(c, ids["orders"], "0:orders")
+	permit(t, n, "/", "app", admin.Patterns{Read: "^hidden"})
+	c.want(29, fetch(ids["orders"], 0))
 }
 
 func TestFetch_closesReadersThatNoRequestNames(t *testing.T) {
