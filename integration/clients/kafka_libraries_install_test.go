@@ -46,6 +46,17 @@ var otherLibraries = []countingClient{
 		},
 	},
 	{
+		language: language{name: "kafka-platformatic", build: javascript.build, command: javascript.command},
+		acksOne:  true,
+		// It retries a Fetch as a whole. If the partitions have moved to different nodes, it asks the one that is gone.
+		stopsAt: []string{phaseKilled, phaseRolling},
+	},
+	{
+		language: language{name: "kafka-platformatic-1", build: "cp 1/* . && " + javascript.build, command: javascript.command},
+		folder:   "kafka-platformatic",
+		acksOne:  true,
+	},
+	{
 		// Its SASL login needs an API that Java 24 has removed.
 		language: language{
 			name: "kafka-java-3.6",
@@ -77,11 +88,8 @@ func onOldPython(name, requirements string) language {
 }
 
 func installLibrary(t *testing.T, name string) countingProgram {
-	switch name {
-	case "kafka-franz":
+	if name == "kafka-franz" {
 		return installFranz(t)
-	case "kafka-platformatic":
-		return installPlatformatic(t)
 	}
 	all := slices.Concat(countingClients, otherLibraries)
 	return all[slices.IndexFunc(all, func(c countingClient) bool { return c.name == name })].install(t)
@@ -93,13 +101,4 @@ func installFranz(t *testing.T) countingProgram {
 	dir := t.TempDir()
 	run(t, ".", "go", "build", "-o", filepath.Join(dir, "program"), "./kafka-franz")
 	return countingProgram{countingClient: franz, dir: dir}
-}
-
-func installPlatformatic(t *testing.T) countingProgram {
-	return countingClient{
-		language: language{name: "kafka-platformatic", build: javascript.build, command: []string{"node", "program.js"}},
-		acksOne:  true,
-		// It retries a Fetch as a whole. If the partitions have moved to different nodes, it asks the one that is gone.
-		stopsAt: []string{phaseKilled, phaseRolling},
-	}.install(t)
 }

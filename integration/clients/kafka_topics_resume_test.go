@@ -5,22 +5,28 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
+	"github.com/millrace/millrace/integration/rig"
 )
 
 // resumeRecords is how many records each topic gets while a group runs, and again while it is stopped.
 const resumeRecords = 30
 
-// This library tells topics apart by their ids, so it needs those to differ.
+// This library tells topics apart by their ids, so it needs those to differ. Its releases 1.x know only the versions of
+// FindCoordinator and OffsetFetch that take many groups, and they fetch by a topic's id.
 func TestKafkaResume_platformatic(t *testing.T) {
 	needKafkaApplications(t)
-	p := installPlatformatic(t)
-	for _, nodes := range []int{1, 3} {
-		for name, settings := range map[string]string{"one-stream": "", "two-streams": "stream=each"} {
-			t.Run(fmt.Sprint(name, "_on-", nodes), func(t *testing.T) {
-				t.Parallel()
-				checkResume(t, p.with(settings), nodes)
-			})
-		}
+	for _, release := range []string{"kafka-platformatic", "kafka-platformatic-1"} {
+		t.Run(release, func(t *testing.T) {
+			p := installLibrary(t, release)
+			for _, nodes := range []int{1, 3} {
+				for name, settings := range map[string]string{"one-stream": "", "two-streams": "stream=each"} {
+					t.Run(fmt.Sprint(name, "_on-", nodes), func(t *testing.T) {
+						t.Parallel()
+						checkResume(t, p.with(settings), nodes)
+					})
+				}
+			}
+		})
 	}
 }
 
@@ -61,16 +67,21 @@ func checkResume(t *testing.T, p countingProgram, nodes int) {
 
 	add()
 	r.awaitHandled()
+	// @platformatic/kafka drops its last commit if it is closed while another one is in flight.
+	client := dialAsKafkaGuest(t, r.addrs)
+	var committed int
+	rig.Retry(t, hangs, func() error {
+		offsets, err := kafkaCommits(t.Context(), client, g.name)
+		committed = 0
+		for _, offset := range offsets {
+			committed += int(offset)
+		}
+		if err == nil && committed != r.sent() {
+			return fmt.Errorf("K4: the group's commits %v cover %d of %d records", offsets, committed, r.sent())
+		}
+		return err
+	})
 	stopCountingInstances(t, g.instances)
-	offsets, err := kafkaCommits(t.Context(), dialAsKafkaGuest(t, r.addrs), g.name)
-	harness.Must(t, err)
-	committed := 0
-	for _, offset := range offsets {
-		committed += int(offset)
-	}
-	if committed != r.sent() {
-		t.Errorf("K4: the group's commits %v cover %d of %d records", offsets, committed, r.sent())
-	}
 
 	add()
 	g.beginPhase("resume")

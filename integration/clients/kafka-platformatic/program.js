@@ -2,11 +2,13 @@
 //
 // It has the library's defaults, but for its mode: the default, `latest`, ignores the group's commits.
 // With the setting stream=each, the consumer opens a stream for each topic instead of one for all.
+// It also takes group.protocol=consumer, and auto.offset.reset=earliest.
 
 import { createInterface } from "node:readline"
 import { Consumer, Producer, stringDeserializers, stringSerializers } from "@platformatic/kafka"
 
 const { BROKERS, GROUP, TOPICS, LOGIN, PASSWORD, ROLE, SETTINGS } = /** @type {Record<string, string>} */ (process.env)
+const settings = SETTINGS.split(",")
 
 /** @type {import("@platformatic/kafka").BaseOptions} */
 const options = { clientId: "counter", bootstrapBrokers: BROKERS.split(","), sasl: { mechanism: "PLAIN", username: LOGIN, password: PASSWORD } }
@@ -28,14 +30,16 @@ async function produce() {
 
 /** @returns {Promise<void>} */
 async function consume() {
-  const consumer = new Consumer({ ...options, groupId: GROUP, deserializers: stringDeserializers })
+  const groupProtocol = settings.includes("group.protocol=consumer") ? "consumer" : "classic"
+  const fallbackMode = settings.includes("auto.offset.reset=earliest") ? "earliest" : "latest"
+  const consumer = new Consumer({ ...options, groupId: GROUP, groupProtocol, deserializers: stringDeserializers })
   process.once("SIGTERM", async () => {
     await consumer.close(true)
     process.exit()
   })
   const all = TOPICS.split(",")
-  for (const topics of SETTINGS === "stream=each" ? all.map((topic) => [topic]) : [all]) {
-    const stream = await consumer.consume({ topics, mode: "committed" })
+  for (const topics of settings.includes("stream=each") ? all.map((topic) => [topic]) : [all]) {
+    const stream = await consumer.consume({ topics, mode: "committed", fallbackMode })
     stream.on("data", ({ topic, partition, offset, value }) => {
       if (!topics.includes(topic)) throw new Error(`the stream of ${topics} has a record of ${topic}`)
       console.log(`record ${topic} ${partition} ${offset} ${value}`)
