@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -78,7 +79,8 @@ type countingInstance struct {
 	terminate func()
 	signal    syscall.Signal // what terminate sends
 	ended     chan struct{}
-	worked    time.Time // when it last handled a record
+	process   atomic.Pointer[os.Process] // the latest
+	worked    time.Time                  // when it last handled a record
 }
 
 func newCountingGroup(t *testing.T, p countingProgram, name string, addrs []string, topics ...string) *countingGroup {
@@ -182,6 +184,7 @@ func (i *countingInstance) runProcess(wanted context.Context) error {
 	if err := command.Start(); err != nil {
 		return err
 	}
+	i.process.Store(command.Process)
 	defer context.AfterFunc(wanted, func() { _ = command.Process.Signal(i.signal) })() // it may have ended already
 	for lines := bufio.NewScanner(output); lines.Scan(); {
 		record, ok := parseCountedRecord(lines.Text())

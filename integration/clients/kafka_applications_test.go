@@ -15,7 +15,7 @@ package clients
 // Only the Java application has the role commit, in which it joins GROUP and obeys the lines of its input. It answers
 // "commit OFFSET METADATA" with "done", and "fetch" with "done" and each partition's OFFSET:METADATA, or else with "failed REASON".
 //
-// APPLICATIONS=kafka-java,kafka-js limits TestKafkaApplications, TestKafkaLibraries and TestKafkaResends_toANewLeader to those.
+// APPLICATIONS=kafka-java,kafka-js limits the tests that run many applications, such as TestKafkaLibraries, to those.
 // With -artifacts, go test keeps all logs.
 
 import (
@@ -132,6 +132,17 @@ type countingCluster struct {
 	permit func(reads bool)
 	// awaitHealthy returns once the cluster can spare any node.
 	awaitHealthy func()
+}
+
+// killEachNode kills the nodes in turn. Each stays down until catchUp has returned.
+func (c countingCluster) killEachNode(catchUp func(after string)) {
+	for i, n := range c.nodes {
+		c.awaitHealthy()
+		n.Kill()
+		catchUp(fmt.Sprint("the kill of node ", i+1))
+		n.Restart()
+	}
+	c.awaitHealthy()
 }
 
 // A countingRun is a cluster with one producer, and a group for each application.

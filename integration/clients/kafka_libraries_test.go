@@ -101,6 +101,11 @@ func (r *librariesRun) play(programs []countingProgram) {
 	r.phase(phaseRestart, r.restartApplications)
 	r.phase(phaseKilled, r.killLeader)
 	r.phase(phaseRolling, r.restartNodes)
+	r.end(halt)
+}
+
+// end halts the producers, and checks that the groups have handled the last record too.
+func (r *librariesRun) end(halt func()) {
 	halt()
 	r.awaitAnswers()
 	r.wantProducersRunning()

@@ -8,7 +8,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/rig"
@@ -104,15 +106,20 @@ func (p *platform) createTopic(topic string, partitions int32) {
 	rig.Retry(p.t, countedWithin, func() error { return createControlTopic(p.t, admin, topic, partitions) })
 }
 
-// killEachNode kills the nodes in turn. Each stays down until catchUp has returned.
-func (p *platform) killEachNode(catchUp func(after string)) {
-	for i, n := range p.nodes {
-		p.awaitHealthy()
-		n.Kill()
-		catchUp(fmt.Sprint("the kill of node ", i+1))
-		n.Restart()
+// deleteTopic deletes a topic for good.
+func (p *platform) deleteTopic(topic string) {
+	p.t.Helper()
+	if p.millrace != nil {
+		p.operator().Run("super delete --now --yes", topic)
+		return
 	}
-	p.awaitHealthy()
+	admin := p.dial()
+	defer admin.Close()
+	request := kmsg.NewPtrDeleteTopicsRequest()
+	request.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &topic}}
+	answer, err := request.RequestWith(p.t.Context(), admin)
+	harness.Must(p.t, err)
+	harness.Must(p.t, kerr.ErrorForCode(answer.Topics[0].ErrorCode))
 }
 
 // backUp returns the folder of a new backup.

@@ -133,9 +133,12 @@ func (k kafkaToolbox) produce(count int) {
 }
 
 // startConsumer runs kafka-console-consumer in a group, until stop has closed it.
-func (k kafkaToolbox) startConsumer(group string) (stop func()) {
-	command := k.java(k.t.Context(), k.toolArgs(kafkaConsoleConsumer,
-		"--topic orders --from-beginning --command-property client.id=worker-7 --group "+group)...)
+func (k kafkaToolbox) startConsumer(group string, settings ...string) (stop func()) {
+	line := "--topic orders --from-beginning --command-property client.id=worker-7 --group " + group
+	for _, setting := range settings {
+		line += " --command-property " + setting
+	}
+	command := k.java(k.t.Context(), k.toolArgs(kafkaConsoleConsumer, line)...)
 	harness.Must(k.t, command.Start())
 	k.t.Cleanup(func() { _ = command.Wait() }) // the test's end has killed it
 	return func() {

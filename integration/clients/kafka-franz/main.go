@@ -52,6 +52,9 @@ func produce(options ...kgo.Opt) error {
 
 func consume(options ...kgo.Opt) error {
 	topics := strings.Split(os.Getenv("TOPICS"), ",")
+	if os.Getenv("SETTINGS") == "group.protocol=consumer" {
+		options = append(options, kgo.ServerSideBalancer())
+	}
 	client, err := kgo.NewClient(append(options, kgo.ConsumerGroup(os.Getenv("GROUP")), kgo.ConsumeTopics(topics...))...)
 	if err != nil {
 		return err

@@ -26,6 +26,12 @@ public class Program {
         "sasl.jaas.config",
         "org.apache.kafka.common.security.plain.PlainLoginModule required username=\"%s\" password=\"%s\";"
             .formatted(System.getenv("LOGIN"), System.getenv("PASSWORD")));
+    for (var setting : System.getenv("SETTINGS").split(",")) {
+      var words = setting.split("=");
+      if (words.length == 2) {
+        settings.put(words[0], words[1]);
+      }
+    }
     switch (System.getenv("ROLE")) {
       case "produce" -> produce(settings);
       case "commit" -> commit(settings);

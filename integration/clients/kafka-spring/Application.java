@@ -10,6 +10,12 @@ import org.springframework.kafka.annotation.KafkaListener;
 @SpringBootApplication
 public class Application {
   public static void main(String[] args) {
+    for (var setting : System.getenv("SETTINGS").split(",")) {
+      var words = setting.split("=");
+      if (words.length == 2) {
+        System.setProperty("spring.kafka.consumer.properties." + words[0], words[1]);
+      }
+    }
     SpringApplication.run(Application.class, args);
   }
 
