@@ -31,7 +31,8 @@ import (
 //
 // These steps need a settled cluster:
 //
-//	calls [large]                   checks the answers to single requests, or to the costly ones; see kafka_calls.go
+//	calls [large|RULE…]             checks the answers to single requests: the usual ones, the costly ones, or those of
+//	                                some rules; see kafka_calls.go
 //	lengthen cut|freeze             lengthens the limits of topics while their leader is away, and lets it lead again
 //	salvage                         lets a topic lose its quorum and its newest records under a group, and recovers it;
 //	                                it needs five nodes, and leaves two of them killed
@@ -104,7 +105,7 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.startKafkaClients(s.words)
 	case s.verb == "burst":
 		if len(s.words) > 1 {
-			w.awaitProtocols(s.words[1])
+			defer w.awaitProtocols(s.words[1])()
 		}
 		if len(s.words) > 1 && s.words[1] == "kill" {
 			go w.kafka.commitInBurst(kafkaPartition(int32(w.number(s.words[2]))), w.duration(s.words[0]))
@@ -131,8 +132,10 @@ func (w *world) doForKafka(s step) (done bool) {
 		w.evictMember(s.words[0])
 	case s.verb == "trials":
 		w.runTrials()
-	case s.verb == "calls" && len(s.words) > 0:
+	case s.verb == "calls" && slices.Contains(s.words, "large"):
 		w.runLargeTrials()
+	case s.verb == "calls" && len(s.words) > 0:
+		w.runCallTrials(s.words...)
 	case s.verb == "calls":
 		w.runCallTrials()
 		w.runBackupTrial()

@@ -83,10 +83,13 @@ var callTrials = []struct {
 	{"K25", "sticky", (*callTrial).stickyMoves},
 }
 
-// runCallTrials runs them at the same time.
-func (w *world) runCallTrials() {
+// runCallTrials runs them at the same time: all, or those of some rules.
+func (w *world) runCallTrials(rules ...string) {
 	var parts []func()
 	for _, c := range callTrials {
+		if len(rules) > 0 && !slices.Contains(rules, c.rule) {
+			continue
+		}
 		t := w.newCallTrial(c.rule, c.name)
 		parts = append(parts, func() { t.runAlone(c.run) })
 	}

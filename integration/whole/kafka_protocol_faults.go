@@ -195,11 +195,20 @@ func (w *world) missingProtocol() string {
 	return unless(len(k.beating.holders()) > 0, "no member of "+k.beating.name+" gets a partition")
 }
 
-// awaitProtocols precedes the first step of a kind, because some seeds have only one.
-func (w *world) awaitProtocols(verb string) {
+// awaitProtocols precedes a step until one of its kind has been counted, because some seeds have only one. The members
+// then stay until the caller releases them.
+func (w *world) awaitProtocols(verb string) (release func()) {
 	k := w.kafka
-	if isCounted := verb == "kill" || verb == "cut" || verb == "grow"; isCounted && w.events.all()[holdersEvent+verb] == 0 {
-		defer k.held.Store(k.held.Swap(true))
-		w.demand("K5", w.missingProtocol)
+	event := holdersEvent
+	if k.mixed != nil && len(k.mixed.protocols) == len(allProtocols) {
+		event = allProtocolsEvent
 	}
+	counts := w.events.all()
+	isCounted := counts[event+verb] > 0 && counts[holdersEvent+verb] > 0
+	if isCounted || !slices.Contains([]string{"kill", "cut", "grow"}, verb) {
+		return func() {}
+	}
+	held := k.held.Swap(true)
+	w.demand("K5", w.missingProtocol)
+	return func() { k.held.Store(held) }
 }

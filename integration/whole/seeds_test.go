@@ -46,6 +46,7 @@ const (
 var (
 	ciEvents     = []string{"growths by several", "checked activations", "unwiped hosts", "revocations"}
 	ciSiteEvents = append(slices.Concat(ledEvents("grow", "restore", "switch", "failover"), protocolEvents("grow", "restore", "switch")),
+		"beating sticky members", "beating range members", "beating static members", "commits of an earlier life",
 		"searches after a restore", "searches of tiered topics",
 		"refused strays", "restarts of a former primary", "returns of a replaced cluster", "thinned tables after a move")
 )
