@@ -46,6 +46,16 @@ var accepted = []row{
 		matches: []match{{path: "(Cluster)?AuthorizedOperations", kafka: `\d+`, millrace: "-2147483648"}},
 	},
 	{
+		title: "mechanisms", kafka: "offers those of `sasl.enabled.mechanisms`", millrace: "always offers `PLAIN` and both of SCRAM",
+		reason:  "SCRAM works only for the users who have [keys](kafka-logins.md#scram).",
+		matches: []match{{path: "SupportedMechanisms", kafka: `\[PLAIN\]`, millrace: `\[PLAIN SCRAM-SHA-256 SCRAM-SHA-512\]`}},
+	},
+	{
+		title: "a user twice in one change of SCRAM keys", kafka: "reports the first entry's flaw, if it has one", millrace: "always answers `DUPLICATE_RESOURCE`",
+		reason:  "Both change nothing.",
+		matches: []match{{step: "AlterUserSCRAMCredentials", path: code, kafka: "33|91|93", millrace: "92"}},
+	},
+	{
 		title: "a login out of order", kafka: "may answer `ILLEGAL_SASL_STATE`", millrace: "closes the connection, and logs why",
 		reason:  "No library sends that.",
 		matches: []match{{step: noted(".*", "a second handshake|no token|no handshake"), path: outcome, kafka: absent, millrace: "closed"}},

@@ -31,6 +31,7 @@ const (
 // nameFields name an element of a list. Each has the word for that subject in a path.
 var nameFields = map[string]string{
 	"Topic": "topic", "Partition": "partition", "Group": "group", "ApiKey": "call", "Name": "name", "ResourceName": "resource", "ClientID": "member", "Key": "key",
+	"User": "user", "Mechanism": "mechanism",
 }
 
 // texts are for people, so they may differ. Nor is the time of throttling a result.

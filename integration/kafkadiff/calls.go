@@ -46,6 +46,10 @@ var calls = map[kmsg.Key]versions{
 	kmsg.DescribeACLs:               {onKafka4: 1, newest: 3},
 	kmsg.CreateACLs:                 {onKafka4: 1, newest: 3},
 	kmsg.DeleteACLs:                 {onKafka4: 1, newest: 3},
+
+	kmsg.DescribeUserSCRAMCredentials: {},
+	kmsg.AlterUserSCRAMCredentials:    {},
+	kmsg.DescribeClientQuotas:         {newest: 1},
 }
 
 // NamesOf names a range of a call's versions, as in "Fetch 4".

@@ -111,6 +111,7 @@ func Generate(seed uint64) Program {
 	if !g.program.NeedsKafka3 {
 		g.useConsumerProtocol()
 	}
+	g.manageUsers()
 	return g.program
 }
 

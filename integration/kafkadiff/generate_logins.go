@@ -22,7 +22,7 @@ func (g *generator) login() {
 		{"no password", withToken("\x00guest\x00")},
 		{"an unknown user", withToken("\x00" + g.name("user") + "\x00guest")},
 		{"a malformed token", withToken("guest")},
-		{"another mechanism", func() { handshake.Mechanism = pick(g, "SCRAM-SHA-256", "plain", "") }},
+		{"another mechanism", func() { handshake.Mechanism = pick(g, "GSSAPI", "plain", "") }},
 		{"no token", func() { step.login = []kmsg.Request{probe} }},
 		{"no handshake", func() { step.request, step.login = authenticate, []kmsg.Request{probe} }},
 		{"no login", func() { step.request, step.login = probe, []kmsg.Request{} }},

@@ -143,7 +143,7 @@ func (s *session) do(step Step) (Answer, error) {
 		err = s.awaitCreated(q.(*kmsg.CreateTopicsRequest), a)
 	case *kmsg.CreatePartitionsResponse:
 		err = s.awaitGrown(q.(*kmsg.CreatePartitionsRequest), a)
-	case *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse:
+	case *kmsg.AlterConfigsResponse, *kmsg.IncrementalAlterConfigsResponse, *kmsg.AlterUserSCRAMCredentialsResponse:
 		err = s.awaitConfigs()
 	case *kmsg.DeleteTopicsResponse:
 		err = s.awaitDeleted(a)

@@ -105,7 +105,7 @@ func showRequest(v reflect.Value) string {
 func (s Step) changes() bool {
 	switch kmsg.Key(s.request.Key()) {
 	case kmsg.Produce, kmsg.OffsetCommit, kmsg.JoinGroup, kmsg.LeaveGroup, kmsg.ConsumerGroupHeartbeat, kmsg.CreateTopics, kmsg.DeleteTopics, kmsg.CreatePartitions,
-		kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DeleteRecords, kmsg.DeleteGroups, kmsg.OffsetDelete:
+		kmsg.AlterConfigs, kmsg.IncrementalAlterConfigs, kmsg.DeleteRecords, kmsg.DeleteGroups, kmsg.OffsetDelete, kmsg.AlterUserSCRAMCredentials:
 		return true
 	}
 	return false
