@@ -73,6 +73,7 @@ var callTrials = []struct {
 	{"K15", "rights", (*callTrial).permissions},
 	{"K15", "revoked", (*callTrial).revocations},
 	{"K15", "logins", (*callTrial).logins},
+	{"K15", "scram", (*callTrial).scramKeys},
 	{"K15", "tenants", (*callTrial).virtualHosts},
 	{"K16", "cleanup", (*callTrial).cleanupBesidePolicies},
 	{"K21", "search", (*callTrial).searchByTime},

@@ -41,6 +41,7 @@ var servedVersions = map[kmsg.Key]versionRange{
 	kmsg.CreateTopics: {0, 7}, kmsg.DeleteTopics: {0, 6}, kmsg.DescribeConfigs: {0, 4}, kmsg.CreatePartitions: {0, 3},
 	kmsg.AlterConfigs: {0, 2}, kmsg.IncrementalAlterConfigs: {0, 1}, kmsg.DeleteRecords: {0, 2},
 	kmsg.DescribeACLs: {0, 3}, kmsg.CreateACLs: {0, 3}, kmsg.DeleteACLs: {0, 3},
+	kmsg.DescribeUserSCRAMCredentials: {0, 0}, kmsg.AlterUserSCRAMCredentials: {0, 0}, kmsg.DescribeClientQuotas: {0, 1},
 	kmsg.AlterPartitionAssignments: {0, 0}, kmsg.ListPartitionReassignments: {0, 0},
 }
 
