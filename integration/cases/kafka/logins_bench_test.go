@@ -18,7 +18,7 @@ import (
 // BenchmarkLogins connects a crowd of one user's clients at once, each time after a change of its password, so the
 // node has cached nothing. An operation's time includes the clients' own work, which for SCRAM is salting the password.
 func BenchmarkLogins(b *testing.B) {
-	const crowd = 200
+	const crowd = 50 // they all salt on this machine, and each must be done within the time for a login
 	issuer := tokentest.Serve(b)
 	n := harness.Start(b, harness.WithKafka, "--oauth-issuer", issuer.URL, "--oauth-resource-server-id", tokentest.Audience)
 	for _, by := range []func(password string) sasl.Mechanism{
