@@ -129,7 +129,8 @@ export async function userActions() {
   await act(button("Add user"), "user add ann --tags management", { fill: { Name: "ann", ...password("first") }, tick: "management" });
   await act(page.getByTitle("Set the tags of ann"), "user tags ann management monitoring", { tick: "monitoring" });
   await row("users", "management, monitoring").waitFor();
-  await act(page.getByTitle("Set the password of ann"), "user passwd ann", { fill: password("second") });
+  await act(page.getByTitle("Set the password of ann"), "user passwd ann --scram", { fill: password("second"), tick: "SCRAM" });
+  await row("users", "password, SCRAM-SHA-256, SCRAM-SHA-512").waitFor();
   await act(button("Add virtual host"), "vhost add shop", { fill: { Name: "shop" } });
   await row("virtual hosts", "shop").waitFor();
   await act(button("Grant permission"), "permission set ann shop --read '.*'", { choose: { User: "ann", "Virtual host": "shop" }, fill: { Read: ".*" } });
