@@ -22,18 +22,18 @@ type kafkaPlan struct {
 // kafkaEntries is what the group of one partition should have.
 type kafkaEntries struct {
 	stream      string
-	places      []kafkaPlace // in the order of their topics
-	subscribers *subscribers // of all those
-	partition   int          // Group.Partition, if the group must be created
-	slot        int          // Group.Slot; see newKafkaPlan
+	sources     []kafkaSource // in the order of their topics
+	subscribers *subscribers  // of all those
+	partition   int           // Group.Partition, if the group must be created
+	slot        int           // Group.Slot; see newKafkaPlan
 
 	holder  int      // the member that may be reading the partition, or noMember
 	target  MemberID // Group.Target
 	members []int    // those that have an entry, in ascending order
 }
 
-// kafkaPlace is a stream's place in one topic.
-type kafkaPlace struct {
+// kafkaSource is a topic's partition that leads to a stream.
+type kafkaSource struct {
 	topic       string
 	partition   int32
 	subscribers *subscribers
@@ -51,14 +51,14 @@ func (s *subscribers) has(member int) bool {
 	return found
 }
 
-// placeFor returns the place by which a member knows the stream.
-func (wanted *kafkaEntries) placeFor(member int) (_ kafkaPlace, subscribes bool) {
-	for _, place := range wanted.places {
-		if place.subscribers.has(member) {
-			return place, true
+// sourceFor returns the topic and partition by which a member knows the stream.
+func (wanted *kafkaEntries) sourceFor(member int) (_ kafkaSource, subscribes bool) {
+	for _, source := range wanted.sources {
+		if source.subscribers.has(member) {
+			return source, true
 		}
 	}
-	return kafkaPlace{}, false
+	return kafkaSource{}, false
 }
 
 // newKafkaPlan gives each subscriber an entry, and sets no targets.
@@ -86,13 +86,13 @@ func newKafkaPlan(g *KafkaGroup, topics *kafkaTopics) *kafkaPlan {
 	for _, name := range slices.Sorted(maps.Keys(byTopic)) {
 		topic := topics.find(g.VHost, name)
 		for i, stream := range topic.Streams {
-			place := kafkaPlace{topic: name, partition: int32(i), subscribers: byTopic[name]}
+			source := kafkaSource{topic: name, partition: int32(i), subscribers: byTopic[name]}
 			if shared := plan.byStream[stream]; shared != nil {
-				shared.addPlace(place)
+				shared.addSource(source)
 				continue
 			}
 			next := &kafkaEntries{stream: stream, partition: Plain, holder: noMember}
-			next.addPlace(place)
+			next.addSource(source)
 			if topic.Super {
 				next.partition = i
 			}
@@ -111,12 +111,12 @@ func newKafkaPlan(g *KafkaGroup, topics *kafkaTopics) *kafkaPlan {
 	return plan
 }
 
-func (wanted *kafkaEntries) addPlace(place kafkaPlace) {
-	wanted.places = append(wanted.places, place)
+func (wanted *kafkaEntries) addSource(source kafkaSource) {
+	wanted.sources = append(wanted.sources, source)
 	if wanted.subscribers == nil {
-		wanted.subscribers = place.subscribers
-	} else if wanted.subscribers != place.subscribers {
-		both := slices.Concat(wanted.subscribers.members, place.subscribers.members)
+		wanted.subscribers = source.subscribers
+	} else if wanted.subscribers != source.subscribers {
+		both := slices.Concat(wanted.subscribers.members, source.subscribers.members)
 		slices.Sort(both)
 		wanted.subscribers = &subscribers{members: slices.Compact(both)}
 	}

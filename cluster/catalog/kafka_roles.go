@@ -51,8 +51,8 @@ func (plan *kafkaPlan) copyRoles(p *Group, wanted *kafkaEntries, members []Kafka
 			continue
 		}
 		at, known := plan.index[entry.Instance.ID]
-		if place, subscribes := wanted.placeFor(at); known && subscribes {
-			role := KafkaRole{Topic: place.topic, Partition: place.partition, Role: entry.Role, IsTarget: entry.Role == Active || i == next}
+		if source, subscribes := wanted.sourceFor(at); known && subscribes {
+			role := KafkaRole{Topic: source.topic, Partition: source.partition, Role: entry.Role, IsTarget: entry.Role == Active || i == next}
 			members[at].roles = append(members[at].roles, role)
 		}
 	}

@@ -30,7 +30,7 @@ func stick(plan *kafkaPlan, present []*Group) (targets []int) {
 			b.give(member, i)
 		}
 	}
-	b.place(orphans)
+	b.adopt(orphans)
 	// One pass is enough for equal subscriptions. Otherwise a member that has shed some may have room for a fuller one's.
 	for donors := b.donors(); len(donors) > 0; donors = b.donors() {
 		b.level(donors)
@@ -67,8 +67,8 @@ func (b *stickyBalance) shouldMove(partition int) bool {
 	return b.loads[b.emptiestOf(partition)]+1 < b.loads[b.targets[partition]]
 }
 
-// place begins with the partitions that have the fewest subscribers, because the others can make up for them.
-func (b *stickyBalance) place(orphans []int) {
+// adopt begins with the partitions that have the fewest subscribers, because the others can make up for them.
+func (b *stickyBalance) adopt(orphans []int) {
 	choices := func(partition int) int { return len(b.partitions[partition].subscribers.members) }
 	slices.SortStableFunc(orphans, func(x, y int) int { return cmp.Compare(choices(x), choices(y)) })
 	for _, partition := range orphans {
@@ -111,7 +111,7 @@ func (b *stickyBalance) donors() (all []*donor) {
 func (b *stickyBalance) offers(member int, partitions []int) []offeredPartition {
 	var topics [][]int
 	for i, partition := range partitions {
-		if i == 0 || b.partitions[partition].places[0].topic != b.partitions[partitions[i-1]].places[0].topic {
+		if i == 0 || b.partitions[partition].sources[0].topic != b.partitions[partitions[i-1]].sources[0].topic {
 			topics = append(topics, nil)
 		}
 		topics[len(topics)-1] = append(topics[len(topics)-1], partition)
