@@ -9,7 +9,7 @@ import (
 )
 
 // errScramRefused is the one text for all causes, so that it reveals no user.
-var errScramRefused = errors.New("wrong user or password, or the user has no SCRAM keys: run millrace user passwd --scram")
+var errScramRefused = errors.New("wrong user or password, no permission in the virtual host, or no SCRAM keys, which millrace user passwd --scram makes")
 
 // tryScram takes the next of a client's two messages.
 func (l *login) tryScram(token []byte) ([]byte, error) {

@@ -94,7 +94,7 @@ func TestScram_revealsNoUser(t *testing.T) {
 		c := dial(t, n)
 		a := c.logInBy(byScram(sha256Keys, attempt[0], attempt[1]))
 		same(t, "the refusal of "+attempt[0], fmt.Sprint(a.ErrorCode, " ", *a.ErrorMessage, string(a.SASLAuthBytes)),
-			"58 wrong user or password, or the user has no SCRAM keys: run millrace user passwd --scram")
+			"58 wrong user or password, no permission in the virtual host, or no SCRAM keys, which millrace user passwd --scram makes")
 		c.wantClosed()
 	}
 	awaitLog(t, n, "user=plain", "has no keys for SCRAM-SHA-256")
