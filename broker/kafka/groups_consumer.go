@@ -205,10 +205,11 @@ func (h *handlers) renewConsumer(c *caller, q *kmsg.ConsumerGroupHeartbeatReques
 	}
 	command := &catalog.ReconcileKafkaMember{Epoch: m.Generation, AckedEpoch: q.MemberEpoch, Takes: true}
 	command.Join = catalog.JoinKafkaGroup{Consumer: consumer, Owned: ownedPartitions(m, q)}
-	if command.Changes(m) { // which is rare, so most heartbeats are spared the walk of all partitions
+	// Finding the withheld partitions walks them all, so do that only for a change. They may cancel it, so ask again.
+	if command.WouldChange(m) {
 		command.Withheld = h.withoutQuorum(view, consumer.Topics)
 	}
-	if !command.Changes(m) {
+	if !command.WouldChange(m) {
 		h.tell(c, m, consumer.Topics, a)
 		return nil
 	}
@@ -275,7 +276,9 @@ func (h *handlers) reconcile(c *caller, view *catalog.State, command *catalog.Re
 			return err
 		}
 		m, err := c.findIn(h.client.Directory().View())
-		if err != nil && command.Join.New || err == nil && !command.Made(m) { // another request of the member has come between
+		removedAtOnce := err != nil && command.Join.New
+		overtaken := err == nil && !command.WasLastAppliedTo(m) // by another request of the member
+		if removedAtOnce || overtaken {
 			return errRepeatFields
 		}
 		if err != nil {
@@ -284,7 +287,7 @@ func (h *handlers) reconcile(c *caller, view *catalog.State, command *catalog.Re
 		next := &catalog.ReconcileKafkaMember{Join: command.Join, Epoch: m.Generation, AckedEpoch: command.AckedEpoch}
 		next.Join.New = false
 		next.Join.Consumer.ID = m.ID
-		if !next.Changes(m) {
+		if !next.WouldChange(m) {
 			h.tell(c, m, command.Join.Consumer.Topics, a)
 			return nil
 		}

@@ -61,8 +61,8 @@ type ReconcileKafkaMember struct {
 	Withheld KafkaPartitions `json:"withheld,omitempty"`
 }
 
-// Changes reports whether the command would change more than the member's epoch.
-func (c *ReconcileKafkaMember) Changes(m *KafkaMember) bool {
+// WouldChange reports whether the command would change more than the member's epoch.
+func (c *ReconcileKafkaMember) WouldChange(m *KafkaMember) bool {
 	next := &c.Join.Consumer
 	kept := c.kept(m)
 	sameSubscription := slices.Equal(next.Names, m.Names) && next.Pattern == m.Pattern && slices.Equal(c.topics(kept), m.Topics)
@@ -70,8 +70,8 @@ func (c *ReconcileKafkaMember) Changes(m *KafkaMember) bool {
 	return !sameSubscription || !sameSettings || kept.Count() < m.Held.Count() || len(c.Gains(m)) > 0
 }
 
-// Made reports whether the command can be the last one that has changed a member.
-func (c *ReconcileKafkaMember) Made(m *KafkaMember) bool {
+// WasLastAppliedTo reports whether the command can be the last one that has changed a member.
+func (c *ReconcileKafkaMember) WasLastAppliedTo(m *KafkaMember) bool {
 	if c.Join.New {
 		return m.Generation == m.FirstEpoch
 	}
@@ -81,7 +81,7 @@ func (c *ReconcileKafkaMember) Made(m *KafkaMember) bool {
 // kept returns the partitions that stay held. One is free only when the assignment and the client's list both lack it,
 // because a client that has just been given a partition does not list it yet.
 //
-// A deleted partition stays held until then too. If its topic is created again meanwhile, followKafkaTopics can so remove
+// A deleted partition stays held until then too. If its topic is created again meanwhile, followKafkaTopics then removes
 // the member, which would otherwise read on from its old position.
 func (c *ReconcileKafkaMember) kept(m *KafkaMember) KafkaPartitions {
 	assigned := m.Assigned(c.Join.Consumer.Topics)

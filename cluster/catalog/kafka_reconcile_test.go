@@ -29,7 +29,7 @@ func (w *kafkaWorld) heartbeat(c KafkaConsumer, epoch int32, owned KafkaPartitio
 	w.t.Helper()
 	command := w.reconcile(c, epoch, owned)
 	nonce := command.Join.Consumer.Nonce
-	if m, _ := w.state.KafkaMemberByNonce("/", "app", nonce); epoch == 0 || command.Changes(m) {
+	if m, _ := w.state.KafkaMemberByNonce("/", "app", nonce); epoch == 0 || command.WouldChange(m) {
 		w.ok(alone(command))
 	}
 	m, _ := w.state.KafkaMemberByNonce("/", "app", nonce)

@@ -34,7 +34,7 @@ func (s *State) checkKafkaShare(vhost string, more int, isNew bool) *Refusal {
 	}
 	switch {
 	case subscriptions+more > kafkaVHostSubscriptionsMax:
-		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may subscribe to %d partitions together", kafkaVHostSubscriptionsMax)
+		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may have %d subscriptions together", kafkaVHostSubscriptionsMax)
 	case isNew && members >= kafkaVHostMembersMax:
 		return refuse(ErrLimit, "the Kafka groups of one of several virtual hosts may have %d members together", kafkaVHostMembersMax)
 	}

@@ -83,9 +83,9 @@ type donor struct {
 }
 
 type offeredPartition struct {
-	partition int
-	cost      int // 1 if the member is reading it, and otherwise 0
-	height    int // its place among the member's offers of its topic, in millionths
+	partition   int
+	cost        int // 1 if the member is reading it, and otherwise 0
+	rankInTopic int // among the member's offers, in millionths, so that all topics give up the same share
 }
 
 // donors returns them with the fullest first.
@@ -120,7 +120,7 @@ func (b *stickyBalance) offers(member int, partitions []int) []offeredPartition 
 	for i := range topics {
 		ofTopic := topics[(member+i)%len(topics)]
 		for at, partition := range ofTopic {
-			o := offeredPartition{partition: partition, height: (2*at + 1) * 500_000 / len(ofTopic)}
+			o := offeredPartition{partition: partition, rankInTopic: (2*at + 1) * 500_000 / len(ofTopic)}
 			if b.partitions[partition].holder == member {
 				o.cost = 1
 			}
@@ -128,7 +128,7 @@ func (b *stickyBalance) offers(member int, partitions []int) []offeredPartition 
 		}
 	}
 	slices.SortStableFunc(offers, func(x, y offeredPartition) int {
-		return cmp.Or(cmp.Compare(x.cost, y.cost), cmp.Compare(y.height, x.height))
+		return cmp.Or(cmp.Compare(x.cost, y.cost), cmp.Compare(y.rankInTopic, x.rankInTopic))
 	})
 	return offers
 }

@@ -75,7 +75,8 @@ func (plan *kafkaPlan) targetByNumber(wanted *kafkaEntries, p *Group) MemberID {
 	slices.SortStableFunc(streamConsumers, func(a, b Member) int { return cmp.Compare(a.sortKey(), b.sortKey()) })
 	kafka := plan.sortedByID(wanted.subscribers)
 
-	// Both lists are sorted. In their merger, a stream consumer follows the Kafka members with lower ids.
+	// Find the member at this position as if both sorted lists were merged. Each stream consumer before it lowers the
+	// index into kafka by one.
 	position := number % (len(kafka) + len(streamConsumers))
 	for _, m := range streamConsumers {
 		lower, _ := slices.BinarySearchFunc(kafka, m.sortKey(), func(at int, key string) int { return cmp.Compare(plan.ids[at], key) })
