@@ -66,6 +66,7 @@ func (h *handlers) consumerHeartbeat(q *kmsg.ConsumerGroupHeartbeatRequest, clie
 	switch {
 	case err != nil:
 	case q.MemberEpoch == joinEpoch:
+		h.fenced.noteJoin(c, time.Duration(q.RebalanceTimeoutMillis)*time.Millisecond)
 		err = h.joinConsumer(c, q, clientID, a)
 	case q.MemberEpoch < 0:
 		a.MemberEpoch = q.MemberEpoch
