@@ -305,6 +305,21 @@ func TestKafkaGroup_countsAPartitionOnce(t *testing.T) {
 	checkState(t, w.state)
 }
 
+func TestKafkaGroup_countsASwapOfTopicsAsNothing(t *testing.T) {
+	w := newKafkaWorld(t)
+	w.ok(w.createTopic("x", 8))
+	w.ok(w.createTopic("y", 8))
+	join := func(id, topic string) Body {
+		c := kafkaJoin(id, "sticky", topic)
+		c.UserMax = new(9)
+		return c
+	}
+	w.ok(join("a", "x"))
+	w.ok(join("a", "y"))
+	w.ok(join("b", "y"))
+	w.refused(join("a", "x"), ErrLimit) // b keeps y
+}
+
 // checkKafkaGroups holds the invariant of kafka_entries.go, that a member is active or stopping where it holds, and that
 // the members' roles and the targets are up to date.
 func checkKafkaGroups(t *testing.T, s *State) {

@@ -71,7 +71,24 @@ func (c *subscriptionCounter) added(at int, topics []string) int {
 	case slices.Equal(topics, c.group.Members[at].Topics):
 		return 0
 	}
-	return c.count(topics) - c.count(c.group.Members[at].Topics)
+	return c.count(topics) - c.count(c.group.Members[at].Topics) - c.freed(at, topics)
+}
+
+// freed counts what else the group loses with the dropped topics of which the member is the only subscriber. count has
+// taken each of those as one.
+func (c *subscriptionCounter) freed(at int, topics []string) (n int) {
+	if !c.topics.state.setsTargets() || c.group.IsLed() {
+		return 0
+	}
+	others := KafkaGroup{Members: slices.Delete(slices.Clone(c.group.Members), at, at+1)}
+	staying := slices.Concat(others.Topics(), topics)
+	slices.Sort(staying)
+	for _, topic := range c.group.Members[at].Topics {
+		if _, stays := slices.BinarySearch(staying, topic); !stays {
+			n += max(len(c.topics.find(c.group.VHost, topic).Streams), 1) - 1
+		}
+	}
+	return n
 }
 
 func (g *KafkaGroup) subscriptions() (n int) {
