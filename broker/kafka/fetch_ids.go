@@ -18,12 +18,12 @@ const idTextBytes = 36
 func (h *fetchHandler) findIDs(f *fetch) {
 	var names map[string]string
 	var unknown map[[16]byte]string // the texts, by id
-	last := ""
+	seen := map[string]bool{}
 	for _, p := range f.partitions {
-		if len(p.topic) != idTextBytes || p.topic == last {
+		if len(p.topic) != idTextBytes || seen[p.topic] {
 			continue
 		}
-		last = p.topic
+		seen[p.topic] = true
 		id, err := uuid.Parse(p.topic)
 		if err != nil || len(h.client.Directory().View().KafkaTopic(h.client.VHost(), p.topic).Streams) > 0 {
 			continue
