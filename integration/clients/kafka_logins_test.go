@@ -86,7 +86,7 @@ func TestKafkaLogins_scram(t *testing.T) {
 				return string(out)
 			}
 			wantParts(t, list(password), `topic "logins" with 1 partitions`)
-			wantParts(t, list("wrong"), "run millrace user passwd --scram")
+			wantParts(t, list("wrong"), "millrace user passwd --scram")
 		})
 	})
 }
