@@ -31,7 +31,7 @@ func TestOffsets_commits(t *testing.T) {
 	}
 	c.want(1, commit("app", "orders", -3))
 	member := commit("app", "orders", 1)
-	member.MemberID = "unknown"
+	member.MemberID = stranger
 	c.want(25, member)
 	for _, group := range []string{"", strings.Repeat("g", 256), tracking.StartName("app")} {
 		c.want(24, commit(group, "orders", 1))
@@ -73,12 +73,12 @@ func TestOffsets_queuedCommitsShareSyncs(t *testing.T) {
 	for i := range int64(commits) {
 		rows = append(rows, row{q: annotated("app", 10+i, note)})
 	}
-	stranger := commit("app", "orders", 7)
-	stranger.MemberID = "unknown"
+	removed := commit("app", "orders", 7)
+	removed.MemberID = stranger
 	rows = append(rows,
 		row{q: commit("app", "orders", -3), code: 1},
 		row{q: annotated("app", 5, fullMetadata+"m"), code: offsetMetadataTooLarge},
-		row{q: stranger, code: 25},
+		row{q: removed, code: 25},
 		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2009" + note},
 		row{q: commit("app", "orders", 2)},
 		row{q: offsetFetch("app", "orders", 0), want: "orders/0=2"},
