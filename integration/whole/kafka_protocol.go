@@ -99,13 +99,13 @@ func (m *beater) hear(b beat, a *kmsg.ConsumerGroupHeartbeatResponse) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	err := kerr.ErrorForCode(a.ErrorCode)
-	switch err {
-	case nil:
+	switch a.ErrorCode {
+	case 0:
 		m.checkLife(b)
 		m.follow(b, a)
-	case kerr.NotCoordinator:
+	case kerr.NotCoordinator.Code:
 		m.repeatsFields = true
-	case kerr.FencedMemberEpoch:
+	case kerr.FencedMemberEpoch.Code:
 		m.endLife()
 	default:
 		g.app.fail("K5: a member of %s gets an error that ends other clients: %v", g.name, err)

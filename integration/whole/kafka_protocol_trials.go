@@ -1,6 +1,7 @@
 package whole
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -47,7 +48,7 @@ func (t *protocolTrial) beatAt(c *trialConn, m *beater) error {
 
 // beat fails if the member has been removed, because no timeout is due.
 func (t *protocolTrial) beat(m *beater) {
-	t.check(t.beatAt(t.anyConn(), m) != kerr.FencedMemberEpoch, "%s is removed", m.id)
+	t.check(!errors.Is(t.beatAt(t.anyConn(), m), kerr.FencedMemberEpoch), "%s is removed", m.id)
 }
 
 func (t *protocolTrial) join() *beater {
