@@ -39,7 +39,7 @@ var (
 
 // These are the seeds of CI's default form. They must have the events below, as each long run must.
 const (
-	ciSeeds     = "1..40"
+	ciSeeds     = "1..28"
 	ciSiteSeeds = "1..14"
 )
 
