@@ -89,6 +89,8 @@ type handlers struct {
 	memory *charge
 	names  *offsetNames
 
+	readers *readers // the connection's, for ListOffsets
+
 	pacer assignmentPacer // the node's
 
 	lastSubscription lastSubscription
