@@ -23,6 +23,7 @@ const (
 	sessionTimeoutMillis   = 45_000
 	rebalanceTimeoutMillis = 300_000
 	memberBackoff          = time.Second
+	requestTimeout         = 30 * time.Second
 )
 
 // A scriptedMember only takes part in its group, through one connection, and reads nothing. Thousands of real clients
@@ -77,6 +78,13 @@ func (m *scriptedMember) connect(ctx context.Context, takePart func(context.Cont
 func ask[A kmsg.Response](conn net.Conn, request kmsg.Request) (A, error) {
 	const headerBytes = 5 // the correlation id, and no tags
 	answer := request.ResponseKind().(A)
+	timeout := requestTimeout // a full listen queue can drop a connection in silence
+	if request.Key() == kmsg.JoinGroup.Int16() {
+		timeout = rebalanceTimeoutMillis * time.Millisecond
+	}
+	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
+		return answer, err
+	}
 	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("crowd")).AppendRequest(nil, request, 1)); err != nil {
 		return answer, err
 	}
