@@ -3,6 +3,7 @@ package kafka
 import (
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -91,10 +92,12 @@ type handlers struct {
 
 	readers *readers // the connection's, for ListOffsets
 
-	pacer assignmentPacer // the node's
+	// These two are the node's.
+	pacer              assignmentPacer
+	latestSubscription *atomic.Pointer[knownSubscription]
 
-	lastSubscription lastSubscription
-	fenced           fencedMember
+	ownSubscription knownSubscription
+	fenced          fencedMember
 
 	isAnonymous func() bool // the client has not logged in, and runs as kafka.anonymous_user
 

@@ -33,8 +33,8 @@ func (r resolvedSubscription) check() error {
 	return refuse(topicAuthorizationFailed, "the user lacks the read permission for %q, to which the consumer subscribes", r.unreadable)
 }
 
-// resolveSubscription adds the listed topics that match the pattern, if the user may read all their partitions.
-func (h *handlers) resolveSubscription(view *catalog.State, names []string, pattern string) (resolvedSubscription, error) {
+// walkSubscription adds the listed topics that match the pattern, if the user may read all their partitions.
+func (h *handlers) walkSubscription(view *catalog.State, names []string, pattern string) (resolvedSubscription, error) {
 	r := resolvedSubscription{topics: names, unreadable: h.firstUnreadable(view, names)}
 	if pattern == "" {
 		return r, nil
@@ -84,9 +84,11 @@ func (h *handlers) firstUnreadable(view *catalog.State, topics []string) string 
 	return ""
 }
 
-// lastSubscription spares a connection's heartbeats the walk of all partitions, until topics or rights change.
-type lastSubscription struct {
+// knownSubscription spares the walk of all partitions, until topics or rights change. Each connection keeps one for its
+// heartbeats. The node keeps the latest too, because the members of a group come together, and all ask the same.
+type knownSubscription struct {
 	view    *catalog.State
+	vhost   string
 	user    logins.Identity
 	names   []string
 	pattern string
@@ -94,17 +96,39 @@ type lastSubscription struct {
 	resolved resolvedSubscription
 }
 
-// resolveStored is resolveSubscription for a subscription that the catalog has accepted.
-func (h *handlers) resolveStored(view *catalog.State, names []string, pattern string) resolvedSubscription {
-	last := &h.lastSubscription
-	user := h.client.Login().Identity()
-	sameRights := last.view != nil && last.view.SameTopicsAndPermissions(view) && last.user == user
-	if !sameRights || last.pattern != pattern || !slices.Equal(last.names, names) {
-		resolved, _ := h.resolveSubscription(view, names, pattern) // the pattern has compiled before
-		*last = lastSubscription{user: user, names: names, pattern: pattern, resolved: resolved}
+func (k *knownSubscription) answers(asked *knownSubscription) bool {
+	if k == nil || k.view == nil {
+		return false
 	}
-	last.view = view // so it keeps no old one alive
-	return last.resolved
+	sameRights := k.vhost == asked.vhost && k.user == asked.user && k.view.SameTopicsAndPermissions(asked.view)
+	return sameRights && k.pattern == asked.pattern && slices.Equal(k.names, asked.names)
+}
+
+func (h *handlers) lookUpSubscription(view *catalog.State, names []string, pattern string) (k knownSubscription, err error) {
+	k = knownSubscription{view: view, vhost: h.client.VHost(), user: h.client.Login().Identity(), names: names, pattern: pattern}
+	for _, known := range []*knownSubscription{&h.ownSubscription, h.latestSubscription.Load()} {
+		if known.answers(&k) {
+			k.resolved = known.resolved
+			return k, nil
+		}
+	}
+	if k.resolved, err = h.walkSubscription(view, names, pattern); err == nil {
+		h.latestSubscription.Store(new(k))
+	}
+	return k, err
+}
+
+// resolveSubscription returns a result that other connections share, so the caller must not change it.
+func (h *handlers) resolveSubscription(view *catalog.State, names []string, pattern string) (resolvedSubscription, error) {
+	k, err := h.lookUpSubscription(view, names, pattern)
+	return k.resolved, err
+}
+
+// resolveStored is resolveSubscription for a subscription that the catalog has accepted. Its limits bound what the
+// connection keeps.
+func (h *handlers) resolveStored(view *catalog.State, names []string, pattern string) resolvedSubscription {
+	h.ownSubscription, _ = h.lookUpSubscription(view, names, pattern) // the pattern has compiled before
+	return h.ownSubscription.resolved
 }
 
 // wantedTopics returns the topics of a member of the consumer protocol, whose heartbeat has asked for next.

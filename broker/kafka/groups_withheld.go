@@ -20,6 +20,9 @@ import (
 // withoutQuorum returns the partitions of some topics for which askLeader would return errNoQuorum.
 func (h *handlers) withoutQuorum(view *catalog.State, topics []string) catalog.KafkaPartitions {
 	partitions := catalog.KafkaPartitions{}
+	if h.client.Broker().Obstacles().None() {
+		return partitions
+	}
 	for _, topic := range topics {
 		for i, name := range view.KafkaTopic(h.client.VHost(), topic).Streams {
 			if stream, exists := view.Stream(h.client.VHost(), name); exists {
@@ -44,6 +47,9 @@ func (h *handlers) withheld(s subscription, atJoin *catalog.State) catalog.Kafka
 	view := h.client.Directory().View()
 	partitions := h.withoutQuorum(view, s.topics)
 	for _, topic := range s.topics {
+		if view.SameTopicsAndPermissions(atJoin) {
+			break
+		}
 		known := len(atJoin.KafkaTopic(h.client.VHost(), topic).Streams)
 		if known == 0 {
 			continue

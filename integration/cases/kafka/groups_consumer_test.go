@@ -201,6 +201,29 @@ func resolvesAPattern(t *testing.T, n *harness.Node, c *conn, x string) {
 	a.wantAssignment(names, "pattern.new/0")
 }
 
+// A node reuses what it has found out about a subscription. That must not reach another user or virtual host.
+func TestConsumerProtocol_resolvesAPatternForEachUser(t *testing.T) {
+	n, c := start(t, patient)
+	c.create("open", 1)
+	c.create("secret", 1)
+	run(t, n, "vhost add shop")
+	addUser(t, n, "reader")
+	permit(t, n, "/", "reader", admin.Patterns{Read: "^open", Write: `^amq\.group\.`})
+	permit(t, n, "shop", "reader", everything)
+	shop := login(t, n, "shop:reader")
+	shop.create("secret", 1)
+	for i, row := range []struct {
+		conn *conn
+		want string
+	}{{c, "open/0 secret/0"}, {login(t, n, "reader"), "open/0"}, {shop, "secret/0"}} {
+		m := row.conn.consumer(fmt.Sprint("app", i), "open", "secret")
+		join := m.join()
+		join.SubscribedTopicNames = nil
+		join.SubscribedTopicRegex = new(".*")
+		m.wantAssignment(join, row.want)
+	}
+}
+
 func checksPermissions(t *testing.T, n *harness.Node, c *conn, x string) {
 	addUser(t, n, "reader")
 	grant := func(read, write string) { permit(t, n, "/", "reader", admin.Patterns{Read: read, Write: write}) }
