@@ -26,10 +26,10 @@ import (
 type loginStep int
 
 const (
-	connected       loginStep = iota
-	greeted                   // a request has come, but no SaslHandshake
-	awaitsToken               // SaslAuthenticate is next
-	awaitsBareToken           // the same after version 0 of SaslHandshake
+	connected         loginStep = iota
+	greeted                     // a request has come, but no SaslHandshake
+	awaitsMessage               // SaslAuthenticate is next
+	awaitsBareMessage           // the same after version 0 of SaslHandshake
 	loggedIn
 )
 
@@ -53,7 +53,7 @@ type login struct {
 	renewed       func() // is called when a new token has replaced the rights
 	step          loginStep
 	mechanism     string          // never changes once the connection is open
-	scram         *scram.Exchange // between its two tokens
+	scram         *scram.Exchange // between its two messages
 	renewing      bool            // an open connection has sent SaslHandshake again
 
 	mu         sync.Mutex
@@ -69,7 +69,7 @@ type login struct {
 func (l *login) awaitRequest() error {
 	const sizeBytes, callBytes = 4, 2
 	l.client.Ticket().Listening()
-	if l.step == awaitsBareToken {
+	if l.step == awaitsBareMessage {
 		return nil
 	}
 	head, err := l.client.Reader().Peek(sizeBytes)
@@ -89,7 +89,7 @@ func (l *login) awaitRequest() error {
 	case key == kmsg.ApiVersions, key == kmsg.SASLHandshake, key == kmsg.SASLAuthenticate:
 		l.step = max(l.step, greeted)
 		return nil
-	case l.step == awaitsToken:
+	case l.step == awaitsMessage:
 		return errLoginOrder
 	}
 	return l.withoutSASL()
@@ -157,16 +157,16 @@ func (l *login) handshake(q *kmsg.SASLHandshakeRequest) (kmsg.Response, error) {
 		a.ErrorCode = unsupportedSASLMechanism
 		return a, fmt.Errorf("%w: the SASL mechanism is %.40q: use %s", errRequest, q.Mechanism, strings.Join(a.SupportedMechanisms, " or "))
 	case q.Version == 0:
-		l.step = awaitsBareToken
+		l.step = awaitsBareMessage
 	default:
-		l.step = awaitsToken
+		l.step = awaitsMessage
 	}
 	l.mechanism = q.Mechanism
 	return a, nil
 }
 
 func (l *login) authenticate(q *kmsg.SASLAuthenticateRequest) (kmsg.Response, error) {
-	if l.step != awaitsToken && !l.renewing {
+	if l.step != awaitsMessage && !l.renewing {
 		return nil, errLoginOrder
 	}
 	l.renewing = false
@@ -184,19 +184,19 @@ func (l *login) authenticate(q *kmsg.SASLAuthenticateRequest) (kmsg.Response, er
 	return a, err
 }
 
-// exchange takes a client's token, and returns the server's. Clients give up at a refusal, so a temporary cause, such
+// exchange takes a client's message, and returns the server's. Clients give up at a refusal, so a temporary cause, such
 // as a quota or a busy node, only closes the connection.
-func (l *login) exchange(token []byte) (answer []byte, err error) {
+func (l *login) exchange(message []byte) (answer []byte, err error) {
 	l.client.Ticket().Answering()
 	arrived := time.Now()
 	refused := errLoginRefused
 	switch l.mechanism {
 	case plainMechanism:
-		err = l.tryPlain(token)
+		err = l.tryPlain(message)
 	case bearerMechanism:
-		err = l.tryBearer(token)
+		err = l.tryBearer(message)
 	default:
-		answer, err = l.tryScram(token)
+		answer, err = l.tryScram(message)
 		refused = errScramRefused
 	}
 	if err == nil || errors.Is(err, logins.ErrLate) || errors.Is(err, admission.ErrQuota) {
@@ -207,8 +207,8 @@ func (l *login) exchange(token []byte) (answer []byte, err error) {
 }
 
 // tryPlain reads "authorization id, 00, user, 00, password". Some clients repeat the user as the authorization id.
-func (l *login) tryPlain(token []byte) error {
-	parts := strings.SplitN(string(token), "\x00", 4)
+func (l *login) tryPlain(message []byte) error {
+	parts := strings.SplitN(string(message), "\x00", 4)
 	if len(parts) != 3 || cmp.Or(parts[0], parts[1]) != parts[1] {
 		l.client.Warn(logins.ErrMalformed)
 		return logins.ErrMalformed

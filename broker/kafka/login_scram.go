@@ -12,17 +12,17 @@ import (
 var errScramRefused = errors.New("wrong user or password, no permission in the virtual host, or no SCRAM keys, which millrace user passwd --scram makes")
 
 // tryScram takes the next of a client's two messages.
-func (l *login) tryScram(token []byte) ([]byte, error) {
+func (l *login) tryScram(message []byte) ([]byte, error) {
 	if l.scram == nil {
-		return l.beginScram(token)
+		return l.beginScram(message)
 	}
-	return l.finishScram(token)
+	return l.finishScram(message)
 }
 
 // beginScram answers a client's first message, alike whether or not the user exists. So unlike split, it doesn't ask
 // whether a colon belongs to the user's name: the salt would tell.
-func (l *login) beginScram(token []byte) (_ []byte, err error) {
-	if l.scram, err = scram.Begin(token); err != nil {
+func (l *login) beginScram(message []byte) (_ []byte, err error) {
+	if l.scram, err = scram.Begin(message); err != nil {
 		l.client.Warn(err)
 		return nil, err
 	}
@@ -33,10 +33,10 @@ func (l *login) beginScram(token []byte) (_ []byte, err error) {
 
 // finishScram logs the client in by its proof. The guard compares that with the user's current keys, so a password that
 // was replaced since the challenge fails.
-func (l *login) finishScram(token []byte) ([]byte, error) {
+func (l *login) finishScram(message []byte) ([]byte, error) {
 	exchange := l.scram
 	l.scram = nil
-	key, signature, err := exchange.Finish(token)
+	key, signature, err := exchange.Finish(message)
 	if err != nil {
 		l.client.Warn(err)
 		return nil, err

@@ -98,12 +98,12 @@ func (h *handlers) alterScram(q *kmsg.AlterUserSCRAMCredentialsRequest, a *kmsg.
 		names.add(u.Name)
 		changes[u.Name] = keysChange{mechanism: u.Mechanism, set: &q.Upsertions[i]}
 	}
-	ending := h.checkManagesUsers(kmsg.AlterUserSCRAMCredentials) // the error of all remaining users
-	if ending != nil {
-		h.client.Warn(ending)
+	remainingErr := h.checkManagesUsers(kmsg.AlterUserSCRAMCredentials) // of all users that are still to come
+	if remainingErr != nil {
+		h.client.Warn(remainingErr)
 	}
 	for _, name := range names.inOrder {
-		err := ending
+		err := remainingErr
 		if err == nil && names.times[name] > 1 {
 			err = refuse(duplicateResource, "a request can change a user only once")
 		} else if err == nil {
@@ -111,7 +111,7 @@ func (h *handlers) alterScram(q *kmsg.AlterUserSCRAMCredentialsRequest, a *kmsg.
 		}
 		code := codeOf(err, requestTimedOut)
 		if code == requestTimedOut { // each further user would wait as long
-			ending = err
+			remainingErr = err
 		}
 		a.Results = append(a.Results, kmsg.AlterUserSCRAMCredentialsResponseResult{User: name, ErrorCode: code, ErrorMessage: messageOf(err)})
 	}

@@ -153,9 +153,9 @@ func (c *ReconcileKafkaMember) enter(k *kafkaEdit) *Refusal {
 // begin starts a membership. A client keeps its id when it joins again, and a static member has its ID in each process:
 //
 //	the group has
-//	the nonce                             that member begins anew, so a repeated join adds no second one
+//	the nonce                               that member begins anew, so a repeated join adds no second one
 //	the ID, paused or as a classic member   the newcomer takes its place and its targets
-//	the ID otherwise                      ErrMemberReplaced, or two processes would displace each other for ever
+//	the ID otherwise                        ErrMemberReplaced, or two processes would displace each other for ever
 func (c *ReconcileKafkaMember) begin(k *kafkaEdit) *Refusal {
 	g := k.group
 	next := KafkaMember{KafkaConsumer: c.Join.Consumer}

@@ -85,7 +85,7 @@ type donor struct {
 type offeredPartition struct {
 	partition   int
 	cost        int // 1 if the member is reading it, and otherwise 0
-	rankInTopic int // among the member's offers, in millionths, so that all topics give up the same share
+	rankInTopic int // the middle of its place among the topic's offers, in millionths, so that all topics give up the same share
 }
 
 // donors returns them with the fullest first.
