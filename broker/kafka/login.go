@@ -203,6 +203,10 @@ func (l *login) exchange(message []byte) (answer []byte, err error) {
 		return answer, err
 	}
 	l.client.DelayRefusal(arrived)
+	// Each retry of an outdated SCRAM client is a new guess, so after a change of password the right one meets the limit too.
+	if errors.Is(refused, errScramRefused) && errors.Is(err, logins.ErrLimited) {
+		return nil, err
+	}
 	return nil, refused
 }
 

@@ -168,7 +168,7 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, s se
 	}
 	stored, _ := g.config.Stored(user)
 	id := g.digest(user, stored, s)
-	futile := s.isFutile(stored)
+	hasKeys := s.hasKeysIn(stored)
 	address, local := admission.AddressKey(peer)
 	at := attempt{address, id}
 	g.mu.Lock()
@@ -183,7 +183,7 @@ func (g *Guard) password(ctx context.Context, peer netip.Addr, user string, s se
 		err = g.beyondLimitLocked(ctx, at, stored, s, &here.scram)
 	} else {
 		err = g.verifyLocked(ctx, at, stored, s, here)
-		here.noteScram(id, s, futile)
+		here.noteScram(id, s, hasKeys)
 	}
 	if err == nil {
 		g.trustLocked(at, time.Now())

@@ -78,6 +78,8 @@ func (g *Guard) recordFailure(from Origin, user string, err error) error {
 	who := user + " " + address
 	if user == unknownTokenUser { // tokens fail for many reasons, and only the log has them
 		who += " " + err.Error()
+	} else if errors.Is(err, ErrLimited) { // or the wrong passwords would hide that right ones are refused too
+		who += " limited"
 	}
 	if repeated, others, due := g.logLimiter.Due(who, time.Now()); due {
 		g.config.Warn("login failed", "user", user, "address", address, "port", from.Port.String(), "error", err, "repeated", repeated, "others", others)

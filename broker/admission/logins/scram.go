@@ -15,9 +15,9 @@ func (g *Guard) ClientKey(ctx context.Context, from Origin, user string, key scr
 	if stored, known := g.config.Stored(user); errors.Is(err, ErrWrong) || errors.Is(err, ErrLimited) {
 		switch _, hasKeys := scram.Read(stored).KeysOf(key.Mechanism); {
 		case !known:
-			err = fmt.Errorf("%w: the user does not exist", ErrWrong)
+			err = fmt.Errorf("%w: the user does not exist", err)
 		case !hasKeys:
-			err = fmt.Errorf("%w: the user has no keys for %s: run millrace user passwd --scram", ErrWrong, key.Mechanism)
+			err = fmt.Errorf("%w: the user has no keys for %s: run millrace user passwd --scram", err, key.Mechanism)
 		}
 	}
 	return g.recordFailure(from, user, err)
@@ -29,13 +29,13 @@ type secret struct {
 	bytes     []byte
 }
 
-// isFutile reports whether the secret is a client key, and the user has no keys that could accept it.
-func (s secret) isFutile(stored string) bool {
+// hasKeysIn reports whether the secret is a client key, and the user has keys of its mechanism.
+func (s secret) hasKeysIn(stored string) bool {
 	if s.mechanism == "" {
 		return false
 	}
 	_, hasKeys := scram.Read(stored).KeysOf(s.mechanism)
-	return !hasKeys
+	return hasKeys
 }
 
 // proves takes as long for a client key as for a password, or SCRAM would be the faster way to guess.
@@ -50,40 +50,43 @@ func (g *Guard) proves(stored string, s secret) bool {
 
 // scramGuesses is SCRAM's share of a pair's guesses.
 //
-// The attempts for a user without keys are futile. They guess nothing, so a misconfigured client must not lock out that
-// user's other logins. But if they didn't count, a stranger could send some, and learn who has keys from whether HTTP
-// then reports the limit, or from how fast it does. So all attempts count, and each buys one check of a password beyond
-// the limit. That check lets a right password in only if all attempts were futile. A wrong one always gets ErrLimited.
+// A client that tries SCRAM for a user without keys guesses nothing, so it must not lock out that user's other logins.
+// But if its attempts didn't count, a stranger could send some, and learn who has keys from whether HTTP then reports the
+// limit, or from how fast it does. So all attempts count, and for each of them one password is checked beyond the limit:
+//
+//	                                a right password     a wrong one
+//	no attempt had keys to match    is admitted          ErrLimited
+//	one had                         ErrLimited           ErrLimited
 type scramGuesses struct {
-	wrong  map[digest]bool
-	isReal bool  // one of them was not futile
-	spare  *pair // the passwords that were checked beyond the limit
+	wrong       map[digest]bool
+	hadKeys     bool  // the user had keys for one of the attempts
+	beyondLimit *pair // the passwords that were checked there
 }
 
 // noteScram records a client key that has stayed among the pair's guesses.
-func (p *pair) noteScram(id digest, s secret, futile bool) {
+func (p *pair) noteScram(id digest, s secret, hasKeys bool) {
 	if p == nil || s.mechanism == "" || !p.guesses[id] {
 		return
 	}
 	if p.scram.wrong == nil {
-		p.scram = scramGuesses{wrong: map[digest]bool{}, spare: &pair{}}
+		p.scram = scramGuesses{wrong: map[digest]bool{}, beyondLimit: &pair{}}
 	}
 	p.scram.wrong[id] = true
-	p.scram.isReal = p.scram.isReal || !futile
+	p.scram.hadKeys = p.scram.hadKeys || hasKeys
 }
 
 // beyondLimitLocked decides a login whose pair is full.
-func (g *Guard) beyondLimitLocked(ctx context.Context, at attempt, stored string, s secret, bought *scramGuesses) error {
-	if s.mechanism != "" || bought.spare == nil || bought.spare.full(len(bought.wrong), at.id) {
+func (g *Guard) beyondLimitLocked(ctx context.Context, at attempt, stored string, s secret, attempts *scramGuesses) error {
+	if s.mechanism != "" || attempts.beyondLimit == nil || attempts.beyondLimit.full(len(attempts.wrong), at.id) {
 		return ErrLimited
 	}
-	counted := bought.spare
-	if bought.isReal { // a refund would show that the password is right
+	counted := attempts.beyondLimit
+	if attempts.hadKeys { // a refund would show that the password is right
 		counted.count(at.id)
 		counted = nil
 	}
 	err := g.verifyLocked(ctx, at, stored, s, counted)
-	if admitted := err == nil && !bought.isReal; admitted || errors.Is(err, ErrLate) {
+	if admitted := err == nil && !attempts.hadKeys; admitted || errors.Is(err, ErrLate) {
 		return err
 	}
 	return ErrLimited

@@ -72,6 +72,24 @@ func TestClientKey_sharesTheLimitWithPasswords(t *testing.T) {
 	}
 }
 
+// The Kafka port closes the connection at the limit, which a stranger can see.
+func TestClientKey_meetsTheLimitForEveryName(t *testing.T) {
+	inWorld(t, func(t *testing.T, w *world) {
+		w.setKeys("ann", "key")
+		for _, user := range []string{"ann", "bob", "nobody"} {
+			w.lines = nil
+			for i, want := range []error{ErrWrong, ErrWrong, ErrWrong, ErrLimited} {
+				if err := w.tryKey(user, scram.SHA256, fmt.Sprint("guess", i)); !errors.Is(err, want) {
+					t.Errorf("guess %d for %s: %v, want %v", i, user, err, want)
+				}
+			}
+			if log := strings.Join(w.lines, "\n"); !strings.Contains(log, ErrLimited.Error()) {
+				t.Errorf("the log doesn't name the limit for %s:\n%s", user, log)
+			}
+		}
+	})
+}
+
 func TestClientKey_takesAsLongForEveryName(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		w.setKeys("ann", "key")

@@ -181,4 +181,19 @@ func (n *secured) limitsEachAddress(t *testing.T) {
 	}
 	awaitMetric(t, n.Node, `failed_logins_total{port="kafka",reason="limited"}`, 1)
 	same(t, "the code at another address", proxied(t, n.Kafka, "192.0.2.33").authenticate("", "app", "app"), 0)
+
+	// Java ends at a refusal, but tries again after a closed connection.
+	addScramUser(t, n.Node, "rotated")
+	for range 2 {
+		same(t, "the code for an outdated password", proxied(t, n.Kafka, "192.0.2.34").logInBy(byScram(sha256Keys, "rotated", "old")).ErrorCode, 58)
+	}
+	c = proxied(t, n.Kafka, "192.0.2.34")
+	c.want(0, &kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "SCRAM-SHA-256"})
+	session, first, err := byScram(sha256Keys, "rotated", "rotated").Authenticate(t.Context(), "")
+	harness.Must(t, err)
+	challenge := c.want(0, &kmsg.SASLAuthenticateRequest{SASLAuthBytes: first}).(*kmsg.SASLAuthenticateResponse)
+	_, proof, err := session.Challenge(challenge.SASLAuthBytes)
+	harness.Must(t, err)
+	c.send(&kmsg.SASLAuthenticateRequest{SASLAuthBytes: proof})
+	c.wantClosed()
 }
