@@ -90,8 +90,6 @@ type handlers struct {
 	memory *charge
 	names  *offsetNames
 
-	readers *readers // the connection's, for ListOffsets
-
 	// These two are the node's.
 	pacer              assignmentPacer
 	latestSubscription *atomic.Pointer[knownSubscription]

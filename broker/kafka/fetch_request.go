@@ -20,6 +20,7 @@ type fetch struct {
 	version            int16
 	correlation        int32
 	incremental        bool // it belongs to a fetch session, which the port never grants
+	byPlatformatic     bool // see fetch_void.go
 	waitMax            time.Duration
 	bytesMin, bytesMax int
 	partitions         []*fetched // in the request's order

@@ -255,6 +255,12 @@ func (l *login) note(property, value string) {
 	}
 }
 
+func (l *login) property(name string) string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.properties[name]
+}
+
 func (l *login) describe(c *broker.Connection) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

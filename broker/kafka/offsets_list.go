@@ -48,11 +48,6 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 		}
 	}
 	runAll(tasks)
-	for _, t := range a.Topics {
-		for _, p := range t.Partitions {
-			h.readers.noteListed(topicPartition{topic: t.Topic, partition: p.Partition}, chunk.Offset(p.Offset))
-		}
-	}
 }
 
 func checkListedTime(timestamp int64, version int16) error {

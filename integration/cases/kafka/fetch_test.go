@@ -171,8 +171,10 @@ func TestFetch_goesOnFromNoPositionInAFormerTopic(t *testing.T) {
 	n, c := start(t)
 	c.create("orders", 1)
 	c.store("orders", "old", "old")
-	unaware, aware, seeking := dial(t, n), dial(t, n), dial(t, n)
-	for _, reader := range []*conn{unaware, aware, seeking} {
+	unaware, aware, seeking, java := dial(t, n), dial(t, n), dial(t, n), dial(t, n)
+	aware.want(0, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "platformatic-kafka", ClientSoftwareVersion: "2.20.0"})
+	java.want(0, &kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "apache-kafka-java", ClientSoftwareVersion: "4.4.0"})
+	for _, reader := range []*conn{unaware, aware, seeking, java} {
 		reader.wantLog("orders", 0, "0:old 1:old")
 	}
 	c.want(0, deleteTopic("orders"))
@@ -187,29 +189,7 @@ func TestFetch_goesOnFromNoPositionInAFormerTopic(t *testing.T) {
 		reader.wantLog("orders", 2, "2:c")
 	}
 	seeking.wantLog("orders", 1, "1:b 2:c")
-}
-
-// The same number is a right position in the new topic, if the client has it from that topic.
-func TestFetch_takesAFormerPositionThatTheNewTopicGaveOut(t *testing.T) {
-	n, c := start(t)
-	c.create("orders", 1)
-	c.store("orders", "old", "old")
-	listing, resuming := dial(t, n), dial(t, n)
-	for _, reader := range []*conn{listing, resuming} {
-		reader.wantLog("orders", 0, "0:old 1:old")
-	}
-	c.want(0, deleteTopic("orders"))
-	c.create("orders", 1)
-	c.store("orders", "a", "b")
-
-	same(t, "the end", listing.offset("orders", -1), 2)
-	c.store("orders", "c")
-	listing.wantLog("orders", 2, "2:c")
-
-	member := c.consumer("app", "orders") // Java has another connection for its group
-	member.wantAssignment(member.join(), "orders/0")
-	member.want(0, member.commit("orders", 0, 2))
-	resuming.wantLog("orders", 2, "2:c")
+	java.wantLog("orders", 2, "2:c") // as on Kafka
 }
 
 // The releases 1.x of @platformatic/kafka fetch in this way.
