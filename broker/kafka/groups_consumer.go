@@ -211,7 +211,7 @@ func (h *handlers) renewConsumer(c *caller, q *kmsg.ConsumerGroupHeartbeatReques
 		command.Withheld = h.withoutQuorum(view, consumer.Topics)
 	}
 	if !command.WouldChange(m) {
-		h.tell(c, m, consumer.Topics, a)
+		h.tell(c, view, m, consumer.Topics, a)
 		return nil
 	}
 	h.completeJoin(view, q.Group, &command.Join)
@@ -276,7 +276,8 @@ func (h *handlers) reconcile(c *caller, view *catalog.State, command *catalog.Re
 		if err := c.changeUnlessEnding(catalog.KafkaMemberChange{Reconcile: command}); err != nil {
 			return err
 		}
-		m, err := c.findIn(h.client.Directory().View())
+		view = h.client.Directory().View()
+		m, err := c.findIn(view)
 		removedAtOnce := err != nil && command.Join.New
 		overtaken := err == nil && !command.WasLastAppliedTo(m) // by another request of the member
 		if removedAtOnce || overtaken {
@@ -289,7 +290,7 @@ func (h *handlers) reconcile(c *caller, view *catalog.State, command *catalog.Re
 		next.Join.New = false
 		next.Join.Consumer.ID = m.ID
 		if !next.WouldChange(m) {
-			h.tell(c, m, command.Join.Consumer.Topics, a)
+			h.tell(c, view, m, command.Join.Consumer.Topics, a)
 			return nil
 		}
 		command = next
@@ -297,7 +298,8 @@ func (h *handlers) reconcile(c *caller, view *catalog.State, command *catalog.Re
 }
 
 // tell answers with the member's assignment, and renews its session. The rebalance timeout runs while it holds more.
-func (h *handlers) tell(c *caller, m *catalog.KafkaMember, wanted []string, a *kmsg.ConsumerGroupHeartbeatResponse) {
+func (h *handlers) tell(c *caller, view *catalog.State, m *catalog.KafkaMember, wanted []string, a *kmsg.ConsumerGroupHeartbeatResponse) {
+	h.fenced.noteAssignment(c, view)
 	assigned := m.Assigned(wanted)
 	a.MemberEpoch = m.Generation
 	a.Assignment = &kmsg.ConsumerGroupHeartbeatResponseAssignment{}

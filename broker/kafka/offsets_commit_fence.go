@@ -49,8 +49,8 @@ type committer struct {
 	*caller
 	isMember   bool // the request has a member id or a generation
 	generation int32
-	isVoid     bool  // all its offsets are dropped
-	err        error // refuses the whole request
+	fenced     *fencedMember // nil unless the member is that
+	err        error         // refuses the whole request
 }
 
 func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
@@ -58,8 +58,10 @@ func (h *handlers) committer(q *kmsg.OffsetCommitRequest) committer {
 	c := committer{caller: h.caller(q.Group, id), isMember: q.MemberID != "" || q.Generation > 0, generation: q.Generation, err: checkGroupID(q.Group)}
 	if q.MemberID != "" && id == (memberID{}) {
 		c.caller = h.consumerCaller(q.Group, q.MemberID, q.Generation)
-		c.isVoid = h.fenced.is(c.caller)
-		c.isMember = q.Generation >= 0 || c.isVoid
+		if h.fenced.is(c.caller) {
+			c.fenced = new(h.fenced)
+		}
+		c.isMember = q.Generation >= 0 || c.fenced != nil
 	}
 	switch {
 	case c.err != nil:
@@ -136,7 +138,7 @@ func (c committer) mayStore(at topicPartition, stream *catalog.Stream) (bool, er
 		if err == nil {
 			err = c.checkLedCommit(view)
 		}
-		if err != nil || c.isVoid {
+		if err != nil || c.fenced != nil && c.fenced.mayBeVoid(view, stream.VHost, stream.Name) {
 			return false, err
 		}
 		holds := m.Held.Has(at.topic, at.partition) || ledGeneration(view, c.ref) != 0 && isReadByLedGroup(view, stream, c.ref.Group)

@@ -125,10 +125,19 @@ func (t *callTrial) earlierLives() {
 	commit("a commit with the epoch of an earlier life", m.earlierEpoch, 2, kerr.UnknownMemberID)
 	commit("a commit with a future epoch", m.epoch+1, 2, kerr.UnknownMemberID)
 
-	p.sendUnheard(&kmsg.ConsumerGroupHeartbeatRequest{Group: p.group, MemberID: m.id, MemberEpoch: -1})
-	p.expect("the heartbeat of a removed member", p.beatAt(c, m), kerr.FencedMemberEpoch)
-	p.expect("its join", p.beatAt(c, m), nil)
-	commit("a commit with the epoch from before a removal", m.earlierEpoch, 2, kerr.UnknownMemberID)
+	removeAndRejoin := func() {
+		p.sendUnheard(&kmsg.ConsumerGroupHeartbeatRequest{Group: p.group, MemberID: m.id, MemberEpoch: -1})
+		p.expect("the heartbeat of a removed member", p.beatAt(c, m), kerr.FencedMemberEpoch)
+		p.expect("its join", p.beatAt(c, m), nil)
+		commit("a commit with the epoch from before a removal", m.earlierEpoch, 2, kerr.UnknownMemberID)
+	}
+	p.expect("a heartbeat", p.beatAt(c, m), nil)
+	removeAndRejoin()
+	stored.offset = 0
+	commit("a commit in the same log as before a removal", m.epoch, stored.offset, nil)
+
+	c = p.connect() // it can't know the log
+	removeAndRejoin()
 	commit("a commit of a position from before a removal", m.epoch, 2, nil)
 	c.expectCommitted(p.group, stored)
 	stored.offset = 3

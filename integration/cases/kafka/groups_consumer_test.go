@@ -23,7 +23,7 @@ func TestConsumerProtocol(t *testing.T) {
 	for name, part := range map[string]func(*testing.T, *harness.Node, *conn, string){
 		"handover": handsAPartitionOver, "lost": recoversFromALostAnswer, "mixed": sharesAGroupWithAClassicMember,
 		"recreated": dropsVoidCommits, "static": keepsAStaticMembersPlace, "pattern": resolvesAPattern,
-		"access": checksPermissions, "invalid": refusesInvalidHeartbeats,
+		"partly": dropsOnlyVoidCommits, "access": checksPermissions, "invalid": refusesInvalidHeartbeats,
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := dial(t, n)
@@ -150,6 +150,26 @@ func dropsVoidCommits(t *testing.T, n *harness.Node, c *conn, x string) {
 	a.wantPosition(x, x, -1)
 	a.want(0, a.commit(x, 0, 0))
 	c.wantPosition(x, x, 0)
+}
+
+// A second removal must not make the member's position look as if it were from the new topic.
+func dropsOnlyVoidCommits(t *testing.T, n *harness.Node, c *conn, x string) {
+	other := x + ".again"
+	c.create(other, 1)
+	a := dial(t, n).consumer(x, x, other)
+	const all = "partly/0 partly/1 partly.again/0"
+	a.wantAssignment(a.join(), all)
+	c.want(0, deleteTopic(other))
+	c.create(other, 1)
+	for offset := range int64(2) {
+		a.want(110, a.beat())
+		a.wantAssignment(a.join(), all)
+		a.want(0, a.commit(x, 0, offset))
+		a.want(0, a.commit(other, 0, 100))
+		c.wantPosition(x, x, offset)
+		c.wantPosition(x, other, -1)
+		c.want(0, a.at(-1))
+	}
 }
 
 func keepsAStaticMembersPlace(t *testing.T, n *harness.Node, c *conn, x string) {
