@@ -210,7 +210,9 @@ func (t *callTrial) topicCreatedAgain() {
 	c.write(logs[1], anySamples(2))
 	for _, reader := range readers {
 		t.expect("a Fetch at the former topic's end", reader.fetch(logs[1].at(9)).err, kerr.OffsetOutOfRange)
+		reader.pinned[kmsg.Fetch] = 12 // without ApiVersions, as @platformatic/kafka sends it
 		t.expect("a Fetch that goes on from the former topic", reader.fetch(logs[0].at(4)).err, kerr.OffsetOutOfRange)
+		delete(reader.pinned, kmsg.Fetch)
 		reader.expectLog(logs[0], 4)
 	}
 	c.expectCommit(t.group, logs[0].at(2), 2)
