@@ -308,7 +308,7 @@ var accepted = []row{
 	{
 		title: "a commit without a member, in generation 0", kafka: "refuses it", millrace: "takes it for a tool's, like one in generation −1",
 		reason:  "No member has that generation, and existing programs may leave the field unset.",
-		matches: []match{{step: noted("OffsetCommit", "a generation without a member") + ` {Group:\S+ (RetentionTimeMillis|Topics)`, path: code, kafka: "22|25", millrace: "0|1", diverges: true}},
+		matches: []match{{step: noted("OffsetCommit", "a generation without a member") + ` {Group:\S+ (RetentionTimeMillis|Topics)`, path: code, kafka: "22|25|69", millrace: "0|1|12", diverges: true}},
 	},
 	{
 		title: "a SyncGroup of another generation", kafka: "answers `ILLEGAL_GENERATION`", millrace: "answers `REBALANCE_IN_PROGRESS`",

@@ -93,7 +93,16 @@ func (d Difference) commits() (list []commit) {
 
 func hasOnlyMinusOne(d Difference) bool {
 	list := d.commits()
-	return len(list) > 0 && !slices.ContainsFunc(list, commit.givesPosition)
+	return len(list) > 0 && !leavesPosition(list)
+}
+
+// leavesPosition goes by each partition's last commit. Even nonHolder's -1 deletes an offset, if that member is alone.
+func leavesPosition(list []commit) bool {
+	last := map[string]commit{}
+	for _, c := range list {
+		last[c.path] = c
+	}
+	return slices.ContainsFunc(slices.Collect(maps.Values(last)), commit.givesPosition)
 }
 
 func (c commit) givesPosition() bool { return c.offset >= 0 || c.offset == earliest }
@@ -121,7 +130,7 @@ func isUnchangedByNonHolder(d Difference) bool {
 // hasNoOffsets holds for a stopped group in which Millrace has had nothing to store.
 func hasNoOffsets(d Difference) bool {
 	isRunning := d.neighbour("GroupState") == `"Stable"` || d.neighbour("State") == `"Stable"`
-	return !isRunning && !slices.ContainsFunc(d.commits(), commit.givesPosition)
+	return !isRunning && !leavesPosition(d.commits())
 }
 
 // isLogStart holds if Millrace's value is where the partition begins.

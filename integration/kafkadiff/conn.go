@@ -44,6 +44,9 @@ func logIn(addr, clientID string) (*conn, error) {
 	if _, err = c.ask(&kmsg.SASLHandshakeRequest{Version: 1, Mechanism: "PLAIN"}); err == nil {
 		_, err = c.ask(&kmsg.SASLAuthenticateRequest{Version: 2, SASLAuthBytes: []byte(guestToken)})
 	}
+	if err == nil { // or the port takes it for @platformatic/kafka
+		_, err = c.ask(&kmsg.ApiVersionsRequest{Version: 3, ClientSoftwareName: "kafkadiff", ClientSoftwareVersion: "1"})
+	}
 	if err != nil {
 		c.close()
 		return nil, fmt.Errorf("log in: %s", err) // not errClosed, because it is no step's answer
