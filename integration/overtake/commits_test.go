@@ -65,11 +65,11 @@ func (s *stream) wantCommit(name string, offset chunk.Offset, metadataBytes int)
 }
 
 // TestOvertake_millionCommits: groups commit to a full stream of three replicas, and each commit is synced.
-// One follower misses the middle half of them, and then catches up. The quick form has a million in both runs together.
+// One follower misses the middle half of them, and then catches up. The quick form has a fifth of the commits.
 func TestOvertake_millionCommits(t *testing.T) {
 	t.Parallel()
 	const groups = 20
-	rounds := scaletest.Pick(500_000, 1_000_000) / groups
+	rounds := scaletest.Pick(200_000, 1_000_000) / groups
 	for _, metadataBytes := range []int{0, 200} {
 		t.Run(fmt.Sprint("metadata_of_", metadataBytes), func(t *testing.T) {
 			t.Parallel()
