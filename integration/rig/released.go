@@ -4,6 +4,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"testing"
 
 	"github.com/millrace/millrace/integration/harness"
 )
@@ -16,12 +17,16 @@ func (s Site) RunRelease(r *harness.Release, line string, args ...string) {
 	}
 }
 
-// ExpectRefusal runs the command of a release, which must fail with a sentence.
+// ExpectRefusal runs the command of a release, which must fail with a sentence. That is a subtest, so that the rest of
+// the test runs without that release too.
 func (s Site) ExpectRefusal(r *harness.Release, sentence, line string, args ...string) {
 	s.T.Helper()
-	if out, err := s.tryRelease(r, line, args); err == nil || !strings.Contains(out, sentence) {
-		s.T.Fatalf("%s %q of release %s: %v, want a failure with %q: %s", line, args, r.Name, err, sentence, out)
-	}
+	s.T.Run(r.Name, func(t *testing.T) {
+		s.T = t
+		if out, err := s.tryRelease(r, line, args); err == nil || !strings.Contains(out, sentence) {
+			t.Errorf("%s %q of release %s: %v, want a failure with %q: %s", line, args, r.Name, err, sentence, out)
+		}
+	})
 }
 
 func (s Site) tryRelease(r *harness.Release, line string, args []string) (string, error) {
