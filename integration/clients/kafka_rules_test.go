@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/integration/harness"
 	"github.com/millrace/millrace/integration/kafkaforms"
 	"github.com/millrace/millrace/integration/rig"
@@ -208,7 +209,9 @@ func ruleSpreadsSmallTopics(g *ruleGroup, kind scriptedKind) {
 	g.settle(a, b)
 
 	c := g.joinOnStreamPort(last)
-	g.await("the stream member joins", func() bool { return len(g.entries(g.anyNode())[last+"/0"]) == 3 })
+	g.await("the stream member joins", func() bool {
+		return slices.ContainsFunc(g.entries(g.anyNode())[last+"/0"], func(m admin.GroupMember) bool { return m.Protocol != "kafka" })
+	})
 	a.subscribe(g.topics[:3]...)
 	b.subscribe(g.topics[:3]...)
 	g.await("the stream member gets its topic", func() bool { return len(c.holds()) == 1 })
@@ -311,15 +314,20 @@ func ruleRebalance(g *ruleGroup, kind scriptedKind) {
 	g.wantUndisturbed(time.Now(), b, c)
 }
 
-// A member that drops a topic leaves it to the others, and keeps its share of the rest.
+// A member that drops a topic leaves it to the others, and keeps its share of the rest. A sticky assignor evens that out.
 func ruleDroppedTopic(g *ruleGroup, kind scriptedKind) {
 	kept, dropped := g.addTopic(2), g.addTopic(2)
 	a, b := g.pair(kind)
 	a.subscribe(kept)
-	g.await("the other member gets the topic", func() bool { return len(a.holds()) == 1 && len(b.holds()) == 3 })
+	share := 1
+	if kind.assignor == "cooperative-sticky" {
+		share = 2
+	}
+	g.await("the other member gets the topic", func() bool {
+		return len(a.holds()) == share && slices.Contains(b.holds(), dropped+"/0") && slices.Contains(b.holds(), dropped+"/1")
+	})
 	g.awaitHolders(2, a, b)
-	entries := g.entries(a.node())
-	g.want(len(entries[dropped+"/0"]) == 1 && len(entries[kept+"/0"]) == 2, "the catalog has %+v", entries)
+	g.wantEntries(a.node(), 1)
 }
 
 // A join waits for a member that is about to give partitions up, but only for 5 s.
@@ -615,7 +623,7 @@ func ruleLeaderlessPartition(g *ruleGroup, kind scriptedKind) {
 	}
 	for _, n := range g.Others(doomed) {
 		g.await(n.Name+" knows of the outage", func() bool {
-			return strings.Contains(n.Run(g.t, "status", "-o", "json").Out, "stream_no_majority")
+			return slices.Contains(rig.GetJSON[admin.Status](g.t, n, "/api/v1/status").Health.Unreached, doomed.Name)
 		})
 	}
 	readsSound(a, 2)
