@@ -19,6 +19,7 @@ type appender struct {
 	// Log.mu guards these.
 	waiting []batch
 	spares  [][]byte // empty buffers of earlier batches
+	sizer   pageSizer
 	err     error
 }
 
@@ -37,7 +38,7 @@ type batch struct {
 func (a *appender) add(r *Record) (at int64, err error) {
 	l := a.log
 	f := &l.files[l.current]
-	if err := f.grow(f.end+int64(batchHeadLength+r.length()), l.step()); err != nil {
+	if err := a.grow(f, f.end+int64(batchHeadLength+r.length())); err != nil {
 		return 0, err
 	}
 	last := len(a.waiting) - 1
@@ -52,6 +53,12 @@ func (a *appender) add(r *Record) (at int64, err error) {
 	f.end += int64(r.length())
 	l.countBytes()
 	return at, nil
+}
+
+// grow makes a file reach a position. The caller holds mu.
+func (a *appender) grow(f *file, to int64) error {
+	step := a.log.step()
+	return f.grow(to, step, a.sizer.growthBytes(step))
 }
 
 // takeSpare returns an empty buffer, or nil. The caller holds mu.
@@ -72,8 +79,10 @@ func (a *appender) Datasync() error {
 		b := a.waiting[0]
 		a.waiting = append(a.waiting[:0], a.waiting[1:]...)
 		f := l.files[b.file]
+		from, bytes := a.sizer.wrote(&b)
 		l.mu.Unlock()
 		err := a.write(&b, &f)
+		f.Evict(from, bytes) // later batches replace whole pages, so they read none of these again
 		l.mu.Lock()
 		if err != nil {
 			a.err = fmt.Errorf("the write-ahead log: %w", err)

@@ -25,17 +25,20 @@ func (f *file) empty() bool { return f.end <= fileHeadLength }
 // zeros is the most by which a file grows at once.
 var zeros [256 << 10]byte
 
-// grow writes zeros beyond a position, if the file ends before it. Most syncs then overwrite
+// grow writes zeros up to the next step after a position, if the file ends before it. Most syncs then overwrite
 // blocks that exist, which changes no metadata and needs no free space.
 //
 // It writes whole pages, so that the kernel reads none. The first one includes the head.
-func (f *file) grow(to, step int64) error {
-	for f.size < to {
+func (f *file) grow(to, step, writeBytes int64) error {
+	if f.size >= to {
+		return nil
+	}
+	for end := to + (step-to%step)%step; f.size < end; {
 		var head []byte
 		if f.size == fileHeadLength {
 			head = appendFileHead(nil, f.salt)
 		}
-		added := step - f.size%step
+		added := writeBytes - f.size%writeBytes
 		if _, err := f.WriteVAt([][]byte{head, zeros[:added]}, f.size-int64(len(head))); err != nil {
 			return err
 		}

@@ -149,7 +149,7 @@ func (l *Log) Append(r *Record, done func(error)) bool {
 func (l *Log) take(r *Record) bool {
 	l.busy.offered += int64(r.length())
 	if f := &l.files[l.current]; !f.empty() && f.end+int64(batchHeadLength+r.length()) > l.fileBytes {
-		if other := &l.files[1-l.current]; !other.empty() || l.shrinking || other.grow(fileHeadLength+int64(batchHeadLength+r.length()), l.step()) != nil {
+		if other := &l.files[1-l.current]; !other.empty() || l.shrinking || l.out.grow(other, fileHeadLength+int64(batchHeadLength+r.length())) != nil {
 			return false
 		}
 		l.current = 1 - l.current
