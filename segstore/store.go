@@ -49,8 +49,9 @@ type Options struct {
 	ReturnAfter time.Duration
 }
 
-// syncsMax bounds the syncs that a store's own Syncer runs at once.
-const syncsMax = 4
+// syncsMax bounds the syncs that a store's own Syncer runs at once. Syncs that overlap share the commits of the file
+// system's journal, which matters when one request has large batches for many streams.
+const syncsMax = 16
 
 // Store is a node's data directory. Its methods may be called concurrently.
 type Store struct {
