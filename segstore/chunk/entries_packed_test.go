@@ -95,7 +95,10 @@ func TestPacked_whatSharesAChunk(t *testing.T) {
 		var b Builder
 		fits := true
 		for _, raw := range row.entries {
-			e, _ := (&Entries{mayBePacked: true}).parse(raw)
+			e, err := ParsePacked(raw)
+			if err != nil {
+				e, _ = ParseEntry(raw)
+			}
 			c.Records += e.Records
 			switch {
 			case e.Packed && b.FitsPacked(&e):
