@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
@@ -481,6 +482,9 @@ func (s *segment) lastAt(sum *manifest.Summary, lsn chunk.LSN) (at int64, h chun
 	return 0, h, io.EOF
 }
 
+// headWalkers keeps the buffers of searches, which would otherwise allocate 64 KiB each.
+var headWalkers = sync.Pool{New: func() any { return new(segfile.Walker) }}
+
 // segmentWalk is a walker over a segment's file, which stays open meanwhile.
 type segmentWalk struct {
 	*segfile.Walker
@@ -488,7 +492,10 @@ type segmentWalk struct {
 	file    *handle
 }
 
-func (w *segmentWalk) release() { w.handles.release(w.file) }
+func (w *segmentWalk) release() {
+	w.handles.release(w.file)
+	headWalkers.Put(w.Walker)
+}
 
 // walk opens the segment and its index.
 func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
@@ -497,7 +504,8 @@ func (s *segment) walk() (*segmentWalk, segfile.Index, error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	w := &segmentWalk{Walker: segfile.NewWalker(h, s.folder.inc, 0, s.end.Load(), false), handles: hs, file: h}
+	w := &segmentWalk{Walker: headWalkers.Get().(*segfile.Walker), handles: hs, file: h}
+	w.Reset(h, s.folder.inc, 0, s.end.Load(), false)
 	x, err := s.index(w.Walker)
 	if err != nil {
 		w.release()

@@ -25,7 +25,9 @@ import (
 
 const (
 	// timeSpanBytes of a segment share an entry of its time index, so a search reads about that much.
-	timeSpanBytes = 1 << 20
+	timeSpanBytes = 32 << 10
+	// timeStepBytes is how much of a segment one step adds to its time index.
+	timeStepBytes = 1 << 20
 	// indexTimesEvery is the pause between two looks for segments without a time index.
 	indexTimesEvery = 10 * time.Second
 	// IndexTimes works for 1/indexTimesShare of the time of all processors.
@@ -38,7 +40,7 @@ type timeIndex struct {
 	// highest is that of the whole segment. It is nil until the segment is sealed and all spans are known.
 	highest atomic.Pointer[chunk.Timestamp]
 
-	mu    wait.Mutex         // guards the fields below, and is held while one span is read
+	mu    wait.Mutex         // guards the fields below, and is held during a step
 	spans []segfile.TimeSpan // of the chunks before readTo; nil while the file has them
 	// readTo and lastSpanAt are positions in the segment. The last span grows until it has timeSpanBytes.
 	readTo, lastSpanAt int64
@@ -53,7 +55,7 @@ type indexStep struct {
 	covered  chunk.Offset
 }
 
-// stepTimes looks for a span in what is known of a segment. If there is none, it reads one more, so that the caller
+// stepTimes looks for a span in what is known of a segment. If there is none, it reads some more, so that the caller
 // can give up or pause between two steps. After an error, the offsets from step.covered on are unknown.
 func (s *segment) stepTimes(j *journal.Journal, from chunk.Offset, t chunk.Timestamp) (step indexStep, err error) {
 	x := &s.times
@@ -130,10 +132,10 @@ func (x *timeIndex) finish(spans []segfile.TimeSpan) {
 	x.highest.Store(&highest)
 }
 
-// spanWalkers keeps the Walkers' buffers. Without it, each span would allocate 256 KiB.
+// spanWalkers keeps the Walkers' buffers. Without it, each step would allocate 256 KiB.
 var spanWalkers = sync.Pool{New: func() any { return new(segfile.Walker) }}
 
-// extendTimes reads the chunks up to the end of a span, or up to a position. next is the offset at which they begin.
+// extendTimes reads the chunks of one step, at most up to a position. next is the offset at which they begin.
 func (s *segment) extendTimes(next chunk.Offset, end int64) error {
 	x := &s.times
 	if x.readTo == end {
@@ -151,7 +153,7 @@ func (s *segment) extendTimes(next chunk.Offset, end int64) error {
 	w := spanWalkers.Get().(*segfile.Walker)
 	defer spanWalkers.Put(w)
 	w.Reset(file, s.folder.inc, x.readTo, end, true)
-	for stop := x.readTo + timeSpanBytes; x.readTo < stop; x.readTo = w.Position {
+	for stop := x.readTo + timeStepBytes; x.readTo < stop; x.readTo = w.Position {
 		h, head, data, at, err := w.Next()
 		switch {
 		case errors.Is(err, io.EOF):

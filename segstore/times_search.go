@@ -184,6 +184,7 @@ func (s *timeSearch) scan(ctx context.Context, span TimeSpan, visit func(*chunk.
 		r.Done = ctx.Done()
 		r.VerifyAll()
 		r.KeepPacked()
+		r.ahead = timeSpanBytes
 		for s.match == nil && s.From < end {
 			if err := cmp.Or(ctx.Err(), s.scanChunk(r, visit)); err != nil {
 				return err

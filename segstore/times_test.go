@@ -154,7 +154,7 @@ func TestFindTime_seeds(t *testing.T) {
 func threeSpans(t testing.TB) *timedLog {
 	k := newTimedLog(t)
 	for _, at := range []chunk.Timestamp{10, 30, 20} {
-		k.write(timeSpanBytes, at)
+		k.write(timeStepBytes, at)
 	}
 	k.roll(true)
 	k.write(10, 40)
@@ -217,7 +217,7 @@ func TestFindTime_reportsDamage(t *testing.T) {
 	t.Parallel()
 	k := threeSpans(t)
 	k.edit(segmentOf(1), func(b []byte) []byte {
-		b[3*timeSpanBytes/2] ^= 1
+		b[3*timeStepBytes/2] ^= 1
 		return b
 	})
 	k.restart()
@@ -262,12 +262,12 @@ func TestIndexTimes_leavesASearchOneSpanToRead(t *testing.T) {
 		k.restart()
 		counter.bytes.Store(0)
 		k.wantFound(0, 190)
-		if read := counter.bytes.Load(); read > 2*timeSpanBytes {
+		if read := counter.bytes.Load(); read > 2*timeStepBytes {
 			t.Errorf("a search has read %d bytes", read)
 		}
 		counter.bytes.Store(0)
 		k.wantHighest(5, k.log.Next())
-		if read := counter.bytes.Load(); read > 2*timeSpanBytes {
+		if read := counter.bytes.Load(); read > 2*timeStepBytes {
 			t.Errorf("a search for the highest time has read %d bytes", read)
 		}
 	})
@@ -292,7 +292,7 @@ func TestFindTime_goesOnWhereItWasStopped(t *testing.T) {
 	k, counter := longLog(t)
 	for attempt := 1; ; attempt++ {
 		counter.bytes.Store(0)
-		record, _, err := k.find(readLimit{Context: t.Context(), counter: counter, bytes: 2 * timeSpanBytes}, 0, 178)
+		record, _, err := k.find(readLimit{Context: t.Context(), counter: counter, bytes: 2 * timeStepBytes}, 0, 178)
 		switch {
 		case err == nil && attempt > 1 && record.Offset == 178:
 			return
@@ -338,8 +338,8 @@ func (s *savedChunks) HighestTime(_ context.Context, from, below chunk.Offset) (
 func TestFindTime_highestIgnoresRecordsOutsideItsRange(t *testing.T) {
 	t.Parallel()
 	k := newTimedLog(t)
-	k.write(timeSpanBytes/4, 90, 20)
-	k.write(timeSpanBytes/4, 10, 30)
+	k.write(timeStepBytes/4, 90, 20)
+	k.write(timeStepBytes/4, 10, 30)
 	k.write(10, 30, 25)
 	k.write(10, 80)
 	for from := range k.log.Next() {
