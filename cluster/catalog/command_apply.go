@@ -92,10 +92,12 @@ func (e *edit) putStream(s *Stream) {
 	if before != nil {
 		e.shift(before, -1)
 		e.countSwitched(before, -1)
+		e.countLeader(before, -1)
 		s.WasCleaned = s.WasCleaned || before.Cleaned() && !s.Cleaned()
 	}
 	e.shift(s, +1)
 	e.countSwitched(s, +1)
+	e.countLeader(s, +1)
 	e.streams = e.streams.put(s.Incarnation, s)
 	if before == nil {
 		e.names = e.names.put(key(s.VHost, s.Name), s.Incarnation)
@@ -108,6 +110,7 @@ func (e *edit) putStream(s *Stream) {
 func (e *edit) unlistStream(s *Stream) {
 	e.shift(s, -1)
 	e.countSwitched(s, -1)
+	e.countLeader(s, -1)
 	e.streams = e.streams.remove(s.Incarnation)
 	e.names = e.names.remove(key(s.VHost, s.Name))
 	e.host(s.VHost, -1)

@@ -105,6 +105,17 @@ func (s *State) GroupsOf(vhost, stream string) iter.Seq[*Group] {
 	return values(within(s.groups, vhost, stream))
 }
 
+// GroupsNamed yields the groups of one name, by stream.
+func (s *State) GroupsNamed(vhost, name string) iter.Seq[*Group] {
+	return func(yield func(*Group) bool) {
+		for _, stream := range within(s.groupStreams, vhost, name) {
+			if g, ok := s.Group(vhost, stream, name); ok && !yield(g) {
+				return
+			}
+		}
+	}
+}
+
 // Member returns a member of the group.
 func (g *Group) Member(id MemberID) (Member, bool) {
 	if at := g.member(id); at >= 0 {
@@ -395,24 +406,35 @@ func (e *edit) putGroup(g *Group) {
 
 // storeGroup evaluates and stores a group, or drops it with its last member.
 func (e *edit) storeGroup(g *Group) {
-	id := key(g.VHost, g.Stream, g.Name)
-	before, _ := e.groups.get(id)
+	before, _ := e.Group(g.VHost, g.Stream, g.Name)
 	g.evaluate()
 	change := Change{Kind: GroupChanged, GroupBefore: before}
 	if len(g.Members) == 0 {
-		e.groups = e.groups.remove(id)
+		e.unlistGroup(g)
 	} else {
-		e.groups = e.groups.put(id, g)
+		e.listGroup(g)
 		change.Group = g
 	}
 	e.changes = append(e.changes, change)
+}
+
+func (e *edit) listGroup(g *Group) {
+	count := e.groups.len()
+	if e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g); e.groups.len() > count {
+		e.groupStreams = e.groupStreams.put(key(g.VHost, g.Name, g.Stream), g.Stream)
+	}
+}
+
+func (e *edit) unlistGroup(g *Group) {
+	e.groups = e.groups.remove(key(g.VHost, g.Stream, g.Name))
+	e.groupStreams = e.groupStreams.remove(key(g.VHost, g.Name, g.Stream))
 }
 
 // dropGroups ends the groups of a stream that is gone.
 func (e *edit) dropGroups(s *Stream) {
 	before := e.State
 	for g := range before.GroupsOf(s.VHost, s.Name) {
-		e.groups = e.groups.remove(key(g.VHost, g.Stream, g.Name))
+		e.unlistGroup(g)
 		e.changes = append(e.changes, Change{Kind: GroupChanged, GroupBefore: g})
 	}
 }

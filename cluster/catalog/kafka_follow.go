@@ -61,7 +61,7 @@ func (e *edit) followStreamConsumers() {
 
 // mayChangeTopics is false for the frequent commands, such as elections.
 func (e *edit) mayChangeTopics(before *State) bool {
-	if !e.sameTopics(before) {
+	if !e.SameTopics(before) {
 		return true
 	}
 	return slices.ContainsFunc(e.changes, func(c Change) bool { return c.Kind == StreamChanged && !keepsPositions(c.Before, c.Stream) })

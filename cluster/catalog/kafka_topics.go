@@ -81,10 +81,11 @@ func (s *State) numberedOwner(vhost, stream string) (owner string, ok bool) {
 // SameTopicsAndPermissions reports whether two states surely have the same topics with the same streams, and give users the
 // same permissions. It takes no time, so that callers can keep what they have derived from those.
 func (s *State) SameTopicsAndPermissions(other *State) bool {
-	return s.sameTopics(other) && s.permissions.root == other.permissions.root
+	return s.SameTopics(other) && s.permissions.root == other.permissions.root
 }
 
-func (s *State) sameTopics(other *State) bool {
+// SameTopics is SameTopicsAndPermissions without the permissions.
+func (s *State) SameTopics(other *State) bool {
 	return s.names.root == other.names.root && s.exchanges.root == other.exchanges.root
 }
 

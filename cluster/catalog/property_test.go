@@ -3,6 +3,7 @@ package catalog
 import (
 	"bytes"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -334,11 +335,41 @@ func checkState(t *testing.T, s *State) {
 		checkGroup(t, s, g)
 	}
 	checkKafkaGroups(t, s)
+	checkIndexes(t, s)
 	for i := range 5 {
 		id := protocol.NodeID(fmt.Sprintf("n%d", i))
 		if s.Load(id) != loads[id] {
 			t.Fatalf("load of %s is %+v, counted %+v", id, s.Load(id), loads[id])
 		}
+	}
+}
+
+// checkIndexes compares what the state keeps up to date with a walk of all streams and groups.
+func checkIndexes(t *testing.T, s *State) {
+	t.Helper()
+	digests, unserved := map[protocol.NodeID]protocol.Leaderships{}, map[*Stream]bool{}
+	for _, stream := range s.streams.all() {
+		if stream.Led() {
+			digests[stream.Leader.Node] = digests[stream.Leader.Node].With(stream.Incarnation, stream.Epoch, 1)
+		}
+		if !stream.Led() || stream.Restoring() {
+			unserved[stream] = true
+		}
+	}
+	if kept := maps.Collect(s.Leaderships()); !maps.Equal(kept, digests) {
+		t.Fatalf("the leaders' digests are %v, computed %v", kept, digests)
+	}
+	kept := slices.Collect(s.Unserved())
+	if len(kept) != len(unserved) || slices.ContainsFunc(kept, func(stream *Stream) bool { return !unserved[stream] }) {
+		t.Fatalf("unserved streams are %v, found %v", kept, unserved)
+	}
+	for _, g := range s.groups.all() {
+		if !slices.Contains(slices.Collect(s.GroupsNamed(g.VHost, g.Name)), g) {
+			t.Fatalf("group %+v is not found by its name", g)
+		}
+	}
+	if s.groupStreams.len() != s.groups.len() {
+		t.Fatalf("%d groups are listed by name, and there are %d", s.groupStreams.len(), s.groups.len())
 	}
 }
 

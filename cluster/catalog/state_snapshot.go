@@ -170,7 +170,7 @@ func (shot *snapshot) state() (*State, error) {
 		e.copied = e.copied.put(i.key(), i)
 	}
 	for _, g := range shot.Groups {
-		e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
+		e.listGroup(g)
 	}
 	e.topGeneration = shot.LedGeneration
 	for _, g := range shot.KafkaGroups {

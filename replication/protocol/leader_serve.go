@@ -97,6 +97,9 @@ func (l *Leader) answerable(q query) bool {
 	return q.round <= l.checked && (q.epochOnly || committed)
 }
 
+// AnswersAlone reports whether a query for a committed chunk needs no other replica, because the leader is its own majority.
+func (l *Leader) AnswersAlone() bool { return l.ready && l.count.Quorum == 1 && l.countsItself() }
+
 // confirmed reports whether a majority of the voters has confirmed the round.
 func (l *Leader) confirmed() bool {
 	n := 0
