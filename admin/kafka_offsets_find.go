@@ -4,9 +4,11 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 )
@@ -61,18 +63,19 @@ func positionsRoute(local *LocalReplicas) Route {
 			byName[string(name)] = i
 			byStartName[tracking.StartName(string(name))] = i
 		}
+		names := slices.AppendSeq(slices.Collect(maps.Keys(byName)), maps.Keys(byStartName))
 		list := []foundPosition{}
 		for i := 0; i < len(q.Streams) && len(list) <= positionsMax; i++ {
 			replica, ok := local.Running.Replica(q.Streams[i])
 			if !ok {
 				return nil, ErrNotLed
 			}
-			tracked, err := trackingSnapshot(r, replica)
+			offsets, err := offsetsOf(r, replica, names)
 			if err != nil {
 				return nil, err
 			}
 			found := map[int]foundPosition{}
-			for _, o := range slices.Concat(tracked.Offsets, tracked.Starts) {
+			for _, o := range offsets {
 				if name, ok := byName[o.Name]; ok {
 					found[name] = foundPosition{Stream: i, Name: name, Offset: new(o.Offset), Start: found[name].Start}
 				} else if name, ok := byStartName[o.Name]; ok {
@@ -83,6 +86,12 @@ func positionsRoute(local *LocalReplicas) Route {
 		}
 		return list, nil
 	})
+}
+
+func offsetsOf(r *Request, replica *replication.Replica, names []string) ([]tracking.StoredOffset, error) {
+	ctx, cancel := context.WithTimeoutCause(r.Context(), trackingTimeout, os.ErrDeadlineExceeded)
+	defer cancel()
+	return await(ctx, func(answer func([]tracking.StoredOffset, error)) { replica.BeginOffsetsOf(names, answer) })
 }
 
 // Positions returns the offset and the remembered start that each of the names has in each of the streams, if it has

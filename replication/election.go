@@ -218,9 +218,7 @@ func (n *Node) Retire(ctx context.Context, stream chunk.Incarnation) error {
 }
 
 func (n *Node) forget(stream chunk.Incarnation) {
-	n.mu.Lock()
-	delete(n.replicas, stream)
-	n.mu.Unlock()
+	n.unlist(stream)
 	n.failures.forget(stream)
 }
 
@@ -228,9 +226,7 @@ func (n *Node) forget(stream chunk.Incarnation) {
 func (n *Node) Drop(ctx context.Context, stream chunk.Incarnation) error {
 	return AwaitDone(ctx, func(done func(error)) {
 		n.post(stream, event{kind: eventClose, done: func(err error) {
-			n.mu.Lock()
-			delete(n.replicas, stream)
-			n.mu.Unlock()
+			n.unlist(stream)
 			done(err)
 		}})
 	})

@@ -1,11 +1,11 @@
 package replication
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"encoding/binary"
 	"errors"
+	"maps"
 	"runtime"
 	"slices"
 	"sync"
@@ -111,6 +111,7 @@ type Node struct {
 	started time.Time
 
 	timers     timerSet
+	offsets    offsetIndex
 	compaction *compaction
 	cleaner    *compaction
 	time       *timeKeeper
@@ -123,6 +124,7 @@ type Node struct {
 
 	mu       sync.RWMutex // guards the fields below
 	replicas map[chunk.Incarnation]*Replica
+	sorted   []*Replica // all of them by incarnation, or nil after a change; never changed in place
 	linked   map[protocol.NodeID]bool
 	closed   bool
 	stop     func() bool // stops the retention timer
@@ -205,6 +207,7 @@ func (n *Node) Open(s Stream, isNew bool) (*Replica, error) {
 	n.time.Found(r.core.run.log.LastTimestamp())
 	n.mu.Lock()
 	n.replicas[s.Incarnation] = r
+	n.sorted = nil
 	closed := n.closed
 	n.mu.Unlock()
 	r.inbox.open()
@@ -231,16 +234,24 @@ func (n *Node) hasReplicas() bool {
 
 // EachReplica calls f for each replica of the node, in the order of incarnations.
 func (n *Node) EachReplica(f func(*Replica)) {
-	n.mu.RLock()
-	list := make([]*Replica, 0, len(n.replicas))
-	for _, r := range n.replicas {
-		list = append(list, r)
+	n.mu.Lock()
+	if n.sorted == nil {
+		for _, stream := range slices.Sorted(maps.Keys(n.replicas)) {
+			n.sorted = append(n.sorted, n.replicas[stream])
+		}
 	}
-	n.mu.RUnlock()
-	slices.SortFunc(list, func(a, b *Replica) int { return cmp.Compare(a.Incarnation(), b.Incarnation()) })
+	list := n.sorted
+	n.mu.Unlock()
 	for _, r := range list {
 		f(r)
 	}
+}
+
+func (n *Node) unlist(stream chunk.Incarnation) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	delete(n.replicas, stream)
+	n.sorted = nil
 }
 
 // Close flushes and closes all replicas and ends the workers. As far as the context allows,
@@ -358,13 +369,10 @@ func randomRun() protocol.RunID {
 
 // streamsWhere returns the streams whose replica on this node meets a condition, in order.
 func (n *Node) streamsWhere(meets func(*Replica) bool) (streams []chunk.Incarnation) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	for stream, r := range n.replicas {
+	n.EachReplica(func(r *Replica) {
 		if meets(r) {
-			streams = append(streams, stream)
+			streams = append(streams, r.Incarnation())
 		}
-	}
-	slices.Sort(streams)
+	})
 	return streams
 }

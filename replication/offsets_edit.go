@@ -54,12 +54,49 @@ func (r *Replica) BeginTracked(answer func(*Tracked, error)) {
 	})
 }
 
-func (e *editor) tracked() (*Tracked, error) {
-	if !e.accepts() {
-		return nil, ErrNotLeader
+// BeginOffsetsOf answers with the stored offsets of some names, and perhaps of others. It costs no more than the shorter
+// of the two lists. Unlike a client's query, it is no use of the names. Errors: those of BeginTracked.
+func (r *Replica) BeginOffsetsOf(names []string, answer func([]tracking.StoredOffset, error)) {
+	r.callAfterStores(nil, func(err error) {
+		if err == nil {
+			err = r.editor.checkReadable()
+		}
+		if err != nil {
+			answer(nil, err)
+			return
+		}
+		answer(r.editor.offsetsOf(names), nil)
+	})
+}
+
+func (e *editor) offsetsOf(names []string) (found []tracking.StoredOffset) {
+	e.pacing.takeStores()
+	state := e.core.run.log.Tracking()
+	if len(names) > state.Stats().Offsets {
+		found = e.pacing.pending.StoredOffsets(state)
+	} else {
+		for _, name := range names {
+			if o, has := e.pacing.pending.StoredOffset(state, []byte(name)); has {
+				found = append(found, o)
+			}
+		}
 	}
-	if !e.core.run.log.Tracking().Known() {
-		return nil, ErrTrackingUnknown
+	return slices.DeleteFunc(found, func(o tracking.StoredOffset) bool { return reservedForMirror(o.Name) })
+}
+
+func (e *editor) checkReadable() error {
+	switch {
+	case !e.accepts():
+		return ErrNotLeader
+	case !e.core.run.log.Tracking().Known():
+		return ErrTrackingUnknown
+	}
+	return nil
+}
+
+func (e *editor) tracked() (*Tracked, error) {
+	if err := e.checkReadable(); err != nil {
+		return nil, err
 	}
 	e.pacing.takeStores()
 	return e.list(), nil

@@ -113,6 +113,9 @@ type ElectionState struct {
 type epochs struct {
 	promise, leads, run atomic.Uint64
 	diverged            atomic.Bool
+	// alone says that the leader is its own majority. A step clears it at once, but only showCommit sets it,
+	// because its readers trust the commit that is shown.
+	alone atomic.Bool
 }
 
 // update publishes the protocol's epochs to other goroutines. It must run before a step's outputs are
@@ -124,10 +127,22 @@ func (s *epochs) update(p *protocol.Replica) {
 		leads = uint64(leader.Epoch())
 	}
 	storeIfChanged(&s.leads, leads)
+	if s.alone.Load() && !answersAlone(p) {
+		s.alone.Store(false)
+	}
 	if p.Diverged() { // no other run follows
 		s.diverged.Store(true)
 	}
 }
+
+func answersAlone(p *protocol.Replica) bool {
+	leader, leads := p.Leading()
+	return leads && leader.AnswersAlone()
+}
+
+// ConfirmsAlone reports whether the replica leads, knows all commits, and is its own majority. Sequence would then
+// confirm it without a round of checks (rule F3 in replication/PROTOCOL.md), so the caller need not wait for that turn.
+func (r *Replica) ConfirmsAlone() bool { return r.epochs.alone.Load() }
 
 // storeIfChanged avoids dirtying a cache line that other cores read. Most steps change
 // nothing.

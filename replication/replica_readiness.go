@@ -48,6 +48,9 @@ func (r *Replica) showCommit() {
 	if readiness != Incomplete && r.committed.set(r.core.run.protocol.Commit()) {
 		r.watchers.notify()
 	}
+	if !r.ConfirmsAlone() && readiness != Incomplete && answersAlone(r.core.run.protocol) {
+		r.epochs.alone.Store(true)
+	}
 }
 
 // showNewRun is showCommit for a run that has just begun. Its log may have lost what readers were shown.

@@ -233,6 +233,23 @@ func (r *Replica) Stats() Stats {
 	return st
 }
 
+// Version differs whenever a stream's ends or stored offsets may have changed.
+type Version struct {
+	Commit         chunk.LSN
+	First, GapsEnd chunk.Offset
+	Stores, Scans  uint64
+}
+
+// Version costs far less than Stats, so it suits a frequent look at all streams.
+func (r *Replica) Version() Version {
+	v := Version{GapsEnd: r.gaps.Load().End(), Stores: r.stores.stored(), Scans: r.counters.scans.Load()}
+	v.Commit, _ = r.committed.get()
+	if log := r.log.Load(); log != nil {
+		v.First = r.core.first(log)
+	}
+	return v
+}
+
 // Count returns the number of records from one offset up to another, including deleted ones. It may
 // read from the disk if the stream has offset gaps. Where the log can't tell, because retention has
 // deleted that part or a chunk can't be read, only Settings.Holes are left out.

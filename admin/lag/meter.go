@@ -32,15 +32,8 @@ type Meter struct {
 type meteredStream struct {
 	measurement
 	answer  chan *replication.Tracked // nil unless a request is pending; carries nil for a refusal
-	version version                   // at the last request; zero if the next sample must ask again
+	version replication.Version       // at the last request; zero if the next sample must ask again
 	due     uint64                    // the first round in which a sample may look at the stream again
-}
-
-// A version changes whenever a replica's answer may have changed.
-type version struct {
-	commit         chunk.LSN
-	first, gapsEnd chunk.Offset
-	stores, scans  uint64
 }
 
 // Measure runs a full round.
@@ -83,7 +76,7 @@ func (m *Meter) begin(streams []Stream) []*meteredStream {
 			m.streams[stream.ID] = s
 		}
 		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) || s.Copying != stream.Copying || s.Start != stream.Start {
-			s.version = version{}
+			s.version = replication.Version{}
 		}
 		s.Stream = stream
 		s.round = m.round
@@ -120,12 +113,12 @@ func (s *meteredStream) request(evenUnchanged bool) bool {
 	if s.answer != nil && len(s.answer) == 0 {
 		return false
 	}
-	stats := s.Replica.Stats()
-	current := version{commit: stats.Commit, first: stats.First, gapsEnd: stats.Gaps.End(), stores: stats.Stores, scans: stats.Scans}
+	current := s.Replica.Version()
 	if current == s.version && !s.Overdue && !evenUnchanged {
 		return false
 	}
 	s.version = current
+	stats := s.Replica.Stats()
 	s.extent = extentOf(&stats)
 	if stats.Tracking.Offsets+stats.PendingOffsets+len(s.Subscribed)+len(s.Expected) == 0 {
 		s.Result = Result{}
@@ -150,7 +143,7 @@ func (s *meteredStream) await(late <-chan struct{}) []lookup {
 			return s.update(s.positions(tracked), tracked.Time)
 		}
 		s.Result = Result{}
-		s.version = version{}
+		s.version = replication.Version{}
 	case <-late:
 		s.Overdue = true
 	}

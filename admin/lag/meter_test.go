@@ -31,6 +31,11 @@ type fakeLog struct {
 	readTakes        time.Duration
 }
 
+func (l *fakeLog) Version() replication.Version {
+	s := l.Stats()
+	return replication.Version{Commit: s.Commit, First: s.First, GapsEnd: s.Gaps.End(), Stores: s.Stores, Scans: s.Scans}
+}
+
 func (l *fakeLog) Stats() replication.Stats {
 	return replication.Stats{Commit: chunk.LSN(l.next), First: l.first, Next: l.next, Messages: uint64(l.next-l.first) - l.gapOffsets, PendingOffsets: len(l.offsets), Gaps: l.gaps}
 }

@@ -135,6 +135,9 @@ func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 		w.tables.checkChanged(n, s, g, log)
 	}
 	g.looked++
+	if g.looked%4 == 0 {
+		ck.checkIndex(n, s, r, log)
+	}
 	if g.looked%64 == 0 {
 		w.checker.checkFold(n, s, log)
 	}
@@ -402,6 +405,19 @@ func (ck *checker) rottedSince(id protocol.NodeID, s *stream, l *protocol.Leader
 	return slices.ContainsFunc(l.Peers(), func(peer protocol.Progress) bool {
 		return peer.Node() == id && ack.Epoch == l.Epoch() && ack.Session == peer.Session() && ack.LSN >= at
 	})
+}
+
+// checkIndex checks that a node's index has each name in the log of a leader (rule F14 in replication/PROTOCOL.md).
+func (ck *checker) checkIndex(n *node, s *stream, r *replication.Replica, log *segstore.Log) {
+	if r.ElectionState().Leads == 0 || !log.Tracking().Known() || log.Err() != nil {
+		return
+	}
+	for name := range log.Tracking().Offsets() {
+		if streams, _ := n.repl.StreamsWithOffset(name); !slices.Contains(streams, s.inc) {
+			ck.w.violate("I17", "%s leads %s, which has an offset for %q, but its index lacks that", n.id, s, name)
+			return
+		}
+	}
 }
 
 // checkFold checks that tracking in memory equals a replay of the log (I17, I18).
