@@ -63,6 +63,27 @@ func (c *Client) CatchUp() error {
 	return err
 }
 
+// CatchUpWithoutWrite is CatchUp for frequent callers that can do without it. It fails on a node that reaches the
+// metadata's leader, but no quorum.
+func (c *Client) CatchUpWithoutWrite() error {
+	if !c.InContact() {
+		return c.broker.router.Missing()
+	}
+	ctx, cancel := context.WithTimeout(c.broker.context, c.config.MetadataWait)
+	defer cancel()
+	return c.broker.directory.CatchUp(ctx)
+}
+
+// SearchOffsets finds the streams in which consumers have positions. The view must be from after a catch-up.
+func (c *Client) SearchOffsets(current *catalog.State) *route.OffsetSearch {
+	return c.broker.router.SearchOffsets(c.streams.inBackground().waiter, current)
+}
+
+// ConfirmedEndAtOnce returns a stream's end, if this node can vouch for that without waiting.
+func (c *Client) ConfirmedEndAtOnce(stream *catalog.Stream) (_ chunk.Offset, ok bool) {
+	return c.broker.router.ConfirmedEndAtOnce(stream)
+}
+
 // catchUps numbers the attempts of Client.CatchUp on a node.
 type catchUps struct {
 	turn      chan struct{} // holds a token during an attempt

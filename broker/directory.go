@@ -32,6 +32,8 @@ type Directory interface {
 	ChangeGroups(changes []catalog.GroupChange, answered func(change int, err error))
 	// Current waits until View shows everything that was decided before the call.
 	Current(ctx context.Context) error
+	// CatchUp is Current without a write. It asks a quorum of the metadata's voters in place of their leader.
+	CatchUp(ctx context.Context) error
 }
 
 // CreateStream is a client's request for a new stream.
@@ -72,9 +74,9 @@ var ErrPeerBusy = route.ErrPeerBusy
 // ReplicasOf returns the replicas of a node.
 func ReplicasOf(node *replication.Node) Replicas { return nodeReplicas{node} }
 
-type nodeReplicas struct{ node *replication.Node }
+type nodeReplicas struct{ *replication.Node }
 
 func (n nodeReplicas) Replica(stream chunk.Incarnation) (Replica, bool) {
-	replica, ok := n.node.Replica(stream)
+	replica, ok := n.Node.Replica(stream)
 	return replica, ok
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -134,6 +135,11 @@ func (n *fakeNode) ChangeGroups(changes []catalog.GroupChange, answered func(int
 		}
 	}
 }
+
+// StreamsWithOffset covers no stream, so a search asks each one.
+func (*fakeNode) StreamsWithOffset(string) ([]chunk.Incarnation, protocol.Leaderships) { return nil, 0 }
+
+func (n *fakeNode) CatchUp(ctx context.Context) error { return n.Current(ctx) }
 
 // Current is behind until a test lets it be.
 func (n *fakeNode) Current(context.Context) error {

@@ -47,7 +47,7 @@ func forwardTo(t *testing.T, leader *server, change func(*broker.Config)) *twoNo
 	return &twoNodes{entry, leader, link}
 }
 
-type noReplicas struct{}
+type noReplicas struct{ broker.Replicas }
 
 func (noReplicas) Replica(chunk.Incarnation) (broker.Replica, bool) { return nil, false }
 

@@ -26,7 +26,7 @@
 //
 // Invariants:
 //   - Every node serves every call, for every stream.
-//   - Each request checks the user's permissions anew.
+//   - Each request heeds the permissions that the catalog and the user's token have at that moment.
 //   - A record batch is checked completely, and converted unless it is packed, before any of it is passed on.
 //   - No batch of an idempotent producer is stored before its predecessor.
 //   - A commit is answered only when a majority has synced it or a later one, unless commits are paced.

@@ -55,6 +55,7 @@ const (
 	nonEmptyGroup                      = 68
 	groupIDNotFound                    = 69
 	fetchSessionIDNotFound             = 70
+	invalidFetchSessionEpoch           = 71
 	memberIDRequired                   = 79
 	groupMaxSizeReached                = 81
 	fencedInstanceID                   = 82

@@ -41,12 +41,8 @@ func (f *fetch) encode() (frame []byte, places []int) {
 	places = make([]int, 0, len(f.partitions))
 	e.int32(0)
 	if f.version >= 7 {
-		code := int16(0)
-		if f.incremental {
-			code = fetchSessionIDNotFound
-		}
-		e.int16(code)
-		e.int32(0)
+		e.int16(f.sessionCode)
+		e.int32(f.session)
 	}
 	size := 0
 	e.length(len(topics))

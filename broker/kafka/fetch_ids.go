@@ -14,10 +14,13 @@ import (
 const idTextBytes = 36
 
 // findIDs notes which topics a request names in that way. The search walks all streams, so it is made only if the
-// connection's last request did not have all these ids.
+// connection's last request, or its session, did not have all these ids.
 func (h *fetchHandler) findIDs(f *fetch) {
-	var names map[string]string
-	var unknown map[[16]byte]string // the texts, by id
+	names := map[string]string{}
+	if f.incremental {
+		maps.Copy(names, h.namesByID)
+	}
+	unknown := map[[16]byte]string{} // the texts, by id
 	seen := map[string]bool{}
 	for _, p := range f.partitions {
 		if len(p.topic) != idTextBytes || seen[p.topic] {
@@ -27,10 +30,6 @@ func (h *fetchHandler) findIDs(f *fetch) {
 		id, err := uuid.Parse(p.topic)
 		if err != nil || len(h.client.Directory().View().KafkaTopic(h.client.VHost(), p.topic).Streams) > 0 {
 			continue
-		}
-		if names == nil {
-			names = map[string]string{}
-			unknown = map[[16]byte]string{}
 		}
 		if name, known := h.namesByID[p.topic]; known {
 			names[p.topic] = name

@@ -9,6 +9,8 @@ const (
 	fetchWaitMax = idleTimeout / 2
 	// fetchedBytes is the memory for one partition of a Fetch, without its records.
 	fetchedBytes = 256
+	// forgottenBytes is the same for a partition that it drops from its session.
+	forgottenBytes = 48
 	// nameCopies counts a topic's name in the request, in the encoded answer and in the socket's buffer.
 	nameCopies = 3
 	// fetchedMax bounds the partitions of one Fetch, and with fetchRequestBytesMax its memory.
@@ -19,12 +21,17 @@ const (
 type fetch struct {
 	version            int16
 	correlation        int32
-	incremental        bool // it belongs to a fetch session, which the port never grants
 	byPlatformatic     bool // see fetch_void.go
 	waitMax            time.Duration
 	bytesMin, bytesMax int
 	partitions         []*fetched // in the request's order
 	bytes              int        // the request's memory
+
+	// See fetch_session.go.
+	session, sessionEpoch int32 // once the session is entered, that of the answer
+	incremental           bool  // it names only what has changed in its session
+	forgotten             []topicPartition
+	sessionCode           int16
 }
 
 // fetched is one partition of a fetch.
@@ -49,8 +56,8 @@ var errFetchedTwice = refuse(invalidRequest, "the request names this partition t
 
 // fetchBytesBound is the most memory that a Fetch takes whose body has that size.
 func fetchBytesBound(size int) int {
-	const partitionBytesMin = 16
-	return nameCopies*size + fetchedBytes*min(size/partitionBytesMin, fetchedMax)
+	const partitionBytesMin, forgottenBytesMin = 16, 4
+	return nameCopies*size + fetchedBytes*min(size/partitionBytesMin, fetchedMax) + forgottenBytes*min(size/forgottenBytesMin, fetchedMax)
 }
 
 // readFetch reads the body of a Fetch field by field. Java repeats a topic's name at each change of topic, and mixes
@@ -61,33 +68,43 @@ func fetchBytesBound(size int) int {
 //	topics: name │ partitions; see readFetched │
 //	from version 7: forgotten topics: name │ partitions i32 │ from version 11: rack
 func readFetch(in *input, h header) *fetch {
-	f := &fetch{version: h.version, correlation: h.correlation}
+	f := &fetch{version: h.version, correlation: h.correlation, sessionEpoch: finalEpoch}
 	in.skip(4)
 	f.waitMax = min(time.Duration(in.int32())*time.Millisecond, fetchWaitMax)
 	f.bytesMin = int(in.int32())
 	f.bytesMax = min(int(in.int32()), fetchBytesMax)
 	in.skip(1)
 	if f.version >= 7 {
-		session := in.int32()
-		epoch := in.int32()
-		f.incremental = session != 0 && epoch > 0
+		f.session = in.int32()
+		f.sessionEpoch = in.int32()
+		f.incremental = f.session != 0 && f.sessionEpoch != firstEpoch && f.sessionEpoch != finalEpoch
 	}
 	f.readTopics(in)
 	if f.version >= 7 {
-		for forgotten := in.length(); forgotten > 0 && in.err == nil; forgotten-- {
-			in.text()
-			in.skip(4 * in.length())
-			in.skipTags()
-		}
+		f.readForgotten(in)
 	}
 	if f.version >= 11 {
 		in.text()
 	}
 	in.skipTags()
-	if f.incremental {
-		f.partitions = nil
-	}
 	return f
+}
+
+func (f *fetch) readForgotten(in *input) {
+	for topics := in.length(); topics > 0 && in.err == nil; topics-- {
+		name := in.text()
+		count := in.length()
+		if count > fetchedMax-len(f.forgotten) {
+			in.fail("a Fetch forgets more than %d partitions", fetchedMax)
+		}
+		if count > 0 {
+			f.bytes += len(name) + forgottenBytes*count
+		}
+		for ; count > 0 && in.err == nil; count-- {
+			f.forgotten = append(f.forgotten, topicPartition{topic: name, partition: in.int32()})
+		}
+		in.skipTags()
+	}
 }
 
 func (f *fetch) readTopics(in *input) {

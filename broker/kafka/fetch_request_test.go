@@ -52,7 +52,11 @@ func TestReadFetch_takesMixedTopicsInEveryVersion(t *testing.T) {
 		if in.err != nil || in.left != 0 || f.bytesMin != 2 || f.bytesMax != 3 || !slices.Equal(readPartitions(f), askedPartitions(q)) {
 			t.Fatalf("version %d: %d partitions, %v", version, len(f.partitions), in.err)
 		}
-		if want := partitions * (nameCopies*249 + fetchedBytes); f.bytes != want {
+		forgotten := 0
+		if version >= 7 {
+			forgotten = len("gone") + 2*forgottenBytes
+		}
+		if want := partitions * (nameCopies*249 + fetchedBytes); f.bytes-forgotten != want {
 			t.Errorf("version %d: it counts as %d bytes, want %d", version, f.bytes, want)
 		}
 	}
@@ -67,5 +71,9 @@ func TestReadFetch_boundsItsPartitions(t *testing.T) {
 	q.Topics = append(q.Topics, kmsg.FetchRequestTopic{Topic: "more", Partitions: half.Partitions[:1]})
 	if _, in := fetchOf(q); !errors.Is(in.err, errRequest) {
 		t.Errorf("beyond the limit: %v", in.err)
+	}
+	q = &kmsg.FetchRequest{Version: 12, ForgottenTopics: []kmsg.FetchRequestForgottenTopic{{Topic: "orders", Partitions: make([]int32, fetchedMax+1)}}}
+	if _, in := fetchOf(q); !errors.Is(in.err, errRequest) {
+		t.Errorf("beyond the limit of forgotten partitions: %v", in.err)
 	}
 }

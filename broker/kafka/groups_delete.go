@@ -12,11 +12,8 @@ var errGroupInUse = refuse(nonEmptyGroup, "the group has members, or a consumer 
 // deleteGroups deletes the offsets that OffsetFetch shows to this user. Those in other streams stay.
 func (h *handlers) deleteGroups(q *kmsg.DeleteGroupsRequest, a *kmsg.DeleteGroupsResponse) {
 	refusal := h.checkDeleter(kmsg.DeleteGroups)
-	var running map[string]runningGroup
-	if refusal == nil {
-		view := h.client.Directory().View()
-		running = h.runningGroups(view, h.readableTopics(view))
-	}
+	view := h.client.Directory().View()
+	readable := h.readableTopics(view)
 	results := map[string]error{}
 	var names, stopped []string
 	for _, name := range q.Groups {
@@ -28,7 +25,7 @@ func (h *handlers) deleteGroups(q *kmsg.DeleteGroupsRequest, a *kmsg.DeleteGroup
 		if results[name] == nil {
 			results[name] = h.checkMayDelete(name)
 		}
-		if results[name] == nil && len(running[name].kafka) > 0 {
+		if running, _ := h.runningGroup(view, readable, name); results[name] == nil && len(running.kafka) > 0 {
 			results[name] = errGroupInUse
 		}
 		if results[name] == nil {

@@ -47,25 +47,38 @@ type runningGroup struct {
 	led        *catalog.Led // or nil
 }
 
-// runningGroups returns those that the user may see, by name. A member without any partition shows only to its own user.
-func (h *handlers) runningGroups(view *catalog.State, readable readableTopics) map[string]runningGroup {
-	vhost := h.client.VHost()
-	all := map[string]runningGroup{}
-	for g := range view.Groups() {
-		if g.VHost == vhost && checkGroupID(g.Name) == nil && h.client.May(catalog.Read, g.Stream) {
-			all[g.Name] = runningGroup{partitions: append(all[g.Name].partitions, g)}
+// runningGroup returns what the user may see of a group. A member without any partition shows only to its own user.
+func (h *handlers) runningGroup(view *catalog.State, readable readableTopics, name string) (running runningGroup, visible bool) {
+	if checkGroupID(name) != nil {
+		return running, false
+	}
+	for g := range view.GroupsNamed(h.client.VHost(), name) {
+		if h.client.May(catalog.Read, g.Stream) {
+			running.partitions = append(running.partitions, g)
 		}
 	}
-	for g := range view.KafkaGroups() {
-		if g.VHost != vhost {
-			continue
-		}
-		running := all[g.Name]
-		if g.IsLed() {
+	if g, exists := view.KafkaGroup(h.client.VHost(), name); exists {
+		running.kafka = h.visibleMembers(g, readable)
+		if g.IsLed() && len(running.kafka) > 0 {
 			running.led = &g.Led
 		}
-		if running.kafka = h.visibleMembers(g, readable); len(running.kafka) > 0 {
-			all[g.Name] = running
+	}
+	return running, len(running.partitions)+len(running.kafka) > 0
+}
+
+// runningGroups returns all that the user may see, by name.
+func (h *handlers) runningGroups(view *catalog.State, readable readableTopics) map[string]runningGroup {
+	names := map[string]bool{}
+	for g := range view.Groups() {
+		names[g.Name] = true
+	}
+	for g := range view.KafkaGroups() {
+		names[g.Name] = true
+	}
+	all := map[string]runningGroup{}
+	for name := range names {
+		if g, visible := h.runningGroup(view, readable, name); visible {
+			all[name] = g
 		}
 	}
 	return all
@@ -203,26 +216,32 @@ func (h *handlers) listGroups(q *kmsg.ListGroupsRequest, a *kmsg.ListGroupsRespo
 	}
 }
 
+// catchUpToDescribe avoids a raft entry, because a lag monitor describes all groups every few seconds.
+func (h *handlers) catchUpToDescribe() error {
+	if h.client.CatchUpWithoutWrite() == nil {
+		return nil
+	}
+	return h.client.CatchUp()
+}
+
 func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.DescribeGroupsResponse) {
-	behind := h.client.CatchUp()
+	behind := h.catchUpToDescribe()
 	view := h.client.Directory().View()
 	readable := h.readableTopics(view)
-	running := h.runningGroups(view, readable)
-	stored := sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })
-	numbers := sync.OnceValue(func() map[string]topicPartition { return h.partitionNumbers(view) })
+	stopped := stoppedGroups{h: h, search: h.client.SearchOffsets(view), all: sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })}
 	for name := range eachOnce(q.Groups) {
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
-		if g, runs := running[name]; g.led != nil && err == nil {
+		if g, runs := h.runningGroup(view, readable, name); g.led != nil && err == nil {
 			g.describeLed(readable, &answer)
 		} else if runs && err == nil {
-			g.describe(g.members(readable, numbers), &answer)
+			g.describe(g.members(readable, h.topics.placesOf), &answer)
 		} else if err == nil {
-			var names map[string]bool
-			names, err = stored()
+			var exists bool
+			exists, err = stopped.has(name)
 			answer.State = stateDead
-			if names[name] {
+			if exists {
 				answer.State = stateEmpty
 				answer.ProtocolType = catalog.ConsumerType
 			}
@@ -234,17 +253,15 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 
 // describeConsumerGroups answers "not found" for a classic group, after which clients ask DescribeGroups.
 func (h *handlers) describeConsumerGroups(q *kmsg.ConsumerGroupDescribeRequest, a *kmsg.ConsumerGroupDescribeResponse) {
-	behind := h.client.CatchUp()
+	behind := h.catchUpToDescribe()
 	view := h.client.Directory().View()
 	readable := h.readableTopics(view)
-	running := h.runningGroups(view, readable)
-	numbers := sync.OnceValue(func() map[string]topicPartition { return h.partitionNumbers(view) })
 	for name := range eachOnce(q.Groups) {
 		answer := kmsg.NewConsumerGroupDescribeResponseGroup()
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
-		if g := running[name]; err == nil && g.kind() == consumerGroup {
-			g.describeAsConsumerGroup(g.members(readable, numbers), h.client.Login().Identity().Name, &answer)
+		if g, _ := h.runningGroup(view, readable, name); err == nil && g.kind() == consumerGroup {
+			g.describeAsConsumerGroup(g.members(readable, h.topics.placesOf), h.client.Login().Identity().Name, &answer)
 		} else if err == nil {
 			err = errNoConsumerGroup
 		}
@@ -265,15 +282,4 @@ func eachOnce(names []string) iter.Seq[string] {
 			seen[name] = true
 		}
 	}
-}
-
-// partitionNumbers finds each stream in the first of the listed topics that has it.
-func (h *handlers) partitionNumbers(view *catalog.State) map[string]topicPartition {
-	numbers := map[string]topicPartition{}
-	for _, name := range slices.Backward(listTopics(view, h.client.VHost(), h.topics.maySee)) {
-		for i, stream := range view.KafkaTopic(h.client.VHost(), name).Streams {
-			numbers[stream] = topicPartition{topic: name, partition: int32(i)}
-		}
-	}
-	return numbers
 }

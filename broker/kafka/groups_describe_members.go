@@ -44,9 +44,9 @@ func (m *describedMember) instanceID() *string {
 	return new(m.kafka.InstanceID)
 }
 
-// members returns them by id. listed tells under which topic a stream is listed.
-func (g runningGroup) members(readable readableTopics, listed func() map[string]topicPartition) []*describedMember {
-	all := g.streamConsumers(listed)
+// members returns them by id. A stream consumer is shown in the first topic that has its stream.
+func (g runningGroup) members(readable readableTopics, placesOf func(stream string) []topicPartition) []*describedMember {
+	all := g.streamConsumers(placesOf)
 	for i := range g.kafka {
 		k := &g.kafka[i]
 		m := newDescribedMember(k.ID, k.ClientID, k.Host)
@@ -63,7 +63,7 @@ func (g runningGroup) members(readable readableTopics, listed func() map[string]
 	return all
 }
 
-func (g runningGroup) streamConsumers(listed func() map[string]topicPartition) []*describedMember {
+func (g runningGroup) streamConsumers(placesOf func(stream string) []topicPartition) []*describedMember {
 	byID := map[string]*describedMember{}
 	for _, p := range g.partitions {
 		for i := range p.Members {
@@ -77,11 +77,13 @@ func (g runningGroup) streamConsumers(listed func() map[string]topicPartition) [
 				host, _, _ := net.SplitHostPort(address)
 				byID[id] = newDescribedMember(id, entry.Instance.ConnectionName, host)
 			}
-			at, isTopic := listed()[p.Stream]
-			if isTopic {
-				byID[id].topics = append(byID[id].topics, at.topic)
+			places := placesOf(p.Stream)
+			if len(places) == 0 {
+				continue
 			}
-			if isTopic && entry.Reach != catalog.PresumedDown {
+			at := places[0]
+			byID[id].topics = append(byID[id].topics, at.topic)
+			if entry.Reach != catalog.PresumedDown {
 				isTarget := entry.Role == catalog.Active || entry.MemberID == p.Target
 				byID[id].add(catalog.KafkaRole{Topic: at.topic, Partition: at.partition, Role: entry.Role, IsTarget: isTarget})
 			}

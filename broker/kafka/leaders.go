@@ -43,7 +43,7 @@ func (l *leaders) retry(attempt func() error) error {
 		if !route.IsRetriable(err) {
 			return err
 		}
-		l.failedAt.CompareAndSwap(nil, new(began))
+		l.noteFailure(began)
 		if l.failsFast || l.hasFailedFor(config.MetadataWait) {
 			return err
 		}
@@ -53,6 +53,8 @@ func (l *leaders) retry(attempt func() error) error {
 	}
 	return route.ErrUnavailable
 }
+
+func (l *leaders) noteFailure(began time.Time) { l.failedAt.CompareAndSwap(nil, &began) }
 
 func (l *leaders) hasFailedFor(d time.Duration) bool {
 	at := l.failedAt.Load()

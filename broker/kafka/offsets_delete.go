@@ -194,7 +194,7 @@ func isFinal(err error) bool {
 // checkGroupExists agrees with DescribeGroups.
 func (h *handlers) checkGroupExists(leaders *leaders, group string) error {
 	view := h.client.Directory().View()
-	if _, runs := h.runningGroups(view, h.readableTopics(view))[group]; runs {
+	if _, runs := h.runningGroup(view, h.readableTopics(view), group); runs {
 		return nil
 	}
 	stored, err := h.storedPositions(leaders, h.readableStreams(view, h.topics.all()), []string{group})
@@ -220,6 +220,10 @@ func (h *handlers) storedPositions(leaders *leaders, streams []*catalog.Stream, 
 	if err := cmp.Or(failures...); err != nil {
 		return nil, err
 	}
+	return h.unconfirmedPositions(leaders, streams, groups)
+}
+
+func (h *handlers) unconfirmedPositions(leaders *leaders, streams []*catalog.Stream, groups []string) (stored map[string]positions, _ error) {
 	err := leaders.retry(func() (err error) {
 		ctx, cancel := h.client.RequestContext()
 		defer cancel()

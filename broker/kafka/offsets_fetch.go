@@ -95,10 +95,10 @@ func askedGroups(q *kmsg.OffsetFetchRequest) (groups []askedGroup) {
 
 // offsetFetch is one attempt at an answer. It has what the groups share.
 type offsetFetch struct {
-	leaders       *leaders
-	catchUp       func() error
-	allPartitions func() []kmsg.OffsetFetchRequestGroupTopic
-	deadline      time.Time // for the start of another group
+	leaders  *leaders
+	catchUp  func() error
+	search   func() *route.OffsetSearch // see searchOffsets
+	deadline time.Time                  // for the start of another group
 
 	// bytes counts the metadata, and the entries of all but the first group that has asked for all topics. The answer keeps
 	// what fits the room.
@@ -109,7 +109,7 @@ type offsetFetch struct {
 
 func (h *handlers) newOffsetFetch(room int) *offsetFetch {
 	return &offsetFetch{
-		leaders: &leaders{client: h.client}, catchUp: sync.OnceValue(h.client.CatchUp), allPartitions: sync.OnceValue(h.allPartitions),
+		leaders: &leaders{client: h.client}, catchUp: sync.OnceValue(h.client.CatchUp), search: sync.OnceValue(h.searchOffsets),
 		deadline: time.Now().Add(h.client.Config().RequestTimeout), room: int64(room),
 	}
 }
@@ -123,7 +123,7 @@ func (h *handlers) fetchOffsets(g askedGroup, f *offsetFetch) fetchedGroup {
 	h.fenced.noteOffsetFetch(g.Group)
 	all := g.Topics == nil
 	if all {
-		g.Topics = f.allPartitions()
+		g.Topics = h.partitionsToAsk(f.search(), g.Group)
 	}
 	before := f.bytes.Load()
 	a := h.askLeadersForOffsets(g, f)
@@ -175,20 +175,6 @@ func (h *handlers) askLeadersForOffsets(g askedGroup, f *offsetFetch) fetchedGro
 	return a
 }
 
-func (h *handlers) allPartitions() (list []kmsg.OffsetFetchRequestGroupTopic) {
-	for _, name := range h.topics.all() {
-		asked := kmsg.OffsetFetchRequestGroupTopic{Topic: name}
-		t, _ := h.topics.find(name) // one that has just been deleted has no streams
-		for i, stream := range t.Streams {
-			if h.client.May(catalog.Read, stream) { // the client has not asked for the others, so they are no refusal to log
-				asked.Partitions = append(asked.Partitions, int32(i))
-			}
-		}
-		list = append(list, asked)
-	}
-	return list
-}
-
 func (h *handlers) fetchOffset(stream *catalog.Stream, group string, p *fetchedOffset, f *offsetFetch) {
 	var metadata string
 	err := f.leaders.ask(stream, func(leader *route.Target) (err error) {
@@ -220,7 +206,10 @@ func (h *handlers) position(leader *route.Target, group string) (offset int64, m
 		committed, err = leader.QueryCommit(name)
 		return committed.Offset, committed.Known, err
 	}
-	p, err := tracking.QueryPosition(query, group, h.client.Broker().Untracked(group))
+	var p tracking.Position
+	if p.Offset, p.Stored, err = query(group); err == nil && p.NeedsStart() { // the usual offset needs no second query
+		p, err = tracking.QueryPosition(query, group, h.client.Broker().Untracked(group))
+	}
 	stored, known := p.WithStart()
 	next := tracking.After(stored)
 	switch {

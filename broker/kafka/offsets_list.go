@@ -39,10 +39,13 @@ func (h *handlers) listOffsets(q *kmsg.ListOffsetsRequest, a *kmsg.ListOffsetsRe
 				h.client.Warn(errSwitched, "stream", stream.Name, "call", "ListOffsets")
 				err = errSwitched
 			}
+			p.ErrorCode = codeOf(err, notLeaderOrFollower)
+			timestamp := asked.Timestamp
+			if err != nil || h.findAtOnce(stream, timestamp, p) {
+				continue
+			}
 			tasks = append(tasks, func() {
-				if err == nil {
-					err = leaders.ask(stream, func(leader *route.Target) error { return h.findOffset(leader, asked.Timestamp, p) })
-				}
+				err := leaders.ask(stream, func(leader *route.Target) error { return h.findOffset(leader, timestamp, p) })
 				p.ErrorCode = codeOf(err, notLeaderOrFollower)
 			})
 		}
@@ -61,17 +64,29 @@ func checkListedTime(timestamp int64, version int16) error {
 	return nil
 }
 
+// findAtOnce fills in p if that needs no waiting. A goroutine would cost several times as much as the answer.
+func (h *handlers) findAtOnce(stream *catalog.Stream, timestamp int64, p *kmsg.ListOffsetsResponseTopicPartition) (found bool) {
+	if timestamp != latest {
+		return false
+	}
+	end, found := h.client.ConfirmedEndAtOnce(stream)
+	if found {
+		p.Offset = int64(end)
+	}
+	return found
+}
+
 // findOffset fills in p, unless it fails.
 func (h *handlers) findOffset(leader *route.Target, timestamp int64, p *kmsg.ListOffsetsResponseTopicPartition) error {
-	first, end, err := confirmedRange(leader)
-	switch {
-	case err != nil:
+	if timestamp == latest {
+		end, err := leader.ConfirmedEnd()
+		if err == nil {
+			p.Offset = int64(end)
+		}
 		return err
-	case timestamp == latest:
-		p.Offset = int64(end)
-		return nil
 	}
-	if first, err = visibleFirst(leader, first, end); err != nil {
+	first, end, err := visibleRange(leader)
+	if err != nil {
 		return err
 	}
 	if timestamp == earliest {

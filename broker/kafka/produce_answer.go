@@ -2,8 +2,8 @@ package kafka
 
 import (
 	"cmp"
-	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -36,32 +36,40 @@ type outcome struct {
 	silent   bool            // its request has acks=0
 	stream   *catalog.Stream // nil if it was not found
 
-	done   chan struct{} // closed once the fields below are set
+	request *produce
+
+	done   atomic.Bool // the fields below are set
 	base   int64
 	stored chunk.Timestamp // or 0 if the leader has not told it
 	err    error
 }
 
-func newOutcome(at topicPartition) *outcome {
-	return &outcome{key: producerKey{topicPartition: at, id: noProducer}, done: make(chan struct{})}
-}
-
 func (o *outcome) finish(err error) {
 	o.err = err
-	close(o.done)
+	o.done.Store(true)
+	o.request.finishOne()
 }
 
-func (o *outcome) await(timeout, closed <-chan struct{}) error {
+// result is for an outcome that has been awaited.
+func (o *outcome) result() error {
+	if !o.done.Load() {
+		return errTimedOut
+	}
+	return o.err
+}
+
+func (p *produce) finishOne() {
+	if p.unfinished.Add(-1) == 0 {
+		close(p.done)
+	}
+}
+
+// await waits for all batches at once, because the answer needs them all.
+func (p *produce) await(timeout <-chan time.Time, closed <-chan struct{}) {
 	select {
-	case <-o.done:
+	case <-p.done:
 	case <-timeout:
 	case <-closed:
-	}
-	select {
-	case <-o.done:
-		return o.err
-	default:
-		return errTimedOut
 	}
 }
 
@@ -71,15 +79,15 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 	if p.acks == 0 {
 		return p.awaitSilently(c)
 	}
-	ctx, cancel := context.WithDeadline(context.Background(), p.arrived.Add(max(p.timeout, produceTimeoutMin)))
-	defer cancel()
+	p.await(time.After(max(p.timeout, produceTimeoutMin)-time.Since(p.arrived)), c.Waiter().Closed)
 	a := &kmsg.ProduceResponse{Version: p.version}
 	leaders := &leaders{client: c}
 	var afterwards error
-	for _, o := range p.outcomes {
-		err := owed.review(o.key, o.sequence, o.await(ctx.Done(), c.Waiter().Closed))
+	answers := make([]kmsg.ProduceResponseTopicPartition, len(p.outcomes))
+	for i, o := range p.outcomes {
+		err := owed.review(o.key, o.sequence, o.result())
 		if len(a.Topics) == 0 || a.Topics[len(a.Topics)-1].Topic != o.key.topic {
-			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.key.topic})
+			a.Topics = append(a.Topics, kmsg.ProduceResponseTopic{Topic: o.key.topic, Partitions: answers[i:i]})
 		}
 		t := &a.Topics[len(a.Topics)-1]
 		answer := o.describe(err)
@@ -97,8 +105,9 @@ func (p *produce) answer(out *output, correlation int32, owed resends) error {
 
 // awaitSilently serves acks=0, where only a disconnect can tell the client of a failure.
 func (p *produce) awaitSilently(c *broker.Client) error {
+	p.await(nil, c.Waiter().Closed)
 	for _, o := range p.outcomes {
-		if err := o.await(nil, c.Waiter().Closed); err != nil && !errors.Is(err, errDuplicate) {
+		if err := o.result(); err != nil && !errors.Is(err, errDuplicate) {
 			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.key.topic), "partition", o.key.partition, "error", err)
 			return errSendAway
 		}

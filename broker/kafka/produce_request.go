@@ -1,6 +1,9 @@
 package kafka
 
-import "time"
+import (
+	"sync/atomic"
+	"time"
+)
 
 const (
 	// produceVersionMin is the first version with today's record batches. The port announces the older ones too,
@@ -21,6 +24,9 @@ type produce struct {
 	arrived  time.Time
 	outcomes []*outcome
 	bytes    int // its memory
+
+	unfinished atomic.Int32  // counts the outcomes, and the request itself while it is being read
+	done       chan struct{} // closed when that reaches 0
 }
 
 // readProduce reads the body of a Produce, and calls publish as soon as each batch has arrived. It skips a batch that is
@@ -28,7 +34,9 @@ type produce struct {
 //
 //	transactional id, from version 3 │ acks i16 │ timeout in ms i32 │ topics: name │ partitions: number i32 │ batch
 func readProduce(in *input, version int16, batchBytesMax int, publish func(o *outcome, batch []byte) error) *produce {
-	p := &produce{version: version}
+	p := &produce{version: version, done: make(chan struct{})}
+	p.unfinished.Add(1)
+	defer p.finishOne()
 	transactional := version >= produceVersionMin && in.text() != ""
 	p.acks = in.int16()
 	p.timeout = time.Duration(in.int32()) * time.Millisecond
@@ -46,8 +54,9 @@ func readProduce(in *input, version int16, batchBytesMax int, publish func(o *ou
 			in.fail("its topics' names have more than %d bytes", requestBytesMax)
 		}
 		for partitions := readCount(in, producedMax-len(p.outcomes)); partitions > 0 && in.err == nil; partitions-- {
-			o := newOutcome(topicPartition{topic: name, partition: in.int32()})
-			o.silent = p.acks == 0
+			at := topicPartition{topic: name, partition: in.int32()}
+			o := &outcome{key: producerKey{topicPartition: at, id: noProducer}, silent: p.acks == 0, request: p}
+			p.unfinished.Add(1)
 			p.outcomes = append(p.outcomes, o)
 			in.frames.Assembled += outcomeBytes
 			batch, err := readBatch(in, batchBytesMax, p.refusal)

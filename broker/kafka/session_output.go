@@ -63,7 +63,7 @@ func (o *output) queue(j job) error {
 }
 
 // run is the writer goroutine. Between jobs, it frees what idle readers hold.
-func (o *output) run(idle *readers) {
+func (o *output) run(idle *fetchHandler) {
 	defer o.socket.Close()
 	for {
 		select {
@@ -71,9 +71,9 @@ func (o *output) run(idle *readers) {
 			if !more || !o.finish(j) {
 				return
 			}
-		case <-idle.cursors.SweepDue():
-			idle.cursors.Sweep()
-		case <-idle.expiryDue:
+		case <-idle.readers.cursors.SweepDue():
+			idle.readers.cursors.Sweep()
+		case <-idle.readers.expiryDue:
 			idle.expire()
 		case <-o.client.Waiter().Closed:
 			return

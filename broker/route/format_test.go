@@ -8,7 +8,9 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
@@ -31,6 +33,7 @@ func goldenRequests() map[string][]byte {
 	pipelined := readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33}
 	commit := offsetCommit{stream: 0x0102030405060708, epoch: 9, offset: 35, consumerName: "reader", metadata: "hi"}
 	return map[string][]byte{
+		"indexed":  appendIndexAnswer([]chunk.Incarnation{0x0102030405060708, 2}, protocol.Leaderships(0).With(0x0102030405060708, 9, +1)),
 		"commit":   commit.append(nil),
 		"ordered":  commit.append(appendU64(nil, 36)),
 		"refused":  commitReceipt{position: 37}.append(nil),
@@ -135,6 +138,8 @@ func FuzzRequests(f *testing.F) {
 		same("refused", err, answer.append(nil))
 		committed, err := decodeCommitted(body)
 		same("found", err, committed.append(nil))
+		streams, covers, err := decodeIndexAnswer(body)
+		same("indexed", err, appendIndexAnswer(streams, covers))
 		late, err := decodeLate(body)
 		same("late", err, appendLate(nil, &late))
 		receipt, err := decodeLateReceipt(body)

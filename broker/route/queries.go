@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -31,6 +32,9 @@ var queries = map[Method]func(s *Server, body []byte, reply replyFunc){
 	methodCommitInOrder: (*Server).commitInOrder,
 	methodFindTime:      (*Server).findTime,
 	methodQueryCommit:   (*Server).queryCommit,
+	methodEnd:           (*Server).end,
+
+	methodStreamsWithOffset: (*Server).streamsWithOffset,
 }
 
 // Sequence asks the leader for the last publishing id of a publisher name. It is 0 if there is none.
@@ -62,6 +66,8 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 func (t *Target) Confirm() error {
 	name := "kafka" // a leader of release 0.10 wants a name, and no stream is cleaned while one runs
 	switch {
+	case t.peer == nil && t.replica.ConfirmsAlone():
+		return nil
 	case t.Stream.Cleaned():
 		name = replication.NoPublisher
 	case t.Stream.Mirrored():
@@ -75,7 +81,14 @@ func (t *Target) Confirm() error {
 func (t *Target) await(done <-chan error) error { return t.router.await(done, t.waiter.Closed) }
 
 func (r *Router) await(done <-chan error, closed <-chan struct{}) error {
-	timeout := time.NewTimer(r.config.RequestTimeout)
+	return r.awaitUntil(time.Now().Add(r.config.RequestTimeout), done, closed)
+}
+
+func (r *Router) awaitUntil(deadline time.Time, done <-chan error, closed <-chan struct{}) error {
+	if len(done) > 0 {
+		return <-done
+	}
+	timeout := time.NewTimer(time.Until(deadline))
 	defer timeout.Stop()
 	select {
 	case err := <-done:
@@ -191,6 +204,54 @@ func (t *Target) ConfirmedBounds() (Bounds, error) {
 		return Bounds{}, err
 	}
 	return t.Bounds()
+}
+
+// ConfirmedEnd returns the Next of ConfirmedBounds. It searches for no chunk, and takes one round trip in place of two.
+func (t *Target) ConfirmedEnd() (chunk.Offset, error) {
+	isOldPeer := t.peer != nil && t.router.config.Catalog.View().Agreed() < catalog.Release011
+	switch {
+	case t.Stream.Mirrored(), isOldPeer: // Confirm may pass a mirror that has not committed yet, which only Bounds notices
+		bounds, err := t.ConfirmedBounds()
+		return chunk.Offset(bounds.Next), err
+	case t.peer != nil:
+		body, err := t.peer.call(t.waiter, methodEnd, (&nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch}).append(nil))
+		if err != nil {
+			return 0, err
+		}
+		end, err := decodeU64(body)
+		return chunk.Offset(end), err
+	}
+	if err := t.Confirm(); err != nil {
+		return 0, err
+	}
+	return endOfLog(t.replica)
+}
+
+// ConfirmedEndAtOnce is ConfirmedEnd for a leader on this node that needs no other replica. It never waits.
+func (r *Router) ConfirmedEndAtOnce(stream *catalog.Stream) (_ chunk.Offset, ok bool) {
+	replica, ok := r.config.Replicas.Replica(stream.Incarnation)
+	if !ok || !r.leads(stream) || stream.Restoring() || !replica.ConfirmsAlone() {
+		return 0, false
+	}
+	end, err := endOfLog(replica)
+	return end, err == nil
+}
+
+func endOfLog(replica Replica) (chunk.Offset, error) {
+	if replica.Readiness() == replication.Incomplete {
+		return 0, ErrUnavailable
+	}
+	_, end := replica.Committed()
+	return end, nil
+}
+
+func (s *Server) end(body []byte, reply replyFunc) {
+	s.asLeader(body, reply, func(replica Replica, _ nameQuery) {
+		replica.Sequence(replication.NoPublisher, func(_ uint64, _ bool, unconfirmed error) {
+			end, err := endOfLog(replica)
+			reply.with(appendU64(nil, uint64(end)), cmp.Or(unconfirmed, err))
+		})
+	})
 }
 
 func (s *Server) bounds(body []byte, reply replyFunc) {

@@ -50,7 +50,7 @@ var layers = []layer{
 		reason: "all ports share these limits, so they know no protocol"},
 	{path: "broker/declare", may: []string{"cluster/catalog", "broker/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
 		reason: "the AMQP port and the management API share these rules, so they know neither"},
-	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "segstore/recordtime", "replication", "cluster/actor", "cluster/catalog", "cluster/password/scram", "broker/admission/...", "broker/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait", "internal/notices", "internal/topicconfig", "internal/packed", "internal/shell"},
+	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "segstore/recordtime", "replication", "replication/protocol", "cluster/actor", "cluster/catalog", "cluster/password/scram", "broker/admission/...", "broker/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait", "internal/notices", "internal/topicconfig", "internal/packed", "internal/shell"},
 		testsMay: []string{"client", "segstore/vfs", "segstore/segfile", "cluster/catalog/catalogtest"}, libraries: []string{"broker/kafka"},
 		reason: "a session speaks to the catalog and to replicas, never to raft or files"},
 	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "broker/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},
