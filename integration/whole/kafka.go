@@ -19,12 +19,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// These steps run Kafka's clients beside the application, and check the rules K1 to K25:
+// These steps run Kafka's clients beside the application, and check the rules K1 to K26:
 //
 //	kafka direct|one-address        turns the port and its probes on; it follows traffic, and precedes the first start of a node
 //	pack                            lets the topics pack, and keeps switching that; it follows kafka, see kafka_packing.go
 //	produce CODEC…                  starts an idempotent producer for each codec, one that is not idempotent, two that give
-//	                                batches up, the rovers, two readers, a topic whose records expire, and the tools of K16
+//	                                batches up, the rovers, three readers, a topic whose records expire, and the tools of K16
 //	burst PACE [STEP PARTITION]     lets each producer send batches at about that distance, and returns in the middle;
 //	                                the step is kill, stop, drain or cut, and hits that partition's leader at that moment
 //	visit                           starts a producer through each node, which writes to each partition once and leaves
@@ -193,6 +193,7 @@ func (w *world) startKafkaClients(codecs []string) {
 	}
 	k.startReader("steady", time.Hour)
 	k.startReader("restless", 4*time.Second)
+	k.startSessionReader()
 }
 
 func (w *world) burst(pace time.Duration) {

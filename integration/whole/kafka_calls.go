@@ -82,6 +82,7 @@ var callTrials = []struct {
 	{"K23", "lives", (*callTrial).earlierLives},
 	{"K24", "unheard", (*callTrial).unheardPartition},
 	{"K25", "sticky", (*callTrial).stickyMoves},
+	{"K26", "sessions", (*callTrial).fetchSessions},
 }
 
 // runCallTrials runs them at the same time: all, or those of some rules.

@@ -143,7 +143,6 @@ func (t *callTrial) fetchBounds() {
 			t.expect("ListOffsets for a missing topic", got[unknown[2]].err, kerr.UnknownTopicOrPartition)
 		})
 	}
-	writer.fetchSessions(logs[0])
 }
 
 // seekAround ends with a reader at the end, which must not take the offset after it either.
@@ -163,19 +162,6 @@ func (c *trialConn) seekAround(log *expectedLog) {
 		}
 	}
 	c.expect("a Fetch just beyond the end", c.fetch(log.at(log.end()+1)).err, kerr.OffsetOutOfRange)
-}
-
-// fetchSessions asks for a session, which the port never grants, and then uses one.
-func (c *trialConn) fetchSessions(log *expectedLog) {
-	q := usualLimits.request(log.at(0))
-	q.Version = 7
-	q.SessionEpoch = 0
-	c.post(q)
-	c.check(c.expectRecords(c.nextFetched()[log.topicPartition], log, 0) > 0, "a Fetch that asks for a session is empty")
-	q.SessionID = 77
-	q.SessionEpoch = 1
-	q.ForgottenTopics = []kmsg.FetchRequestForgottenTopic{{Topic: log.topic, Partitions: []int32{1, 2}}}
-	c.expect("a Fetch in an unknown session", kerr.ErrorForCode(exchange[*kmsg.FetchResponse](c, q).ErrorCode), kerr.FetchSessionIDNotFound)
 }
 
 // topicCreatedAgain keeps its connections, whose readers, producers and commits belong to the former topic.

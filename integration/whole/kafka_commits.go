@@ -3,6 +3,7 @@ package whole
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
@@ -75,6 +76,13 @@ func (l *commitLog) recent(back int) groupPosition {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.attempts[max(len(l.attempts)-1-back, 0)].groupPosition
+}
+
+// hasCommitted tells whether a commit was acknowledged.
+func (l *commitLog) hasCommitted() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.durable > 0
 }
 
 // has tells whether any attempt had a position.
@@ -154,8 +162,11 @@ func fetchOffset(ctx context.Context, node kmsg.Requestor, group string, p topic
 	return got.offset, answered
 }
 
-// fetchPosition heeds only the partition's code, as some clients do.
+// fetchPosition heeds only the partition's code, as some clients do. Or it asks for all topics, as a lag monitor does.
 func fetchPosition(ctx context.Context, node kmsg.Requestor, group string, p topicPartition) (_ groupPosition, answered bool) {
+	if rand.IntN(2) == 0 {
+		return fetchAmongAll(ctx, node, group, p)
+	}
 	q := kmsg.NewOffsetFetchRequest()
 	q.Group = group
 	q.Topics = []kmsg.OffsetFetchRequestTopic{{Topic: p.topic, Partitions: []int32{p.number}}}
@@ -165,6 +176,22 @@ func fetchPosition(ctx context.Context, node kmsg.Requestor, group string, p top
 	}
 	got := answer.Topics[0].Partitions[0]
 	return positionIn(got), got.ErrorCode == 0
+}
+
+func fetchAmongAll(ctx context.Context, node kmsg.Requestor, group string, p topicPartition) (_ groupPosition, answered bool) {
+	const allTopicsVersionMin = 2
+	answer, err := (&kmsg.OffsetFetchRequest{Version: allTopicsVersionMin, Group: group}).RequestWith(ctx, kafkaforms.Broker{Requestor: node})
+	if err != nil || answer.ErrorCode != 0 {
+		return groupPosition{}, false
+	}
+	for _, t := range answer.Topics {
+		for _, got := range t.Partitions {
+			if t.Topic == p.topic && got.Partition == p.number {
+				return positionIn(got), got.ErrorCode == 0
+			}
+		}
+	}
+	return noPosition, true
 }
 
 func positionIn(answer kmsg.OffsetFetchResponseTopicPartition) groupPosition {

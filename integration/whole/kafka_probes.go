@@ -33,6 +33,7 @@ func (k *kafkaApp) startProbes(machine int) {
 		go k.replayStreams(machine)
 	}
 	go k.repeat(machine, "OffsetFetch", probeEvery, k.probeCommit)
+	go k.repeat(machine, "DescribeGroups", 3*probeEvery, k.probeGroup)
 	go k.repeat(machine, "OffsetCommit", 4*probeEvery, k.commitNewGroup)
 	for number := range int32(firstPartitions) {
 		c := k.newCommitter(kafkaPartition(number))
@@ -116,4 +117,20 @@ func (k *kafkaApp) commitInBurst(p topicPartition, pace time.Duration) {
 func (k *kafkaApp) probeCommit(ctx context.Context, node kmsg.Requestor, _ partitionOffset) bool {
 	l := k.ledger.anyCommitLog()
 	return l != nil && k.checkCommit(ctx, node, l)
+}
+
+// probeGroup describes a group that has committed, and so exists.
+func (k *kafkaApp) probeGroup(ctx context.Context, node kmsg.Requestor, _ partitionOffset) bool {
+	l := k.ledger.anyCommitLog()
+	if l == nil || !l.hasCommitted() {
+		return false
+	}
+	answer, err := (&kmsg.DescribeGroupsRequest{Groups: []string{l.group}}).RequestWith(ctx, node)
+	if err != nil || answer.Groups[0].ErrorCode != 0 {
+		return false
+	}
+	if state := answer.Groups[0].State; state != "Empty" {
+		k.fail("K4: %s has committed in %v, but is described as %s", l.group, l.partition, state)
+	}
+	return true
 }

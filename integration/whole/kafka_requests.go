@@ -141,7 +141,8 @@ func (p fetchedPartition) String() string {
 
 // readFetched checks what holds for every answer, even during a fault.
 func readFetched(q *kmsg.FetchRequest, a *kmsg.FetchResponse, mayBePacked bool) (map[topicPartition]fetchedPartition, error) {
-	if a.ErrorCode != 0 || a.SessionID != 0 || a.ThrottleMillis != 0 {
+	isUnwanted := a.SessionID != 0 && q.SessionEpoch < 0
+	if a.ErrorCode != 0 || isUnwanted || a.ThrottleMillis != 0 {
 		return nil, fmt.Errorf("a Fetch gets the code %d, the session %d and a throttle of %d ms", a.ErrorCode, a.SessionID, a.ThrottleMillis)
 	}
 	all := map[topicPartition]fetchedPartition{}
