@@ -21,7 +21,8 @@
 #   cleaning  compaction by key beside Kafka, and with ten million keys, in ROUNDS (3); RUN=Kafka or keys takes a part
 #   takeover  restore --take-over of GB (10) beside that of 1 GB
 #   group     a consumer group's pause after kill -9 beside its publishers' pause, in ROUNDS (6)
-#   kafka     the Kafka port beside Kafka, in five rounds; ROWS=P1,P6 takes a part, and RECORD=1 writes the page
+#   kafka     the Kafka port beside Kafka with and without flush.messages=1, in five rounds; ROWS=shapes, port or
+#             P1,W6 takes a part, and RECORD=1 writes the page
 #   rebalance MEMBERS (50) Kafka members on PARTITIONS (500) beside Kafka: all but one settle, and the last joins;
 #             RUN=Millrace, Kafka or /eager takes a part
 #   join      the last of MEMBERS (100) Kafka members on PARTITIONS (1000) joins and leaves, ROUNDS (7) times, beside Kafka;

@@ -23,7 +23,23 @@ const (
 type KafkaNode struct {
 	Addr, DataDir string
 
-	classPath, settings string
+	classPath, settings, listeners string
+}
+
+// AddListeners gives a node that has not started a further listener for each security protocol, and returns their
+// addresses.
+func (n KafkaNode) AddListeners(t testing.TB, protocols ...string) (addrs []string) {
+	t.Helper()
+	listeners, protocolMap := n.listeners, "CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT"
+	for i, protocol := range protocols {
+		addrs = append(addrs, nettest.FreeAddress(t))
+		listeners += fmt.Sprintf(",%s://%s", protocol, addrs[i])
+		protocolMap += fmt.Sprintf(",%s:%[1]s", protocol)
+	}
+	text, err := os.ReadFile(n.settings)
+	Must(t, err)
+	Must(t, os.WriteFile(n.settings, fmt.Appendf(text, "\nlisteners=%s\nlistener.security.protocol.map=%s\n", listeners, protocolMap), 0o600))
+	return addrs
 }
 
 // Command returns the command that runs the node, with options for the Java virtual machine.
@@ -53,7 +69,7 @@ listener.name.clients.plain.sasl.jaas.config=org.apache.kafka.common.security.pl
 const kafkaSettings = `process.roles=broker,controller
 node.id=%d
 log.dirs=%s
-listeners=CLIENTS://%s,CONTROLLER://%s
+listeners=%s
 listener.security.protocol.map=CLIENTS:PLAINTEXT,CONTROLLER:PLAINTEXT
 inter.broker.listener.name=CLIENTS
 controller.listener.names=CONTROLLER
@@ -75,7 +91,8 @@ func PrepareKafka(t testing.TB, version string, size int, settings string) []Kaf
 	for id := range size {
 		dir := t.TempDir()
 		n := KafkaNode{Addr: nettest.FreeAddress(t), DataDir: filepath.Join(dir, "data"), classPath: classPath, settings: filepath.Join(dir, "server.properties")}
-		text := fmt.Sprintf(kafkaSettings, id, n.DataDir, n.Addr, controllers[id], strings.Join(voters, ","), size) + settings
+		n.listeners = fmt.Sprintf("CLIENTS://%s,CONTROLLER://%s", n.Addr, controllers[id])
+		text := fmt.Sprintf(kafkaSettings, id, n.DataDir, n.listeners, strings.Join(voters, ","), size) + settings
 		Must(t, os.WriteFile(n.settings, []byte(text), 0o600))
 		format := n.java([]string{"-XX:TieredStopAtLevel=1"}, "kafka.tools.StorageTool", "format", "-t", "cGVlcnMta2Fma2EtMDAwMQ", "-c", n.settings)
 		if out, err := format.CombinedOutput(); err != nil {

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -24,9 +25,27 @@ import (
 
 // This file has the loads of kafkaRows. Both brokers get the same code.
 
-// compileRounds is how many unmeasured rounds Kafka gets, because Java compiles as it runs. On two cores, its CPU time
-// for a small record keeps falling for about a dozen rounds. Millrace gets one.
-const compileRounds = 15
+// Java compiles as it runs, and on two cores Kafka's CPU time for a record can keep falling for most of a minute. So
+// Kafka plays unmeasured rounds until its compilers have taken less than compilerShareMax of a core for calmSpans, or
+// for warmUpSpans in all. Millrace plays one.
+const (
+	compilerShareMax = 0.05
+	calmSpans        = 2
+	warmUpSpans      = 15
+)
+
+func (r *round) warmUp(play func()) {
+	begin := time.Now()
+	calmSince := begin
+	for isWarm := false; !isWarm; {
+		roundBegin, compiled := time.Now(), compilerTime(r.pids)
+		play()
+		if (compilerTime(r.pids) - compiled).Seconds() >= compilerShareMax*time.Since(roundBegin).Seconds() {
+			calmSince = time.Now()
+		}
+		isWarm = !r.subject.isOtherBroker() || time.Since(calmSince) >= calmSpans*r.span || time.Since(begin) >= warmUpSpans*r.span
+	}
+}
 
 // warm returns a load that keeps its brokers for all rounds, so that Kafka stays compiled. prepare is called once for
 // each broker, and its result plays one round.
@@ -35,7 +54,7 @@ func warm(prepare func(*round) (play func())) load {
 		var plays []func()
 		for _, s := range into.subjects() {
 			r := run.newRound(t, s)
-			defer r.limitTime(time.Duration(40+10**rounds) * r.span)()
+			defer r.limitTime(time.Duration(100+10**rounds) * r.span)()
 			play := prepare(r)
 			measured := func() measurements {
 				flushDisk(t)
@@ -44,10 +63,7 @@ func warm(prepare func(*round) (play func())) load {
 				t.Logf("%s: %v", s.name, r.measurements)
 				return r.measurements
 			}
-			measured()
-			for i := 1; i < compileRounds && s.isOtherBroker(); i++ {
-				measured()
-			}
+			r.warmUp(func() { measured() })
 			if *profileAll && s == into.subject {
 				r.counts = true
 				into.profile = r.profiled(play)
@@ -66,16 +82,25 @@ func warm(prepare func(*round) (play func())) load {
 	}}
 }
 
-// newTopic creates a topic of one partition, with a replica on each node.
-func (r *round) newTopic() string {
+// newTopic creates a topic of one partition.
+func (r *round) newTopic() string { return r.newTopicOf(1) }
+
+// newTopicOf creates a topic with a replica on each node, which lasts until the row ends. A config is NAME=VALUE.
+func (r *round) newTopicOf(partitions int, configs ...string) string {
 	c := r.kafkaClient()
 	defer c.Close()
-	topic := kmsg.CreateTopicsRequestTopic{Topic: streamNames(1)[0], NumPartitions: 1, ReplicationFactor: int16(r.subject.nodes)}
 	switch {
 	case r.subject.packs: // the last release needs to be told
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "compression.type", Value: new("producer")}}
+		configs = append(configs, "compression.type=producer")
 	case r.subject.name == converting1.name:
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "compression.type", Value: new("uncompressed")}}
+		configs = append(configs, "compression.type=uncompressed")
+	case r.subject.syncs:
+		configs = append(configs, "flush.messages=1")
+	}
+	topic := kmsg.CreateTopicsRequestTopic{Topic: streamNames(1)[0], NumPartitions: int32(partitions), ReplicationFactor: int16(r.subject.nodes)}
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		topic.Configs = append(topic.Configs, kmsg.CreateTopicsRequestTopicConfig{Name: name, Value: &value})
 	}
 	await(r.t, "a topic", func() error { // Kafka refuses while one of its nodes is starting
 		answer, err := (&kmsg.CreateTopicsRequest{TimeoutMillis: 30_000, Topics: []kmsg.CreateTopicsRequestTopic{topic}}).RequestWith(r.ctx, c)
@@ -84,7 +109,22 @@ func (r *round) newTopic() string {
 		}
 		return kerr.ErrorForCode(answer.Topics[0].ErrorCode)
 	})
+	if r.subject.isOtherBroker() && r.subject.nodes == 1 {
+		r.t.Cleanup(func() { r.deleteKafkaTopic(topic.Topic) })
+	}
 	return topic.Topic
+}
+
+// deleteKafkaTopic returns once the topic's files are gone, so that this work does not count in the next row.
+func (r *round) deleteKafkaTopic(topic string) {
+	deleted := exchange[*kmsg.DeleteTopicsResponse](r.dialKafka(r.addrs[0]), &kmsg.DeleteTopicsRequest{Version: 5, TimeoutMillis: 30_000, TopicNames: []string{topic}})
+	checkCode(r.t, deleted.Topics[0].ErrorCode)
+	await(r.t, "a topic's deletion", func() error {
+		if left, _ := filepath.Glob(filepath.Join(r.dataDir, topic+"-*")); len(left) > 0 { // the pattern is valid
+			return fmt.Errorf("%d folders are left", len(left))
+		}
+		return nil
+	})
 }
 
 func (r *round) kafkaClient(options ...kgo.Opt) *kgo.Client {

@@ -31,6 +31,8 @@ var (
 	// besidePort1 is used through its stream port, while it indexes its segments for Kafka's search by time.
 	besidePort1 = &subject{name: "Millrace", nodes: 1, start: startBesideKafkaPort}
 	kafka3      = &subject{name: "Kafka", nodes: 3, start: startKafka, needs: hasJava}
+	synced1     = &subject{name: "synced Kafka", nodes: 1, start: startKafka, needs: hasJava, syncs: true}
+	synced3     = &subject{name: "synced Kafka", nodes: 3, start: startKafka, needs: hasJava, syncs: true}
 )
 
 func startKafkaPort(t *testing.T, _ *run, s *subject) *broker {
@@ -76,11 +78,14 @@ func beside(peer *subject, speed goal, more ...metric) []line {
 	return lines
 }
 
+// twiceSynced is the goal of all publishing, beside a Kafka that makes the same promise.
+var twiceSynced = ratioAtLeast(2)
+
 // These compare packing with Kafka, and with a topic without it.
 var (
-	publishLines  = slices.Concat(beside(kafka1, ratioAtLeast(1), diskBytes), beside(converting1, noGoal, diskBytes))
+	publishLines  = slices.Concat(beside(kafka1, ratioAtLeast(1), diskBytes), beside(synced1, twiceSynced), beside(converting1, noGoal, diskBytes))
 	readLines     = slices.Concat(beside(kafka1, ratioAtLeast(1)), beside(converting1, noGoal))
-	threeNodes    = slices.Concat(beside(kafka3, noGoal), beside(converting3, noGoal))
+	threeNodes    = slices.Concat(beside(kafka3, noGoal), beside(synced3, twiceSynced), beside(converting3, noGoal))
 	streamReaders = beside(converting1, noGoal)
 )
 
@@ -140,23 +145,29 @@ var kafkaHeadlines = []headline{
 	{"P10", rate, "… of twenty groups together"},
 }
 
-// kafkaPage returns the part of docs/performance.md that has these results.
-func (run *run) kafkaPage() string {
-	text := "\n| work | Millrace without packing | with packing | Kafka | packing over Kafka |\n|---|---|---|---|---|\n"
-	for _, h := range kafkaHeadlines {
-		r := run.results[slices.IndexFunc(run.results, func(r *result) bool { return r.id == h.id })]
-		var converted, kafka, quotient string
+// kafkaPage returns a table of docs/performance.md with the line below it. It has a column for each subject, and then
+// Millrace's figure over that of each Kafka.
+func (run *run) kafkaPage(headlines []headline, titles string, columns ...string) string {
+	text := "\n" + titles + "\n" + strings.Repeat("|---", strings.Count(titles, "|")-1) + "|\n"
+	for _, h := range headlines {
+		r := run.result(h.id)
+		figures, quotients := map[string]string{r.subject.name: r.cell(r.subject, h.metric)}, map[string]string{}
 		for _, l := range r.lines {
-			switch {
-			case l.metric != h.metric:
-			case l.peer.isOtherBroker():
-				kafka = r.cell(l.peer, l.metric)
-				_, quotient = r.comparison(l)
-			default:
-				converted = r.cell(l.peer, l.metric)
+			if l.metric == h.metric {
+				figures[l.peer.name] = r.cell(l.peer, l.metric)
+				_, quotients[l.peer.name] = r.comparison(l)
 			}
 		}
-		text += "| " + strings.Join([]string{h.text, converted, r.cell(r.subject, h.metric), kafka, quotient}, " | ") + " |\n"
+		cells := []string{h.text}
+		for _, name := range columns {
+			cells = append(cells, figures[name])
+		}
+		text += "| " + strings.Join(append(cells, quotients[kafka1.name], quotients[synced1.name]), " | ") + " |\n"
 	}
 	return text + fmt.Sprintf("\nThese are medians of %d rounds on %d cores (%s), beside Kafka %s.\n\n", *rounds, runtime.NumCPU(), processor(), harness.Kafka4)
+}
+
+func (run *run) portPage() string {
+	return run.kafkaPage(kafkaHeadlines, "| work | Millrace without packing | with packing | Kafka | synced Kafka | packing over Kafka | over synced Kafka |",
+		converting1.name, port1.name, kafka1.name, synced1.name)
 }

@@ -8,15 +8,35 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
-// A run's results stand between one of these beginnings and the next end.
+// A run's results stand between the beginning of a pagePart and the next end.
 const (
-	pagePath   = "../../docs/performance.md"
-	pageBegin  = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
-	kafkaBegin = "<!-- make bench OF=kafka RECORD=1 writes the text from here -->\n"
-	pageEnd    = "<!-- to here -->\n"
+	pagePath  = "../../docs/performance.md"
+	pageBegin = "<!-- make bench-peers RECORD=1 writes the text from here -->\n"
+	pageEnd   = "<!-- to here -->\n"
 )
+
+// A pagePart is a table of the page. It takes no fewer or shorter rounds than it names.
+type pagePart struct {
+	begin  string
+	rows   []row
+	rounds int
+	span   time.Duration
+	text   func(*run) string
+}
+
+var pageParts = []pagePart{
+	{pageBegin, pageRows, defaultRounds, defaultSpan, (*run).page},
+	{"<!-- make bench OF=kafka ROWS=shapes RECORD=1 writes the text from here -->\n", shapeRows, kafkaRounds, kafkaSpan, (*run).shapesPage},
+	{"<!-- make bench OF=kafka ROWS=port RECORD=1 writes the text from here -->\n", kafkaRows, kafkaRounds, kafkaSpan, (*run).portPage},
+}
+
+func (p pagePart) isMeasuredBy(rows []row) bool {
+	isLeftOut := func(ours row) bool { return !slices.ContainsFunc(rows, func(r row) bool { return r.id == ours.id }) }
+	return *rounds >= p.rounds && *span >= p.span && !slices.ContainsFunc(p.rows, isLeftOut)
+}
 
 // chartName is the file beside the page.
 const chartName = "performance.svg"
@@ -91,9 +111,9 @@ func pageWith(t *testing.T, begin, measurements string) []byte {
 }
 
 func TestPage_hasAPlaceForTheMeasurements(t *testing.T) {
-	for _, begin := range []string{pageBegin, kafkaBegin} {
-		page := string(pageWith(t, begin, "figures\n"))
-		if !strings.Contains(page, begin+"figures\n"+pageEnd) || strings.Count(page, pageEnd) != 2 {
+	for _, part := range pageParts {
+		page := string(pageWith(t, part.begin, "figures\n"))
+		if !strings.Contains(page, part.begin+"figures\n"+pageEnd) || strings.Count(page, pageEnd) != len(pageParts) {
 			t.Errorf("the page has become:\n%s", page)
 		}
 	}

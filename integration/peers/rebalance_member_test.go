@@ -3,9 +3,7 @@ package peers
 import (
 	"context"
 	"crypto/rand"
-	"encoding/binary"
 	"errors"
-	"io"
 	"net"
 	"slices"
 	"time"
@@ -74,9 +72,7 @@ func (m *scriptedMember) connect(ctx context.Context, takePart func(context.Cont
 	return takePart(ctx)
 }
 
-// ask takes only flexible versions.
 func ask[A kmsg.Response](conn net.Conn, request kmsg.Request) (A, error) {
-	const headerBytes = 5 // the correlation id, and no tags
 	answer := request.ResponseKind().(A)
 	timeout := requestTimeout // a full listen queue can drop a connection in silence
 	if request.Key() == kmsg.JoinGroup.Int16() {
@@ -85,18 +81,10 @@ func ask[A kmsg.Response](conn net.Conn, request kmsg.Request) (A, error) {
 	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
 		return answer, err
 	}
-	if _, err := conn.Write(kmsg.NewRequestFormatter(kmsg.FormatterClientID("crowd")).AppendRequest(nil, request, 1)); err != nil {
+	if _, err := conn.Write(frameOf(request)); err != nil {
 		return answer, err
 	}
-	var size uint32
-	if err := binary.Read(conn, binary.BigEndian, &size); err != nil {
-		return answer, err
-	}
-	frame := make([]byte, size)
-	if _, err := io.ReadFull(conn, frame); err != nil {
-		return answer, err
-	}
-	return answer, answer.ReadFrom(frame[headerBytes:])
+	return answer, readAnswer(conn, new([]byte), answer)
 }
 
 // followConsumer heartbeats at the interval that the broker names, and at once to confirm a new assignment.

@@ -26,7 +26,7 @@ const (
 
 var (
 	outDir      = flag.String("out", "", "folder for the table and the profiles; TestPeers runs only with it")
-	picked      = flag.String("rows", "", "rows to measure, such as K1,L4, or release, kafka or extra; the default is those of the page")
+	picked      = flag.String("rows", "", "rows to measure, such as K1,L4, or release, kafka, port, shapes or extra; the default is those of the page")
 	span        = flag.Duration("time", defaultSpan, "length of a round; all waits and amounts scale with it")
 	rounds      = flag.Int("rounds", defaultRounds, "rounds for each broker")
 	streamCount = flag.Int("streams", 1000, "streams of the rows with many")
@@ -67,6 +67,8 @@ func TestMain(m *testing.M) {
 
 // A run is the state that the rows share.
 type run struct {
+	t         *testing.T             // of the whole run
+	kafkas    map[*testing.T]*broker // by the test with which they end
 	begin     time.Time
 	versions  map[string]string
 	results   []*result
@@ -91,13 +93,12 @@ func TestPeers(t *testing.T) {
 		t.Skip("measures for minutes; make bench-peers runs it")
 	}
 	rows := pickRows(t)
-	isWholePage := *picked == "" && *span >= defaultSpan && *rounds >= defaultRounds
-	isWholeKafka := *picked == "kafka" && *span >= kafkaSpan && *rounds >= kafkaRounds
-	if *record && !isWholePage && !isWholeKafka {
-		t.Fatal("the page takes only a whole run; leave out RECORD, or ROWS, TIME and ROUNDS")
+	parts := slices.DeleteFunc(slices.Clone(pageParts), func(p pagePart) bool { return !*record || !p.isMeasuredBy(rows) })
+	if *record && len(parts) == 0 {
+		t.Fatal("the page takes only whole tables; leave out RECORD, or ROWS, TIME and ROUNDS")
 	}
 	check(t, os.MkdirAll(*outDir, 0o755))
-	run := &run{begin: time.Now(), versions: map[string]string{}}
+	run := &run{t: t, kafkas: map[*testing.T]*broker{}, begin: time.Now(), versions: map[string]string{}}
 	for _, row := range rows {
 		result := &result{row: row, rounds: map[*subject][]measurements{}}
 		run.results = append(run.results, result)
@@ -109,12 +110,16 @@ func TestPeers(t *testing.T) {
 		run.save(t) // an interrupted run keeps its finished rows
 	}
 	fmt.Printf("\n%s\n", run.save(t))
-	if *record && isWholeKafka {
-		check(t, os.WriteFile(pagePath, pageWith(t, kafkaBegin, run.kafkaPage()), 0o644))
-	} else if *record {
-		check(t, os.WriteFile(pagePath, pageWith(t, pageBegin, run.page()), 0o644))
-		run.saveCharts(t, filepath.Dir(pagePath))
+	for _, part := range parts {
+		check(t, os.WriteFile(pagePath, pageWith(t, part.begin, part.text(run)), 0o644))
+		if part.begin == pageBegin {
+			run.saveCharts(t, filepath.Dir(pagePath))
+		}
 	}
+}
+
+func (run *run) result(id string) *result {
+	return run.results[slices.IndexFunc(run.results, func(r *result) bool { return r.id == id })]
 }
 
 func pickRows(t *testing.T) []row {
@@ -124,11 +129,15 @@ func pickRows(t *testing.T) []row {
 	case "release":
 		return releaseRows
 	case "kafka":
+		return slices.Concat(kafkaRows, shapeRows)
+	case "port":
 		return kafkaRows
+	case "shapes":
+		return shapeRows
 	case "extra":
 		return extraRows
 	}
-	all := slices.Concat(pageRows, releaseRows, kafkaRows, extraRows)
+	all := slices.Concat(pageRows, releaseRows, kafkaRows, shapeRows, extraRows)
 	ids := strings.Fields(strings.ToUpper(strings.ReplaceAll(*picked, ",", " ")))
 	for _, id := range ids {
 		if !slices.ContainsFunc(all, func(r row) bool { return r.id == id }) {

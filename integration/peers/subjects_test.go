@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"crypto/tls"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -29,6 +30,8 @@ type subject struct {
 	isTailBaseline bool
 	// packs gives its topics compression.type=producer, which is Kafka's default.
 	packs bool
+	// syncs gives its topics flush.messages=1, so that Kafka syncs each batch before it answers.
+	syncs bool
 }
 
 func (s *subject) unavailable() error {
@@ -39,7 +42,7 @@ func (s *subject) unavailable() error {
 }
 
 func (s *subject) isOtherBroker() bool {
-	return strings.HasPrefix(s.name, "RabbitMQ") || strings.HasPrefix(s.name, "NATS") || s.name == "Kafka"
+	return strings.HasPrefix(s.name, "RabbitMQ") || strings.HasPrefix(s.name, "NATS") || strings.HasSuffix(s.name, "Kafka")
 }
 
 var (
@@ -70,6 +73,9 @@ type broker struct {
 	nodes      []*harness.Node // of Millrace only
 	dataDir    string          // of the first node; not of NATS
 	amqp10Addr string          // of RabbitMQ only
+	// These are for Kafka's protocol on one node.
+	tlsAddr, scramAddr string
+	tls                *tls.Config
 }
 
 // A driver runs loads over one protocol. Each method prepares new streams, and returns the work to
