@@ -261,11 +261,6 @@ var accepted = []row{
 		reason:  "The topic's timestamps are the producer's.",
 		matches: []match{{step: "Produce", path: "LogAppendTime", kafka: offset, millrace: "-1"}},
 	},
-	{
-		title: "fetch sessions", kafka: "opens one on request", millrace: "declines, so each Fetch names all its partitions",
-		reason:  "Clients expect that of a broker whose cache is full.",
-		matches: []match{{step: "Fetch", path: "SessionID", kafka: "valid", millrace: "0"}},
-	},
 
 	// Offsets and groups
 	{

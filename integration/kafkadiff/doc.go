@@ -13,6 +13,7 @@
 //   - Kafka creates, changes and deletes topics in the background, so such a step waits until that is done.
 //   - A join or a leave lasts until all members have their partitions again, in both protocols.
 //   - A Fetch is repeated until it has reached the high watermark, because brokers may cut answers where they like.
+//     If it gets a session, it goes on in that, and then tries what else a client can do with one.
 //   - Only DeleteRecords deletes records, because no limit is low enough, and no session times out.
 //
 // The programs therefore say nothing about clusters, retention or timeouts, and they have no permissions. The seeds

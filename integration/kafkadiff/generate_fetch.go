@@ -52,7 +52,6 @@ func (g *generator) fetch() {
 	first := &q.Topics[0].Partitions[0]
 	step := Step{request: q}
 	g.vary(&step, 3, []variation{
-		{"a new session", func() { q.SessionEpoch = 0 }},
 		{"an unknown session", func() {
 			q.SessionID = 77
 			q.SessionEpoch = 1
@@ -67,6 +66,10 @@ func (g *generator) fetch() {
 		{"a partition twice", func() { q.Topics[0].Partitions = append(q.Topics[0].Partitions, *first) }},
 		{"no partitions", func() { q.Topics = pick(g, nil, []kmsg.FetchRequestTopic{{Topic: q.Topics[0].Topic}}) }},
 	})
+	if step.note == "" && g.IntN(3) == 0 {
+		step.note = "a new session"
+		q.SessionEpoch = 0
+	}
 	g.addStep(step)
 }
 

@@ -21,8 +21,9 @@ func (s *session) fetch(first *kmsg.FetchRequest) (Answer, error) {
 		q.Topics[i].Partitions = slices.Clone(q.Topics[i].Partitions)
 	}
 	var answer Answer
+	var session fetchSession
 	err := await("a Fetch has reached the end", func() (bool, error) {
-		a, err := ask[*kmsg.FetchResponse](s.conn, &q)
+		a, err := session.ask(s.conn, &q)
 		if err != nil {
 			return false, err
 		}
@@ -35,8 +36,11 @@ func (s *session) fetch(first *kmsg.FetchRequest) (Answer, error) {
 			answer = s.read(Step{request: first}, a)
 		}
 		maps.Copy(answer, read)
-		return done, nil
+		return done && session.isAtEnd(&q), nil
 	})
+	if err == nil && session.id != 0 {
+		err = session.try(s.conn, first, &q, answer)
+	}
 	return answer, err
 }
 
@@ -47,7 +51,7 @@ func readRecords(q *kmsg.FetchRequest, a *kmsg.FetchResponse, into Answer) (done
 	for _, t := range a.Topics {
 		for i := range t.Partitions {
 			p := &t.Partitions[i]
-			path := subject("topic", t.Topic) + subject("partition", p.Partition)
+			path := partitionPath(t.Topic, p.Partition)
 			asked := askedPartition(q, t.Topic, p.Partition)
 			if asked == nil || p.ErrorCode != 0 {
 				done = done && p.ErrorCode != kerr.NotLeaderForPartition.Code
