@@ -25,3 +25,24 @@ func TestFilters_compareKafkasHeadersAsNumbers(t *testing.T) {
 	matches := rig.Site{T: t, Node: n}.Run("consume payments --where", "total > 100")
 	same(t, "the matches", strings.Join(strings.Fields(matches), " "), "101 100.01 1.0E+07")
 }
+
+// Only the node's progress can end a filtered read whose last message does not match. The command asks for that after
+// milliseconds, and so while matches are still on their way.
+func TestFilters_consumeEndsWithAllMatches(t *testing.T) {
+	const batches, each = 400, 50
+	n, c := start(t)
+	c.create("payments", 1)
+	producer := rig.KafkaClient(t, n)
+	for batch := range batches {
+		var records []*kgo.Record
+		for i := range each {
+			total := []byte(strconv.Itoa(i))
+			records = append(records, &kgo.Record{Topic: "payments", Value: []byte(strconv.Itoa(batch)), Headers: []kgo.RecordHeader{{Key: "total", Value: total}}})
+		}
+		harness.Must(t, producer.ProduceSync(t.Context(), records...).FirstErr())
+	}
+	for _, matching := range []int{0, 1, 2, 10, each - 1} {
+		matches := rig.Site{T: t, Node: n}.Run("consume payments --where", "total < "+strconv.Itoa(matching))
+		same(t, "the number of matches", len(strings.Fields(matches)), batches*matching)
+	}
+}

@@ -26,7 +26,7 @@ type reader struct {
 	end  uint64 // stop once the record before this offset was printed; 0: no end
 	due  uint64 // the messages below this offset existed at the start
 	// sparse means that the last record may never be delivered, for example because a filter skips it.
-	// The reader then stops when nothing has arrived for a second and the node has read to the end.
+	// The reader then stops when nothing arrives and the node has read to the end.
 	sparse bool
 	// notBefore is the time to start at. The reader must skip earlier messages itself, because a broker treats a time
 	// in the future like "next".
@@ -37,6 +37,7 @@ type reader struct {
 	// behind means that the node is silent, and has read only up to readTo, which is below due.
 	behind atomic.Bool
 	readTo atomic.Uint64
+	untold bool // the broker does not report how far it has read; only wait uses it
 
 	mu       sync.Mutex // guards what follows
 	arrived  bool       // since the last call of wasSilent
@@ -102,7 +103,8 @@ func (r *reader) waitingFor() (counter uint64, what string) {
 
 // wait blocks until the reader finishes or fails.
 func (r *reader) wait(ctx context.Context, failed <-chan error) error {
-	tick := time.NewTicker(silenceEvery)
+	pause := r.firstPause()
+	tick := time.NewTicker(pause)
 	defer tick.Stop()
 	caughtUp := false // once it is, a silence is only a quiet stream
 	for {
@@ -122,7 +124,7 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 		case <-tick.C:
 			if r.wasSilent() {
 				if !caughtUp || r.storesSkips() {
-					caughtUp = r.hasAllDue(ctx)
+					caughtUp = r.hasAllDue(ctx, pause)
 				}
 				passedEnd := r.end > 0 && r.readTo.Load() >= r.end // the last messages are accepted as lost
 				if mayEnd := r.sparse || passedEnd; caughtUp && mayEnd {
@@ -130,7 +132,8 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 				}
 				r.store()
 			}
-			tick.Reset(silenceEvery) // those calls may have waited
+			pause = r.nextPause(pause)
+			tick.Reset(pause) // those calls may have waited
 		}
 	}
 }

@@ -12,8 +12,28 @@ import (
 // This file tells why a reader gets no message. The stream may be at its end. Or the node may be
 // skipping chunks for a filter, or waiting for its disk or the bucket. Only the node knows.
 
-// silenceEvery is how long a reader must get nothing before it asks.
-const silenceEvery = time.Second
+const (
+	// silenceEvery is how long a reader must get nothing before it asks.
+	silenceEvery = time.Second
+	// A reader that only the node's answer can end asks sooner. Its pauses double from the first of these to the second.
+	endPauseMin, endPauseMax = 2 * time.Millisecond, 64 * time.Millisecond
+)
+
+func (r *reader) firstPause() time.Duration {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.sparse && r.due > 0 {
+		return endPauseMin
+	}
+	return silenceEvery
+}
+
+func (r *reader) nextPause(last time.Duration) time.Duration {
+	if last == silenceEvery || r.untold {
+		return silenceEvery
+	}
+	return min(2*last, endPauseMax)
+}
 
 // wasSilent reports whether nothing was delivered since the last call. It waits for a delivery in
 // progress, so that a slow pipe does not look like the end of the stream.
@@ -26,8 +46,8 @@ func (r *reader) wasSilent() bool {
 }
 
 // hasAllDue reports whether the node has sent all messages that existed at the start. If a broker doesn't
-// report its progress, silence counts as yes. It also notes what the filter has skipped.
-func (r *reader) hasAllDue(ctx context.Context) bool {
+// report its progress, a full silenceEvery counts as yes. It also notes what the filter has skipped.
+func (r *reader) hasAllDue(ctx context.Context, silence time.Duration) bool {
 	conn := r.from.Load().Conn()
 	if conn == nil {
 		return false
@@ -40,6 +60,7 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 	}
 	at, told := stats[wire.StatReadTo]
 	readTo := uint64(max(at, 0))
+	r.untold = !told
 
 	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
 	defer r.mu.Unlock()
@@ -49,7 +70,8 @@ func (r *reader) hasAllDue(ctx context.Context) bool {
 	hasAll := !told || readTo >= r.due
 	r.readTo.Store(max(r.readTo.Load(), readTo))
 	r.behind.Store(!hasAll && !r.arrived)
-	return hasAll && (told || !r.arrived)
+	isQuiet := !r.arrived && silence >= silenceEvery
+	return hasAll && (told || isQuiet)
 }
 
 // storesSkips reports whether the stored offset must pass the chunks that a filter skips. They would
