@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -33,7 +34,7 @@ const (
 // sessionBytesMax is the memory of the largest request that names all its partitions.
 const sessionBytesMax = nameCopies*fetchRequestBytesMax + fetchedBytes*fetchedMax
 
-// fetchSession is a connection's only session. The zero value with its memory is none.
+// fetchSession is a connection's only session. Its id is 0 while there is none.
 type fetchSession struct {
 	memory *charge
 
@@ -60,7 +61,7 @@ type sessionPartition struct {
 // enter ends, begins or continues the session, as a request says. It leaves f.session at 0 if the request is outside
 // the session. A new session is declined if mayBegin is false.
 func (s *fetchSession) enter(f *fetch, mayBegin bool) {
-	namesTwice := slices.ContainsFunc(f.partitions, func(p *fetched) bool { return p.err != nil })
+	namesTwice := slices.ContainsFunc(f.partitions, func(p *fetched) bool { return errors.Is(p.err, errFetchedTwice) })
 	switch {
 	case !f.incremental:
 		begins := f.sessionEpoch == firstEpoch && mayBegin && !namesTwice
@@ -68,7 +69,6 @@ func (s *fetchSession) enter(f *fetch, mayBegin bool) {
 			s.end()
 		}
 		f.session = 0
-		s.checked = time.Time{} // this request may move the session's readers
 		if !begins {
 			return
 		}
@@ -135,7 +135,8 @@ func (at topicPartition) sessionBytes() int { return fetchedBytes + nameCopies*l
 
 // gather adds the partitions that may have news to a request of the session.
 func (s *fetchSession) gather(f *fetch, woken []topicPartition, view *catalog.State, user logins.Identity) {
-	if f.session == 0 {
+	if f.session == 0 { // it has taken the wakes of the session's readers, and may move them
+		s.checked = time.Time{}
 		return
 	}
 	for _, at := range woken {
@@ -159,8 +160,8 @@ func (s *fetchSession) include(f *fetch, at topicPartition) {
 	}
 }
 
-// leave notes what a settled request tells the client, and takes the partitions without news out of its answer.
-func (s *fetchSession) leave(f *fetch) {
+// noteAnswer notes what a settled request tells the client, and takes the partitions without news out of its answer.
+func (s *fetchSession) noteAnswer(f *fetch) {
 	if f.session == 0 {
 		return
 	}

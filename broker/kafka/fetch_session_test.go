@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
 )
 
 func newTestSession() *fetchSession {
@@ -58,7 +59,7 @@ func TestFetchSession_expiresWithItsReaders(t *testing.T) {
 		f := s.adding("orders", 0, 1)
 		s.enter(f, true)
 		f.partitions[0].reader = new(reader)
-		s.leave(f)
+		s.noteAnswer(f)
 		next := s.adding("orders", 0, 0)
 		time.Sleep(readerIdleTimeout - time.Second)
 		if s.expire(); s.id == 0 {
@@ -70,4 +71,32 @@ func TestFetchSession_expiresWithItsReaders(t *testing.T) {
 			t.Errorf("the next request gets the code %d, and %d bytes stay", next.sessionCode, s.memory.held())
 		}
 	})
+}
+
+// Any request takes the connection's wakes, and may move its readers.
+func TestFetchSession_checksAllAfterAnotherRequest(t *testing.T) {
+	for name, spoil := range map[string]func(*fetch){
+		"a wrong epoch":   func(f *fetch) { f.sessionEpoch++ },
+		"a wrong id":      func(f *fetch) { f.session = -1 },
+		"none of its own": func(f *fetch) { *f = fetch{sessionEpoch: finalEpoch} },
+	} {
+		s := newTestSession()
+		first := s.adding("orders", 0, 1)
+		s.enter(first, true)
+		s.gather(first, nil, nil, logins.Identity{})
+		idle := first.partitions[0]
+		idle.reader = new(reader)
+		s.noteAnswer(first)
+
+		other := s.adding("orders", 0, 0)
+		spoil(other)
+		s.enter(other, true)
+		s.gather(other, []topicPartition{idle.topicPartition}, nil, logins.Identity{})
+
+		next := s.adding("orders", 0, 0)
+		s.enter(next, true)
+		if s.gather(next, nil, nil, logins.Identity{}); len(next.partitions) != 1 {
+			t.Errorf("after %s, the woken partition is left out", name)
+		}
+	}
 }

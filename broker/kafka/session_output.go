@@ -63,7 +63,7 @@ func (o *output) queue(j job) error {
 }
 
 // run is the writer goroutine. Between jobs, it frees what idle readers hold.
-func (o *output) run(idle *fetchHandler) {
+func (o *output) run(fetches *fetchHandler) {
 	defer o.socket.Close()
 	for {
 		select {
@@ -71,10 +71,10 @@ func (o *output) run(idle *fetchHandler) {
 			if !more || !o.finish(j) {
 				return
 			}
-		case <-idle.readers.cursors.SweepDue():
-			idle.readers.cursors.Sweep()
-		case <-idle.readers.expiryDue:
-			idle.expire()
+		case <-fetches.readers.cursors.SweepDue():
+			fetches.readers.cursors.Sweep()
+		case <-fetches.readers.expiryDue:
+			fetches.expire()
 		case <-o.client.Waiter().Closed:
 			return
 		}

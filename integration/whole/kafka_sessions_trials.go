@@ -44,6 +44,11 @@ func (t *callTrial) fetchSessions() {
 		other := t.connect()
 		c.expect("a session on another connection", kerr.ErrorForCode(exchange[*kmsg.FetchResponse](other, stale).ErrorCode), kerr.FetchSessionIDNotFound)
 		t.check(len(s.poll(0, nil, 0)) == 0 && s.session.id == stale.SessionID, "refused requests have changed the session")
+
+		write()
+		time.Sleep(500 * time.Millisecond)
+		c.expect("a former epoch", kerr.ErrorForCode(exchange[*kmsg.FetchResponse](c, stale).ErrorCode), kerr.InvalidFetchSessionEpoch)
+		s.expectOnly(s.poll(5*time.Second, nil, 0), busy, busy.end()-2) // the refused request has seen the wake
 	}
 	s := &sessionTrial{trialConn: t.connect(), from: []partitionOffset{logs[0].at(0)}}
 	s.fetchAll(usualLimits, s.from...)
