@@ -87,7 +87,8 @@ func (x *offsetIndex) removeLocked(stream chunk.Incarnation) {
 		return
 	}
 	for _, name := range s.names {
-		if delete(x.streams[name], stream); len(x.streams[name]) == 0 {
+		delete(x.streams[name], stream)
+		if len(x.streams[name]) == 0 {
 			delete(x.streams, name)
 		}
 	}

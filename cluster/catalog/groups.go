@@ -420,7 +420,8 @@ func (e *edit) storeGroup(g *Group) {
 
 func (e *edit) listGroup(g *Group) {
 	count := e.groups.len()
-	if e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g); e.groups.len() > count {
+	e.groups = e.groups.put(key(g.VHost, g.Stream, g.Name), g)
+	if e.groups.len() > count {
 		e.groupStreams = e.groupStreams.put(key(g.VHost, g.Name, g.Stream), g.Stream)
 	}
 }

@@ -35,9 +35,9 @@ type reader struct {
 	done      chan struct{}
 	from      atomic.Pointer[client.ReliableConsumer] // nil until it is subscribed
 	// behind means that the node is silent, and has read only up to readTo, which is below due.
-	behind atomic.Bool
-	readTo atomic.Uint64
-	untold bool // the broker does not report how far it has read; only wait uses it
+	behind      atomic.Bool
+	readTo      atomic.Uint64
+	lacksReadTo bool // the broker does not report how far it has read; only wait uses it
 
 	mu       sync.Mutex // guards what follows
 	arrived  bool       // since the last call of wasSilent

@@ -29,7 +29,7 @@ func (r *reader) firstPause() time.Duration {
 }
 
 func (r *reader) nextPause(last time.Duration) time.Duration {
-	if last == silenceEvery || r.untold {
+	if last == silenceEvery || r.lacksReadTo {
 		return silenceEvery
 	}
 	return min(2*last, endPauseMax)
@@ -60,7 +60,7 @@ func (r *reader) hasAllDue(ctx context.Context, silence time.Duration) bool {
 	}
 	at, told := stats[wire.StatReadTo]
 	readTo := uint64(max(at, 0))
-	r.untold = !told
+	r.lacksReadTo = !told
 
 	r.mu.Lock() // waits for a delivery, so that a slow pipe does not look like a slow node
 	defer r.mu.Unlock()
