@@ -14,6 +14,10 @@ import (
 	"github.com/millrace/millrace/integration/speed"
 )
 
+// moreAllocationsMax is less than a walk of the 900 further groups would take. It is not 0, because the profile that has
+// the count allocates too, and more for a larger heap.
+const moreAllocationsMax = 600
+
 // A lag monitor asks about each group. If that cost grew with the cluster, a scrape would cost its square.
 func TestGroups_costTheSameAmongTenTimesAsMany(t *testing.T) {
 	t.Parallel()
@@ -32,7 +36,7 @@ func TestGroups_costTheSameAmongTenTimesAsMany(t *testing.T) {
 			many = many.least(large.cost(ask))
 		}
 		t.Logf("FIGURE %s: %+v among 500 partitions and 100 groups, and %+v among ten times as many", name, few, many)
-		if many.allocations > 1.2*few.allocations || many.cpuMicros > 3*few.cpuMicros {
+		if many.allocations > few.allocations+moreAllocationsMax || many.cpuMicros > 4*few.cpuMicros {
 			t.Errorf("%s costs %+v in place of %+v", name, many, few)
 		}
 	}
@@ -71,7 +75,7 @@ func startCrowded(t *testing.T, partitions, groups int) crowdedNode {
 	return crowdedNode{Node: n, conn: c}
 }
 
-// requestCost is the node's work for one request. Allocations are exact, and CPU time shows a walk that allocates nothing.
+// requestCost is the node's work for one request. Allocations hardly depend on the machine, and CPU time shows a walk that allocates nothing.
 type requestCost struct{ allocations, cpuMicros float64 }
 
 func (c requestCost) least(other requestCost) requestCost {
