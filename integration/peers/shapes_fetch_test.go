@@ -71,6 +71,10 @@ func (c *rawConsumer) request(wait time.Duration) *kmsg.FetchRequest {
 // fetch returns the number of new records.
 func (c *rawConsumer) fetch(wait time.Duration) (records uint64) {
 	answer := exchange[*kmsg.FetchResponse](c.conn, c.request(wait))
+	if answer.ErrorCode == kerr.FetchSessionIDNotFound.Code { // it has expired while another broker was warming up
+		c.session, c.epoch = 0, withSession
+		return c.fetch(wait)
+	}
 	checkCode(c.conn.t, answer.ErrorCode)
 	c.moved = nil
 	if c.session = answer.SessionID; c.session != 0 {
@@ -197,7 +201,8 @@ func (r *round) evictFiles() {
 	}))
 }
 
-var cleanedSoon = []string{"cleanup.policy=compact", "segment.ms=2000", "min.cleanable.dirty.ratio=0.01"}
+// cleanedSoon also delays the deletion of replaced segments, or Kafka would end the connection that is reading one.
+var cleanedSoon = []string{"cleanup.policy=compact", "segment.ms=2000", "min.cleanable.dirty.ratio=0.01", "file.delete.delay.ms=5000"}
 
 // replayCleaned writes three updates for a key on average, and waits until the broker has removed the older ones.
 func replayCleaned(t *wideTopic) task {
