@@ -180,10 +180,8 @@ func (o *outbox) take(w *writer) writerState {
 	o.mu.Lock()
 	state := writerState{starting: o.starting, heartbeat: o.heartbeat, finishing: o.finishing, dead: o.dead}
 	o.starting = nil
+	w.socket.Resume()
 	// The writer keeps its buffer, which deliveries make large. If it always swapped, both would grow, and only one is counted.
-	if w.socket.Buf == nil {
-		w.socket.Buf = socket.TakeOutput()
-	}
 	if len(o.answers) > cap(w.socket.Buf) {
 		w.socket.Buf, o.answers = o.answers, w.socket.Buf // which flush has emptied
 	} else {

@@ -35,9 +35,7 @@ type writer struct {
 // run writes until the outbox is finished, or the socket is closed or fails.
 func (w *writer) run() error {
 	for {
-		if w.socket.Buf == nil {
-			w.socket.Buf = socket.TakeOutput()
-		}
+		w.socket.Resume()
 		buf, heartbeat, finishing := w.out.take(w.socket.Buf)
 		if heartbeat > 0 && w.heartbeats == nil {
 			w.heartbeats = time.Tick(heartbeat)

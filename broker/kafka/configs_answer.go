@@ -32,6 +32,7 @@ func (o *output) answerConfigs(correlation int32, a *kmsg.DescribeConfigsRespons
 	binary.BigEndian.PutUint32(head.buf, uint32(size))
 
 	w := &o.socket
+	w.Resume()
 	w.Buf = append(w.Buf, head.buf...)
 	for i := range a.Resources {
 		if w.Buf = append(w.Buf, encode(i)...); len(w.Buf) >= answerPieceBytes {

@@ -18,6 +18,7 @@ import (
 // write sends the answer.
 func (f *fetch) write(w *socket.Writer, r *records) error {
 	frame, places := f.encode()
+	w.Resume()
 	w.Buf = slices.Grow(w.Buf, len(frame))
 	from := 0
 	for i, p := range f.partitions {

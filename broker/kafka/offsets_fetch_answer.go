@@ -10,6 +10,7 @@ import (
 
 // answerOffsets writes the answer to an OffsetFetch in pieces. kmsg would copy its metadata several times.
 func (o *output) answerOffsets(correlation int32, a *kmsg.OffsetFetchResponse, claim *admission.Claim) error {
+	o.socket.Resume()
 	size := 0
 	e := &encoder{flexible: a.IsFlexible(), buf: appendAnswerHeader(o.socket.Buf, correlation, a.IsFlexible())}
 	head := len(e.buf)

@@ -104,6 +104,7 @@ func (o *output) answer(correlation int32, a kmsg.Response) error {
 		return o.answerConfigs(correlation, configs)
 	}
 	tagged := a.IsFlexible() && kmsg.Key(a.Key()) != kmsg.ApiVersions // that header never changes, so that any client can read it
+	o.socket.Resume()
 	buf := a.AppendTo(appendAnswerHeader(o.socket.Buf, correlation, tagged))
 	binary.BigEndian.PutUint32(buf, uint32(len(buf)-4))
 	o.socket.Buf = buf

@@ -211,6 +211,13 @@ func (w *Writer) Idle() {
 	w.Buf = RecycleOutput(w.Buf)
 }
 
+// Resume takes a buffer from the pool, if Idle has put Buf there. Call it when there is output again.
+func (w *Writer) Resume() {
+	if w.Buf == nil {
+		w.Buf = TakeOutput()
+	}
+}
+
 // SendFile sends a section of a file, if possible without copying it through memory. Call Flush first.
 // It leaves the file's own position alone, so many connections can share one descriptor.
 func (w *Writer) SendFile(from io.ReaderAt, position, length int64) error {
