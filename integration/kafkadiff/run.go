@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -128,6 +129,7 @@ func (s *session) do(step Step) (Answer, error) {
 	case *kmsg.ConsumerGroupHeartbeatRequest:
 		return s.consumerHeartbeat(step, q)
 	case *kmsg.ProduceRequest:
+		time.Sleep(time.Millisecond) // else the broker's speed would decide which batches share a time of appending
 		if q.Acks == 0 {
 			return s.produceSilently(q)
 		}
