@@ -51,12 +51,12 @@ func (r *Result) Compare(p Program, kafka, millrace []Answer) {
 		before := r.Compared
 		var now []string
 		for _, path := range comparablePaths(kafka[i], millrace[i]) {
-			if slices.ContainsFunc(diverged, func(subjects string) bool { return dependsOn(path, subjects) }) {
+			d := Difference{Step: step, Path: path, Kafka: cmp.Or(kafka[i][path], absent), Millrace: cmp.Or(millrace[i][path], absent), index: i, program: &p, answers: kafka}
+			if slices.ContainsFunc(diverged, d.dependsOn) {
 				r.Skipped++
 				continue
 			}
 			r.Compared++
-			d := Difference{Step: step, Path: path, Kafka: cmp.Or(kafka[i][path], absent), Millrace: cmp.Or(millrace[i][path], absent), index: i, program: &p, answers: kafka}
 			if d.Kafka == d.Millrace {
 				continue
 			}
@@ -101,13 +101,15 @@ func comparablePaths(x, y Answer) []string {
 
 // dependsOn reports whether a field's value depends on some subjects. Whether a stopped group exists depends on each
 // of its offsets.
-func dependsOn(path, subjects string) bool {
-	group, field := splitPath(path)
-	showsExistence := field == "listed" || field == "State" || field == "ProtocolType"
+func (d Difference) dependsOn(subjects string) bool {
+	const groupNotFound = "69"
+	group, field := splitPath(d.Path)
+	isNotFound := field == code && (d.Kafka == groupNotFound || d.Millrace == groupNotFound)
+	showsExistence := isNotFound || field == "listed" || field == "State" || field == "ProtocolType"
 	if showsExistence && strings.HasPrefix(group, "group(") && strings.HasPrefix(subjects, group+"topic(") {
 		return true
 	}
-	return isAbout(path, subjects)
+	return isAbout(d.Path, subjects)
 }
 
 // isAbout reports whether a path has all of some subjects.

@@ -113,6 +113,8 @@ func TestCompare(t *testing.T) {
 		{"a group with an offset is not listed", []exchange{committed("", 5), unlisted}, 1},
 		{"a deleted group is not listed", []exchange{committed("", 5), groupDeleted("0"), unlisted}, 0},
 		{"a group with an offset is not found", []exchange{committed("", 5), groupDeleted("69")}, 1},
+		{"a group whose offset has diverged is not found", []exchange{committed(nonHolder, 7), offsets(7, -1), groupDeleted("69")}, 0},
+		{"it is refused", []exchange{committed(nonHolder, 7), offsets(7, -1), groupDeleted("30")}, 1},
 		{"a deleted offset stays", []exchange{committed("", 5), groupDeleted("0"), offsets(-1, 5)}, 1},
 		{"offset 0 moves without a deletion", []exchange{committed("", 0), offsets(0, 3)}, 1},
 		{"an offset 0 from nowhere", []exchange{offsets(-1, 0)}, 1},
