@@ -50,6 +50,7 @@ func commitStep(member string, offset int64) Step {
 type exchange struct {
 	step                  Step
 	path, kafka, millrace string
+	shared                Answer // more fields, which both have
 }
 
 func compareAll(exchanges ...exchange) *Result {
@@ -62,6 +63,8 @@ func compareAll(exchanges ...exchange) *Result {
 		p.Steps = append(p.Steps, e.step)
 		kafka = append(kafka, Answer{e.path: e.kafka})
 		millrace = append(millrace, Answer{e.path: e.millrace})
+		maps.Copy(kafka[len(kafka)-1], e.shared)
+		maps.Copy(millrace[len(millrace)-1], e.shared)
 	}
 	r.Compare(p, kafka, millrace)
 	return &r
@@ -79,6 +82,10 @@ func TestCompare(t *testing.T) {
 	offsets := func(kafka, millrace int) exchange { return offsetAt(atPartition, kafka, millrace) }
 	endIs9 := exchange{step: Step{request: &kmsg.ListOffsetsRequest{}}, path: `topic("a") partition(0) Offset`, kafka: "9", millrace: "9"}
 	deleted := exchange{step: Step{request: &kmsg.DeleteTopicsRequest{TopicNames: []string{"a"}}}, path: `topic("a") ` + code, kafka: "0", millrace: "0"}
+	startIs9 := exchange{
+		step: Step{request: &kmsg.DeleteRecordsRequest{}}, path: `topic("a") partition(0) LowWatermark`, kafka: "9", millrace: "9",
+		shared: Answer{`topic("a") partition(0) ` + code: "0"},
+	}
 	unlisted := exchange{step: Step{request: &kmsg.ListGroupsRequest{}}, path: `group("g") listed`, kafka: "true"}
 	produced := func(note, kafka, millrace string) exchange {
 		return exchange{step: Step{request: &kmsg.ProduceRequest{Version: 9}, note: note}, path: `topic("a") partition(0) ` + code, kafka: kafka, millrace: millrace}
@@ -105,6 +112,8 @@ func TestCompare(t *testing.T) {
 		{"an offset from nowhere", []exchange{offsets(-1, 9)}, 1},
 		{"another member's commit is dropped", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 5)}, 0},
 		{"so is its -1", []exchange{committed(holder, 5), committed(nonHolder, -1), offsets(-1, 5)}, 0},
+		{"it leaves an offset 0 whose record is deleted", []exchange{committed(holder, 0), startIs9, committed(nonHolder, 7), offsets(7, 9)}, 0},
+		{"it moves another offset to the start", []exchange{committed(holder, 5), startIs9, committed(nonHolder, 7), offsets(7, 9)}, 1},
 		{"it stores something else", []exchange{committed(holder, 5), committed(nonHolder, 7), offsets(7, 6)}, 1},
 		{"the holder's commit is dropped", []exchange{committed(nonHolder, 5), committed(holder, 7), offsets(7, 5)}, 1},
 		{"a diverged offset", []exchange{committed("", -2), offsets(-2, 0), offsets(3, 4)}, 0},

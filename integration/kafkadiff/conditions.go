@@ -114,7 +114,7 @@ func followsNegativeCommit(d Difference) bool {
 }
 
 // isUnchangedByNonHolder holds if the last commit was another member's, and Millrace still has the offset or the
-// metadata before it.
+// metadata before it. It reports an offset of 0 as the partition's first one.
 func isUnchangedByNonHolder(d Difference) bool {
 	list := d.commits()
 	if len(list) == 0 || list[len(list)-1].member != nonHolder {
@@ -124,7 +124,7 @@ func isUnchangedByNonHolder(d Difference) bool {
 	if len(list) > 1 {
 		before = list[len(list)-2]
 	}
-	return d.Millrace == strconv.FormatInt(before.offset, 10) || d.Millrace == showText(before.metadata)
+	return d.Millrace == strconv.FormatInt(before.offset, 10) || d.Millrace == showText(before.metadata) || before.offset == 0 && isLogStart(d)
 }
 
 // hasNoOffsets holds for a stopped group in which Millrace has had nothing to store.
