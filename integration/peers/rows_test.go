@@ -119,7 +119,7 @@ var fullReplay = atLeast(0.8 * diskReadBytes / 1e6)
 var releaseRows = append([]row{
 	{"R1", "publish 100 B", millrace1, publish(small), []line{{rate, released1, withinNoise}}},
 	{"R2", "publish 100 B, 3 nodes", millrace3, publish(small), []line{{rate, released3, withinNoise}}},
-	{"R3", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{{rate, released1, ratioAtLeast(0.95)}}},
+	{"R8", "store offsets over 20 connections", millrace1, load{round: storeFlat}, []line{{rate, released1, ratioAtLeast(0.95)}}},
 	{"R7", "10,000/s over 1,000 new streams, disk capped at 3,000 writes/s", millrace1,
 		inRounds(5, spread{perSecond: 10_000, writesMax: 3000, span: 25 * time.Second, atOnce: true}.load()),
 		[]line{{confirmP99, released1, ratioAtMost(1.25)}, {confirmP50, released1, ratioAtMost(1.15)}}},
