@@ -102,10 +102,10 @@ func comparablePaths(x, y Answer) []string {
 // dependsOn reports whether a field's value depends on some subjects. Whether a stopped group exists depends on each
 // of its offsets.
 func (d Difference) dependsOn(subjects string) bool {
-	const groupNotFound = "69"
+	const found, notFound = "0", "69"
 	group, field := splitPath(d.Path)
-	isNotFound := field == code && (d.Kafka == groupNotFound || d.Millrace == groupNotFound)
-	showsExistence := isNotFound || field == "listed" || field == "State" || field == "ProtocolType"
+	onlyOneFinds := d.Kafka == found && d.Millrace == notFound || d.Kafka == notFound && d.Millrace == found
+	showsExistence := field == code && onlyOneFinds || field == "listed" || field == "State" || field == "ProtocolType"
 	if showsExistence && strings.HasPrefix(group, "group(") && strings.HasPrefix(subjects, group+"topic(") {
 		return true
 	}

@@ -124,6 +124,7 @@ func TestCompare(t *testing.T) {
 		{"a group with an offset is not found", []exchange{committed("", 5), groupDeleted("69")}, 1},
 		{"a group whose offset has diverged is not found", []exchange{committed(nonHolder, 7), offsets(7, -1), groupDeleted("69")}, 0},
 		{"it is refused", []exchange{committed(nonHolder, 7), offsets(7, -1), groupDeleted("30")}, 1},
+		{"it runs on Kafka", []exchange{committed(nonHolder, 7), offsets(7, -1), {step: groupDeleted("").step, path: `group("g") ` + code, kafka: "68", millrace: "69"}}, 1},
 		{"a deleted offset stays", []exchange{committed("", 5), groupDeleted("0"), offsets(-1, 5)}, 1},
 		{"offset 0 moves without a deletion", []exchange{committed("", 0), offsets(0, 3)}, 1},
 		{"an offset 0 from nowhere", []exchange{offsets(-1, 0)}, 1},
