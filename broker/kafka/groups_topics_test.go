@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/millrace/millrace/cluster/catalog"
 )
 
 func TestPattern_matchesWholeNames(t *testing.T) {
@@ -35,7 +37,7 @@ func FuzzPattern(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pattern, name string) {
 		matches, err := compilePattern(pattern)
 		anchored, unanchorable := regexp.Compile("^(?:" + pattern + ")$")
-		if err == nil && unanchorable == nil && isLegalTopic(name) && matches(name) != anchored.MatchString(name) {
+		if err == nil && unanchorable == nil && catalog.IsLegalTopic(name) && matches(name) != anchored.MatchString(name) {
 			t.Fatalf("%q on %q: %v", pattern, name, matches(name))
 		}
 	})

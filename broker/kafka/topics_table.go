@@ -65,7 +65,7 @@ func (t *topicTable) list() *topicListing {
 	for x := range t.view.SuperStreamsOf(t.vhost) {
 		hasOwn := slices.ContainsFunc(x.Partitions, func(p catalog.Partition) bool { return isOwnPartition(x.Name, p.Stream) })
 		super, err := t.find(x.Name)
-		if !hasOwn || !isLegalTopic(x.Name) || err != nil || !super.Super {
+		if !hasOwn || !catalog.IsLegalTopic(x.Name) || err != nil || !super.Super {
 			continue
 		}
 		l.supers = append(l.supers, x.Name)
@@ -77,7 +77,7 @@ func (t *topicTable) list() *topicListing {
 		}
 	}
 	for stream := range t.view.StreamsOf(t.vhost) {
-		if numbered[stream.Name] || !isLegalTopic(stream.Name) {
+		if numbered[stream.Name] || !catalog.IsLegalTopic(stream.Name) {
 			continue
 		}
 		if plain, err := t.find(stream.Name); err == nil && !plain.Super {

@@ -81,6 +81,9 @@ func (a *auditor) auditLifecycle(body Body) bool {
 					when(c.As != "", "deleted as "+Quoted(d.Stream.Name)), when(c.Super != "", "of super stream "+Quoted(c.Super)), when(c.LiftMaxAge, "without its max-age")))
 			}
 		}
+		for _, id := range c.Back {
+			a.stream(id, SettingEvent, "returned stream", "to the undeleted super stream "+Quoted(c.Super))
+		}
 	case *ExpireDeleted:
 		for _, x := range c.Streams {
 			if d, ok := a.before.Deleted(x.Deletion.Stream); ok {

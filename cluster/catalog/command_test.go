@@ -141,7 +141,7 @@ func story() []Body {
 		&Unbind{"/", "spare", Binding{"", "restored", false}},
 		&DeleteExchange{"/", "spare", true},
 		&MarkOutdated{"n2"},
-		&SetTopicPermission{TopicPermission{VHost: "/", User: "ada", Exchange: "events", Keys: KeyPatterns{"^(?!a)", "^{username}"}, Translated: KeyPatterns{"^(?:$|[^a])", "^ada"}}},
+		&SetTopicPermission{Permission: TopicPermission{VHost: "/", User: "ada", Exchange: "events", Keys: KeyPatterns{"^(?!a)", "^{username}"}, Translated: KeyPatterns{"^(?:$|[^a])", "^ada"}}},
 		&ClearTopicPermissions{"/", "ada", new("amq.topic")},
 		&CreateStreams{[]NewStream{{VHost: "/", Name: "pair", Incarnation: 0x2, Replicas: full.Replicas}}},
 		&AssignLeaders{Leaders: []Assign{{0x2, 1, "n2", 1, 1}}},

@@ -22,6 +22,8 @@ var (
 	ErrNotKept = errors.New("deleted stream not found")
 	// ErrNameTaken: a deleted stream can't return, because a newer one has its name.
 	ErrNameTaken = errors.New("the name is in use")
+	// ErrExists: a command that may only add a policy or a permission would replace one.
+	ErrExists = errors.New("it already exists")
 
 	// ErrSuperStreamExists: a super stream of that name exists, with any partitions.
 	ErrSuperStreamExists = errors.New("super stream exists")
@@ -161,6 +163,7 @@ var codes = []struct {
 	{"last-serving", ErrLastServing},
 	{"standby", ErrStandby},
 	{"moved", ErrMoved},
+	{"exists", ErrExists},
 }
 
 // Refusal says why a command, or one part of it, was not carried out. It

@@ -2,6 +2,7 @@ package catalog
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,6 +19,16 @@ type KafkaTopic struct {
 	Keyed bool
 	// Invalid says why the name can't be a topic, or is empty.
 	Invalid string
+}
+
+// TopicNameRule explains IsLegalTopic.
+const TopicNameRule = "a topic's name has 1 to 249 ASCII letters, digits, dots, underscores and hyphens"
+
+var legalTopic = regexp.MustCompile(`^[\w.-]{1,249}$`)
+
+// IsLegalTopic is Kafka's rule for names.
+func IsLegalTopic(name string) bool {
+	return legalTopic.MatchString(name) && name != "." && name != ".."
 }
 
 // KafkaTopic looks a topic up.

@@ -500,7 +500,7 @@ func (c *RenameStream) apply(e *edit) []Outcome {
 	}
 	before := *e
 	e.dropStream(s)
-	r := e.revive(&Deleted{Stream: s}, c.To)
+	r := e.revive(&Deleted{Stream: s}, c.To, "")
 	if r == nil {
 		r = e.checkRenamed(s)
 	}

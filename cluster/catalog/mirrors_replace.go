@@ -45,7 +45,7 @@ func (e *edit) keepAs(old *Stream, name string) *Refusal {
 	kept.Replaced = true
 	e.unlistStream(old)
 	e.changes = append(e.changes, Change{Kind: StreamChanged, Before: old})
-	if r := e.revive(&Deleted{Stream: kept}, name); r != nil {
+	if r := e.revive(&Deleted{Stream: kept}, name, ""); r != nil {
 		return r
 	}
 	return e.checkRenamed(old)

@@ -60,7 +60,7 @@ func TestItems_areAdoptedAndRemoved(t *testing.T) {
 		w.ok(&PutUser{Name: name, Hash: "h"})
 		w.ok(&LimitUser{Name: name, Limits: []Limit{{"max-connections", 1}}})
 		w.ok(&SetPermission{VHost: "v", User: name})
-		w.ok(&SetTopicPermission{TopicPermission{VHost: "v", User: name, Exchange: "x"}})
+		w.ok(&SetTopicPermission{Permission: TopicPermission{VHost: "v", User: name, Exchange: "x"}})
 	}
 	w.ok(&LimitVHost{Name: "v", Limits: []Limit{{"max-queues", 9}}})
 	w.ok(&ChangePolicies{VHost: "v", Shorten: true, Set: []Policy{policy("p", "", 0, `{"max-age":"7D"}`), operatorPolicy("p", "^z", 0, `{"max-length-bytes":9}`)}})

@@ -257,6 +257,8 @@ type ChangePolicies struct {
 	// Shorten allows the change to shorten the retention of existing streams. Without it such a
 	// change is an ErrShortens.
 	Shorten bool `json:"shorten,omitempty"`
+	// OnlyNew makes it an ErrExists to replace a policy.
+	OnlyNew bool `json:"only-new,omitempty" since:"11"`
 }
 
 func (*ChangePolicies) kind() string { return "policies.change" }
@@ -314,6 +316,9 @@ func (c *ChangePolicies) in(old Policies, agreed int) (Policies, *Refusal) {
 		list = slices.DeleteFunc(list, func(p *Policy) bool { return p.PolicyName == name })
 	}
 	for _, given := range c.Set {
+		if c.OnlyNew && list.Find(given.PolicyName) != nil {
+			return nil, refuse(ErrExists, "%s %q in virtual host %q", given.Kind(), given.Name, c.VHost)
+		}
 		compiled, err := given.Compile()
 		if err != nil {
 			return nil, refusalOf(err)

@@ -251,5 +251,6 @@ func (s *Stream) equal(t *Stream) bool {
 		s.LaterTimeline == t.LaterTimeline && s.Stored.equal(t.Stored) && s.Copies == t.Copies && s.Epoch == t.Epoch && s.Leader == t.Leader && s.ConfigVersion == t.ConfigVersion &&
 		s.WasCleaned == t.WasCleaned && s.Fenced == t.Fenced && s.Replaced == t.Replaced && s.KeptLimits == t.KeptLimits && s.Settled == t.Settled && s.Recovered == t.Recovered &&
 		s.Preferred == t.Preferred && s.Target == t.Target && s.Pinned == t.Pinned && slices.Equal(s.Replicas, t.Replicas) &&
+		slices.Equal(s.FormerPartitions, t.FormerPartitions) &&
 		(s.Declared == nil) == (t.Declared == nil) && (s.Declared == nil || *s.Declared == *t.Declared)
 }

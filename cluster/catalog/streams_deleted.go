@@ -41,16 +41,6 @@ type FormerBinding struct {
 	Key     string          `json:"key"`
 }
 
-// FormerPartition is the place that a deleted stream had in a super stream.
-type FormerPartition struct {
-	Super   string          `json:"super"`
-	Created chunk.Timestamp `json:"created"` // tells the super stream from a later one of its name
-	Key     string          `json:"key"`
-	Order   int             `json:"order"`
-	// Of is the number of partitions if the super stream was deleted too, and otherwise 0.
-	Of int `json:"of,omitempty"`
-}
-
 // Deletion names one deletion of a stream. An undelete raises the epoch, so a late command
 // can't affect the next deletion.
 type Deletion struct {
@@ -121,20 +111,6 @@ func (e *edit) keepBindings(x *Exchange, dropped map[string]*Deleted) {
 	for _, b := range x.Bindings {
 		if d := dropped[b.To]; d != nil && !b.ToExchange {
 			d.Bindings = append(d.Bindings, FormerBinding{x.Name, x.Created, b.Key})
-		}
-	}
-}
-
-func (e *edit) keepPartitions(super *SuperStream, dropped map[string]*Deleted) {
-	b := FormerPartition{Super: super.Name, Created: super.Created}
-	if _, stays := e.SuperStream(super.VHost, super.Name); !stays {
-		b.Of = len(super.Partitions)
-	}
-	for i, p := range super.Partitions {
-		if d := dropped[p.Stream]; d != nil {
-			b.Key = p.Key
-			b.Order = super.Order(i)
-			d.Partitions = append(d.Partitions, b)
 		}
 	}
 }
@@ -272,6 +248,8 @@ type UndeleteStreams struct {
 	As string `json:"as,omitempty"`
 	// Super names a super stream that was deleted with these streams, and returns with them.
 	Super string `json:"super,omitempty"`
+	// Back lists those of its partitions that were undeleted earlier. Streams may then be empty.
+	Back []chunk.Incarnation `json:"back,omitempty" since:"11"`
 	// Shorten allows today's policies to give a stream lower limits than it had. Without it that
 	// is an ErrShortens.
 	Shorten bool `json:"shorten,omitempty" since:"4"`
@@ -291,7 +269,9 @@ func (c *UndeleteStreams) apply(e *edit) []Outcome {
 }
 
 func (c *UndeleteStreams) undelete(e *edit) *Refusal {
-	if len(c.Streams) == 0 || c.As != "" && (len(c.Streams) > 1 || c.Super != "") {
+	completes := c.Super != "" && len(c.Back) > 0
+	renamesSeveral := c.As != "" && (len(c.Streams) > 1 || c.Super != "")
+	if len(c.Streams) == 0 && !completes || renamesSeveral {
 		return refuse(ErrBadArgument, "an undelete needs a stream, and only a single stream can get a new name")
 	}
 	var list []Deleted
@@ -307,7 +287,7 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 			d.Stream.Replaced = false
 		}
 		if r == nil {
-			r = e.revive(&d, cmp.Or(c.As, d.Stream.Name))
+			r = e.revive(&d, cmp.Or(c.As, d.Stream.Name), c.Super)
 		}
 		if r != nil {
 			return r
@@ -330,12 +310,13 @@ func (c *UndeleteStreams) undelete(e *edit) *Refusal {
 		}
 	}
 	if c.Super != "" {
-		return e.reviveSuper(c.Super, list)
+		return e.reviveSuper(c.Super, list, c.Back)
 	}
 	return nil
 }
 
-func (e *edit) revive(d *Deleted, name string) *Refusal {
+// revive brings a stream back. super names the super stream that returns with it, if any.
+func (e *edit) revive(d *Deleted, name, super string) *Refusal {
 	s := *d.Stream
 	if _, taken := e.Stream(s.VHost, name); taken {
 		return refuse(ErrNameTaken, "stream %q in virtual host %q", name, s.VHost)
@@ -361,6 +342,9 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	if e.Agreed() >= Release05 {
 		s.Stored.RestorePoint.Sum = 0 // its leader writes a new one, which tells a restore that the stream is back
 	}
+	if e.Agreed() >= Release011 {
+		s.FormerPartitions = withoutSuper(d.FormerPartitions(), super)
+	}
 	e.PoliciesOf(s.VHost).Govern(&s)
 	if name != d.Stream.Name { // it keeps its own size limit too
 		s = *s.PackingLike(d.Stream.decidingCompression(), d.Stream.Packing())
@@ -373,10 +357,6 @@ func (e *edit) revive(d *Deleted, name string) *Refusal {
 	}
 	e.putStream(&s)
 	return nil
-}
-
-func (b FormerPartition) partition(stream string) Partition {
-	return Partition{Stream: stream, Key: b.Key, Order: Given(int64(b.Order))}
 }
 
 func (e *edit) rebind(d *Deleted) *Refusal {
@@ -396,29 +376,5 @@ func (e *edit) rebind(d *Deleted) *Refusal {
 			}
 		}
 	}
-	return nil
-}
-
-// reviveSuper refuses to leave a partition out, because hashed keys would change partitions.
-func (e *edit) reviveSuper(name string, partitions []Deleted) *Refusal {
-	super := &SuperStream{VHost: partitions[0].Stream.VHost, Name: name}
-	had := 0
-	if _, taken := e.Exchange(super.VHost, name); taken {
-		return refuse(ErrNameTaken, "super stream %q in virtual host %q", name, super.VHost)
-	}
-	for _, d := range partitions {
-		for _, b := range d.Partitions {
-			if b.Super == name && d.Serial == partitions[0].Serial {
-				super.Created = b.Created
-				had = b.Of
-				super.Partitions = append(super.Partitions, b.partition(d.Stream.Name))
-			}
-		}
-	}
-	if had == 0 || len(super.Partitions) != had {
-		return refuse(ErrNotKept, "super stream %q has only %d of its %d partitions left; undelete them as plain streams", name, len(super.Partitions), had)
-	}
-	slices.SortStableFunc(super.Partitions, func(a, b Partition) int { return cmp.Compare(a.Order.Value, b.Order.Value) })
-	e.putExchange(super)
 	return nil
 }

@@ -202,6 +202,8 @@ type SetPermission struct {
 	// that of the user's name.
 	Groups        GroupPattern `json:"groups,omitempty" since:"11"`
 	OwnGroupIfNew bool         `json:"own-group-if-new,omitempty" since:"11"`
+	// OnlyNew makes it an ErrExists to replace a permission.
+	OnlyNew bool `json:"only-new,omitempty" since:"11"`
 }
 
 func (*SetPermission) kind() string { return "permission.set" }
@@ -209,6 +211,9 @@ func (*SetPermission) kind() string { return "permission.set" }
 func (c *SetPermission) apply(e *edit) []Outcome {
 	if r := e.refuseUnknown(c.VHost, c.User); r != nil {
 		return singleResult(r)
+	}
+	if _, exists := e.Permission(c.VHost, c.User); exists && c.OnlyNew {
+		return singleResult(refuse(ErrExists, "a permission of %q in virtual host %q", c.User, c.VHost))
 	}
 	p := &Permission{VHost: c.VHost, User: c.User, Configure: c.Configure, Write: c.Write, Read: c.Read, Written: c.Written}
 	p.FormerWrite = e.formerWrite(p)

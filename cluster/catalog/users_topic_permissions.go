@@ -84,6 +84,8 @@ func (s *State) AllowsKey(vhost, user string, a Action, exchange, routingKey str
 // SetTopicPermission creates or replaces a topic permission. The exchange need not exist.
 type SetTopicPermission struct {
 	Permission TopicPermission `json:"permission"`
+	// OnlyNew makes it an ErrExists to replace one.
+	OnlyNew bool `json:"only-new,omitempty" since:"11"`
 }
 
 func (*SetTopicPermission) kind() string { return "topic-permission.set" }
@@ -95,6 +97,9 @@ func (c *SetTopicPermission) apply(e *edit) []Outcome {
 	}
 	if r := checkName("exchange name", p.Exchange); r != nil && p.Exchange != "" { // RabbitMQ takes the default exchange too
 		return singleResult(r)
+	}
+	if _, exists := e.topics.get(p.key()); exists && c.OnlyNew {
+		return singleResult(refuse(ErrExists, "a topic permission of %q for %q in virtual host %q", p.User, p.Exchange, p.VHost))
 	}
 	e.topics = e.topics.put(p.key(), &p)
 	e.accessChanged()

@@ -8,7 +8,7 @@ import (
 )
 
 func limitKeys(vhost, user, exchange, write, read string) *SetTopicPermission {
-	return &SetTopicPermission{TopicPermission{VHost: vhost, User: user, Exchange: exchange, Keys: KeyPatterns{write, read}}}
+	return &SetTopicPermission{Permission: TopicPermission{VHost: vhost, User: user, Exchange: exchange, Keys: KeyPatterns{write, read}}}
 }
 
 func topicWorld(t *testing.T) *world {
