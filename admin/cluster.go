@@ -42,6 +42,8 @@ type Cluster struct {
 	// takeover has moved the latter.
 	StandbyVHosts []string `json:"standby_vhosts,omitempty"`
 	MovedVHosts   []string `json:"moved_vhosts,omitempty"`
+	// Primary is set if no virtual host belongs to another site, and the cluster mirrors nothing.
+	Primary bool `json:"primary,omitempty"`
 	// BlockedStreams counts the streams whose publishers wait or are refused. Blocked lists the first 10,000.
 	BlockedStreams int             `json:"blocked_streams,omitempty"`
 	Blocked        []BlockedStream `json:"blocked,omitempty"`
@@ -198,6 +200,7 @@ func clusterOf(o membership.Overview, self string, states map[protocol.NodeID]di
 	c.Balancing = view.Balancing().Order != 0
 	c.bucket = bucketReportOf(view)
 	c.StandbyVHosts, c.MovedVHosts = findOtherSites(view)
+	c.Primary = len(c.StandbyVHosts)+len(c.MovedVHosts) == 0 && !view.HasFeeds()
 	for s := range view.Streams() {
 		c.Streams++
 		if !s.Led() || slices.Contains(down, string(s.Leader.Node)) {

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -32,6 +33,8 @@ type GroupMember struct {
 	ConnectionName string `json:"connection_name,omitempty"`
 	// Protocol is kafka for a Kafka consumer, whose Node took its last join, and whose Connection is its member id.
 	Protocol string `json:"protocol,omitempty"`
+	// GroupProtocol is a Kafka consumer's group.protocol: classic or consumer.
+	GroupProtocol string `json:"group_protocol,omitempty"`
 	// ClientHost is the address from which a Kafka consumer last joined.
 	ClientHost string `json:"client_host,omitempty"`
 }
@@ -56,10 +59,11 @@ func (a groupsAPI) routes() []Route {
 }
 
 // list returns groups by virtual host, stream and name, with the members that the user may
-// see. ?vhost= and ?stream= narrow the list.
+// see. ?vhost=, ?stream= and ?name= narrow the list.
 func (a groupsAPI) list(r *Request) (any, error) {
 	vhost := r.Query("vhost")
 	stream := r.Query("stream")
+	name := r.Query("name")
 	if _, err := r.VHost(vhost); vhost != "" && err != nil {
 		return nil, err
 	}
@@ -77,7 +81,7 @@ func (a groupsAPI) list(r *Request) (any, error) {
 	}
 	list := []Group{}
 	for g := range r.View.Groups() {
-		if vhost != "" && g.VHost != vhost || stream != "" && g.Stream != stream {
+		if cmp.Or(vhost, g.VHost) != g.VHost || cmp.Or(stream, g.Stream) != g.Stream || cmp.Or(name, g.Name) != g.Name {
 			continue
 		}
 		if out := groupOf(r.View, g, visible); len(out.Members) > 0 {
@@ -120,6 +124,7 @@ func groupOf(view *catalog.State, g *catalog.Group, visible connectionSet) Group
 		}
 		if k, ok := kafkaMemberOf(view, g, m); ok {
 			member.Protocol = broker.ProtocolKafka
+			member.GroupProtocol = cmp.Or(when(k.SpeaksConsumerProtocol(), "consumer"), "classic")
 			member.Node = k.Node
 			member.ConnectionName = k.ClientID
 			member.ClientHost = k.Host

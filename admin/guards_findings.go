@@ -78,7 +78,11 @@ const (
 	FindingUndelete  FindingKind = "undelete"         // deleted streams would be lost for good
 	FindingFile      FindingKind = "definitions-file" // a start may undo the change
 	FindingFeed      FindingKind = "feed"             // a feed will undo the change
-	FindingKafka     FindingKind = "kafka"            // Kafka's tools will misread an offset gap
+	FindingKafka     FindingKind = "kafka"            // Kafka's tools will misread an offset gap, or can't use a name
+	FindingReplace   FindingKind = "replace"          // a value replaces another one
+	FindingCapped    FindingKind = "capped"           // an operator policy allows less than the change asks for
+	FindingPattern   FindingKind = "pattern"          // a permission names a topic, and misses its partitions
+	FindingResult    FindingKind = "result"           // what will be in force; only in a dry run
 )
 
 // Severity says what a Finding does to a change. Its JSON key is "verdict".

@@ -145,6 +145,9 @@ func TrackingEntryOf(c *lag.Consumer) TrackingEntry {
 	if c.AgeKnown {
 		out.LagMS = new(int64(c.AgeMS))
 	}
+	if c.HasCommitted {
+		out.Committed = new(uint64(c.Committed))
+	}
 	o := c.Stored
 	if scanned := o != nil && c.Position > tracking.After(o.Offset); scanned || c.Subscribed || c.Remembered {
 		out.Position = uint64(c.Position)

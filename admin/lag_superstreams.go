@@ -39,14 +39,14 @@ type superReaders struct {
 }
 
 // superReadersRoute lists the consumer names of the partitions that this node leads. It is for peers only.
-func superReadersRoute(local *LocalReplicas) Route {
+func superReadersRoute(self string, local *LocalReplicas) Route {
 	return NewRoute("GET", superReadersPath, Monitor, func(r *Request) (any, error) {
-		return ledSuperReaders(r.Context(), local, r.View)
+		return ledSuperReaders(r.Context(), self, local, r.View)
 	})
 }
 
 // ledSuperReaders lists the references in the partitions that this node leads.
-func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.State) ([]superReaders, error) {
+func ledSuperReaders(ctx context.Context, self string, local *LocalReplicas, view *catalog.State) ([]superReaders, error) {
 	ctx, cancel := context.WithTimeout(ctx, superReadersTimeout)
 	defer cancel()
 	list := []superReaders{}
@@ -54,6 +54,9 @@ func ledSuperReaders(ctx context.Context, local *LocalReplicas, view *catalog.St
 		var names []string
 		_, streams := partitionsOf(view, super)
 		for _, stream := range streams {
+			if string(stream.Leader.Node) != self { // the stats of all replicas would cost most of the time
+				continue
+			}
 			replica, ok := local.Running.Replica(stream.Incarnation)
 			if f, err := local.Stats(stream.Incarnation); !ok || err != nil || !f.Leads || f.StoredOffsets+f.StoredOffsetsPending == 0 {
 				continue

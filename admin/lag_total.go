@@ -18,7 +18,7 @@ func (s *Streams) totalLag(r *Request) (any, error) {
 	if err := checkReference(consumerName); err != nil {
 		return nil, err
 	}
-	streams, err := r.streams()
+	streams, err := r.Streams()
 	if err != nil {
 		return nil, err
 	}

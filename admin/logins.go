@@ -25,6 +25,8 @@ type loginAnswer struct {
 	Policymaker   bool   `json:"policymaker"`
 	Administrator bool   `json:"administrator"`
 	ReadOnly      bool   `json:"read_only"`
+	// Others has the other members, for when this node fails. Only monitors get their HTTP addresses.
+	Others map[string]string `json:"others"`
 	// Guards is always set. A console of 0.10 that is still open sends no dry runs without it.
 	Guards bool `json:"guards"`
 }
@@ -84,7 +86,16 @@ func (s *Sessions) signIn(r *Request) (any, error) {
 	user, _ := r.View.User(id.Name)
 	secrets := s.Begin(id, user)
 	setSessionCookie(r.writer, r.Request, secrets.Cookie)
-	return loginAnswer{secrets.Token, id.Name, s.node, Monitor.grantedTo(tags), Policymaker.grantedTo(tags), Administrator.grantedTo(tags), s.readOnly, true}, nil
+	answer := loginAnswer{
+		Token: secrets.Token, User: id.Name, Node: s.node, ReadOnly: s.readOnly, Others: map[string]string{}, Guards: true,
+		Monitor: Monitor.grantedTo(tags), Policymaker: Policymaker.grantedTo(tags), Administrator: Administrator.grantedTo(tags),
+	}
+	for n := range r.View.Nodes() {
+		if string(n.ID) != s.node {
+			answer.Others[string(n.ID)] = when(answer.Monitor, n.HTTP)
+		}
+	}
+	return answer, nil
 }
 
 func (s *Sessions) signOut(r *Request) (any, error) {

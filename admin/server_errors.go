@@ -43,6 +43,7 @@ var (
 var (
 	errNoReplica       = errors.New("no replica of the stream on this node")
 	errElsewhere       = errors.New("another node leads the stream")
+	errStranded        = errors.New("too few of its replicas are running to elect one")
 	errNotReady        = errors.New("is not ready")
 	errNoCredentials   = errors.New("credentials are needed")
 	errBadCredentials  = errors.New("user or password is wrong")
@@ -116,6 +117,7 @@ var statuses = []struct {
 	{catalog.ErrNotKept, http.StatusNotFound, "not_kept", "see millrace stream deleted"},
 	{errNotErased, http.StatusGatewayTimeout, "not_erased", "the node keeps erasing in the background; millrace status shows whether its disk works"},
 	{catalog.ErrNameTaken, http.StatusConflict, "name_taken", "choose another name with millrace stream undelete STREAM --as NAME, or delete the new one first"},
+	{catalog.ErrExists, http.StatusConflict, "exists", "change that one instead"},
 	{ErrManyDeleted, http.StatusConflict, "many_deleted", "choose one with --id; millrace stream deleted lists them"},
 	{catalog.ErrReplicaMissing, http.StatusConflict, "replica_missing", "millrace stream describe names the nodes that have one"},
 	{catalog.ErrReplicaExists, http.StatusConflict, "replica_exists", "the replica already exists; millrace replica list STREAM lists them"},
@@ -144,6 +146,7 @@ var statuses = []struct {
 	{errNothingRead, http.StatusConflict, StreamEmpty, "give an offset, or wait until the stream has messages"},
 	{catalog.ErrGroupMissing, http.StatusNotFound, "group_missing", "see millrace consumer groups"},
 	{ErrBadQuery, http.StatusBadRequest, "bad_argument", "see /api/v1/openapi.yaml"},
+	{errStranded, http.StatusServiceUnavailable, "not_led", "start the nodes that are down; millrace status says what to do if they are lost"},
 	{ErrNotLed, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{cluster.ErrNoLeader, http.StatusServiceUnavailable, "not_led", tryAfterElection},
 	{errNotReady, http.StatusServiceUnavailable, NotReady, "ask again in a moment, or another node; the node's log tells more; if most nodes are lost for good, see millrace cluster recover --help"},

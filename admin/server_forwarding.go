@@ -123,9 +123,18 @@ func (p *Peers) responsible(at routeTraits, r *Request) (node string, err error)
 	case at == atNamed:
 		return p.self, nil
 	case stream.Leader.Node == "":
-		return "", fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
+		return "", p.NotLed(stream)
 	}
 	return string(stream.Leader.Node), nil
+}
+
+// NotLed is the ErrNotLed of a stream whose leader is missing or silent. It says so if waiting won't help.
+func (p *Peers) NotLed(stream *catalog.Stream) error {
+	running := slices.DeleteFunc(stream.Voters(), func(node protocol.NodeID) bool { return p.checkUp(string(node)) != nil })
+	if len(running) < stream.Configuration().Quorum() {
+		return fmt.Errorf("%w: %q; %w", ErrNotLed, stream.Name, errStranded)
+	}
+	return fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
 }
 
 // checkReplica fails if the node has no replica of the stream.
@@ -325,10 +334,10 @@ func AskLeaders[T any](p *Peers, r *Request, streams []*catalog.Stream, target f
 		all.Wait()
 		for i, stream := range batch {
 			if !stream.Led() {
-				return fmt.Errorf("%w: %q", ErrNotLed, stream.Name)
+				return p.NotLed(stream)
 			}
 			if err := results[i].err; err != nil { // not wrapped, because its status would replace 503
-				return fmt.Errorf("%w: %q: %s", ErrNotLed, stream.Name, err.Error())
+				return fmt.Errorf("%w: %s", p.NotLed(stream), err.Error())
 			}
 			add(results[i].value)
 		}

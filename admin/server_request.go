@@ -170,8 +170,8 @@ func (r *Request) Stream() (*catalog.Stream, error) {
 	return findStream(r.View, r.PathValue("vhost"), r.PathValue("stream"))
 }
 
-// streams finds the stream that {vhost} and {stream} name, or else the partitions of that super stream.
-func (r *Request) streams() ([]*catalog.Stream, error) {
+// Streams finds the stream that {vhost} and {stream} name, or else the partitions of that super stream.
+func (r *Request) Streams() ([]*catalog.Stream, error) {
 	stream, err := r.Stream()
 	if super, ok := r.View.SuperStream(r.PathValue("vhost"), r.PathValue("stream")); ok && errors.Is(err, catalog.ErrStreamMissing) {
 		return DistinctPartitions(r.View, super), nil

@@ -25,15 +25,20 @@ type Stream struct {
 	Incarnation string            `json:"incarnation"`
 	Created     time.Time         `json:"created"`
 	Creator     string            `json:"creator,omitempty"`
-	Arguments   map[string]string `json:"arguments"`        // in force
-	Leader      string            `json:"leader,omitempty"` // empty while there is none
-	Pinned      string            `json:"pinned,omitempty"` // the node to which an operator has moved the leader
+	Arguments   map[string]string `json:"arguments"`             // in force
+	Leader      string            `json:"leader,omitempty"`      // empty while there is none
+	LeaderDown  bool              `json:"leader_down,omitempty"` // its node is down, and no other has been elected
+	Pinned      string            `json:"pinned,omitempty"`      // the node to which an operator has moved the leader
 	Epoch       uint64            `json:"epoch"`
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
 	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
 	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
+	// DeletedSuperStream is set if the stream was undeleted without that super stream, which may still return.
+	DeletedSuperStream string `json:"deleted_super_stream,omitempty"`
+	// KeepsAtLeast means that max-length-bytes is a floor, because it is a topic's retention.bytes.
+	KeepsAtLeast bool `json:"keeps_at_least,omitempty"`
 	// KafkaConfigs are those that its topic was given, as they were written. Sources says if a limit overrides one.
 	KafkaConfigs map[string]string `json:"kafka_configs,omitzero"`
 	// Compact is set if its topic's cleanup.policy includes compact. No policy limits it.
@@ -91,7 +96,7 @@ func streamPath(stream *catalog.Stream) string {
 func (s *Streams) routes() []Route {
 	return []Route{
 		{"GET", "/api/v1/streams", Tenant, here, s.list},
-		{"POST", "/api/v1/streams", Administrator, here, withBody(s.create)},
+		{"POST", "/api/v1/streams", Administrator, here | previews, withBody(s.create)},
 		{"GET", streamRoute, Tenant, atNamed, withStream(s.show)},
 		{"DELETE", streamRoute, Administrator, here | previews, withStream(s.delete)},
 		{"GET", streamRoute + "/lag/{reference}", Tenant, here, s.totalLag},
@@ -129,6 +134,10 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if err := checkNewStream(r.View, vhost, body.Name); err != nil {
 		return nil, err
 	}
+	if r.DryRun {
+		trial := s.trialStream(vhost, body.Name, arguments)
+		return nil, r.previewCreation(body.Name, &catalog.CreateStreams{Streams: []catalog.NewStream{trial}}, trial)
+	}
 	err = s.cluster.CreateStream(r.Context(), cluster.CreateStream{
 		VHost: vhost, Name: body.Name, Arguments: arguments, Creator: r.User, Packing: catalog.TopicPacking(arguments, catalog.KafkaConfigs{}),
 	})
@@ -149,6 +158,7 @@ func (s *Streams) create(r *Request, body CreateStream) (any, error) {
 	if stream, err = findStream(r.View, vhost, body.Name); err != nil {
 		return nil, err
 	}
+	r.note(creationFindings(r.View, body.Name, stream)...)
 	return Reply{http.StatusCreated, s.describeLocally(stream)}, nil
 }
 
@@ -296,8 +306,14 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		KafkaConfigs: stream.Kafka.Map(), Compact: stream.IsCompact(), KeepsAllRecords: stream.KeepsAllRecords(), PacksBatches: stream.PacksBatches(),
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
-		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()),
+		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()), KeepsAtLeast: stream.Retention().BytesFloor,
 	}
+	for _, place := range stream.FormerPartitions {
+		if _, taken := s.cluster.View().Exchange(stream.VHost, place.Super); !taken {
+			out.DeletedSuperStream = place.Super
+		}
+	}
+	out.LeaderDown = out.Leader != "" && s.peers.checkUp(out.Leader) != nil
 	if _, from := stream.Compression(); from != (catalog.Source{Kind: catalog.ByArgument}) {
 		out.CompressionSource = from
 	}

@@ -41,14 +41,17 @@ type DeletedList struct {
 
 // DeletedStream is a deleted stream that is still kept.
 type DeletedStream struct {
-	VHost       string    `json:"vhost"`
-	Name        string    `json:"name"`
-	ID          string    `json:"id"` // tells it from other streams of that name
-	SuperStream string    `json:"super_stream,omitempty"`
-	Deleted     time.Time `json:"deleted"`
-	DeletedBy   string    `json:"deleted_by,omitempty"` // the user, if known
-	LeftMS      int64     `json:"left_ms"`
-	DiskBytes   uint64    `json:"disk_bytes"` // of the largest copy
+	VHost       string `json:"vhost"`
+	Name        string `json:"name"`
+	ID          string `json:"id"` // tells it from other streams of that name
+	SuperStream string `json:"super_stream,omitempty"`
+	// SuperPartitions is how many partitions SuperStream had, if it was deleted too. SuperCreated then tells it from others of its name.
+	SuperPartitions int       `json:"super_partitions,omitempty"`
+	SuperCreated    time.Time `json:"super_created,omitzero"`
+	Deleted         time.Time `json:"deleted"`
+	DeletedBy       string    `json:"deleted_by,omitempty"` // the user, if known
+	LeftMS          int64     `json:"left_ms"`
+	DiskBytes       uint64    `json:"disk_bytes"` // of the largest copy
 	// Copies names the nodes with a copy that counts towards the quorum, and Silent those that did not answer.
 	Copies       []string `json:"copies"`
 	Silent       []string `json:"silent"`
@@ -99,7 +102,11 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
 			SurvivesRemoval: d.SurvivesRemoval(), DeletedBy: d.By,
 		}
-		if len(d.Partitions) > 0 {
+		if places := d.FormerPartitions(); len(places) > 0 {
+			s.SuperStream = places[0].Super
+			s.SuperPartitions = places[0].Of
+			s.SuperCreated = timeOf(places[0].Created)
+		} else if len(d.Partitions) > 0 {
 			s.SuperStream = d.Partitions[0].Super
 		}
 		for _, node := range d.Counting() {

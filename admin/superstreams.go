@@ -12,6 +12,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/wire/routing"
 )
 
@@ -46,7 +47,7 @@ type CreateSuperStream struct {
 
 // Routed names the partitions that a routing key leads to.
 type Routed struct {
-	Routing    string   `json:"routing"` // hash or key
+	Routing    string   `json:"routing"` // see routing.Strategies
 	Partitions []string `json:"partitions"`
 }
 
@@ -61,7 +62,7 @@ func (a superStreamsAPI) routes() []Route {
 	const all, one = "/api/v1/super-streams", "/api/v1/super-streams/{vhost}/{super}"
 	return []Route{
 		NewRoute("GET", all, Tenant, a.list),
-		NewRoute("POST", all, Administrator, withBody(a.create)),
+		NewRoute("POST", all, Administrator, withBody(a.create)).Previews(),
 		NewRoute("GET", one, Tenant, WithSuperStream(a.show)),
 		NewRoute("DELETE", one, Administrator, WithSuperStream(a.delete)),
 		NewRoute("GET", one+"/route", Tenant, WithSuperStream(a.route)),
@@ -88,7 +89,7 @@ func findSuperStream(view *catalog.State, vhost, name string) (*catalog.SuperStr
 	return super, nil
 }
 
-// list returns the super streams that the user may see. ?partition= selects those with that stream.
+// list returns the super streams that the user may see. ?partition= selects those with that stream, and ?super= one by name.
 func (a superStreamsAPI) list(r *Request) (any, error) {
 	vhosts, err := r.VHosts()
 	if err != nil {
@@ -99,7 +100,8 @@ func (a superStreamsAPI) list(r *Request) (any, error) {
 	partitions := 0
 	for _, v := range vhosts {
 		for super := range r.View.SuperStreamsOf(v.Name) {
-			if partition == "" || slices.Contains(super.Streams(), partition) {
+			isNamed := cmp.Or(r.Query("super"), super.Name) == super.Name
+			if isNamed && (partition == "" || slices.Contains(super.Streams(), partition)) {
 				supers = append(supers, super)
 				partitions += len(super.Partitions)
 			}
@@ -229,9 +231,14 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 		return nil, err
 	}
 	q.Packing = catalog.TopicPacking(q.Arguments, q.Kafka)
-	err = a.cluster.CreateSuperStream(r.Context(), q)
+	if r.DryRun {
+		err = a.previewCreation(r, q)
+	} else {
+		err = a.cluster.CreateSuperStream(r.Context(), q)
+	}
 	if errors.Is(err, catalog.ErrStreamExists) {
-		err = fmt.Errorf("%w: %w", errPartitionExists, err)
+		err = fmt.Errorf("%w: %w%s", errPartitionExists, err, when(len(r.View.DeletedSuperStreams(q.VHost, q.Name)) > 0,
+			fmt.Sprintf("; %s brings back the deleted super stream", shell.Millrace("super undelete", q.Name).In(q.VHost))))
 	}
 	r.View = a.cluster.View()
 	super, missing := findSuperStream(r.View, q.VHost, q.Name) // somebody may have deleted it again
@@ -241,7 +248,18 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 	if err := keepDeclared(r, a.cluster, DistinctPartitions(r.View, super)...); err != nil {
 		return nil, err
 	}
+	if partitions := DistinctPartitions(r.View, super); len(partitions) > 0 {
+		r.note(creationFindings(r.View, q.Name, partitions[0])...)
+	}
 	return Reply{http.StatusCreated, a.describe(r, super)[0]}, nil
+}
+
+func (a superStreamsAPI) previewCreation(r *Request, q cluster.NewSuperStream) error {
+	command := &catalog.CreateSuperStream{VHost: q.VHost, Name: q.Name}
+	for _, p := range q.Partitions {
+		command.Partitions = append(command.Partitions, catalog.NewPartition{NewStream: a.streams.trialStream(q.VHost, p.Stream, q.Arguments), Key: p.Key})
+	}
+	return r.previewCreation(q.Name, command, command.Partitions[0].NewStream)
 }
 
 func (a superStreamsAPI) delete(r *Request, super *catalog.SuperStream) (any, error) {
@@ -255,10 +273,10 @@ func (a superStreamsAPI) delete(r *Request, super *catalog.SuperStream) (any, er
 
 func (superStreamsAPI) route(r *Request, super *catalog.SuperStream) (any, error) {
 	if !r.URL.Query().Has("key") || !routing.Valid(r.Query("routing")) {
-		return nil, fmt.Errorf("%w: key is required, and routing must be hash or key", ErrBadQuery)
+		return nil, fmt.Errorf("%w: key is required, and routing must be one of %q", ErrBadQuery, routing.Strategies())
 	}
-	if cmp.Or(r.Query("routing"), routing.Default(super.Name, super.Streams())) == routing.Hash {
-		return Routed{routing.Hash, orEmpty(routing.ByHash(r.Query("key"), super.Streams()))}, nil
+	if strategy := cmp.Or(r.Query("routing"), routing.Default(super.Name, super.Streams())); strategy != routing.Key {
+		return Routed{strategy, orEmpty(routing.By(strategy, r.Query("key"), super.Streams()))}, nil
 	}
 	return Routed{routing.Key, orEmpty(super.Route(r.Query("key")))}, nil
 }

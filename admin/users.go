@@ -143,11 +143,11 @@ func (a usersAPI) routes() []Route {
 		{"PUT", "/api/v1/users/{user}/password", Administrator, here, withBody(a.setPassword)},
 		{"PUT", "/api/v1/users/{user}/tags", Administrator, here | previews, withBody(a.setTags)},
 		{"GET", "/api/v1/permissions", Administrator, here, a.listPermissions},
-		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here, withBody(a.setPermission)},
+		{"PUT", "/api/v1/permissions/{vhost}/{user}", Administrator, here | previews, withBody(a.setPermission)},
 		{"DELETE", "/api/v1/permissions/{vhost}/{user}", Administrator, here | previews, a.clearPermission},
 		{"GET", "/api/v1/topic-permissions", Administrator, here, a.listTopicPermissions},
-		{"PUT", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, withBody(a.setTopicPermission)},
-		{"DELETE", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here, a.clearTopicPermission},
+		{"PUT", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here | previews, withBody(a.setTopicPermission)},
+		{"DELETE", "/api/v1/topic-permissions/{vhost}/{user}", Administrator, here | previews, a.clearTopicPermission},
 	}
 }
 
@@ -315,6 +315,12 @@ func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
 	set := catalog.SetPermission{VHost: r.PathValue("vhost"), User: r.PathValue("user"), Configure: p.Configure, Write: p.Write, Read: p.Read}
 	set.OwnGroupIfNew = r.View.Agreed() >= catalog.Release011
 	set.Groups = r.View.KeptGroups(p.Groups)
+	if err := r.forbidReplacing(r.View, &set, &set.OnlyNew); err != nil {
+		return nil, err
+	}
+	if err := r.Check(set.VHost, &set); err != nil {
+		return nil, err
+	}
 	return nil, a.cluster.SetPermission(r.Context(), set)
 }
 

@@ -62,11 +62,21 @@ func (a usersAPI) setTopicPermission(r *Request, p TopicPatterns) (any, error) {
 		return nil, fmt.Errorf("%w: %q is not a topic exchange, so its keys can't be limited", catalog.ErrBadArgument, p.Exchange)
 	}
 	command, err := TopicPermission{user, vhost, p}.Command()
+	if err == nil {
+		err = r.forbidReplacing(r.View, command, &command.OnlyNew)
+	}
 	if err != nil {
 		return nil, err
 	}
+	return nil, a.checkAndPropose(r, vhost, command)
+}
+
+func (a usersAPI) checkAndPropose(r *Request, vhost string, command catalog.Body) error {
+	if err := r.Check(vhost, command); err != nil {
+		return err
+	}
 	result, err := a.cluster.Propose(r.Context(), command)
-	return nil, cmp.Or(err, result.Err())
+	return cmp.Or(err, result.Err())
 }
 
 func (a usersAPI) clearTopicPermission(r *Request) (any, error) {
@@ -76,6 +86,5 @@ func (a usersAPI) clearTopicPermission(r *Request) (any, error) {
 	vhost := r.PathValue("vhost")
 	user := r.PathValue("user")
 	exchange := r.Query("exchange")
-	result, err := a.cluster.Propose(r.Context(), &catalog.ClearTopicPermissions{VHost: vhost, User: user, Exchange: &exchange})
-	return nil, cmp.Or(err, result.Err())
+	return nil, a.checkAndPropose(r, vhost, &catalog.ClearTopicPermissions{VHost: vhost, User: user, Exchange: &exchange})
 }

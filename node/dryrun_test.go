@@ -120,6 +120,7 @@ func (n *apiNode) changes() (list []string) {
 // A sample is a call of a route that has a preview.
 type sample struct {
 	call, body string
+	query      string // follows dry_run
 	// idle marks a call that finds nothing to do on one healthy node. Its answer must say "dry_run":true.
 	idle bool
 	// refused marks a call that one node alone refuses with 412. Its dry run must predict that.
@@ -134,6 +135,12 @@ var samples = []sample{
 	{call: "POST /api/v1/streams/%2F/s/tracking/expire", body: `{"older_than_ms":1}`},
 	{call: "POST /api/v1/streams/%2F/s/trim", body: `{"all":true}`},
 	{call: "POST /api/v1/super-streams/%2F/sales/grow", body: `{"partitions":2}`},
+	{call: "POST /api/v1/streams", body: `{"name":"new"}`},
+	{call: "POST /api/v1/super-streams", body: `{"name":"lanes","partitions":2}`},
+	{call: "PUT /api/v1/streams/%2F/s/retention", body: `{"max-age":"9D"}`},
+	{call: "PUT /api/v1/permissions/%2F/app", body: `{"read":"^s$"}`},
+	{call: "PUT /api/v1/topic-permissions/%2F/app", body: `{"exchange":"amq.topic","read":"a"}`},
+	{call: "DELETE /api/v1/topic-permissions/%2F/app", query: "&exchange=amq.topic"},
 	{call: "POST /api/v1/policies/set", body: `{"vhost":"/","name":"p","pattern":"^none$","definition":{"max-age":"1D"}}`},
 	{call: "POST /api/v1/policies/delete", body: `{"vhost":"/","name":"p"}`},
 	{call: "POST /api/v1/cluster/replicas", body: `{"stream":"s","wanted":5}`},
@@ -167,10 +174,10 @@ func dryRunsOf(s sample) []sample {
 		return "{" + field + "," + rest
 	}
 	return []sample{
-		{call: s.call + "?dry_run=true", body: s.body},
-		{call: s.call, body: withField(`"dry_run":true`)},
-		{call: s.call + "?dry_run=true", body: withField(`"dry_run":false`)},
-		{call: s.call + "?dry_run=false", body: withField(`"Dry_Run":true,"dry_run":false`)},
+		{call: s.call + "?dry_run=true" + s.query, body: s.body},
+		{call: s.call + strings.Replace(s.query, "&", "?", 1), body: withField(`"dry_run":true`)},
+		{call: s.call + "?dry_run=true" + s.query, body: withField(`"dry_run":false`)},
+		{call: s.call + "?dry_run=false" + s.query, body: withField(`"Dry_Run":true,"dry_run":false`)},
 	}
 }
 
@@ -227,7 +234,7 @@ func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 		if s.refused {
 			continue
 		}
-		if text := n.must(s.call+"?dry_run=false", s.body); !s.idle && slices.Equal(n.changes(), before) {
+		if text := n.must(s.call+"?dry_run=false"+s.query, s.body); !s.idle && slices.Equal(n.changes(), before) {
 			t.Errorf("%s changes nothing even without a dry run: %s", s.call, text)
 		}
 	}

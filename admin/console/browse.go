@@ -47,13 +47,13 @@ type browseQuery struct {
 	BytesMax int                   // of each body, and of its properties
 }
 
-func (q *browseQuery) selects(stop func() bool, raw []byte) (selected, finished bool) {
+func (q *browseQuery) selects(stop func() bool, raw []byte, storedMS int64) (selected, finished bool) {
 	if q.Where != nil {
 		if matches, finished := q.Where.MatchUntil(stop, raw, q.NowMS); !matches {
 			return false, finished
 		}
 	}
-	return q.Filter.Matches(raw), true
+	return q.Filter.Matches(raw, storedMS), true
 }
 
 // MessagePage is the result of a browseQuery. It has every matching message from From to Next-1, oldest first.
@@ -68,7 +68,8 @@ type MessagePage struct {
 	Searched uint64 `json:"searched"`
 	// ReachedMS is the time to which the search has come, or 0. No later page in the same direction
 	// has a message that comes before it. The browser merges partitions by it.
-	ReachedMS int64 `json:"reached_ms,omitempty"`
+	ReachedMS int64  `json:"reached_ms,omitempty"`
+	Meaning   string `json:"meaning,omitempty"` // of the filter
 }
 
 // readPage returns one page of messages.
@@ -90,6 +91,7 @@ func readPage(ctx context.Context, replica *replication.Replica, start catalog.T
 		err = nil // return the partial page; if the failure lasts, the next page reports it
 	}
 	page.End = uint64(stats.Next)
+	page.Meaning = q.Filter.String()
 	page.Older = replica.Count(s.first, min(chunk.Offset(page.From), stats.Next))
 	page.Newer = replica.Count(max(chunk.Offset(page.Next), s.first), stats.Next)
 	page.Searched = replica.Count(min(chunk.Offset(page.From), stats.Next), min(chunk.Offset(page.Next), stats.Next))
@@ -243,14 +245,18 @@ func (s *scan) addEntry(entry chunk.Entry, at int64) error {
 	offset := uint64(entry.Offset)
 	add := func(raw []byte) {
 		if offset >= s.page.Next && !s.full() {
-			selected, finished := s.query.selects(s.requestDone, raw)
+			selected, finished := s.query.selects(s.requestDone, raw, at)
 			if !finished {
 				s.stopped = true
 				return
 			}
 			s.page.Next = offset + 1
 			if selected {
-				s.keep(messageOf(offset, at, raw, s.query.BytesMax))
+				m := messageOf(offset, at, raw, s.query.BytesMax)
+				if own, has := recordTime(raw); has && !s.query.Filter.search.UsesAppendTime {
+					m.RecordMS = &own
+				}
+				s.keep(m)
 			}
 		}
 		offset++

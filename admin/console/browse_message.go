@@ -8,6 +8,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/millrace/millrace/wire/amqp"
+	"github.com/millrace/millrace/wire/kafka"
 )
 
 const (
@@ -21,10 +22,12 @@ const (
 
 // Message is a message prepared for display.
 type Message struct {
-	Offset      uint64 `json:"offset"`
-	TimestampMS int64  `json:"timestamp_ms"`
-	Bytes       int    `json:"bytes"`         // as published
-	Key         string `json:"key,omitempty"` // see shownKey
+	Offset      uint64  `json:"offset"`
+	TimestampMS int64   `json:"timestamp_ms"`
+	Bytes       int     `json:"bytes"`               // as published
+	Key         *string `json:"key,omitempty"`       // see shownKey; an empty key differs from none
+	RecordMS    *int64  `json:"record_ms,omitempty"` // the time that its publisher has given it
+	Null        bool    `json:"null,omitempty"`      // it has no body, which deletes its key in a compact topic
 	// Properties is indented JSON. It is a string because it may be truncated.
 	Properties string `json:"properties,omitempty"`
 	Body       []byte `json:"body,omitempty"`
@@ -36,8 +39,12 @@ type Message struct {
 
 // messageOf decodes a message. The result shares no memory with raw.
 func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
-	m := Message{Offset: offset, TimestampMS: at, Bytes: len(raw), Key: shownKey(raw)}
+	m := Message{Offset: offset, TimestampMS: at, Bytes: len(raw)}
+	if key, has := amqp.Key(raw); has {
+		m.Key = new(shownKey(key))
+	}
 	decoded := amqp.Decode(raw)
+	_, isTombstone := decoded.Annotations[kafka.NullAnnotation]
 	shorten := func(content []byte) []byte {
 		m.Truncated = m.Truncated || len(content) > bytesMax
 		return bytes.Clone(content[:min(len(content), bytesMax)])
@@ -49,6 +56,8 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 		return shorten(text)
 	}
 	switch {
+	case len(decoded.Bytes()) == 0 && decoded.Value == nil:
+		m.Null = isTombstone || decoded.Text == nil
 	case decoded.Text != nil:
 		m.Body = shorten([]byte(*decoded.Text))
 	case decoded.Value != nil:
@@ -66,8 +75,7 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 
 // shownKey returns the start of a message's key. A key that is no text, such as a number from a Kafka
 // producer, appears as the binary constant that finds it in an expression.
-func shownKey(raw []byte) string {
-	key, _ := amqp.Key(raw)
+func shownKey(key []byte) string {
 	format := "%.*s"
 	if !utf8.Valid(key) || bytes.ContainsFunc(key, unicode.IsControl) {
 		format = "0x%.*X"

@@ -3,123 +3,133 @@ package console
 import (
 	"bytes"
 	"cmp"
-	"encoding/base64"
-	"encoding/json"
+	"encoding/hex"
 	"fmt"
-	"math/big"
 	"reflect"
-	"regexp"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
 	"github.com/millrace/millrace/wire/amqp"
 )
 
-// This file selects messages by their text, by fields of a JSON body and by properties.
-//
-//	conditions = condition { " " condition }         all must hold
-//	condition  = name { "." name } [ sign value ]    without a sign, the field must exist
-//	sign       = "=" | "!=" | "<" | "<=" | ">" | ">=" | "~"
-//
-// A name or a value with special characters is written as a JSON string.
-
-// filterBytesMax bounds a list of conditions, and with it the work for each message.
-const filterBytesMax = 1 << 10
-
-const quotedPattern = `"(?:[^"\\]|\\.)*"`
-
-var (
-	namePattern       = regexp.MustCompile(`^(?:` + quotedPattern + `|[^\s."=!<>~]+)`)
-	comparisonPattern = regexp.MustCompile(`^\s*(!=|<=|>=|[=<>~])\s*(` + quotedPattern + `|[^\s"=<>~][^\s"]*)`)
-	numberPattern     = regexp.MustCompile(`^-?\d{1,60}(\.\d{1,60})?([eE][+-]?\d{1,3})?$`)
-)
+// A Search is what a person asks of messages. Its zero value selects all.
+type Search struct {
+	Text string // that the body contains
+	Raw  bool   // the body is the whole message
+	// Key is the whole key: as text, or as 0x and its bytes in hexadecimal.
+	Key string
+	// Fields and Properties are conditions; see filter_conditions.go.
+	Fields, Properties string
+	// RecordFromMS and RecordUntilMS bound the record's own time, unless they are 0. The latter is exclusive.
+	RecordFromMS, RecordUntilMS int64
+	// UsesAppendTime means that the time of storing counts as each record's own.
+	UsesAppendTime bool
+}
 
 // A Filter selects messages, for the console and for millrace consume. The zero value selects all.
 type Filter struct {
-	text               []byte // that the body must contain
+	search             Search
+	text, binaryKey    []byte
 	fields, properties []condition
 }
 
-// NewFilter takes a text that the body must contain, and the conditions for its fields and for the properties.
-func NewFilter(text, fields, properties string) (Filter, error) {
-	onFields, fieldsErr := parseConditions(fields)
-	onProperties, err := parseConditions(properties)
-	return Filter{[]byte(text), onFields, onProperties}, cmp.Or(fieldsErr, err)
-}
-
-type condition struct {
-	path        []string
-	sign, value string
-	number      *big.Rat // nil unless value is a number
-}
-
-func parseConditions(text string) (list []condition, err error) {
-	if len(text) > filterBytesMax {
-		return nil, fmt.Errorf("a filter has at most %d bytes", filterBytesMax)
-	}
-	for text = strings.TrimSpace(text); text != ""; {
-		c, rest, ok := splitCondition(text)
-		if !ok {
-			return nil, fmt.Errorf(`%q is not a condition; write it like status=paid, total>100 or customer.name~"van der"`, text)
+// NewFilter checks a search.
+func NewFilter(s Search) (Filter, error) {
+	fields, fieldsErr := parseConditions(s.Fields)
+	properties, err := parseConditions(s.Properties)
+	f := Filter{search: s, text: []byte(s.Text), fields: fields, properties: properties}
+	if digits, isHex := strings.CutPrefix(s.Key, "0x"); isHex {
+		if key, err := hex.DecodeString(digits); err == nil {
+			f.binaryKey = key
 		}
-		list = append(list, c)
-		text = strings.TrimSpace(rest)
 	}
-	return list, nil
+	return f, cmp.Or(fieldsErr, err)
 }
 
-func splitCondition(text string) (c condition, rest string, ok bool) {
-	for more := true; more; {
-		word := namePattern.FindString(text)
-		name, ok := unquote(word)
-		if !ok {
-			return c, "", false
+// String says how the filter has understood its search, so that a person can see why it finds nothing. It is empty if the
+// filter selects all.
+func (f *Filter) String() string {
+	var parts []string
+	add := func(applies bool, format string, value any) {
+		if applies {
+			parts = append(parts, fmt.Sprintf(format, value))
 		}
-		c.path = append(c.path, name)
-		text, more = strings.CutPrefix(text[len(word):], ".")
 	}
-	if found := comparisonPattern.FindStringSubmatch(text); found != nil {
-		if c.value, ok = unquote(found[2]); !ok {
-			return c, "", false
-		}
-		c.sign = found[1]
-		c.number = numberOf(c.value)
-		text = text[len(found[0]):]
+	moment := func(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.RFC3339) }
+	s := &f.search
+	add(s.Key != "", "the key is %q", s.Key)
+	add(s.Text != "", "the body contains %q", s.Text)
+	for _, c := range f.fields {
+		add(true, "the JSON field %s", c)
 	}
-	return c, text, text == "" || text[0] == ' '
-}
-
-func unquote(word string) (text string, ok bool) {
-	if !strings.HasPrefix(word, `"`) {
-		return word, word != ""
+	for _, c := range f.properties {
+		add(true, "the header or property %s", c)
 	}
-	err := json.Unmarshal([]byte(word), &text)
-	return text, err == nil
-}
-
-// numberOf reads a number exactly, because a float would confuse long IDs. It returns nil for other text.
-func numberOf(text string) *big.Rat {
-	if !numberPattern.MatchString(text) {
-		return nil
-	}
-	number, _ := new(big.Rat).SetString(text)
-	return number
+	add(s.RecordFromMS != 0, "the record's time is %s or later", moment(s.RecordFromMS))
+	add(s.RecordUntilMS != 0, "the record's time is before %s", moment(s.RecordUntilMS))
+	return strings.Join(parts, ", and ")
 }
 
 // Matches reports whether a stored message passes the filter.
-func (f *Filter) Matches(raw []byte) bool {
-	body, ok := amqp.Body(raw)
-	if !ok {
-		body = raw
-	}
-	if !bytes.Contains(body, f.text) {
+func (f *Filter) Matches(raw []byte, storedMS int64) bool {
+	if !f.hasKey(raw) || !f.isInTime(raw, storedMS) {
 		return false
 	}
-	if len(f.fields) > 0 && !f.fieldsHold(body, ok) {
+	body, isPlain := amqp.Body(raw)
+	if !isPlain {
+		body = raw
+	}
+	switch {
+	case len(f.text) > 0 && !f.hasText(raw, body, isPlain):
+		return false
+	case len(f.fields) > 0 && !f.fieldsHold(body, isPlain):
 		return false
 	}
 	return len(f.properties) == 0 || allHold(f.properties, propertyGroups(raw)...)
+}
+
+func (f *Filter) hasKey(raw []byte) bool {
+	if f.search.Key == "" {
+		return true
+	}
+	key, _ := amqp.Key(raw)
+	return string(key) == f.search.Key || len(key) > 0 && bytes.Equal(key, f.binaryKey)
+}
+
+// isInTime takes the time of storing for a message without its own, as the Kafka port does.
+func (f *Filter) isInTime(raw []byte, at int64) bool {
+	s := &f.search
+	if s.RecordFromMS == 0 && s.RecordUntilMS == 0 {
+		return true
+	}
+	if own, has := recordTime(raw); has && !s.UsesAppendTime {
+		at = own
+	}
+	return (s.RecordFromMS == 0 || at >= s.RecordFromMS) && (s.RecordUntilMS == 0 || at < s.RecordUntilMS)
+}
+
+func recordTime(raw []byte) (ms int64, has bool) {
+	standard, _ := amqp.DecodeProperties(raw)
+	at, has := standard.CreationTime.(amqp.Timestamp)
+	return int64(at), has
+}
+
+// hasText also looks behind JSON's escapes, because many libraries write "Müller" as "M\u00fcller".
+func (f *Filter) hasText(raw, body []byte, isPlain bool) bool {
+	if f.search.Raw {
+		return bytes.Contains(raw, f.text)
+	}
+	if bytes.Contains(body, f.text) {
+		return isPlain || !HasNullBody(raw)
+	}
+	return bytes.IndexByte(body, '\\') >= 0 && bytes.Contains(unescaped(firstJSON(body)), f.text)
+}
+
+// HasNullBody reports whether a message is AMQP 1.0, and its body is null or missing.
+func HasNullBody(message []byte) bool {
+	m := amqp.Decode(message)
+	return m.Text == nil && m.Binary == nil && m.Value == nil
 }
 
 // fieldsHold takes a plain body, or else the whole message.
@@ -146,72 +156,10 @@ func propertyGroups(raw []byte) []any {
 			standard[name] = value.Interface()
 		}
 	}
+	if _, hasOwn := m.ApplicationProperties["key"]; !hasOwn { // people write key=… for the message's key
+		if key, has := amqp.Key(raw); has {
+			standard["key"] = string(key)
+		}
+	}
 	return []any{standard, m.ApplicationProperties, m.Annotations}
-}
-
-// allHold reports whether each condition holds in one of the values.
-func allHold(conditions []condition, values ...any) bool {
-	for _, c := range conditions {
-		if !slices.ContainsFunc(values, func(value any) bool { return c.holds(value, c.path) }) {
-			return false
-		}
-	}
-	return true
-}
-
-// holds follows a path into a value. In a list, a number selects one item, and otherwise any item will do.
-func (c *condition) holds(value any, path []string) bool {
-	if len(path) == 0 && c.sign == "" {
-		return true
-	}
-	switch value := value.(type) {
-	case []any:
-		if i := listIndex(path); i >= 0 && i < len(value) {
-			return c.holds(value[i], path[1:])
-		}
-		return slices.ContainsFunc(value, func(item any) bool { return c.holds(item, path) })
-	case map[string]any:
-		if len(path) == 0 {
-			return false
-		}
-		field, ok := value[path[0]]
-		return ok && c.holds(field, path[1:])
-	case amqp.Bytes:
-		return slices.Equal(path, []string{"base64"}) && c.holds(base64.StdEncoding.EncodeToString(value.Base64), nil)
-	case string:
-		return len(path) == 0 && c.compare(value, true)
-	}
-	return len(path) == 0 && c.compare(string(indented(value)), false)
-}
-
-// listIndex returns the number with which a path begins, or a negative one.
-func listIndex(path []string) int {
-	if len(path) > 0 && strings.Trim(path[0], "0123456789") == "" { // an error of Atoi allocates
-		if i, err := strconv.Atoi(path[0]); err == nil {
-			return i
-		}
-	}
-	return -1
-}
-
-// compare takes a text, or the JSON of a number, a boolean or null.
-func (c *condition) compare(text string, isText bool) bool {
-	order := strings.Compare(text, c.value)
-	// The text "007" differs from 7, but it is less than 10.
-	if c.number != nil && c.sign != "~" {
-		ranks := c.sign != "=" && c.sign != "!="
-		switch number := numberOf(text); {
-		case number == nil && ranks:
-			return false
-		case number != nil && (ranks || !isText):
-			order = number.Cmp(c.number)
-		}
-	}
-	switch c.sign {
-	case "~":
-		return strings.Contains(text, c.value)
-	case "!=":
-		return order != 0
-	}
-	return strings.Contains(c.sign, [...]string{"<", "=", ">"}[order+1])
 }

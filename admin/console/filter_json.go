@@ -3,6 +3,7 @@ package console
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"unicode/utf8"
 )
 
@@ -60,16 +61,17 @@ func (j *jsonCursor) holdsInList(c *condition, path []string) (holds bool) {
 }
 
 // holdsInObject takes the last field of a name that occurs twice.
-func (j *jsonCursor) holdsInObject(c *condition, path []string) (holds bool) {
+func (j *jsonCursor) holdsInObject(c *condition, path []string) bool {
+	holds := make([]bool, len(path)) // by what the field's name leaves of the path
 	j.accept('{')
 	for !j.accept('}') {
-		if string(jsonText(j.skip())) == path[0] {
-			holds = j.holds(c, path[1:])
+		if rest, ok := cutName(path, string(jsonText(j.skip()))); ok {
+			holds[len(rest)] = j.holds(c, rest)
 		} else {
 			j.skip()
 		}
 	}
-	return holds
+	return slices.Contains(holds, true)
 }
 
 // peek passes separators, and returns the next byte, or 0 at the end.
@@ -133,4 +135,18 @@ func jsonText(quoted []byte) []byte {
 	var text string
 	_ = json.Unmarshal(quoted, &text) // firstJSON has checked it
 	return []byte(text)
+}
+
+// unescaped returns valid JSON with its strings decoded in place.
+func unescaped(text []byte) []byte {
+	plain := make([]byte, 0, len(text))
+	for {
+		at := bytes.IndexByte(text, '"')
+		if at < 0 {
+			return append(plain, text...)
+		}
+		end := at + jsonLength(text[at:])
+		plain = append(append(append(plain, text[:at+1]...), jsonText(text[at:end])...), '"')
+		text = text[end:]
+	}
 }

@@ -25,12 +25,12 @@ func TestLargeMessages_takeLittleMemory(t *testing.T) {
 		"key":      {message: amqp.AppendProperties(nil, [][2]string{{controls, ""}, {"device", "a"}}), properties: "device=a"},
 		"subject":  {message: amqp.AppendProperties(nil, [][2]string{{"subject", controls}, {"to", "a"}}), properties: "to=a"},
 	} {
-		f, err := NewFilter("", tt.fields, tt.properties)
+		f, err := NewFilter(Search{Fields: tt.fields, Properties: tt.properties})
 		if err != nil {
 			t.Fatal(err)
 		}
 		for step, succeeds := range map[string]func() bool{
-			"search":  func() bool { return f.Matches(tt.message) },
+			"search":  func() bool { return f.Matches(tt.message, 0) },
 			"display": func() bool { return messageOf(0, 0, tt.message, shownBytesMax).Truncated },
 		} {
 			var before, after runtime.MemStats

@@ -2,8 +2,11 @@ package console
 
 import (
 	"context"
+	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/millrace/millrace/admin"
@@ -21,6 +24,40 @@ type NewMessage struct {
 	Properties [][2]string `json:"properties"` // keys and values
 	Filter     string      `json:"filter"`
 	Key        string      `json:"key,omitempty"` // is stored as the key for all ports, unless it is empty
+	// ID, if given, lets the node recognize the request when it comes again.
+	ID string `json:"id,omitempty"`
+}
+
+// sentMax is how many IDs a node remembers. A repetition follows at once.
+const sentMax = 256
+
+// sentMessages keeps a node from storing one message twice. A browser repeats a request by itself, even a POST, if a
+// connection that it has used before breaks without an answer. A session is valid on one node only, so memory is enough.
+type sentMessages struct {
+	mu     sync.Mutex // guards recent
+	recent []sentMessage
+}
+
+type sentMessage struct {
+	id      [sha256.Size]byte
+	outcome func() error
+}
+
+// once calls send unless the user has used the ID before. Both requests then get the first one's outcome.
+func (s *sentMessages) once(user, id string, send func() error) error {
+	if id == "" {
+		return send()
+	}
+	key := sha256.Sum256([]byte(user + "\x00" + id))
+	s.mu.Lock()
+	at := slices.IndexFunc(s.recent, func(m sentMessage) bool { return m.id == key })
+	if at < 0 {
+		s.recent = append(s.recent[max(len(s.recent)-sentMax+1, 0):], sentMessage{key, sync.OnceValue(send)})
+		at = len(s.recent) - 1
+	}
+	outcome := s.recent[at].outcome
+	s.mu.Unlock()
+	return outcome()
 }
 
 // encode returns the bytes that millrace publish would send.
@@ -56,10 +93,17 @@ func (c *Console) publish(r *admin.Request) (any, error) {
 	if most := int(c.parts.Config.Broker.FrameMax); most > 0 && len(encoded) > most {
 		return nil, fmt.Errorf("%w: the message has %d bytes, and stream.frame_max is %d", catalog.ErrBadArgument, len(encoded), most)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), publishTimeout)
-	defer cancel()
-	r.Request = r.WithContext(ctx)
-	if err := management.Append(r, c.server.Peers, stream, encoded, m.Filter); err != nil {
+	err = c.sent.once(r.User, m.ID, func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), publishTimeout) // a repetition may await the outcome
+		defer cancel()
+		r.Request = r.WithContext(ctx)
+		if err := management.Append(r, c.server.Peers, stream, encoded, m.Filter); err != nil {
+			return err
+		}
+		r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "published a message to stream", VHost: stream.VHost, Name: stream.Name, Details: fmt.Sprint(len(encoded), " bytes")})
+		return nil
+	})
+	if err != nil {
 		status, failure := admin.FailureOf(err)
 		if status >= http.StatusInternalServerError {
 			failure.Try = "look at the latest messages before you publish again, because this one may be stored all the same"
@@ -67,6 +111,5 @@ func (c *Console) publish(r *admin.Request) (any, error) {
 		failure.Message = "the message is not confirmed: " + failure.Message
 		return admin.Reply{Status: status, Body: failure}, nil
 	}
-	r.Record(catalog.AuditEntry{Class: catalog.RoutineEvent, Action: "published a message to stream", VHost: stream.VHost, Name: stream.Name, Details: fmt.Sprint(len(encoded), " bytes")})
 	return nil, nil
 }

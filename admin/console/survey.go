@@ -22,7 +22,7 @@ const (
 	surveyTimeout = 1500 * time.Millisecond
 	// oldestTime bounds the time of one round for reading the times of oldest messages. Later rounds read the rest.
 	oldestTime = 150 * time.Millisecond
-	// readersMax bounds the stored offsets in a node's report. Streams share it evenly.
+	// readersMax bounds the stored offsets in a node's report.
 	readersMax = 10_000
 )
 
@@ -98,7 +98,6 @@ func (s *survey) await() ([]leaderStats, error) {
 
 func (s *survey) round() []leaderStats {
 	report := s.lags.Report(surveyTimeout * 2 / 3)
-	share := max(readersMax/max(len(report), 1), 1)
 	streams := s.ledStreams()
 	// The earliest reads go first, so that every stream gets its turn.
 	slices.SortFunc(streams, func(a, b *ledStream) int { return a.oldest.read.Compare(b.oldest.read) })
@@ -113,7 +112,7 @@ func (s *survey) round() []leaderStats {
 		s.oldest[id] = led.oldest
 		result[i] = led.stats
 		result[i].OldestMS = int64(led.oldest.at)
-		result[i].addReaders(report[id].Consumers, share)
+		result[i].consumers = report[id].Consumers
 	}
 	return result
 }

@@ -13,3 +13,19 @@ func TestAddReaders_countsWhatDoesNotFit(t *testing.T) {
 		t.Errorf("the stream lists %+v of %d consumers", f.Readers, f.StoredOffsets)
 	}
 }
+
+// One busy topic among thousands of quiet ones must list all its groups.
+func TestReadersShare(t *testing.T) {
+	for _, c := range []struct {
+		consumers   []int
+		total, want int
+	}{{[]int{0, 1, 50}, 100, 100}, {[]int{0, 1, 500}, 100, 99}, {[]int{500, 500}, 100, 50}, {[]int{2, 2, 2}, 2, 1}} {
+		var reports []leaderStats
+		for _, n := range c.consumers {
+			reports = append(reports, leaderStats{consumers: make([]lag.Consumer, n)})
+		}
+		if got := readersShare(reports, c.total); got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

@@ -1,8 +1,10 @@
 package lag
 
 import (
+	"cmp"
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sync"
 
@@ -66,6 +68,9 @@ func (m *measurement) position(name string, offset, start *tracking.StoredOffset
 	c.first = m.first
 	if min(next, earliest) < m.Start.Before {
 		c.first = firstKept()
+	}
+	if c.HasCommitted = known && next <= math.MaxInt64; c.HasCommitted {
+		c.Committed = cmp.Or(next, c.first) // a group at the start gets the first offset that is left
 	}
 	if connected { // it may have begun before the deletion
 		c.first = max(m.first, min(c.first, subscription))

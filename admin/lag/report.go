@@ -41,6 +41,9 @@ type Consumer struct {
 	// Ahead means that the stored offset is beyond the stream's end, so the consumer will skip new messages. An
 	// offset that equals the end is not ahead, because some clients store the offset to read next.
 	Ahead bool
+	// Committed is the offset that a Kafka group of this name would fetch, if HasCommitted is set.
+	Committed    chunk.Offset
+	HasCommitted bool
 
 	Messages uint64             // unread, and still in the stream
 	Backlog  *retention.Backlog // nil without a limit on size, or without lag

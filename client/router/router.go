@@ -17,14 +17,15 @@ type Router struct {
 }
 
 // Hashes reports whether a key's partition depends on the number of partitions.
-func (r *Router) Hashes() bool {
-	return cmp.Or(r.Strategy, routing.Default(r.Name, r.Partitions)) == routing.Hash
-}
+func (r *Router) Hashes() bool { return r.Chosen() != routing.Key }
+
+// Chosen returns the strategy in use.
+func (r *Router) Chosen() string { return cmp.Or(r.Strategy, routing.Default(r.Name, r.Partitions)) }
 
 // Route returns the partitions of a key. It calls askBroker for a binding key that it does not know yet.
 func (r *Router) Route(key string, askBroker func() ([]string, error)) ([]string, error) {
-	if r.Hashes() {
-		return routing.ByHash(key, r.Partitions), nil
+	if strategy := r.Chosen(); strategy != routing.Key {
+		return routing.By(strategy, key, r.Partitions), nil
 	}
 	if known, ok := r.bound.Load(key); ok {
 		return known.([]string), nil

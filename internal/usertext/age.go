@@ -36,3 +36,16 @@ func MaxAge(text string) (string, bool) {
 	}
 	return "", false
 }
+
+// AgeText writes an age exactly, in the largest unit that divides it.
+func AgeText(d time.Duration) string {
+	for _, unit := range []struct {
+		name string
+		span time.Duration
+	}{{"d", 24 * time.Hour}, {"h", time.Hour}, {"m", time.Minute}, {"s", time.Second}} {
+		if d >= unit.span && d%unit.span == 0 {
+			return strconv.FormatInt(int64(d/unit.span), 10) + unit.name
+		}
+	}
+	return d.String()
+}

@@ -49,6 +49,6 @@ var (
 
 // The annotations that hold what AMQP 1.0 has no place for.
 const (
-	nullAnnotation    = "x-kafka-null"
+	NullAnnotation    = "x-kafka-null"
 	headersAnnotation = "x-kafka-headers"
 )

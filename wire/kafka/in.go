@@ -44,7 +44,7 @@ func (r *record) entryBytesMax() int {
 		size += len(keyName) + textHeadBytes + len(r.key)
 	}
 	if r.value == nil {
-		size += textHeadBytes + len(nullAnnotation)
+		size += textHeadBytes + len(NullAnnotation)
 	}
 	if string(r.headers) != noHeaders {
 		count, _ := binary.Varint(r.headers)
@@ -118,7 +118,7 @@ func appendAnnotations(dst []byte, r *record, withHeaders bool) []byte {
 		pairs++
 	}
 	if r.value == nil {
-		dst = append(amqp10.AppendSized(dst, amqp10.Symbol, nullAnnotation), amqp10.True)
+		dst = append(amqp10.AppendSized(dst, amqp10.Symbol, NullAnnotation), amqp10.True)
 		pairs++
 	}
 	if withHeaders {

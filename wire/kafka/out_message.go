@@ -75,7 +75,7 @@ func (m *stored) readAnnotations() {
 	m.key = amqp10.Key(m.Annotations)
 	for pairs := m.Annotations.Items(); pairs.More(); {
 		switch name, value := pairs.Next().Text(), pairs.Next(); string(name) {
-		case nullAnnotation:
+		case NullAnnotation:
 			m.null, _ = value.Boolean()
 		case headersAnnotation:
 			m.headers = value.Text()
@@ -89,7 +89,7 @@ func (m *stored) readAnnotations() {
 // offset of a message that an AMQP consumer has published again, so it would only mislead.
 func isHeader(annotation []byte) bool {
 	switch string(annotation) {
-	case amqp10.KeyAnnotation, amqp10.ExchangeAnnotation, nullAnnotation, headersAnnotation, "x-stream-offset":
+	case amqp10.KeyAnnotation, amqp10.ExchangeAnnotation, NullAnnotation, headersAnnotation, "x-stream-offset":
 		return false
 	}
 	return hasPrefix(annotation, "x-") && !hasPrefix(annotation, "x-basic-")

@@ -139,7 +139,7 @@ func flagLister(cmd *cobra.Command, name string) lister {
 	return map[string]lister{
 		"vhost": vhostNames, "into-vhost": vhostNames, "node": nodeNames, "of": userNames, "profile": profileNames,
 		"group": consumerNames, "name": trackedNames, "skip-stream": streamNames, "tags": fixed(admin.Tags...),
-		"kind": fixed("offset", "writer"), "offset": fixed("first", "last", "next"), "routing": fixed(routing.Hash, routing.Key),
+		"kind": fixed("offset", "writer"), "offset": fixed("first", "last", "next"), "routing": fixed(routing.Strategies()...),
 		"log-level": fixed("trace", "debug", "info", "warn", "error", "off"), "log-format": fixed("text", "json"),
 	}[name]
 }

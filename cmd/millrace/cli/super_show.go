@@ -146,7 +146,7 @@ func partitionListing(partitions []admin.Partition) *output.Listing {
 			inSync = output.Cell{Text: fmt.Sprintf("%d of %d", *p.InSync, len(s.Replicas)), CSV: strconv.Itoa(*p.InSync)}
 			lag = output.OptionalCell(p.WorstLag, output.CountCell)
 		}
-		out.Add(p, s.Name, p.Key, messages, size, output.Cell{Text: cmp.Or(s.Leader, "none"), CSV: s.Leader}, inSync, lag)
+		out.Add(p, s.Name, p.Key, messages, size, ledBy(s), inSync, lag)
 	}
 	return out
 }

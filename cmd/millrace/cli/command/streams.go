@@ -100,9 +100,9 @@ func AnyVHost(cmd *cobra.Command) {
 
 // AddRouting declares --routing.
 func AddRouting(flags *pflag.FlagSet, strategy *string) {
-	flags.Func("routing", "the `strategy` that selects a partition: hash, or key for the binding key (default: hash if the first partition is NAME-0)", func(text string) error {
+	flags.Func("routing", "the `strategy` that selects a partition: hash as in RabbitMQ's clients, java or librdkafka as in Kafka's, or key for the binding key (default: hash if the first partition is NAME-0)", func(text string) error {
 		if !routing.Valid(text) {
-			return errors.New("it must be hash or key")
+			return errors.New("it must be hash, java, librdkafka or key")
 		}
 		*strategy = text
 		return nil

@@ -1,6 +1,7 @@
 package messages
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -19,21 +20,24 @@ import (
 )
 
 type consumeOptions struct {
-	access     remote.StreamPort
-	offset     string
-	last       uint64
-	since      string
-	match      string
-	name       string
-	count      uint64
-	follow     bool
-	raw        bool
-	format     string
-	filters    []string
-	where      string
-	until      string
-	fields     []string
-	properties []string
+	access                   remote.StreamPort
+	offset                   string
+	last                     uint64
+	since                    string
+	match                    string
+	name                     string
+	count                    uint64
+	follow                   bool
+	raw                      bool
+	format                   string
+	filters                  []string
+	where                    string
+	until                    string
+	fields                   []string
+	properties               []string
+	headers                  []string
+	key                      string
+	recordSince, recordUntil string
 
 	// The flags above, parsed.
 	end        limit
@@ -56,8 +60,11 @@ after a crash, those since the last stored offset come again. Printed means proc
 write to a file if the next program in a pipe may fail.
 The command refuses a name that an application is using.
 
---field and --property take the console's conditions: status=paid, total>100, name~van,
+--field, --header and --property take the console's conditions: status=paid, total>100, name~van,
 customer.city!=Bonn, or only a name that must exist. All conditions must hold.
+
+--since and --until go by the time of storing. --record-since and --record-until go by the time
+that the producer has given a record, and so they read the whole range.
 
 --where takes an SQL expression over a message's properties. The node evaluates it, and
 sends only the matches.
@@ -83,6 +90,7 @@ with 1.`,
 			"millrace consume orders --last 10 -o json", "the newest ten, with their properties",
 			"millrace consume orders --since 1h --match refund", "search the last hour",
 			"millrace consume orders --since 2h --until 1h", "the hour before that",
+			"millrace consume orders --routing-key customer-7", "the records of one key",
 			"millrace consume orders --field 'total>100'", "by a field of a JSON body",
 			`millrace consume orders --where "region = 'eu'"`, "let the node filter by a property",
 			"millrace consume orders --offset 1000 --count 10", "ten messages",
@@ -100,7 +108,7 @@ with 1.`,
 	cmd.Flags().StringVar(&o.where, "where", "", "only messages whose properties match this SQL expression")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		spec, err := o.check(cmd.Flags())
-		if err != nil {
+		if err := cmp.Or(checkKeyFlag(cmd), err); err != nil {
 			return err
 		}
 		o.end, err = o.parseUntil()
@@ -119,6 +127,10 @@ func (o *consumeOptions) addPrintFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&o.match, "match", "", "show only messages whose body contains this text")
 	flags.StringArrayVar(&o.fields, "field", nil, "show only messages whose JSON body meets this condition, such as status=paid")
 	flags.StringArrayVar(&o.properties, "property", nil, "show only messages whose properties meet this condition, such as region=eu")
+	flags.StringArrayVar(&o.headers, "header", nil, "the same as --property: a Kafka record's headers are its properties")
+	flags.StringVar(&o.key, "routing-key", "", "show only messages with this key; 0x… is a binary one")
+	flags.StringVar(&o.recordSince, "record-since", "", "show only records whose own time is this @TIME or age, or later")
+	flags.StringVar(&o.recordUntil, "record-until", "", "show only records whose own time is before this @TIME or age")
 	flags.Uint64Var(&o.count, "count", 0, "stop after this many messages; 0 = no limit")
 	flags.BoolVar(&o.raw, "raw", false, "show messages as they are, not the AMQP 1.0 body")
 	flags.StringVarP(&o.format, "output", "o", "text", strings.Join(consumeFormats, ", "))
@@ -135,11 +147,9 @@ func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
 	if len(o.name) > nameBytesMax {
 		return wire.OffsetSpec{}, terminal.Usage("--name has %d bytes, and a consumer name may have %d", len(o.name), nameBytesMax)
 	}
-	conditions, err := console.NewFilter("", strings.Join(o.fields, " "), strings.Join(o.properties, " "))
-	if err != nil {
-		return wire.OffsetSpec{}, terminal.Usage("%w", err)
+	if err := o.parseSearch(flags); err != nil {
+		return wire.OffsetSpec{}, err
 	}
-	o.conditions = conditions
 	if _, err := sqlfilter.Parse(o.where); err != nil && flags.Changed("where") {
 		return wire.OffsetSpec{}, terminal.Usage("--where: %w", err).Suggest(`such as --where "region = 'eu' AND total > 100"`)
 	}
@@ -149,6 +159,25 @@ func (o *consumeOptions) check(flags *pflag.FlagSet) (wire.OffsetSpec, error) {
 		}
 	}
 	return o.spec(flags.Changed("last"))
+}
+
+func (o *consumeOptions) parseSearch(flags *pflag.FlagSet) (err error) {
+	if flags.Changed("routing-key") && o.key == "" { // an unset variable must not select all
+		return terminal.Usage("--routing-key is empty")
+	}
+	search := console.Search{
+		Text: o.match, Raw: o.raw, Key: o.key, Fields: strings.Join(o.fields, " "), Properties: strings.Join(slices.Concat(o.properties, o.headers), " "),
+	}
+	if search.RecordFromMS, err = parseTime("--record-since", o.recordSince); err != nil {
+		return err
+	}
+	if search.RecordUntilMS, err = parseTime("--record-until", o.recordUntil); err != nil {
+		return err
+	}
+	if o.conditions, err = console.NewFilter(search); err != nil {
+		return terminal.Usage("%w", err)
+	}
+	return nil
 }
 
 // nodeFilters reports whether the node may leave messages out.

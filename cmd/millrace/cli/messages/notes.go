@@ -15,11 +15,15 @@ func (r *reader) noteIgnoredStart() {
 	})
 }
 
-// noteNoMatch explains a finished run in which --where matched nothing. A mistaken expression is often still valid.
+// noteNoMatch explains a finished run that has found nothing. A mistaken search or expression is often still valid.
 func (p *printer) noteNoMatch(readers ...*reader) {
 	p.mu.Lock()
 	matched := p.matched
+	printed := p.printed
 	p.mu.Unlock()
+	if meaning := p.o.conditions.String(); meaning != "" && matched && !printed && p.o.name == "" {
+		p.note("found no message in which %s", meaning)
+	}
 	subscribed := slices.ContainsFunc(readers, func(r *reader) bool { return r.from.Load() != nil })
 	if p.o.where == "" || matched || !subscribed {
 		return

@@ -64,7 +64,7 @@ func (s *superStream) checkReplaces(o *publishOptions) error {
 	case len(s.Partitions) > 1 && o.routing == "":
 		return terminal.Fail(terminal.Conflict, "the topic %q is compacted, and a key replaces its older messages only in the same partition", s.Name).
 			Because("Kafka's clients choose another partition for a key than this command does").
-			Suggest("--routing hash    if no Kafka producer writes these keys", "a Kafka producer, or the name of the key's partition")
+			Suggest("--routing java or --routing librdkafka    as its Kafka producers do", "--routing hash    if no Kafka producer writes these keys")
 	}
 	return nil
 }

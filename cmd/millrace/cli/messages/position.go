@@ -75,20 +75,31 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 	if offset, ok := usertext.ParseOffset(o.until); ok {
 		return limit{offset, noLimit.timestamp}, nil
 	}
-	ms, isMoment := command.ParseMoment(o.until)
-	age, isAge := command.ParsePeriod(o.until)
-	switch err := usertext.CheckMoment(ms); {
-	case isAge:
-		ms = time.Now().Add(-age).UnixMilli()
-	case !isMoment:
-		return limit{}, terminal.Usage("--until %s is not a position in a stream", o.until).Suggest("a number, @2026-11-30T10:00:00Z, or an age such as 10m")
-	case err != nil && !strings.Contains(o.until, "T"):
-		return limit{}, terminal.Usage("--until %s: %w", o.until, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+	ms, err := parseTime("--until", o.until, "an offset")
+	if err != nil {
+		return limit{}, err
 	}
 	if o.follow {
 		return limit{}, terminal.Usage("-f can't end at a time, because a quiet stream would never show that it has passed").Suggest("--until OFFSET, or no -f")
 	}
 	return limit{noLimit.offset, ms}, nil
+}
+
+// parseTime reads @TIME, or an age. It returns 0 for no text. others names what else the flag takes.
+func parseTime(flag, text string, others ...string) (ms int64, _ error) {
+	ms, isMoment := command.ParseMoment(text)
+	age, isAge := command.ParsePeriod(text)
+	switch err := usertext.CheckMoment(ms); {
+	case text == "":
+		return 0, nil
+	case isAge:
+		return time.Now().Add(-age).UnixMilli(), nil
+	case !isMoment:
+		return 0, terminal.Usage("%s %s is not a position in a stream", flag, text).Suggest(strings.Join(append(others, "@2026-11-30T10:00:00Z, or an age such as 10m"), ", "))
+	case err != nil && !strings.Contains(text, "T"):
+		return 0, terminal.Usage("%s %s: %w", flag, text, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
+	}
+	return ms, nil
 }
 
 // insteadOfNext returns "first" in a partition whose binding has remembered that start for the name. The broker

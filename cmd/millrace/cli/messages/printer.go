@@ -2,7 +2,6 @@ package messages
 
 import (
 	"bufio"
-	"bytes"
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
@@ -10,6 +9,7 @@ import (
 	"math"
 	"sync"
 
+	"github.com/millrace/millrace/admin/console"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/shell"
@@ -20,7 +20,6 @@ import (
 type printer struct {
 	o           *consumeOptions
 	t           *terminal.Terminal
-	match       []byte
 	nameStreams bool // JSON names each message's partition
 	fromBucket  bool
 	full        chan struct{} // closed when --count messages are printed
@@ -30,11 +29,12 @@ type printer struct {
 	out     *bufio.Writer
 	left    uint64 // of --count
 	matched bool   // a message has passed --where
+	printed bool   // and the search too
 }
 
 func newPrinter(o *consumeOptions, t *terminal.Terminal) *printer {
 	return &printer{
-		o: o, t: t, match: []byte(o.match), full: make(chan struct{}),
+		o: o, t: t, full: make(chan struct{}),
 		out: bufio.NewWriterSize(t.Out, 64<<10), left: cmp.Or(o.count, math.MaxUint64),
 	}
 }
@@ -88,21 +88,23 @@ type record struct {
 	amqp.Message
 }
 
-// print writes a message unless --match, --field or --property hides it. The next Flush reports a failed write.
+// print writes a message unless the search hides it. The next Flush reports a failed write.
 func (p *printer) print(stream string, m client.Record) {
+	if !p.o.conditions.Matches(m.Message, int64(m.Timestamp)) {
+		return
+	}
+	p.printed = true
 	body := m.Message
 	decode := amqp.Raw
 	if !p.o.raw {
 		decode = amqp.Decode
 		if inner, ok := amqp.Body(body); ok {
 			body = inner
-		} else if hasNullBody(body) {
+		} else if console.HasNullBody(body) {
 			body = nil
 		}
 	}
 	switch {
-	case !bytes.Contains(body, p.match), !p.o.conditions.Matches(m.Message):
-		return
 	case p.o.format == "json":
 		if !p.nameStreams {
 			stream = ""
@@ -119,12 +121,6 @@ func (p *printer) print(stream string, m client.Record) {
 	if p.left == 0 {
 		close(p.full)
 	}
-}
-
-// hasNullBody reports whether a message is AMQP 1.0, and its body is null or missing.
-func hasNullBody(message []byte) bool {
-	m := amqp.Decode(message)
-	return m.Text == nil && m.Binary == nil && m.Value == nil
 }
 
 func (p *printer) printLine(line []byte) {

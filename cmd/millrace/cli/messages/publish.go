@@ -64,7 +64,7 @@ With --routing-key, STREAM is a super stream, and all lines go to that key's par
 --routing-field and --routing-separator take a key from each line instead. --store-key also
 stores the key with each message, where Kafka's and AMQP's clients and the filter field
 m.routing_key find it. STREAM may then be a plain stream too. Kafka's clients hash a key
-differently, so they may send the same key to another partition.
+differently, so on a topic that they write, add --routing java or --routing librdkafka.
 
 With --json, or with a key in each line, blank lines are skipped.
 
@@ -79,6 +79,7 @@ well.`,
 			"millrace publish orders events.log", "lines of a file",
 			"millrace publish orders --properties region=eu", "with an application property",
 			"millrace publish sales --routing-key customer-17", "to a super stream",
+			"millrace publish sales --routing-key c-17 --store-key --routing java", "as Kafka's Java client would",
 			"millrace publish sales --routing-field customer.id", "lines of JSON, each to its own partition",
 			"millrace publish orders --routing-separator : --store-key", "lines of KEY:VALUE, stored with their keys",
 			"millrace consume old -o json | millrace publish new --json", "copy messages with their properties",
@@ -132,7 +133,7 @@ func checkKeyFlag(cmd *cobra.Command) error {
 		return nil
 	}
 	return terminal.Usage("--key takes the file of a TLS key, and there is no file %q", key).
-		Suggest(shell.Words("--routing-key", key) + "    the key that selects a super stream's partition")
+		Suggest(shell.Words("--routing-key", key) + "    a message's key")
 }
 
 // check rejects flags that don't go together, and encodes the properties.
@@ -166,6 +167,7 @@ type publishResult struct {
 	Confirmed uint64  `json:"confirmed"`
 	Refused   uint64  `json:"refused"`
 	Seconds   float64 `json:"seconds"`
+	Routing   string  `json:"routing,omitempty"` // the strategy that has chosen the partitions
 	// Before counts the confirmed lines that an earlier run had stored. Repeated counts the lines
 	// that may be stored twice.
 	Before   uint64 `json:"stored_before,omitempty"`
@@ -200,6 +202,9 @@ func (o *publishOptions) run(ctx context.Context, t *terminal.Terminal, stream s
 	if p.super != nil {
 		if err := p.super.checkReplaces(o); err != nil {
 			return err
+		}
+		if t.ErrTTY && o.routing == "" && p.super.Hashes() && len(p.super.Partitions) > 1 {
+			fmt.Fprintln(t.Err, "note: keys are hashed as in RabbitMQ's clients; for Kafka's, add --routing java or --routing librdkafka")
 		}
 	}
 	if p.super != nil && o.routingKey != "" {
@@ -278,6 +283,9 @@ func (p *publishRun) result() publishResult {
 	r := publishResult{
 		Stream: p.stream, Messages: p.sent.Load(), Confirmed: p.confirmed.Load(), Refused: p.refused.Load(),
 		Seconds: p.took().Seconds(), Before: p.before.Load(),
+	}
+	if p.super != nil {
+		r.Routing = p.super.Chosen()
 	}
 	for _, out := range p.declared() {
 		r.Repeated += out.Repeated()
