@@ -70,7 +70,7 @@ func TestHealth_agrees(t *testing.T) {
 	c.Nodes[1].Kill()
 	agree(b, n, "Critical", false, "metadata_unled", "no_majority", "node_down", "under_replicated")
 	n.Kill()
-	b.do("see", "Unknown The node does not answer")
+	b.do("see", "Unknown Node n1 does not answer. Try the console of n2 at ")
 
 	// The alarm starts at a third of the free space, and "low" at three times the free space.
 	low := harness.Start(t, "--disk-free-min", fmt.Sprint(status.Disk.FreeBytes/3), "--disk-free-min-percent", "0", "--disk-low-water-percent", "900",

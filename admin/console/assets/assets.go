@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"net/http"
 	"path"
+	"regexp"
 	"strings"
 	"sync"
 )
@@ -18,6 +19,9 @@ var embedded embed.FS
 
 // contentTypes replaces the system's table, which gives scripts a wrong type on some machines.
 var contentTypes = map[string]string{".html": "text/html", ".css": "text/css", ".js": "text/javascript", ".svg": "image/svg+xml"}
+
+// commentLines are the lines of a script that hold only a comment. They are sent empty, so line numbers stay right.
+var commentLines = regexp.MustCompile(`(?m)^ *(//.*|/\*\*([^*\n]|\*[^/\n])*(\*/)?| \*( .*|/)?)$`)
 
 type file struct {
 	plain, packed []byte
@@ -39,6 +43,9 @@ var loadSite = sync.OnceValue(func() site {
 	_ = fs.WalkDir(embedded, "files", func(name string, entry fs.DirEntry, _ error) error {
 		if !entry.IsDir() {
 			plain, _ := embedded.ReadFile(name)
+			if path.Ext(name) == ".js" && !strings.Contains(name, "/thirdparty/") {
+				plain = commentLines.ReplaceAll(plain, nil)
+			}
 			hash.Write(plain)
 			s.files["/page"+strings.TrimPrefix(name, "files")] = newFile(name, plain)
 		}

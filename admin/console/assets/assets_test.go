@@ -58,3 +58,10 @@ func TestVendor_isUnchanged(t *testing.T) {
 		}
 	}
 }
+
+func TestCommentLines_leaveTheCode(t *testing.T) {
+	const code = "get(\"http://a\"); // b\n  /** @type {A} */ (a).b(/** @type {C} */ c); /* d */\n"
+	if got := commentLines.ReplaceAllString("// a\n  /** b */\n/**\n * c\n *\n */\n"+code, ""); got != "\n\n\n\n\n\n"+code {
+		t.Errorf("got %q", got)
+	}
+}

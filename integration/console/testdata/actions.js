@@ -7,12 +7,19 @@ const submit = dialog.locator("[type=submit]");
 const commands = [];
 export const shownCommands = () => commands;
 
-// act runs the action behind a button. "ends" is the text of a dialog that stays open.
-export async function act(opener, command, { fill = {}, choose = {}, tick, warns, confirm, ends } = {}) {
-  await opener.press("Enter");
+// act runs the action behind a button. "ends" is the text of a dialog that stays open, and "refuses" that of
+// one whose preview fails. "leadsTo" is the title of the next dialog.
+/**
+ * @param {import("playwright-core").Locator | null} opener nothing if the dialog is open
+ * @param {string} command
+ * @param {{fill?: Record<string, string>, choose?: Record<string, string>} & Partial<Record<"tick" | "confirm" | "leadsTo", string>>
+ *   & Partial<Record<"warns" | "ends" | "refuses", string | RegExp>>} [how]
+ */
+export async function act(opener, command, { fill = {}, choose = {}, tick, warns, confirm, ends, refuses, leadsTo } = {}) {
+  await opener?.press("Enter");
   for (const [label, value] of Object.entries(fill)) await dialog.getByLabel(label, { exact: true }).fill(value);
   for (const [label, value] of Object.entries(choose)) await dialog.getByLabel(label, { exact: true }).selectOption(value);
-  if (tick) await dialog.getByLabel(tick).press("Space");
+  if (tick) await dialog.getByRole("checkbox", { name: new RegExp(`^${tick}`) }).press("Space");
   if (warns) await dialog.getByText(warns).waitFor();
   if (confirm) {
     await dialog.getByLabel("to confirm").fill(`${confirm}x`);
@@ -21,9 +28,11 @@ export async function act(opener, command, { fill = {}, choose = {}, tick, warns
   }
   assert.equal(await dialog.locator("code").innerText(), `millrace ${command}`);
   commands.push(`millrace ${command.replace(/'.*?'/g, "quoted")}`);
-  await dialog.locator("[type=submit]:enabled").press("Enter");
-  if (ends) {
-    await dialog.getByText(ends).waitFor();
+  if (!refuses) await dialog.locator("[type=submit]:enabled").press("Enter");
+  if (leadsTo) return dialog.getByRole("heading", { name: leadsTo }).waitFor();
+  if (ends ?? refuses) {
+    await dialog.getByText(ends ?? refuses).waitFor();
+    assert(!refuses || await submit.isDisabled(), "the action may run although its preview has failed");
     await page.keyboard.press("Escape");
   }
   await dialog.waitFor({ state: "detached" });
@@ -31,12 +40,12 @@ export async function act(opener, command, { fill = {}, choose = {}, tick, warns
 
 export async function streamActions() {
   await open("streams");
-  await act(button("Create stream"), "stream create new --max-bytes much", { fill: { Name: "new", "Size limit": "much" }, ends: "is not a size" });
+  await act(button("Create stream"), "stream create new --max-bytes much", { fill: { Name: "new", "Size limit": "much" }, refuses: "is not a size" });
   assert.equal(await page.locator(":focus").innerText(), "Create stream");
   await act(button("Create stream"), "stream create new --max-bytes 2GiB --max-age 2w --replicas 1", {
     fill: { Name: "new", "Size limit": "2GiB", "Age limit": "2w", Replicas: "1" },
   });
-  await row("streams", /new.*1 of 1.*2.1 GB, 14D/).waitFor();
+  await row("streams", /new.*1 of 1.*2.1 GB, 14d/).waitFor();
   await open("segments?stream=orders");
   await act(button("Verify"), "segment verify orders", { ends: "No corruption" });
   await open("stream?stream=sensor-5");
@@ -62,7 +71,7 @@ export async function streamActions() {
 }
 
 export async function superStreamActions() {
-  await open("super-streams"); // a bookmark
+  await open("streams");
   await act(button("Create stream"), "stream create lanes --binding-keys a,b", { fill: { Name: "lanes", "Binding keys": "a, b" } });
   await row("streams", "lanes").locator("a").press("Enter");
   await see("lanes-b");
@@ -74,12 +83,12 @@ export async function superStreamActions() {
 
 export async function consumerActions() {
   await open("consumers");
-  await act(button("Set offset", row("offsets", "billing")), "tracking set orders billing next", {
+  await act(button("Set offset", row("groups", "billing")), "tracking set orders billing next", {
     fill: { "New position": "next" }, warns: "from 499 to 1,999. The consumer will skip 1,500 messages", confirm: "billing",
   });
-  await row("offsets", /billing.*1,999/).waitFor();
-  await act(button("Delete", row("offsets", "bytes")), "tracking delete orders Ynl0ZXP/ --base64", { warns: "1,200", confirm: "bytes\ufffd" });
-  await row("offsets", "bytes").waitFor({ state: "detached" });
+  await row("groups", /billing.*caught up/).waitFor();
+  await act(button("Delete", row("groups", "bytes")), "tracking delete orders Ynl0ZXP/ --base64", { warns: "1,200", confirm: "bytes\ufffd" });
+  await row("groups", "bytes").waitFor({ state: "detached" });
 }
 
 export async function nodeActions() {
@@ -109,9 +118,9 @@ export async function policyActions() {
   await act(button("Add policy"), "policy set sensors '^sensor-' --max-age 2w", {
     fill: { Name: "sensors", Pattern: "^sensor-", "Age limit": "2w" }, warns: "No retention is shortened",
   });
-  await row("policies", /sensors.*max-age 14D\s*12/).waitFor();
-  await act(page.getByTitle("Change policy sensors"), "policy set sensors '^sensor-' --max-bytes 1GB --max-age 14D --priority 3", {
-    fill: { "Size limit": "1GB", Priority: "3" }, warns: "Shorter retention for 12 streams", confirm: "sensors",
+  await row("policies", /sensors.*max-age 14d\s*12/).waitFor();
+  await act(page.getByTitle("Change policy sensors"), "policy set sensors '^sensor-' --max-bytes 1GB --max-age 14d --priority 3", {
+    fill: { "Size limit": "1GB", Priority: "3" }, warns: /and 7 more: 1.0 GB and 14d instead of 14d/, confirm: "sensors",
   });
   await open("stream?stream=sensor-6");
   await page.getByText("by policy").first().waitFor();
@@ -126,10 +135,11 @@ export async function userActions() {
   await page.getByTitle("Delete user guest").press("Enter");
   await dialog.getByText("last administrator").waitFor();
   await page.keyboard.press("Escape");
-  await act(button("Add user"), "user add ann --tags management", { fill: { Name: "ann", ...password("first") }, tick: "management" });
+  await act(button("Add user"), "user add ann --tags management", { fill: { Name: "ann", ...password("first") }, tick: "management", leadsTo: "Grant a permission" });
+  await page.keyboard.press("Escape");
   await act(page.getByTitle("Set the tags of ann"), "user tags ann management monitoring", { tick: "monitoring" });
   await row("users", "management, monitoring").waitFor();
-  await act(page.getByTitle("Set the password of ann"), "user passwd ann --scram", { fill: password("second"), tick: "SCRAM" });
+  await act(page.getByTitle("Set the password of ann"), "user passwd ann --scram", { fill: password("second"), tick: "allow logins by SCRAM" });
   await row("users", "password, SCRAM-SHA-256, SCRAM-SHA-512").waitFor();
   await act(button("Add virtual host"), "vhost add shop", { fill: { Name: "shop" } });
   await row("virtual hosts", "shop").waitFor();

@@ -2,7 +2,7 @@
 import { chromium } from "playwright-core";
 
 export const browser = await chromium.launch({ executablePath: process.argv[2], args: ["--disable-gpu", "--disable-quic", "--disable-lcd-text"] });
-export const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, permissions: ["clipboard-read"] });
+export const page = await browser.newPage({ viewport: { width: 1280, height: 900 }, permissions: ["clipboard-read"], ignoreHTTPSErrors: true });
 
 // faults fail the running step. Error statuses are expected, unless a file is missing.
 export const faults = [];
@@ -19,7 +19,9 @@ export async function connect(address) {
   await page.goto(origin);
 }
 
+/** @type {(name: string | RegExp, within?: import("playwright-core").Page | import("playwright-core").Locator) => import("playwright-core").Locator} */
 export const button = (name, within = page) => within.getByRole("button", { name, exact: true });
+/** @type {(table: string, hasText?: string | RegExp) => import("playwright-core").Locator} */
 export const row = (table, hasText) => page.locator(`table[aria-label="${table}"] tbody tr`, { hasText });
 export const see = (hasText) => page.locator("#app", { hasText }).waitFor();
 export const loaded = () => page.waitForFunction(() => document.querySelector("h1") && !document.querySelector("[aria-busy=true]"));

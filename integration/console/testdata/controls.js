@@ -51,8 +51,8 @@ export async function messages() {
   await page.getByText("Older").click();
   await message("1,950").waitFor();
   assert.equal((await offsets())[0], "1,974");
-  await page.getByLabel("From time").fill("2020-01-01T00:00");
-  await page.getByLabel("Containing").fill("77");
+  await page.getByLabel("Stored from").fill("2020-01-01T00:00");
+  await page.getByLabel("Body contains").fill("77");
   await page.getByLabel("JSON field").fill("order>770 order<773 status=paid");
   await page.keyboard.press("Enter");
   await see("2 found");
@@ -94,7 +94,7 @@ export async function downloads(hostile) {
 
 export async function charts() {
   await open("consumers");
-  await row("offsets", "bytes").getByRole("link").first().press("Enter"); // its name is not UTF-8
+  await row("groups", "bytes").getByRole("link").first().press("Enter"); // its name is not UTF-8
   await see("Messages: 799 now");
   await page.getByText("Its next messages").press("Enter");
   await message("1,201").waitFor();
@@ -131,9 +131,7 @@ export async function sessions() {
   }
   await open("messages?stream=orders");
   await see("no permission to read");
-  await button("Publish").click();
-  await page.locator("dialog [type=submit]").click();
-  await see("no permission to write");
+  assert.equal(await button("Publish").count(), 0);
   await open("streams");
   await api("users/zoë/password", "PUT", { password: "other" });
   await see("the session has ended");

@@ -6,24 +6,24 @@ import { audit } from "./pages.js";
 
 export async function groupRows() {
   await open("overview");
-  await row("late consumers", /billing\s*sales-\d.*50/).first().waitFor();
+  await row("late consumers", /billing\s*sales.*300/).waitFor();
   assert.equal(await row("late consumers").count(), 1);
   await see(/Streams\s*1\s*6 counting partitions/);
 
   await open("consumers");
-  await row("groups", /billing\s*sales.*3\s*6 of 6\s*300/).waitFor();
+  await row("groups", /billing\s*sales.*3\s*stream protocol\s*300/).waitFor();
   assert.equal(await page.locator("tbody tr").count(), 2);
-  await button("billing").press("Enter");
+  await page.getByRole("link", { name: "billing" }).press("Enter");
   await row("members", /billing-worker-1.*sales-1; sales-4/).waitFor();
   assert.equal(await row("members").count(), 3);
-  await row("assignments", /sales-5\s*billing-worker-2.*49\s*50/).waitFor();
+  await row("assignments", /sales-5\s*billing-worker-2.*49\s*50\s*50/).waitFor();
   assert.equal(await button("Unblock").count(), 0);
 
   // A node waits only briefly for a member that does not stop, so the page gets that state from here.
   const groups = await api("groups");
   groups.find((g) => g.name === "billing" && g.stream === "sales-3").members[0].role = "deactivating";
   await page.route(/v1\/groups/, (route) => route.fulfill({ json: groups }));
-  await row("groups", /billing.*handing over/).waitFor();
+  await row("topics", /sales.*handing over/).waitFor();
   await audit("groups");
   await act(button("Unblock"), "consumer activate sales-3 billing");
   await page.unrouteAll({ behavior: "wait" });
@@ -32,17 +32,17 @@ export async function groupRows() {
 export async function wholeSuperStream() {
   await open("super-stream?name=sales");
   await see(/Published: \d+ now, [1-9]\d* at the peak/);
-  await see(/Age limit\s*7D/);
+  await see(/Age limit\s*7d/);
   await audit("super-stream-whole");
   await act(button("Change retention"), "stream retention sales --set max-bytes=1GB", { fill: { "Size limit": "1GB" }, warns: "deletes nothing now" });
-  await see(/Size limit\s*1.0 GB\s*Age/);
+  await see(/Size limit\s*1.0 GB set on the stream\s*Age/);
   assert.equal((await api("streams/%2F/sales-5/retention")).max_bytes, 1e9);
 
   /** @param {string} table */
   const sizeIn = (table) => row(table, "sales-0").locator("[data-label=Size]").textContent();
   const size = await sizeIn("partitions");
   await open("streams");
-  await row("streams", /sales.*6 partitions.*1 of 1\s*660.*1.0 GB, 7D/).waitFor();
+  await row("streams", /sales.*6 partitions.*1 of 1\s*660.*1.0 GB, 7d/).waitFor();
   assert.equal(await row("streams").count(), 1);
   await button("6 partitions").press("Enter");
   assert.equal(await sizeIn("partitions"), size);

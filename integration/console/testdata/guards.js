@@ -8,7 +8,7 @@ const submit = dialog.locator("[type=submit]");
 /** @param {string} kind */
 async function shown(kind) {
   await dialog.locator(`.finding[data-kind=${kind}]`).waitFor();
-  return dialog.locator(".finding > span").allInnerTexts();
+  return dialog.locator(`.finding[data-kind=${kind}] > span`).allInnerTexts();
 }
 
 /** Accepts a blocking finding, and runs the action. @type {(kind: string, confirm?: string) => Promise<string[]>} */
@@ -34,7 +34,7 @@ async function read(kind) {
 /** @type {(name: string, label: string) => Promise<void>} */
 async function onOffset(name, label) {
   await open("consumers");
-  await button(label, row("offsets", name)).press("Enter");
+  await button(label, row("groups", name)).press("Enter");
 }
 
 export async function rewindConnected() {
@@ -56,7 +56,7 @@ export async function setBeyondEnd() {
 export async function dropResume() {
   await open("users");
   await button("Set tags", row("users", "tool")).press("Enter");
-  await dialog.getByLabel("resume").press("Space");
+  await dialog.getByLabel(/^ ?resume/).press("Space");
   return override("resume");
 }
 

@@ -17,10 +17,10 @@ async function seeHeadings(names) {
 export async function kafkaKeys() {
   await open("messages?stream=orders");
   await see("messages, newest first");
-  await seeHeadings(["Offset", "Time", "Body", "Size"]);
+  await seeHeadings(["Offset", "Stored", "Body", "Size"]);
   await open("super-messages?name=payments");
   await see("5 messages, newest first");
-  await seeHeadings(["Partition", "Offset", "Time", "Key", "Body", "Size"]);
+  await seeHeadings(["Partition", "Offset", "Stored", "Record time", "Key", "Body", "Size"]);
   const keys = ["", "<img src=x>\\u202esredro", `${"long".repeat(32)}…`, "0x00000007", "customer-7"];
   assert.deepEqual(await page.locator(".message .message-key").allInnerTexts(), keys);
   await audit("kafka-keys");
@@ -36,18 +36,18 @@ export async function kafkaMember(address) {
   await row("members", /ledger-1\s*Kafka.*active/).waitFor();
   await row("subscriptions", /ledger-1\s*Kafka\s*n\d[\s–]*$/).waitFor(); // it has no counters of its own
   await open("consumers");
-  await button("ledger", row("groups", "payments")).click();
-  const member = row("members", /ledger-1\s*Kafka\s*127\.0\.0\.1\s*payments-0; payments-1/);
+  await row("groups", /payments.*Kafka classic/).getByRole("link", { name: "ledger" }).click();
+  const member = row("members", /ledger-1\s*Kafka\s*Kafka classic\s*127\.0\.0\.1\s*payments-0; payments-1/);
   await member.waitFor();
   await row("assignments", /payments-0\s*ledger-1/).waitFor();
   await member.getByRole("link", { name: "ledger-1" }).click();
-  await row("connections", /ledger-1 · kgo.*Kafka.*payments-0/).first().waitFor();
+  await row("connections", /ledger-1 · kgo.*Kafka.*payments/).first().waitFor();
 }
 
 export async function kafkaConfigs() {
   await open("stream?stream=altered");
-  await see(/Age limit\s*30 d.*by its Kafka configs/s);
-  await see(/Kafka configs\s*compression\.type\s*lz4\s*retention\.ms\s*2592000000/);
+  await see(/Age limit\s*30d by its Kafka configs/s);
+  await see(/compression\.type\s*lz4\s*retention\.ms\s*2592000000/);
   await see(/Kafka batches\s*packed\s*by its Kafka configs/);
 }
 
@@ -55,7 +55,7 @@ export async function compactTopic() {
   const dialog = page.locator("dialog");
   await open("policies");
   await button("Add policy").press("Enter");
-  for (const [label, text] of [["Name", "all"], ["Pattern", "^table"], ["Age limit", "1h"]]) await dialog.getByLabel(label).fill(text);
+  for (const [label, text] of [["Name", "all"], ["Pattern", "^table"], ["Age limit", "1h"]]) await dialog.getByLabel(label, { exact: true }).fill(text);
   await see(/No policy limits a compact topic, so it spares .?table/);
   await page.keyboard.press("Escape");
 
@@ -66,7 +66,6 @@ export async function compactTopic() {
   await audit("compact-topic");
   await button("Change retention").press("Enter");
   await dialog.getByLabel("Size limit").fill("1GB");
-  await dialog.locator("[type=submit]:enabled").press("Enter");
   await dialog.locator(".finding[data-kind=compact]").waitFor();
   assert.equal((await api("streams/%2F/table/retention")).max_bytes, 0);
   await dialog.getByLabel("Accept compact").press("Space");

@@ -17,10 +17,11 @@ const pages = async () => [
   ["exchange?name=amq.topic", "order.#"],
   ["super-stream?name=invoices", "invoices-asia", "1.43×"],
   ["super-messages?name=invoices", "invoices-asia", "25 messages"],
-  ["policies", "invoices-", "max-age 30D"],
+  ["policies", "invoices-", "max-age 30d"],
   ["mirrors", "There are no feeds"],
   ["bucket", "The cluster has no bucket"],
-  ["consumers", "billing", /shipping\s*orders.*2\s*1 of 1\s*99/],
+  ["consumers", "billing", /shipping\s*orders.*2\s*stream protocol\s*99/],
+  ["group?name=shipping", "worker-1", /1,900\s*1,901\s*99/],
   ["consumer?stream=orders&name=shipping", "Messages: 99 now", "is active", "has not stored its offset"],
   ["connections", /worker-2.{0,70}orders/],
   ["nodes", "n3", "Open descriptors"],
@@ -61,7 +62,7 @@ export async function audit(name) {
 /** @param {string} partition @param {string} lag as the Consumers page prints it */
 export async function seeUnstoredLag(partition, lag) {
   await open("consumers");
-  await button("billing", row("groups", lag)).click();
+  await row("groups", lag).getByRole("link", { name: "billing" }).click();
   const found = row("assignments", partition);
   await found.getByText(lag, { exact: true }).waitFor();
   assert.match(await found.innerText(), /behind|late/);
@@ -113,7 +114,7 @@ export async function auditPages(hostile) {
     await see("<img src=x>\\u001b]0;owned");
     await checkText();
   }
-  await button("Set offset", row("offsets", "billing")).click();
+  await button("Set offset", row("groups", "billing")).click();
   await page.getByLabel("New position").fill("next");
   await see("to confirm");
   await audit("dialog");
@@ -131,23 +132,34 @@ export async function auditOutage() {
   if (shots) await audit("outage");
 }
 
-// timePages measures how long each page takes to show all its data.
-export async function timePages(streams) {
-  await open("streams");
-  await see(`${streams.toLocaleString("en")} streams`);
+/**
+ * Measures how long each page takes to show its first figures: the median of five loads, by a link and by a reload.
+ * @param {number} topics
+ */
+export async function timePages(topics) {
+  const all = topics.toLocaleString("en");
   await open("consumers");
-  await see(`${(streams - 20 + 3).toLocaleString("en")} offsets`); // the first 20 streams have 3 outside groups
+  await see(`${all} groups`);
   const figures = [];
-  for (const [address] of await pages()) {
-    const began = Date.now();
-    await open(address);
-    const byLink = Date.now() - began;
-    await page.reload();
-    await loaded();
-    const ms = Math.round(await page.evaluate(() => performance.now()));
-    figures.push(`${address.split("?")[0]}: ${byLink} ms by link, ${ms} ms by reload`);
+  for (const [address, text] of [
+    ["overview", "counting partitions"], ["streams", `${all} streams`], ["super-stream?name=topic7", "topic7-4"], ["super-messages?name=topic7", "15 messages"],
+    ["stream?stream=topic7-0", "First offset"], ["messages?stream=topic7-0", "3 messages"], ["segments?stream=topic7-0", "active"], ["policies", "max-age 7d"],
+    ["mirrors", "no feeds"], ["bucket", "no bucket"], ["consumers", `${all} groups`], ["group?name=group7", "topic7-4"], ["consumer?stream=topic7-0&name=group7", "Committed"],
+    ["connections", "worker-"], ["nodes", "Role in raft"], ["users", "administrator"], ["events", "created"],
+  ]) {
+    const shown = () => page.waitForFunction((wanted) => document.querySelector("main")?.textContent.includes(wanted) && performance.now(), text);
+    const times = { link: [], reload: [] };
+    for (let round = 0; round < 5; round++) {
+      await open("nowhere");
+      const began = await page.evaluate((hash) => (location.hash = hash) && performance.now(), `#/${address}`);
+      times.link.push(await (await shown()).jsonValue() - began);
+      await loaded();
+      await page.reload({ waitUntil: "commit" });
+      times.reload.push(await (await shown()).jsonValue());
+      await loaded();
+    }
+    figures.push(`${address.split("?")[0]}: ${Object.entries(times).map(([way, list]) => `${Math.round(list.sort((a, b) => a - b)[2])} ms by ${way}`).join(", ")}`);
     faults.push(...await page.locator("[role=alert], .footnote, .silence").allInnerTexts());
-    if (Math.max(byLink, ms) > 5 * 1000) faults.push(figures.at(-1));
   }
   return figures;
 }

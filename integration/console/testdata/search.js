@@ -96,7 +96,7 @@ export async function longSearch() {
   stalls = false;
   assert.doesNotMatch(await page.innerText("main"), /No message/);
   await button("Continue").press("Enter");
-  await see(/Stopped: 0 found in 2,000 of 3,000 messages.*The node does not answer.*Nothing found so far/);
+  await see(/Stopped: 0 found in 2,000 of 3,000 messages.*Node n2 does not answer.*Nothing found so far/);
   await button("Continue").press("Enter");
   await see("1 found in the whole stream");
   assert.deepEqual(starts, [3000, 2500, 2000, 1500, 1000, 1000, 500]);

@@ -52,14 +52,14 @@ export async function superOffsets() {
   const billing = row("consumers", "billing");
   const stored = () => Promise.all([0, 1, 2].map(async (i) => (await api(`streams/%2F/sales-${i}/tracking/billing`)).value));
   await open("super-stream?name=sales");
-  await row("consumers", /billing.*0 of 3\s*17.*sales-2/).waitFor();
+  await row("consumers", /billing.*0 of 3\s*17/).waitFor();
   await audit("super-stream-lag");
   await link("17").press("Enter");
   await see("17 messages, newest first");
   await open("super-stream?name=sales");
   await button("Set offsets", billing).press("Enter");
   await page.getByLabel("New position").fill("3");
-  await see("Each partition has its own offsets");
+  await see("each partition has its own offsets");
   await page.getByLabel("New position").fill("next");
   await see("sales-0 from 7 to 9; sales-1 from 4 to 9; sales-2 from no offset to 9. The consumer will skip 17 messages in 3 partitions.");
   await audit("super-offsets");
@@ -70,7 +70,7 @@ export async function superOffsets() {
   assert.deepEqual(await stored(), [9, 9, 9]);
   await row("consumers", /billing.*caught up/).waitFor();
   await api("streams/%2F/sales-2/tracking/billing", "DELETE");
-  await act(button("Delete", billing), "tracking delete sales billing", { warns: "in 2 partitions", confirm: "billing" });
+  await act(button("Delete offsets", billing), "tracking delete sales billing", { warns: "in 2 streams", confirm: "billing" });
   assert.deepEqual(await stored(), [undefined, undefined, undefined]);
 }
 
@@ -83,8 +83,8 @@ export async function superPublish(key) {
   await see("No messages.");
   await page.getByLabel("Follow").check();
   await button("Publish").press("Enter");
-  for (const [typed, text] of [["x", "No partition has the binding key"], ["both", "bound to several partitions"], ["n", "leads to north, by its binding"]]) {
-    await page.getByLabel("Routing key").fill(typed);
+  for (const [typed, text] of [["x", "No partition has the binding key"], ["both", "bound to several partitions"], ["n", "leads to north, as with the binding key"]]) {
+    await page.locator("dialog").getByLabel("Key", { exact: true }).fill(typed);
     await see(text);
   }
   await audit("super-publish");
@@ -93,7 +93,9 @@ export async function superPublish(key) {
   await page.locator(".message", { hasText: /west.*followed/ }).waitFor();
 
   await open("super-messages?name=sales");
-  await act(button("Publish"), `publish sales --routing-key ${key} --store-key`, { fill: { "Routing key": key, Body: "by the console" }, warns: "by its hash" });
+  await act(button("Publish"), `publish sales --routing-key ${key} --store-key --routing hash`, {
+    fill: { Key: key, Body: "by the console" }, choose: { Partitioner: "hash" }, warns: "as with RabbitMQ's stream clients",
+  });
   const [, partition] = /partition (\S+) has confirmed/.exec(await page.innerText(".toast"));
   await page.locator(".message", { hasText: new RegExp(`${partition}.*by the console`) }).waitFor();
   return [partition];
@@ -106,7 +108,7 @@ export async function superRights(user) {
   await signIn(user, user);
   await open("super-messages?name=sales&count=100&field=order");
   await see(/Stopped: 20 found.*may lack messages of 1 partition. sales-2: .*no permission to read/);
-  await act(button("Publish"), "publish sales --routing-key a --store-key", { fill: { "Routing key": "a" }, ends: "no permission to write" });
+  assert.equal(await button("Publish").count(), 0);
 }
 
 export async function phone() {
@@ -124,7 +126,7 @@ export async function phone() {
   }
   await page.setViewportSize({ width: 390, height: 900 });
   await button(/^Search/).press("Enter");
-  await page.getByLabel("Containing").fill("dump");
+  await page.getByLabel("Body contains").fill("dump");
   await page.keyboard.press("Enter");
   await see("1 found in the whole stream");
   await first.locator("summary").press("Enter");

@@ -10,7 +10,7 @@ import { ThemeSwitch } from "./lib/theme.js";
 import { Bucket } from "./views/bucket.js";
 import { Connections } from "./views/connections.js";
 import { Consumer } from "./views/consumer.js";
-import { Consumers } from "./views/groups.js";
+import { Consumers, Group } from "./views/groups.js";
 import { Events } from "./views/events.js";
 import { Exchange } from "./views/exchanges.js";
 import { ClusterHealth, Readiness } from "./views/health.js";
@@ -34,7 +34,6 @@ const views = [
   { path: "messages", title: "Messages", View: Messages, parent: "streams" },
   { path: "segments", title: "Segments", View: Segments, parent: "streams" },
   { path: "chunks", title: "Chunks", View: Chunks, parent: "streams" },
-  { path: "super-streams", title: "Streams", View: Streams, parent: "streams" }, // for bookmarks
   { path: "super-stream", title: "Super stream", View: SuperStream, parent: "streams" },
   { path: "super-messages", title: "Messages", View: SuperMessages, parent: "streams" },
   { path: "exchange", title: "Exchange", View: Exchange, parent: "streams" },
@@ -44,6 +43,7 @@ const views = [
   { path: "bucket", title: "Tiered storage", View: Bucket, right: "administrator" },
   { path: "consumers", title: "Consumers", View: Consumers },
   { path: "consumer", title: "Consumer", View: Consumer, parent: "consumers" },
+  { path: "group", title: "Group", View: Group, parent: "consumers" },
   { path: "connections", title: "Connections", View: Connections },
   { path: "nodes", title: "Nodes", View: Nodes, right: "monitor" },
   { path: "users", title: "Users", View: Users, right: "administrator" },

@@ -8,10 +8,31 @@ import { command, count, counted, fromBase64, some, sum } from "../lib/format.js
  */
 export const referenceOf = ({ reference, reference_base64: raw }) => (raw ? fromBase64(raw) : reference);
 
-const pathOf = (reader) => url("/api/v1/stream/reference", { vhost: reader.vhost, stream: reader.stream, reference: referenceOf(reader) });
+/** A consumer at the start has one too, although it has no offset yet. @param {{elsewhere?: boolean, subscribed?: boolean}} r */
+export const hasPosition = (r) => !r.elsewhere && !r.subscribed;
 
-const commandFor = (verb, { vhost, stream, reference, reference_base64: raw }, ...more) =>
-  command(verb, [stream, raw ?? reference, ...more], { base64: Boolean(raw), vhost });
+/** @typedef {{vhost: string, stream?: string, reference: string, reference_base64?: string}} Reader */
+
+/** @type {(reader: Reader, stream: string) => string} */
+const pathOf = (reader, stream) => url("/api/v1/stream/reference", { vhost: reader.vhost, stream, reference: referenceOf(reader) });
+
+const commandsFor = (verb, { vhost, reference, reference_base64: raw }, topics, ...more) =>
+  topics.map((topic) => command(verb, [topic, raw ?? reference, ...more], { base64: Boolean(raw), vhost }));
+
+/** Asks about streams and super streams, and lists each partition's answer. */
+async function inPartitions(topics, ask) {
+  const answers = await Promise.all(topics.map(ask));
+  return answers.flatMap((answer, i) => answer.partitions?.map((p) => ({ ...p.result, stream: p.stream })) ?? { ...answer, stream: topics[i] });
+}
+
+/** Changes one topic after the other, and says how far it has come if one fails. */
+async function inTurn(topics, change) {
+  for (const [i, topic] of topics.entries()) {
+    await change(topic).catch((error) => {
+      throw i === 0 ? error : Object.assign(error, { partly: true, message: `${topic}: ${error.message}; the change is made in ${some(topics.slice(0, i))}` });
+    });
+  }
+}
 
 function positionOf(text) {
   if (["first", "last", "next"].includes(text)) return { at: text };
@@ -27,100 +48,63 @@ function currentPositionOf({ state, value, position, remembered }) {
   return remembered && position ? String(position - 1) : "first";
 }
 
-export const setOffset = (reader) => ({
-  label: "Set offset",
-  title: `Set the offset of ${reader.reference} on ${reader.stream}`,
-  fields: [{
-    key: "to", label: "New position", value: currentPositionOf(reader), required: true,
-    hint: "The offset of the last message read, or first, last, next or @TIME. Stop the consumer first, or it overwrites the offset.",
-  }],
-  command: (v) => commandFor("tracking set", reader, v.to),
-  async preview(v, guard) {
-    const { before, value, removed, from_start: fromStart, skipped_messages: skipped } = await guard.call("PUT", pathOf(reader), { ...positionOf(v.to), dry_run: true });
-    if (removed) {
-      const text = "This moves the consumer to the start. It then gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.";
-      return { text, confirm: reader.reference };
-    }
-    const passed = skipped == null ? "the messages in between" : counted(skipped, "message");
-    if (fromStart) return { text: `This moves the consumer from the start to offset ${count(value)}. It will skip ${passed}.`, confirm: reader.reference };
-    if (before === value) return { text: `The stored offset is ${count(value)} now.` };
-    if (before == null) return { text: `This stores the offset ${count(value)}.${skipped > 0 ? ` The consumer will skip ${passed}.` : ""}` };
-    const effect = value > before ? `skip ${passed}` : "read the messages in between again";
-    const text = `This moves the offset from ${count(before)} to ${count(value)}. The consumer will ${effect}.`;
-    const edge = value === 0 ? " It continues at offset 1. To read offset 0 too, delete the stored offset instead." : "";
-    return { text: text + edge, confirm: reader.reference };
-  },
-  run: (v, guard) => guard.call("PUT", pathOf(reader), positionOf(v.to)),
-});
-
-export const deleteOffset = (reader) => ({
-  label: "Delete",
-  title: `Delete the offset of ${reader.reference} on ${reader.stream}`,
-  danger: true,
-  command: () => commandFor("tracking delete", reader),
-  async preview(_, guard) {
-    await guard.check("DELETE", pathOf(reader));
-    const { value, state, remembered } = await get(`${pathOf(reader)}&unstored=true&starts=true`);
-    const start = remembered ? "the remembered start" : "the start at offset 0";
-    const what = state === "unstored" ? start : `the stored offset ${count(value)}`;
-    return { text: `This deletes ${what}. The consumer loses its position.`, confirm: reader.reference };
-  },
-  run: (_, guard) => guard.call("DELETE", pathOf(reader)),
-});
-
-/** @typedef {{vhost: string, stream: string, reference: string, reference_base64?: string}} SuperReader stream names the super stream */
-
-/** @param {string} text */
-function sharedPositionOf(text) {
-  if (/^(first|last|next|@.*)$/.test(text)) return positionOf(text);
-  throw new Error("Enter first, last, next, or a time such as @2026-01-31T08:00:00Z. Each partition has its own offsets.");
-}
-
-/** @param {{before?: number, value: number, removed?: boolean, from_start?: boolean}} move of a dry run */
-function effectOf({ before, value, removed, from_start: fromStart }) {
-  if (removed) return before == null ? "stays at the start" : `from ${count(before)} to the start`;
-  if (before === value) return `stays at ${count(value)}`;
+/** @param {{stream: string, before?: number, value: number, removed?: boolean, from_start?: boolean}} move of a dry run */
+function effectOf({ stream, before, value, removed, from_start: fromStart }) {
   const from = before == null ? (fromStart ? "the start" : "no offset") : count(before);
-  return `from ${from} to ${count(value)}`;
+  const to = removed ? "the start" : count(value);
+  return from === to ? `${stream} stays at ${to}` : `${stream} from ${from} to ${to}`;
 }
 
-/** @param {SuperReader} reader */
-export const setOffsets = (reader) => ({
-  label: "Set offsets",
-  title: `Set the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
-  fields: [{ key: "to", label: "New position", required: true, hint: "first, last, next or @TIME. Stop the consumer first, or it overwrites the offsets." }],
-  command: (v) => commandFor("tracking set", reader, v.to || "POSITION"),
+const atTheStart = "A Kafka group then reads from the first message. A stream client gets no stored offset, so it must subscribe at first, or send its consumer name when it subscribes at next.";
+
+/**
+ * @param {Reader} reader a row of one stream, or a group
+ * @param {string[]} [topics] the group's
+ */
+export const setOffset = (reader, topics = [reader.stream]) => ({
+  label: reader.stream ? "Set offset" : "Set offsets",
+  title: `Set the offset of ${reader.reference} on ${some(topics)}`,
+  fields: [{
+    key: "to", label: "New position", value: reader.stream && currentPositionOf(reader), required: true,
+    hint: "first, last, next or @TIME. In one stream, also the offset of the last message read. Stop the consumer first, or it overwrites the offset.",
+  }],
+  command: (v) => commandsFor("tracking set", reader, topics, v.to || "POSITION"),
   async preview(v, guard) {
     if (!v.to) return {};
-    const position = sharedPositionOf(v.to);
-    const { partitions } = await guard.call("PUT", pathOf(reader), { ...position, dry_run: true });
-    const moves = partitions.map((p) => p.result);
+    const position = positionOf(v.to);
+    if ("offset" in position && topics.length > 1) throw new Error("Each stream has its own offsets. Enter first, last, next or a time.");
+    const moves = await inPartitions(topics, (topic) => guard.check("PUT", pathOf(reader, topic), position));
     const skips = moves.filter((m) => v.to !== "first" && !m.removed && m.value > (m.before ?? -1));
     const passed = skips.some((m) => m.skipped_messages == null) ? "messages" : counted(sum(skips, (m) => m.skipped_messages), "message");
-    const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before)).length;
+    const repeats = moves.filter((m) => m.before != null && (m.removed || m.value < m.before));
+    const where = (list) => (moves.length > 1 ? ` in ${counted(list.length, "partition")}` : "");
     const sentences = [
-      `${some(partitions.map((p) => `${p.stream} ${effectOf(p.result)}`))}.`,
-      skips.length > 0 && `The consumer will skip ${passed} in ${counted(skips.length, "partition")}.`,
-      repeats > 0 && `It will read messages again in ${counted(repeats, "partition")}.`,
-      moves.some((m) => m.removed) && "At the start it gets no stored offset when it asks for one. To miss nothing, it must subscribe at first, or send its consumer name when it subscribes at next.",
+      `${some(moves.map(effectOf))}.`,
+      skips.length > 0 && `The consumer will skip ${passed}${where(skips)}.`,
+      repeats.length > 0 && `It will read messages again${where(repeats)}.`,
+      moves.length === 1 && !moves[0].removed && `It reads offset ${count(moves[0].value + 1)} next, which Kafka's tools show as committed.`,
+      position.offset === 0 && "To read offset 0 too, enter first.",
+      moves.some((m) => m.removed) && atTheStart,
     ];
     return { text: sentences.filter(Boolean).join(" "), confirm: reader.reference };
   },
-  run: (v, guard) => guard.call("PUT", pathOf(reader), sharedPositionOf(v.to)),
+  run: (v, guard) => inTurn(topics, (topic) => guard.call("PUT", pathOf(reader, topic), positionOf(v.to))),
 });
 
-/** @param {SuperReader} reader */
-export const deleteOffsets = (reader) => ({
-  label: "Delete",
-  title: `Delete the offsets of ${reader.reference} on all partitions of ${reader.stream}`,
+/** @type {typeof setOffset} */
+export const deleteOffset = (reader, topics = [reader.stream]) => ({
+  label: reader.stream ? "Delete" : "Delete offsets",
+  title: `Delete the offset of ${reader.reference} on ${some(topics)}`,
   danger: true,
-  command: () => commandFor("tracking delete", reader),
+  command: () => commandsFor("tracking delete", reader, topics),
   async preview(_, guard) {
-    const { partitions: stored } = await guard.call("DELETE", pathOf(reader), { dry_run: true });
-    const text = `This deletes the offsets in ${counted(stored.length, "partition")}. The consumer loses its position.`;
-    return { text, confirm: reader.reference };
+    await inPartitions(topics, (topic) => guard.check("DELETE", pathOf(reader, topic)));
+    const rows = await inPartitions(topics, (topic) => get(`${pathOf(reader, topic)}&unstored=true&starts=true`));
+    const positions = rows.filter(hasPosition).map((r) => `${r.stream} at ${r.state === "unstored" ? "its start" : count(r.value)}`);
+    const effect = "The consumer then chooses where to begin. A Kafka group skips to the end by default, so to read everything again, set the offset to first instead.";
+    return { text: `This deletes the position in ${counted(positions.length, "stream")}: ${some(positions)}. ${effect}`, confirm: reader.reference };
   },
-  run: (_, guard) => guard.call("DELETE", pathOf(reader)),
+  run: (_, guard) => inTurn(topics, (topic) => guard.call("DELETE", pathOf(reader, topic))),
 });
 
 export const activateGroup = ({ vhost, stream, name }) => ({

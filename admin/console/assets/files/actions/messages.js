@@ -12,6 +12,8 @@ import { go } from "../lib/route.js";
  * @property {number} timestamp_ms
  * @property {number} bytes
  * @property {string} [key] shortened, and in hexadecimal unless it is text
+ * @property {number} [record_ms] the time that its publisher has given it
+ * @property {boolean} [null] it has no body
  * @property {string} [body] as base64
  * @property {string} [properties] as JSON
  * @property {boolean} [binary]
@@ -43,8 +45,13 @@ const messageFields = [
  * @param {Place} at
  * @param {Record<string, string>} values of messageFields, and the key
  */
-const send = (at, { body, key, properties, filter }) =>
-  call("POST", messagesPath(at), { body, key: key || undefined, filter, properties: linesOf(properties).map(pairOf) });
+async function send(at, { body, key, properties, filter }) {
+  const id = crypto.getRandomValues(new Uint32Array(4)).join();
+  await call("POST", messagesPath(at), { id, body, key: key || undefined, filter, properties: linesOf(properties).map(pairOf) }).catch((error) => {
+    const unsure = { message: `It may be stored: ${error.message}`, advice: "look at the latest messages before you publish it again" };
+    throw Object.assign(error, error.unsure && unsure);
+  });
+}
 
 /** @param {string} key */
 const keyFlags = (key) => ({ "routing-key": key, "store-key": Boolean(key) });
@@ -53,7 +60,8 @@ const keyFlags = (key) => ({ "routing-key": key, "store-key": Boolean(key) });
 export const publish = (at) => ({
   label: "Publish",
   title: `Publish a message to ${at.stream}`,
-  right: "user", // the node checks the permission
+  right: "user",
+  once: true,
   fields: [...messageFields, { key: "key", label: "Key", hint: "Kafka's clients read it as the record's key, and AMQP's as the routing key." }],
   command: (v) => command("publish", [at.stream], { ...keyFlags(v.key), properties: linesOf(v.properties), filter: v.filter, vhost: at.vhost }),
   async run(v) {
@@ -62,28 +70,42 @@ export const publish = (at) => ({
   },
 });
 
-/** @param {{vhost: string, name: string}} at a super stream */
-export function publishByKey({ vhost, name }) {
-  const routingOf = (v) => (v.routing === "automatic" ? undefined : v.routing);
-  async function route(v) {
-    const { routing, partitions } = await get(url("/api/v1/super-stream/route", { vhost, super: name, key: v.key, routing: routingOf(v) }));
-    if (partitions.length === 0) throw new Error(`No partition has the binding key "${v.key}". Choose hash if its publishers hash their keys.`);
-    if (partitions.length > 1) throw new Error(`The key "${v.key}" is bound to several partitions: ${some(partitions)}. Publish to each on its own page.`);
-    return { stream: partitions[0], by: routing === "hash" ? "its hash" : "its binding" };
+const partitioners = {
+  java: "Kafka's Java client (murmur2)",
+  librdkafka: "librdkafka (CRC-32)",
+  hash: "RabbitMQ's stream clients (murmur3)",
+  key: "the binding key",
+};
+
+/**
+ * Nothing shows which clients write a super stream, so the user must choose, unless all would agree.
+ * @param {{vhost: string, name: string, partitions: {key: string}[]}} superStream
+ */
+export function publishByKey({ vhost, name, partitions: all }) {
+  async function route({ key, routing }) {
+    const { partitions } = await get(url("/api/v1/super-stream/route", { vhost, super: name, key, routing }));
+    if (partitions.length === 0) throw new Error(`No partition has the binding key "${key}". Choose the partitioner of its publishers.`);
+    if (partitions.length > 1) throw new Error(`The key "${key}" is bound to several partitions: ${some(partitions)}. Publish to each on its own page.`);
+    return partitions[0];
   }
+  const isNumbered = all.every((p, i) => p.key === String(i));
   return {
     label: "Publish",
     title: `Publish a message to ${name}`,
-    right: "user", // the node checks the permission for the partition
+    right: "user",
+    once: true,
     fields: [
-      { key: "key", label: "Routing key", required: true, hint: "It is also stored as the message's key." },
-      { key: "routing", label: "Routing", options: ["automatic", "hash", "key"], hint: "Automatic hashes the key if the partitions are numbered. Kafka's clients hash it differently." },
+      { key: "key", label: "Key", required: true, hint: "It chooses the partition, and is stored with the message." },
+      {
+        key: "routing", label: "Partitioner", required: true, options: Object.entries(partitioners), value: isNumbered ? all.length === 1 ? "hash" : "" : "key",
+        hint: "Choose that of the topic's producers, or this key's messages lose their order. Confluent's Python, Go and .NET clients use librdkafka.",
+      },
       ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 4 } : field)),
     ],
-    command: (v) => command("publish", [name], { ...keyFlags(v.key), routing: routingOf(v), properties: linesOf(v.properties), filter: v.filter, vhost }),
-    preview: async (v) => (v.key ? route(v).then(({ stream, by }) => ({ text: `The key leads to ${stream}, by ${by}.` })) : {}),
+    command: (v) => command("publish", [name], { ...keyFlags(v.key), routing: v.routing, properties: linesOf(v.properties), filter: v.filter, vhost }),
+    preview: async (v) => (v.key && v.routing ? { text: `The key leads to ${await route(v)}, as with ${partitioners[v.routing]}.` } : {}),
     async run(v) {
-      const { stream } = await route(v);
+      const stream = await route(v);
       await send({ vhost, stream }, v);
       go("super-messages", { vhost, name });
       return { note: `The partition ${stream} has confirmed the message.` };

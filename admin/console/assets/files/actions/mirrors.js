@@ -82,15 +82,19 @@ export function promoteFeed(feed, seen = []) {
   };
 }
 
-/** @param {Mirror} mirror */
-export function resumeMirror({ feed, vhost, stream, state, reason }) {
+/** @param {Mirror & {name: string, partitions?: Mirror[]}} mirror for a super stream, it resumes the partitions in that state */
+export function resumeMirror(mirror) {
+  const { feed, vhost, name, state } = mirror;
+  const halted = (mirror.partitions ?? [mirror]).filter((m) => m.state === state);
+  const streams = halted.map((m) => m.stream);
   const gap = state === "overtaken";
+  const losses = some(halted.map((m) => `${m.stream}: ${m.reason}`));
   return {
     label: gap ? "Accept gap" : "Compare again",
-    title: gap ? `Accept the gap in ${stream}` : `Compare ${stream} again`,
+    title: gap ? `Accept the gap in ${name}` : `Compare ${name} again`,
     danger: gap,
-    command: () => command("mirror resume", [feed], { vhost, stream, accept: gap && "gap" }),
-    preview: gap ? async () => ({ text: `The mirror will lack these messages for good: ${reason}.`, confirm: stream }) : undefined,
-    run: () => change("resume", { feed, vhost, streams: [stream], accept_gap: gap }),
+    command: () => command("mirror resume", [feed], { vhost, stream: streams, accept: gap && "gap" }),
+    preview: gap ? async () => ({ text: `The mirror will lack these messages for good. ${losses}.`, confirm: name }) : undefined,
+    run: () => change("resume", { feed, vhost, streams, accept_gap: gap }),
   };
 }

@@ -1,6 +1,6 @@
 // Actions on policies and operator policies.
-import { call } from "../lib/api.js";
-import { bytes, command, counted, parseAge, parseSize, some, sum } from "../lib/format.js";
+import { age, bytes, command, counted, parseAge, parseSize, some, sum } from "../lib/format.js";
+import { patternsIn } from "../lib/topics.js";
 
 /**
  * @typedef {object} Policy An entry of /api/v1/policies.
@@ -13,53 +13,58 @@ import { bytes, command, counted, parseAge, parseSize, some, sum } from "../lib/
  * @property {Record<string, unknown>} definition
  */
 
-const namesMax = 5;
-
 /** @param {{operator: boolean}} policy */
 export const kindOf = ({ operator }) => (operator ? "operator policy" : "policy");
 
+/** @param {{max_bytes: number, max_age_ms: number}} limits */
+const limitsText = (limits) => [limits.max_bytes && bytes(limits.max_bytes), age(limits.max_age_ms)].filter(Boolean).join(" and ") || "no limit";
+
+/** Describes the dry run of a change, by topic. */
+function effectText({ streams, exempt = [], keep_own_limits: own = [], super_streams: supers = {} }) {
+  const topics = (names) => some([...new Set(names.map((name) => (Object.hasOwn(supers, name) ? supers[name] : name)))]);
+  const changes = Map.groupBy(streams, (s) => `${limitsText(s.after)} instead of ${limitsText(s.before)}`);
+  const lowered = streams.filter((s) => s.shortened);
+  const lost = `${counted(sum(lowered, (s) => s.goes.messages), "message")} (${bytes(sum(lowered, (s) => s.goes.user_bytes))})`;
+  const later = sum(lowered, (s) => s.goes_later?.messages);
+  return [
+    streams.length === 0 && "No stream's retention changes.",
+    ...[...changes].map(([change, list]) => `In force for ${topics(list.map((s) => s.name))}: ${change}.`),
+    lowered.length > 0 ? `Shorter retention deletes ${lost} now.` : streams.length > 0 && "No retention is shortened.",
+    later > 0 && `It deletes ${counted(later, "more message")} later.`,
+    lowered.some((s) => s.unknown) && "Some leaders can't tell, so it may be more.",
+    exempt.length > 0 && `No policy limits a compact topic, so it spares ${topics(exempt)}.`,
+    own.length > 0 && `These keep their own limit: ${topics(own)}.`,
+  ].filter(Boolean).join(" ");
+}
+
 /**
- * Returns the preview and the run of a change. The run allows lower limits only if the preview
- * has shown some.
- * @param {"set" | "delete"} verb
+ * Returns the preview and the run of a change. The run allows lower limits only if the preview has shown some.
+ * @param {string} call its path below the policies, with its query
  * @param {(values: Record<string, string>) => {name: string, pattern?: string}} requestOf
  */
-function change(verb, requestOf) {
-  const shortens = new WeakSet();
-  const send = (request, via = call) => via("POST", `/api/v1/policies/${verb}`, request);
-  return {
-    async preview(v) {
-      const request = requestOf(v);
-      if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
-      const { streams, exempt = [], keep_own_limits: own = [] } = await send({ ...request, dry_run: true });
-      const compact = exempt.length > 0 ? ` No policy limits a compact topic, so it spares ${some(exempt)}.` : "";
-      const spared = compact + (own.length > 0 ? ` These keep their own limit: ${some(own)}.` : "");
-      const lowered = streams.filter((s) => s.shortened).sort((a, b) => b.goes.messages - a.goes.messages);
-      if (lowered.length === 0) return { text: `This changes the retention of ${counted(streams.length, "stream")}. No retention is shortened.${spared}` };
-      shortens.add(v);
-      const names = lowered.slice(0, namesMax).map((s) => s.name).join(", ") + (lowered.length > namesMax ? ", …" : "");
-      const lost = `${counted(sum(lowered, (s) => s.goes.messages), "message")} (${bytes(sum(lowered, (s) => s.goes.user_bytes))})`;
-      const later = sum(lowered, (s) => s.goes_later?.messages ?? 0);
-      const more = later > 0 ? ` It deletes ${counted(later, "more message")} later.` : "";
-      const unknown = lowered.some((s) => s.unknown) ? " Some leaders can't tell, so it may be more." : "";
-      return { text: `Shorter retention for ${counted(lowered.length, "stream")} (${names}) deletes ${lost} now.${more}${unknown}${spared}`, confirm: request.name };
-    },
-    async run(v, guard) {
-      const request = requestOf(v);
-      if (!request) throw new Error("A policy needs a name, a pattern and a limit.");
-      await send({ ...request, shorten_retention: shortens.has(v) }, guard.call);
-    },
-  };
-}
+const change = (call, requestOf) => ({
+  async preview(v, guard) {
+    const request = requestOf(v);
+    if (!request) return { text: "Give a name, a pattern and a limit to see what would be deleted." };
+    const effect = await guard.check("POST", `/api/v1/policies/${call}`, request);
+    return { text: effectText(effect), confirm: effect.streams.some((s) => s.shortened) ? request.name : undefined };
+  },
+  async run(v, guard, preview) {
+    const request = requestOf(v);
+    if (!request) throw new Error("A policy needs a name, a pattern and a limit.");
+    await guard.call("POST", `/api/v1/policies/${call}`, { ...request, shorten_retention: Boolean(preview.confirm) });
+  },
+});
 
 /**
  * Adds a policy, or changes the current one. Its other keys stay.
  * @param {boolean} operator
  * @param {string[]} vhosts The virtual hosts to choose from.
+ * @param {object[]} streams All that exist.
  * @param {Policy} [current]
  */
-export function setPolicy(operator, vhosts, current) {
-  const { "max-age": age, "max-length-bytes": size, ...others } = current?.definition ?? {};
+export function setPolicy(operator, vhosts, streams, current) {
+  const { "max-age": maxAge, "max-length-bytes": size, ...others } = current?.definition ?? {};
   const kind = kindOf({ operator });
   const identity = [{ key: "name", label: "Name", required: true }, { key: "vhost", label: "Virtual host", options: vhosts }];
   function requestOf(v) {
@@ -76,14 +81,14 @@ export function setPolicy(operator, vhosts, current) {
     right: operator ? "administrator" : "policymaker",
     fields: [
       ...(current ? [] : identity),
-      { key: "pattern", label: "Pattern", value: current?.pattern, hint: "A regular expression for stream names. Use .* for all." },
+      { key: "pattern", label: "Pattern", value: current?.pattern, patterns: (v) => patternsIn(streams, current?.vhost ?? v.vhost), hint: "A regular expression for stream names. Use .* for all." },
       { key: "priority", label: "Priority", type: "number", value: String(current?.priority ?? 0), hint: "Among matching policies, only the highest counts." },
       { key: "max-bytes", label: "Size limit", value: String(size ?? ""), hint: "Such as 20GB." },
-      { key: "max-age", label: "Age limit", value: String(age ?? ""), hint: "Such as 12h or 7d." },
+      { key: "max-age", label: "Age limit", value: age(maxAge), hint: "Such as 12h or 7d." },
     ],
     command: ({ name = current.name, vhost = current.vhost, pattern, priority, ...limits }) =>
       command("policy set", [name || "NAME", pattern || "PATTERN"], { ...limits, priority: Number(priority), operator, vhost }),
-    ...change("set", requestOf),
+    ...change(current ? "set" : "set?replace=false", requestOf),
   };
 }
 

@@ -1,6 +1,6 @@
 // Actions on streams and super streams. "at" is { vhost, stream }.
 import { call, get, url } from "../lib/api.js";
-import { bytes, command, count, counted, parseAge, parseSize, period, some, sum } from "../lib/format.js";
+import { age, atLeast, bytes, command, count, counted, parseAge, parseSize, period, some, sum } from "../lib/format.js";
 import { go } from "../lib/route.js";
 
 const limits = [
@@ -25,6 +25,11 @@ const partitionFlags = ({ partitions, keys }) => ({ partitions, "binding-keys": 
 /** @param {Partitioning} v */
 const partitionFields = ({ partitions, keys }) => ({ ...(partitions && { partitions: Number(partitions) }), ...(keys && { binding_keys: keysOf(keys) }) });
 
+const creation = (v) => [
+  v.partitions || v.keys ? "/api/v1/super-streams" : "/api/v1/streams",
+  { vhost: v.vhost, name: v.name, arguments: newArguments(v), ...partitionFields(v) },
+];
+
 export const createStream = (vhosts) => ({
   label: "Create stream",
   title: "Create a stream",
@@ -35,9 +40,8 @@ export const createStream = (vhosts) => ({
     ...settings,
   ],
   command: ({ name, partitions, keys, ...flags }) => command("stream create", [name || "NAME"], { ...partitionFlags({ partitions, keys }), ...flags }),
-  run: (v) => call("POST", v.partitions || v.keys ? "/api/v1/super-streams" : "/api/v1/streams", {
-    vhost: v.vhost, name: v.name, arguments: newArguments(v), ...partitionFields(v),
-  }),
+  preview: async (v, guard) => v.name && guard.check("POST", ...creation(v)).then(() => ({})),
+  run: (v) => call("POST", ...creation(v)),
 });
 
 // Says whether a deletion can be undone.
@@ -62,21 +66,25 @@ export const deleteStream = (at) => ({
 
 /**
  * @param {{vhost: string, stream: string, partitions?: "all"}} at has partitions if it names a super stream
- * @param {Record<string, string>} current
+ * @param {{arguments: Record<string, string>}[]} streams
  */
-export function changeLimits(at, current) {
-  const fields = limits.map((f) => ({
-    ...f, value: current[f.argument] ?? "", hint: `${f.hint} "default" follows the policy.`, parse: (text) => (text === "default" ? text : f.parse(text)),
-  }));
+export function changeLimits(at, streams) {
+  const fields = limits.map((f) => {
+    const values = new Set(streams.map((s) => (f.key === "max-age" ? age(s.arguments[f.argument]) : s.arguments[f.argument] ?? "")));
+    const parse = (text) => (text === "default" ? text : f.parse(text));
+    return { ...f, value: values.size > 1 ? "mixed" : [...values][0], hint: `${f.hint} "default" follows the policy.`, parse };
+  });
   const changed = (v) => fields.filter((f) => v[f.key] !== f.value);
+  const send = (via, v) => via("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v));
   return {
     label: "Change retention",
     title: `Change the retention of ${at.stream}`,
     right: "policymaker",
     fields,
     command: (v) => command("stream retention", [at.stream], { set: changed(v).map((f) => `${f.key}=${v[f.key] || "none"}`), vhost: at.vhost }),
-    async preview(v) {
-      const answer = await get(url("/api/v1/stream/retention", { ...at, ...argumentsOf(changed(v), v) }));
+    async preview(v, guard) {
+      if (changed(v).length === 0) return {};
+      const answer = await send(guard.check, v);
       const trials = answer.partitions?.map((p) => p.result) ?? [answer];
       const [now, later] = [sum(trials, (t) => t.goes.messages), sum(trials, (t) => t.goes_later?.messages)];
       const unsure = trials.every((t) => t.leads && t.goes_later) ? "" : " The leader can't tell exactly, so it may be more.";
@@ -84,17 +92,15 @@ export function changeLimits(at, current) {
       if (now === 0 && !more) return { text: "This retention deletes nothing now." };
       return { text: `This retention deletes ${counted(now, "message")} (${bytes(sum(trials, (t) => t.goes.user_bytes))}) now.${more}`, confirm: at.stream };
     },
-    async run(v, guard) {
-      if (changed(v).length > 0) await guard.call("PUT", url("/api/v1/stream/retention", at), argumentsOf(changed(v), v));
-    },
+    run: async (v, guard) => changed(v).length > 0 && send(guard.call, v),
   };
 }
 
-export const moveLeader = (at, nodes) => ({
+export const moveLeader = (at, { leader, replicas }) => ({
   label: "Move leader",
   title: `Move the leader of ${at.stream}`,
-  fields: [{ key: "node", label: "New leader", options: nodes }],
-  command: (v) => command("replica transfer", [at.stream, v.node], { vhost: at.vhost }),
+  fields: [{ key: "node", label: "New leader", options: replicas.filter((node) => node !== leader), required: true, hint: `The leader is ${leader ?? "missing"} now.` }],
+  command: (v) => command("replica transfer", [at.stream, v.node || "NODE"], { vhost: at.vhost }),
   run: (v) => call("PUT", url("/api/v1/stream/leader", at), v),
 });
 
@@ -138,38 +144,37 @@ export const deleteSuperStream = ({ vhost, name, partitions, messages }) => ({
   title: `Delete super stream ${name}`,
   danger: true,
   command: () => command("super delete", [name], { vhost }),
-  preview: async () => ({ text: `This deletes ${counted(partitions.length, "partition")} with at least ${counted(messages, "message")}. ${await outlook()}`, confirm: name }),
+  async preview() {
+    const lost = atLeast(counted(messages, "message"), partitions.some((p) => !p.stream.figures_of));
+    return { text: `This deletes ${counted(partitions.length, "partition")} with ${lost} and all stored offsets. ${await outlook()}`, confirm: name };
+  },
   run: () => call("DELETE", url("/api/v1/super-stream", { vhost, super: name })).then(() => go("streams")),
 });
 
-/** @param {{vhost: string, name: string, id: string, super_stream?: string}} deleted */
-export function undelete({ vhost, name, id, super_stream: parent }) {
-  const [all, lift, shorten] = ["The whole super stream", "Lift its age limit", "Accept shorter retention"];
-  const request = (v) => ({
-    vhost, id, name: v.what === all ? parent : name, super: v.what === all, as: v.as,
-    lift_max_age: v.limits.includes(lift), shorten_retention: v.limits.includes(shorten),
+/** @param {{vhost: string, name: string, id?: string, partitions?: object[]}} deleted has partitions if it is a super stream */
+export function undelete({ vhost, name, id, partitions }) {
+  const [lift, shorten] = ["Lift its age limit", "Accept shorter retention"];
+  const send = (via, v) => via("POST", "/api/v1/deleted-streams/undelete", {
+    vhost, id, name, super: Boolean(partitions), as: v.as, lift_max_age: v.limits.includes(lift), shorten_retention: v.limits.includes(shorten),
   });
-  const send = (v, dryRun) => call("POST", "/api/v1/deleted-streams/undelete", { ...request(v), dry_run: dryRun });
   return {
     label: "Undelete",
-    title: `Undelete stream ${name}`,
+    title: `Undelete ${partitions ? "super stream" : "stream"} ${name}`,
     fields: [
-      parent && { key: "what", label: "Bring back", options: ["This partition", all] },
-      { key: "as", label: "New name", hint: "Leave it empty to keep the name." },
+      !partitions && { key: "as", label: "New name", hint: "Leave it empty to keep the name." },
       { key: "limits", label: "If retention would delete its messages", type: "checkboxes", options: [lift, shorten], value: [] },
     ].filter(Boolean),
-    command(v) {
-      const q = request(v);
-      const flags = { id, as: q.as, "lift-max-age": q.lift_max_age, accept: q.shorten_retention && "retention", vhost };
-      return command(q.super ? "super undelete" : "stream undelete", [q.name], flags);
-    },
-    async preview(v) {
-      const streams = await send(v, true);
-      const age = streams.find((s) => s.max_age_ms)?.max_age_ms;
-      const aged = age ? ` The age limit of ${period(age)} applies again at once, and deletes the messages that have become too old.` : "";
-      const text = `This brings back ${counted(streams.length, "stream")} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.${aged}`;
+    command: (v) => command(partitions ? "super undelete" : "stream undelete", [name], {
+      id, as: v.as, "lift-max-age": v.limits.includes(lift), accept: v.limits.includes(shorten) && "retention", vhost,
+    }),
+    async preview(v, guard) {
+      const streams = await send(guard.check, v);
+      const limit = age(streams.find((s) => s.max_age_ms)?.max_age_ms);
+      const aged = limit && ` The age limit of ${limit} applies again at once, and deletes the messages that have become too old.`;
+      const what = `${partitions ? `${name} and ` : ""}${counted(streams.length, partitions ? "deleted partition" : "stream")}`;
+      const text = `This brings back ${what} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.${aged}`;
       return v.limits.includes(shorten) ? { text: `${text} Retention may delete messages at once.`, confirm: name } : { text };
     },
-    run: (v) => send(v, false),
+    run: (v) => send(call, v),
   };
 }

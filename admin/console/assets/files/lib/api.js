@@ -16,6 +16,14 @@ export function url(path, params) {
   return `${path}?${pairs.map(([key, value]) => `${key}=${encode(value)}`).join("&")}`;
 }
 
+/** @param {boolean} unsure the request was a change, which the node may have made before the connection broke */
+function silence(unsure) {
+  const { node, others = {} } = session.get() ?? {};
+  const consoles = Object.entries(others).map(([name, address]) => (address ? `${name} at ${address}` : name));
+  const message = `${node ? `Node ${node}` : "The node"} does not answer${unsure ? ", but it may have made the change" : ""}`;
+  return Object.assign(new Error(message), { unsure, advice: consoles.length > 0 ? `the console of ${consoles.join(" or ")}` : undefined });
+}
+
 /**
  * Sends a request. The node refuses a change that has a blocking finding, unless the guard accepts its kind.
  * @param {string} method
@@ -28,21 +36,22 @@ export async function call(method, path, body, headers, guard) {
   const accept = method === "GET" || !path.startsWith("/api/v1/") ? "" : `${path.includes("?") ? "&" : "?"}accept=${guard?.accept ?? ""}`;
   const dryRun = accept && method === "DELETE" && body?.dry_run ? "&dry_run=true" : ""; // some gateways drop that body
   const token = session.get()?.token ?? "new";
+  const unanswered = () => Promise.reject(silence(method !== "GET" && !body?.dry_run && path !== "/console/session"));
   // location.origin omits any password in the page's address, which fetch would refuse.
   const response = await fetch(location.origin + path + accept + dryRun, {
     method,
     headers: { [sessionHeader]: token, "Content-Type": "application/json", ...headers },
     body: body && JSON.stringify(body),
     signal: method === "GET" ? AbortSignal.timeout(readTimeoutMs) : null,
-  }).catch(() => {
-    throw new Error("The node does not answer");
-  });
+  }).catch(unanswered);
   const isJSON = response.headers.get("Content-Type") === "application/json";
-  const answer = await (isJSON ? response.json() : response.text());
+  const isFromProxy = !isJSON && response.status >= 500 && path !== "/readyz";
+  const answer = await (isFromProxy ? Promise.reject() : response[isJSON ? "json" : "text"]()).catch(unanswered);
   guard?.findings.push(...answer?.findings ?? JSON.parse(`[${response.headers.get("Millrace-Finding") ?? ""}]`));
   if (response.ok) return answer;
   const error = Object.assign(new Error(answer.message ?? (answer.trim() || response.statusText)), {
-    advice: answer.try, code: answer.code, status: response.status, partly: answer.cause === "partly_done",
+    advice: answer.try?.includes("openapi.yaml") ? undefined : answer.try, // that one is for programs
+    code: answer.code, status: response.status, partly: answer.cause === "partly_done", unsure: response.status >= 500,
   });
   if (response.status === 401 && session.get()?.token === token) {
     signOutReason.set(error);

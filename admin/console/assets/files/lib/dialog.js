@@ -3,14 +3,17 @@
 //   label, title   the text of its button, and the heading of its dialog
 //   right          the field of the session that allows it; "administrator" by default
 //   danger         true if it destroys something
-//   fields         [{ key, label, value, hint, type, options, rows, required }]
-//   command(v)     the same action on the command line; v holds the values of the fields
+//   once           true if a repetition would harm, so a run with an unknown outcome is the last
+//   fields         see field.js
+//   command(v)     the same action on the command line, as one line or several; v holds the values of the fields
 //   preview(v, g)  a dry run that resolves to { text, confirm }; the user must type confirm
-//   run(v, g)      makes the change, and may resolve to { report } for the dialog, or { note } for the page;
-//                  its error has the field partly if some of the change is made
+//   run(v, g, p)   makes the change that the preview p has shown. It may resolve to { report } for the dialog, or to
+//                  { note } for the page and { next } for another action. Its error has the field partly if some of
+//                  the change is made, and unsure if it may be.
 //
 // The dialog shows the findings of the requests that go through g, a Guard.
 import { session } from "./api.js";
+import { Field, initialOf } from "./field.js";
 import { visible } from "./format.js";
 import { Findings, newGuard } from "./guard.js";
 import { html, store, useLayoutEffect, useRef, useState } from "./html.js";
@@ -30,27 +33,6 @@ export const mayRun = (action) => Boolean(session.get()?.[action.right ?? "admin
 export function actionButton(action, kind = action.danger ? "danger" : "") {
   if (!mayRun(action)) return null;
   return html`<button class=${kind} title=${action.title} onClick=${() => opened.set(action)}>${action.label}</button>`;
-}
-
-function Field({ field: { key, label, hint, type = "text", options, rows, required }, value, onChange }) {
-  if (type === "checkboxes") {
-    const toggle = (option) => onChange(options.filter((o) => value.includes(o) !== (o === option)));
-    return html`
-      <fieldset>
-        <legend>${label}</legend>
-        ${options.map((o) => html`<label><input type="checkbox" checked=${value.includes(o)} onChange=${() => toggle(o)} /> ${o}</label>`)}
-      </fieldset>`;
-  }
-  const props = { id: `field-${key}`, value, required, "aria-describedby": hint && `hint-${key}`, onInput: (e) => onChange(e.target.value) };
-  return html`
-    <div class="field">
-      <label for=${props.id}>${label}</label>
-      ${options
-        ? html`<select ...${props}>${options.map((o) => html`<option value=${o}>${o}</option>`)}</select>`
-        : rows ? html`<textarea ...${props} rows=${rows} spellcheck=${false} />`
-        : html`<input ...${props} type=${type} autocapitalize="off" autocomplete=${type === "password" ? "new-password" : "off"} />`}
-      ${hint && html`<small id="hint-${key}">${hint}</small>`}
-    </div>`;
 }
 
 // usePreview returns the latest dry run. ready is set if it has succeeded for these very values.
@@ -83,14 +65,15 @@ const withAccept = (command, kinds) => (kinds.length > 0 ? command.replace(/ -- 
 
 function Form({ action, close }) {
   const fields = action.fields ?? [];
-  const [values, setValues] = useState(() => Object.fromEntries(fields.map((f) => [f.key, f.value ?? f.options?.[0] ?? ""])));
+  const [values, setValues] = useState(() => Object.fromEntries(fields.map((f) => [f.key, initialOf(f)])));
   const [typed, setTyped] = useState("");
   const [outcome, setOutcome] = useState({});
   const [accepted, setAccepted] = useState([]);
   const preview = usePreview(action, values, accepted);
   const refusedPreview = preview.findings?.some((f) => f.verdict === "refuses");
   const failure = refusedPreview || outcome.error?.code === "not_accepted" ? null : preview.error ?? outcome.error;
-  const allowed = preview.ready && !outcome.running && (!preview.confirm || typed === visible(preview.confirm));
+  const isSpent = action.once && outcome.error?.unsure;
+  const allowed = preview.ready && !outcome.running && !isSpent && (!preview.confirm || typed === visible(preview.confirm));
 
   async function submit(event) {
     event.preventDefault();
@@ -98,30 +81,33 @@ function Form({ action, close }) {
     setOutcome({ running: true });
     const guard = newGuard(accepted);
     try {
-      const { note, ...result } = await action.run(values, guard) ?? {};
+      const { note, next, ...result } = await action.run(values, guard, preview) ?? {};
       const report = result.report ?? guard.findings.find((f) => f.kind === "feed")?.text; // no preview has that kind
       setOutcome({ report });
       refresh();
       if (report) return;
       announce(note ?? `Done: ${action.title}`);
       close();
+      if (next) opened.set(next);
     } catch (error) {
       setOutcome({ error, findings: guard.findings });
-      if (error.partly) refresh();
+      if (error.partly || error.unsure) refresh();
     }
   }
   return html`
     <form onSubmit=${submit}>
       <h2 id="dialog-title">${action.title}</h2>
-      ${fields.map((f) => html`<${Field} field=${f} value=${values[f.key]} onChange=${(v) => setValues((old) => ({ ...old, [f.key]: v }))} />`)}
+      ${fields.map((f) => html`<${Field} field=${f} value=${values[f.key]} values=${values} onChange=${(v) => setValues((old) => ({ ...old, [f.key]: v }))} />`)}
       ${preview.text && html`<p role="status" class="notice ${preview.confirm ? "warning" : "plain"}">${preview.text}</p>`}
       <${Findings} findings=${[...preview.findings ?? [], ...outcome.findings ?? []]} accepted=${accepted} onAccept=${setAccepted} />
       ${preview.confirm && html`<${Field} field=${{ key: "confirm", label: `Type "${preview.confirm}" to confirm` }} value=${typed} onChange=${setTyped} />`}
-      <div class="field"><small>On the command line</small><${Command} text=${withAccept(action.command(values), accepted)} /></div>
+      <div class="field">
+        <small>On the command line</small><${Command} text=${[action.command(values)].flat().map((line) => withAccept(line, accepted)).join(" && ")} />
+      </div>
       <${Failure} error=${failure} />
       ${outcome.report && html`<p role="status" class="notice plain">${outcome.report}</p>`}
       <div class="buttons">
-        <button type="button" onClick=${close}>${outcome.report ? "Close" : "Cancel"}</button>
+        <button type="button" onClick=${close}>${outcome.report || isSpent ? "Close" : "Cancel"}</button>
         <button type="submit" class=${action.danger ? "primary danger" : "primary"} disabled=${!allowed}>
           ${outcome.running ? "Working…" : action.label}
         </button>

@@ -24,10 +24,22 @@ export const bytes = orDash((n) => {
   return `${n.toFixed(n >= 100 || i === 0 ? 0 : 1)} ${units[i]}`;
 });
 
-export const period = orDash((ms) => {
-  const [unit, length] = [["d", 86400e3], ["h", 3600e3], ["min", 60e3]].find(([, each]) => ms >= 2 * each) ?? ["s", 1e3];
-  return `${Math.round(Math.max(ms, 0) / length)} ${unit}`;
-});
+/** Marks a figure that lacks a part. @type {(text: string, lacking: unknown) => string} */
+export const atLeast = (text, lacking) => (lacking ? `≥ ${text}` : text);
+
+const unitSeconds = { Y: 365 * 86400, M: 30 * 86400, D: 86400, d: 86400, h: 3600, m: 60, s: 1 };
+/** Writes a time as the command line does. @type {(seconds: number, fits: (unit: number) => boolean) => string} */
+function inUnit(seconds, fits) {
+  const unit = [..."dhm"].find((name) => fits(unitSeconds[name])) ?? "s";
+  return Math.round(Math.max(seconds, 0) / unitSeconds[unit]) + unit;
+}
+
+// period rounds. age is exact, and takes milliseconds or the protocol's notation, such as 2D.
+export const period = orDash((ms) => inUnit(ms / 1000, (unit) => ms >= 2000 * unit));
+export function age(limit) {
+  const seconds = typeof limit === "string" ? parseInt(limit, 10) * unitSeconds[limit.at(-1)] : limit / 1000;
+  return seconds > 0 ? inUnit(seconds, (unit) => seconds % unit === 0) : limit || "";
+}
 
 // parseSize reads sizes such as 20GB or 1.5 GiB, and returns the bytes as text.
 export function parseSize(text) {

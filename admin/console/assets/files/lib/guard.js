@@ -23,6 +23,9 @@ export function newGuard(accept) {
   return guard;
 }
 
+/** @param {Finding} f */
+const levelOf = (f) => (f.verdict === "refuses" ? "critical" : f.kind === "result" ? "plain" : "warning");
+
 /**
  * Shows each finding once, and a checkbox for each kind that blocks.
  * @param {{findings: Finding[], accepted: string[], onAccept: (kinds: string[]) => void}} props
@@ -33,7 +36,7 @@ export function Findings({ findings, accepted, onAccept }) {
   const toggle = (kind) => onAccept([...kinds].filter((k) => accepted.includes(k) !== (k === kind)));
   return html`
     ${distinct.map((f) => html`
-      <p class="notice finding ${f.verdict === "refuses" ? "critical" : "warning"}" role="alert" data-kind=${f.kind}>
+      <p class="notice finding ${levelOf(f)}" role=${f.kind === "result" ? "status" : "alert"} data-kind=${f.kind}>
         <span>${f.text}</span>${f.verdict === "refuses" && f.remedy && html`<br />Try: ${f.remedy}`}
       </p>`)}
     ${kinds.size > 0 && html`

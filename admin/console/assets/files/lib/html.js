@@ -11,6 +11,7 @@ function clean(child) {
   return typeof child === "string" ? visible(child) : child;
 }
 
+/** @type {(template: TemplateStringsArray, ...values: unknown[]) => any} */
 export const html = htm.bind((type, props, ...children) => {
   for (const name of ["title", "aria-label"]) {
     if (props?.[name]) props[name] = clean(props[name]);

@@ -15,8 +15,8 @@ export function time(value) {
   return html`<time title=${date.toISOString()}>${dateAndTime.format(date)}</time>`;
 }
 
-export const streamLink = (vhost, stream) => html`
-  <a href=${href("stream", { vhost, stream })}>${stream}</a>${vhost !== "/" && html`<small> in ${vhost}</small>`}`;
+export const inVHost = (vhost) => vhost !== "/" && html`<small> in ${vhost}</small>`;
+export const streamLink = (vhost, stream) => html`<a href=${href("stream", { vhost, stream })}>${stream}</a>${inVHost(vhost)}`;
 
 /** @param {{vhost: string, stream: string, reference?: string, reference_base64?: string}} consumer */
 export const consumerLink = ({ vhost, stream, reference, reference_base64: base64 }) =>

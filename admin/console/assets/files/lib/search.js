@@ -6,10 +6,10 @@
 
 /** @typedef {import("../actions/messages.js").Message} Message */
 /**
- * @typedef {Partial<Record<"match" | "field" | "property" | "where" | "offset" | "time" | "before" | "count", string>>} Query
+ * @typedef {Partial<Record<"key" | "match" | "field" | "property" | "where" | "record_from" | "record_until" | "offset" | "time" | "before" | "count", string>>} Query
  * offset and before have one position for each stream, separated by commas.
  */
-/** @typedef {{messages: Message[], from: number, next: number, end: number, older?: number, newer?: number, searched?: number, reached_ms?: number}} Page */
+/** @typedef {{messages: Message[], from: number, next: number, end: number, older?: number, newer?: number, searched?: number, reached_ms?: number, meaning?: string}} Page */
 /**
  * @typedef {object} Lane The search in one stream. It has no began until the stream has answered.
  * @property {string} stream
@@ -22,6 +22,7 @@
  * @property {number} [left] the messages that are still to search
  * @property {number} [reachedMs] no message that is left comes before this time
  * @property {Lane} [earlier] a finished search, which this one joins when it gets there
+ * @property {string} [meaning] how the node has understood the filter
  * @property {Error} [error]
  */
 /**
@@ -37,8 +38,10 @@ export const defaultCount = 25;
 // A plain page needs little of the node. A filter takes one of its two slots for reading.
 const plainAtOnce = 4;
 
+/** @param {Query} q @returns {Query} */
+export const filterOf = ({ key, match, field, property, where, record_from, record_until }) => ({ key, match, field, property, where, record_from, record_until });
 /** @param {Query} q */
-export const isFiltered = (q) => Boolean(q.match || q.field || q.property || q.where);
+export const isFiltered = (q) => Object.values(filterOf(q)).some(Boolean);
 /** @param {Query} q */
 export const isLatest = (q) => !q.offset && !q.time && !q.before;
 
@@ -69,7 +72,7 @@ function advanced(lane, page, forward) {
   const found = [...lane.found, ...(forward ? messages : messages.reverse())];
   const end = lane.end ?? page.end;
   return {
-    began, passed, ...lane, at, end, found,
+    began, passed, ...lane, at, end, found, meaning: page.meaning,
     left: forward && at >= end ? 0 : left, // publishers may be faster than the search
     searched: lane.searched + page.searched,
     reachedMs: page.reached_ms ?? found.at(-1)?.timestamp_ms,
@@ -150,7 +153,6 @@ export function startSearch(streams, query, read, tell) {
   const forward = Boolean(query.offset || query.time);
   const direction = forward ? 1 : -1;
   const wanted = Number(query.count ?? defaultCount);
-  const { match, field, property, where } = query;
   let lanes = lanesOf(streams, query);
   let round = 0; // a stop or another run ends the one before
   const report = (state) => tell({ ...resultOf(lanes, wanted, direction), state });
@@ -160,7 +162,7 @@ export function startSearch(streams, query, read, tell) {
     const place = forward ? { offset: lane.at, time: lane.at === undefined ? query.time : undefined } : { before: lane.at, after: lane.earlier?.began };
     // Most of many partitions add few messages to a page.
     const count = lane.began === undefined ? Math.min(Math.ceil((plainAtOnce * wanted) / lanes.length), wanted) : wanted - lane.found.length;
-    return read({ stream: lane.stream, ...place, count, match, field, property, where })
+    return read({ stream: lane.stream, ...place, count, ...filterOf(query) })
       .then((page) => joined(advanced(lane, page, forward)), (error) => ({ ...lane, error }));
   }
 

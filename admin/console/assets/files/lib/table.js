@@ -1,8 +1,7 @@
 // Tables that filter, sort and page. Their state is part of the address.
 //
-// A column is { name, value(row), show(value, row), numeric, hint, csv }. Filters, sorting and CSV
+// A column is { name, value(row), show(value, row), numeric, hint }. Filters, sorting and CSV
 // use value, and the screen uses show. A column without value holds buttons or a picture.
-// csv is the header in downloads, for a column that was renamed after its release.
 import { save } from "./download.js";
 import { count, visible } from "./format.js";
 import { html, useMemo } from "./html.js";
@@ -31,7 +30,7 @@ function select(rows, columns, filter, sort, partsOf) {
 function download(name, rows, columns) {
   // A spreadsheet would run text that starts like a formula.
   const cell = (v) => (typeof v === "string" ? `"${visible(v).replace(/^\s*[=+@-]/, "'$&").replaceAll('"', '""')}"` : v ?? "");
-  const lines = [columns.map((c) => c.csv ?? c.name), ...rows.map((row) => columns.map((c) => c.value(row)))];
+  const lines = [columns.map((c) => c.name), ...rows.map((row) => columns.map((c) => c.value(row)))];
   save(`${name}.csv`, lines.map((line) => `${line.map(cell).join(",")}\r\n`));
 }
 

@@ -1,8 +1,9 @@
-import { bytes, count, counted, period, sum } from "../lib/format.js";
+import { atLeast, bytes, count, counted, period, sum } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Facts, Heading, Loaded, streamLink, time } from "../lib/parts.js";
-import { number, Table, text } from "../lib/table.js";
+import { badge, Card, Facts, Heading, Loaded, time } from "../lib/parts.js";
+import { text } from "../lib/table.js";
+import { figure, foldPartitions, streamKey, topicLink, TopicTable } from "../lib/topics.js";
 
 /** @type {Record<string, string>} */
 const levels = { saved: "good", saving: "plain", excluded: "plain", damaged: "critical" };
@@ -16,22 +17,34 @@ const stateOf = ({ state, reason }) => html`${badge(levels[state] ?? "warning", 
 /** A leader that is silent or has stopped saving reports no age. @param {Saved} s */
 const unsavedOf = (s) => (s.unsaved_ms > 0 || ["saved", "saving"].includes(s.state) ? s.unsaved_ms : undefined);
 
+/** Adds up a topic's partitions, and shows the state of the worst. @param {Saved[]} list */
+function summaryOf(list) {
+  const worst = list.find(isTroubled) ?? list.find((s) => s.state === "saving") ?? list[0];
+  const totals = ["messages", "history_messages", "bytes", "disk_bytes"].map((key) => [key, sum(list, (s) => s[key])]);
+  return {
+    ...Object.fromEntries(totals), state: worst.state, reason: worst.reason && `${list.length > 1 ? `${worst.stream}: ` : ""}${worst.reason}`,
+    unsaved_ms: Math.max(...list.map((s) => s.unsaved_ms)), saved_at: list.map((s) => s.saved_at).filter(Boolean).sort().at(-1),
+    lacking: list.length > 1 && list.some((s) => s.disk_bytes == null),
+  };
+}
+
 const columns = [
-  text("Stream", (s) => s.stream, (name, s) => streamLink(s.vhost, name)),
+  text("Stream", (s) => s.name, (_, s) => topicLink(s)),
   text("Virtual host", (s) => s.vhost),
   text("State", (s) => s.state, (_, s) => stateOf(s)),
-  number("Messages", (s) => s.messages),
-  { ...number("Tiered", (s) => s.history_messages, undefined, "The messages that are only in tiered storage."), csv: "History" },
-  number("Saved", (s) => s.bytes, bytes),
-  number("On disk", (s) => s.disk_bytes, bytes, "Bytes on the leader's disk."),
-  number("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
+  figure("Messages", (s) => s.messages, count),
+  figure("Tiered", (s) => s.history_messages, count, "The messages that are only in tiered storage."),
+  figure("Saved", (s) => s.bytes, bytes),
+  figure("On disk", (s) => s.disk_bytes, bytes, "Bytes on the leader's disk."),
+  figure("Unsaved", unsavedOf, period, "The age of the oldest change that the bucket lacks."),
 ];
 
 /** @param {{status: {url: string, folder: string, halt?: string, replaced_at?: string, streams: Saved[]}}} props */
 function Saving({ status: { url, folder, halt, replaced_at: replacedAt, streams } }) {
-  const sizes = new Map(useLive("/console/streams", 10_000).data?.items.map((s) => [`${s.vhost}\0${s.name}`, s.bytes]));
-  const keyOf = (s) => `${s.vhost}\0${s.stream}`;
-  const rows = streams.map((s) => ({ ...s, disk_bytes: sizes.get(keyOf(s)) })).sort((a, b) => isTroubled(b) - isTroubled(a));
+  const known = new Map(useLive("/console/streams", 10_000).data?.items.map((s) => [streamKey(s.vhost, s.name), s]));
+  const live = (s) => known.get(streamKey(s.vhost, s.stream));
+  const all = streams.map((s) => ({ ...s, name: s.stream, disk_bytes: live(s)?.bytes })).sort((a, b) => isTroubled(b) - isTroubled(a));
+  const rows = foldPartitions(all, (s) => live(s)?.partition_of?.[0], summaryOf);
   const troubled = streams.filter(isTroubled);
   const oldest = streams.reduce((most, s) => Math.max(most, s.unsaved_ms), 0);
   const isUnsure = troubled.some((s) => unsavedOf(s) === undefined);
@@ -45,13 +58,13 @@ function Saving({ status: { url, folder, halt, replaced_at: replacedAt, streams 
       </p>`}
     <${Facts} kind="tiles" list=${[
       ["State", halt ? "halted" : troubled.length > 0 ? "incomplete" : "saving"],
-      ["Streams in trouble", `${count(troubled.length)} of ${count(streams.length)}`],
+      ["Streams in trouble", `${count(rows.filter(isTroubled).length)} of ${count(rows.length)}`],
       ["Saved", bytes(sum(streams, (s) => s.bytes))],
       ["Unsaved for", isUnsure ? (oldest > 0 ? `≥ ${period(oldest)}` : "unknown") : period(oldest)],
     ]} />
     <${Card} title="Streams">
       <p>The cluster's folder is <code>${url}/${folder}</code></p>
-      <${Table} name="streams" rows=${rows} columns=${columns} rowKey=${keyOf} empty="There are no streams." />
+      <${TopicTable} name="streams" rows=${rows} columns=${columns} empty="There are no streams." />
     <//>`;
 }
 
@@ -63,18 +76,20 @@ export const Bucket = () => html`
   <//>`;
 
 /**
- * A card for a stream's page. It is absent without a bucket.
- * @param {{stream: {vhost: string, name: string, figures_of?: string, bytes: {disk: number}}}} props
+ * A card for a topic's page. It is absent without a bucket.
+ * @param {{streams: {vhost: string, name: string, figures_of?: string, bytes: {disk: number}}[]}} props
  */
-export function StreamInBucket({ stream }) {
+export function StreamInBucket({ streams }) {
   const status = useLive("/api/v1/bucket", 5000); // it lists all streams
-  const s = status.data?.streams.find((saved) => saved.vhost === stream.vhost && saved.stream === stream.name);
+  const sizes = new Map(streams.map((p) => [streamKey(p.vhost, p.name), p.figures_of && p.bytes.disk]));
+  const own = status.data?.streams.filter((p) => sizes.has(streamKey(p.vhost, p.stream))).map((p) => ({ ...p, disk_bytes: sizes.get(streamKey(p.vhost, p.stream)) }));
+  const s = own?.length > 0 && summaryOf(own);
   return s && html`
     <${Card} title="Backup and tiered storage" from=${status}>${() => html`<${Facts} kind="facts spread" list=${[
       ["State", stateOf(s)],
       ["Last upload", time(s.saved_at)],
-      ["Saved", `${bytes(s.bytes)} in ${counted(s.messages, "message")}`],
-      ["On the leader's disk", bytes(stream.figures_of && stream.bytes.disk)],
+      ["Saved", atLeast(`${bytes(s.bytes)} in ${counted(s.messages, "message")}`, s.lacking)],
+      ["On the leader's disk", atLeast(bytes(s.disk_bytes), own.some((p) => p.disk_bytes == null))],
       ["Oldest unsaved change", s.state === "saved" ? "none" : period(unsavedOf(s))],
       ["Only in the bucket", counted(s.history_messages, "message")],
     ]} />`}<//>`;

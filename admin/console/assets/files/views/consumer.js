@@ -1,16 +1,16 @@
 // One consumer: a stored offset on a stream, and the subscriptions that use its name.
-import { deleteOffset, referenceOf, setOffset } from "../actions/consumers.js";
+import { hasPosition, referenceOf } from "../actions/consumers.js";
 import { url } from "../lib/api.js";
 import { Chart } from "../lib/chart.js";
-import { actionButton } from "../lib/dialog.js";
 import { count, period, rate } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
 import { badge, Card, Facts, Heading, Loaded, streamLink } from "../lib/parts.js";
+import { useRights } from "../lib/rights.js";
 import { href } from "../lib/route.js";
 import { Table } from "../lib/table.js";
 import { causeOf } from "./cause.js";
-import { keyOf, nextOf, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
+import { keyOf, nextOf, offsetButtons, paceOf, stateBadge, subscriptionColumns } from "./consumers.js";
 import { ProblemNotice } from "./health.js";
 import { Roles } from "./members.js";
 
@@ -50,7 +50,8 @@ export function Consumer({ user, at, params }) {
   const consumers = useLive("/api/v1/consumers");
   const group = useLive("/api/v1/groups").data?.find((g) => g.vhost === at.vhost && g.stream === at.stream && g.name === who.reference);
   const subscriptions = consumers.data?.items.filter((c) => keyOf(c) === keyOf(who));
-  const hasOffset = stored.data && stored.data.state !== "unstored";
+  const hasOffset = stored.data && hasPosition(stored.data);
+  const rights = useRights(at.vhost, at.stream);
   const reader = { ...stored.data, ...at };
   const summary = (r) => html`
     <div class="toolbar">
@@ -59,27 +60,29 @@ export function Consumer({ user, at, params }) {
         ${r.stale && " Retention has deleted messages that it has not read."}
         ${r.ahead && " It will skip new messages. Stop it, and set its offset here or with millrace tracking set."}
       </span>
-      ${r.lag_messages > 0 && html`<a href=${href("messages", { ...at, offset: nextOf(r), count: 10 })}>Its next messages</a>`}
+      ${r.lag_messages > 0 && rights.read && html`<a href=${href("messages", { ...at, offset: nextOf(r), count: 10 })}>Its next messages</a>`}
     </div>
     ${consumers.data && !consumers.error && html`<${Cause} user=${user} reader=${reader} consumers=${consumers.data} />`}
     <${Facts} kind="tiles" list=${[
       ["Lag", count(r.lag_messages)],
       ["Lag in time", period(r.lag_ms)],
       ["Expired unread", count(r.expired_messages_total ?? 0)],
-      ["Stored offset", count(hasOffset ? r.value : undefined)],
-      ["Last stored", hasOffset ? (r.age_ms === undefined ? "unknown on a mirror" : `${period(r.age_ms)} ago`) : "never"],
+      ["Last processed", r.state === "unstored" ? "nothing yet" : count(r.value)],
+      ["Committed", html`${count(r.committed_offset)}<small>as Kafka's tools show it</small>`],
+      ["Last stored", r.age_ms !== undefined ? `${period(r.age_ms)} ago` : hasOffset && !r.remembered ? "unknown on a mirror" : "never"],
     ]} />
     <div class="columns">
       <${Chart} title="Lag" from=${history} lines=${{ lag: "Messages" }} />
       <${Chart} title="Messages per second" from=${history} lines=${{ published: "Published" }} />
     </div>
     <${Card} title="Subscriptions" from=${consumers}>${() => html`
-      <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(2)} empty="No subscription with this name is known." />`}
+      <${Table} name="subscriptions" rows=${subscriptions} columns=${subscriptionColumns.slice(1)} empty="No subscription with this name is known." />`}
     <//>
     ${group && html`<${Card} title="Group"><${Roles} group=${group} /><//>`}`;
   return html`
     <${Heading} title=${who.reference || "Consumer"} note=${html`Consumer of ${streamLink(at.vhost, at.stream)}`}>
-      ${hasOffset && [actionButton(setOffset(reader)), actionButton({ ...deleteOffset(reader), label: "Delete offset" })]}
+      <a href=${href("group", { vhost: at.vhost, name: who.reference, base64: who.reference_base64 })}>The whole group</a>
+      ${stored.data && offsetButtons(reader)}
     <//>
     <${ProblemNotice} vhost=${at.vhost} stream=${at.stream} consumer=${who.reference} />
     <${Loaded} from=${stored}>${summary}<//>`;

@@ -16,11 +16,11 @@ const item = (p) => html`
   <li data-kind=${p.kind} data-level=${p.level}><span>${p.text}</span>${p.remedy && html`<br /><small>What to do: ${p.remedy}</small>`}</li>`;
 
 /**
- * @param {Subject} of
+ * @param {Subject & {streams?: string[]}} of a group has several streams
  * @returns {Problem[]} the problems of one consumer or publisher
  */
 function useProblemsOf(of) {
-  const isSubject = (s) => s.vhost === of.vhost && s.stream === of.stream && (of.consumer ? s.consumer === of.consumer : of.publisher && s.publisher === of.publisher);
+  const isSubject = (s) => s.vhost === of.vhost && (of.streams ?? [of.stream]).includes(s.stream) && (of.consumer ? s.consumer === of.consumer : of.publisher && s.publisher === of.publisher);
   return applicationProblems.use().filter((p) => p.subjects?.some(isSubject));
 }
 
@@ -89,7 +89,7 @@ const banner = (level, verdict, text, listed = undefined) => html`
 const otherSite = (role, where, vhosts) => vhosts && html`
   <span class="site" title="Clients can't create or delete streams in ${vhosts.join(", ")}"> ${badge("plain", role)} ${counted(vhosts.length, "virtual host")} ${where}</span>`;
 
-const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", error.message.replace(/^not ready: /, ""));
+const failed = (error) => banner("critical", error.status === 503 ? "Not ready" : "Unknown", `${error.message.replace(/^not ready: /, "")}${!error.status && error.advice ? `. Try ${error.advice}.` : ""}`);
 
 export function ClusterHealth() {
   const { data, error } = useLive("/api/v1/cluster");
@@ -103,7 +103,8 @@ export function ClusterHealth() {
   const problems = data.problem_details;
   const up = data.members.filter((m) => m.state === "up").length;
   const text = html`
-    <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated</span>
+    <span class="counts">${count(up)} of ${counted(data.members.length, "node")} up, ${counted(data.under_replicated, "stream")} under-replicated${" "}
+      ${data.primary && html`<span class="site" title="This site mirrors no other, and takes all clients">${badge("plain", "Primary")}</span>`}</span>
     ${otherSite("Standby", "copied from the primary", data.standby_vhosts)}${otherSite("Moved", "switched or taken over by another site", data.moved_vhosts)}`;
   const listed = html`<${Problems} problems=${problems} advice=${data.advice ?? []} applications=${applications} />`;
   if (problems.some((p) => p.level === "critical")) return banner("critical", "Critical", text, listed);

@@ -4,10 +4,10 @@ import { actionButton } from "../lib/dialog.js";
 import { period, some } from "../lib/format.js";
 import { html } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { protocolBadge } from "../lib/parts.js";
+import { Card, protocolBadge } from "../lib/parts.js";
 import { href } from "../lib/route.js";
-import { buttons, Grid, number, Table, text } from "../lib/table.js";
-import { offsetButtons, paceOf, stateBadge, storedOf } from "./consumers.js";
+import { buttons, number, Table, text } from "../lib/table.js";
+import { offsetButtons, offsetColumns, paceOf, stateBadge } from "./consumers.js";
 
 /**
  * @typedef {object} Member A subscription to one partition.
@@ -17,12 +17,16 @@ import { offsetButtons, paceOf, stateBadge, storedOf } from "./consumers.js";
  * @property {string} role
  * @property {string} [why]
  * @property {string} [protocol]
+ * @property {string} [group_protocol] of a Kafka consumer: classic or consumer
  * @property {string} [connection_name] for a Kafka consumer, its client id
  * @property {string} [client_host] only for a Kafka consumer
  */
 
 /** @param {Member} m @returns {boolean} whether the group waits for it to stop, which is all that "Unblock" ends */
 export const isStopping = (m) => m.role === "deactivating";
+
+/** @param {Member[]} members */
+export const protocolsOf = (members) => [...new Set(members.map((m) => (m.group_protocol ? `Kafka ${m.group_protocol}` : m.protocol === "amqp" ? "AMQP" : "stream protocol")))].join(", ");
 
 /** @param {Member} m */
 const addressOf = (m) => m.client_host ?? m.connection.split(" -> ")[0];
@@ -45,6 +49,7 @@ const memberLink = (m) => html`<a href=${href("connections", { "connections.filt
 export function Roles({ group }) {
   const columns = [
     text("Member", (m) => m.label, (label, m) => html`${memberLink(m)} <small>${label !== addressOf(m) && addressOf(m)}</small>`),
+    text("Protocol", (m) => protocolsOf([m])),
     text("Role", (m) => m.role, stateBadge),
     text("Reason", (m) => m.why),
     buttons((m) => isStopping(m) && actionButton(activateGroup(group))),
@@ -65,6 +70,7 @@ function workersOf(members) {
 
 const workerColumns = [
   text("Member", ([first]) => first.label, (_, [first]) => memberLink(first)),
+  text("Protocol", protocolsOf),
   text("From", (list) => some([...new Set(list.map(addressOf))])),
   text("Reads", (list) => some(list.filter((m) => m.role === "active").map((m) => m.stream)), (streams) => streams || stateBadge("waiting")),
 ];
@@ -80,14 +86,12 @@ export function GroupDetails({ group: { vhost, reference: name, reference_base64
     text("Partition", (a) => a.stream, (stream) => html`<a href=${href("consumer", { vhost, stream, name, base64 })}>${stream}</a>`),
     text("Read by", (a) => some(a.owners.map((m) => m.label)), (labels, a) => html`${labels || "nobody"} <small>${trouble(a)}</small>`),
     text("State", (a) => a.reader && paceOf(a.reader), (state) => (state ? stateBadge(state) : "–")),
-    number("Offset", (a) => a.reader && storedOf(a.reader)),
+    ...offsetColumns.map((column) => ({ ...column, value: (a) => a.reader && column.value(a.reader) })),
     number("Lag", (a) => a.reader?.lag_messages),
     number("Lag in time", (a) => a.reader?.lag_ms, period),
     buttons(({ stream, reader, owners }) => [owners.some(isStopping) && actionButton(activateGroup({ vhost, stream, name })), reader && offsetButtons(reader)]),
   ];
   return html`
-    <div class="card">
-      <${Grid} name="members" rows=${workersOf(labelled)} columns=${workerColumns} empty="No member is connected." />
-      <${Table} name="assignments" rows=${assignments} columns=${columns} sort="Partition" rowKey=${(a) => a.stream} />
-    </div>`;
+    <${Card} title="Members"><${Table} name="members" rows=${workersOf(labelled)} columns=${workerColumns} empty="No member is connected." /><//>
+    <${Card} title="Partitions"><${Table} name="assignments" rows=${assignments} columns=${columns} sort="Partition" rowKey=${(a) => a.stream} /><//>`;
 }

@@ -11,9 +11,9 @@ import { parseTree, Tree } from "../lib/tree.js";
 
 const previewLength = 240;
 const groups = ["application_properties", "annotations"];
-const clock = new Intl.DateTimeFormat(undefined, {
-  month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23",
-});
+const [clock, clockWithYear] = [undefined, "numeric"].map((year) => new Intl.DateTimeFormat(undefined, {
+  year, month: "short", day: "numeric", hour: "2-digit", minute: "2-digit", second: "2-digit", fractionalSecondDigits: 3, hourCycle: "h23",
+}));
 
 /** @param {Uint8Array} body */
 const hexOf = (body) => Array.from(body, (byte) => hex(byte)).join(" ");
@@ -56,31 +56,38 @@ function Content({ at, message: m, body, pick }) {
       </div>
       <${Failure} error=${error} />
       <div class="parts">
-        <div><small>Body</small>${tree && !raw ? html`<${Tree} node=${tree} pick=${(...value) => pick("field", ...value)} />` : block(text, m.binary)}</div>
+        <div><small>${m.null ? "Body: null, which deletes its key from a compact topic" : "Body"}</small>${tree && !raw ? html`<${Tree} node=${tree} pick=${(...value) => pick("field", ...value)} />` : block(text, m.binary)}</div>
         ${m.properties && html`
           <div><small>Properties</small>${properties ? html`<${Tree} node=${properties} pick=${pickProperty} />` : block(m.properties)}</div>`}
       </div>
     </div>`;
 }
 
-/** @param {Message} m */
-export const timeOf = (m) => clock.format(m.timestamp_ms);
+/** A publisher may give a record any number as its time. @param {number} [ms] */
+export function timeOf(ms) {
+  const year = new Date(ms).getFullYear();
+  return Number.isNaN(year) ? String(ms ?? "") : (year === new Date().getFullYear() ? clock : clockWithYear).format(ms);
+}
+
+/** @type {(kind: string, label: string, ms?: number) => any} */
+const timeCell = (kind, label, ms) => html`<time class="message-time ${kind}" title=${ms != null && `${label} ${new Date(ms).toJSON()}`}>${timeOf(ms)}</time>`;
 
 /**
  * Has the cells of a MessageRow, so that the same rules size both. A screen reader reads each row as one line.
- * @param {{named: boolean, keyed: boolean}} props as for MessageRow
+ * @param {{named: boolean, keyed: boolean, timed: boolean}} props as for MessageRow
  */
-export const MessageHeadings = ({ named, keyed }) => html`
+export const MessageHeadings = ({ named, keyed, timed }) => html`
   <div class="message-headings" aria-hidden="true">
     ${named && html`<span class="partition"><span>Partition</span></span>`}
-    <b><span>Offset</span></b><span class="message-time"><span>Time</span></span>
+    <b><span>Offset</span></b><span class="message-time"><span>Stored</span></span>
+    ${timed && html`<span class="message-time record"><span>Record time</span></span>`}
     ${keyed && html`<span class="message-key"><span>Key</span></span>`}
     <code><span>Body</span></code>
     <small><span>Size</span></small>
   </div>`;
 
-/** @param {{at: object, message: Message, pick: Pick, named: boolean, keyed: boolean}} props named and keyed add columns for the stream and the key */
-export function MessageRow({ at, message: m, pick, named, keyed }) {
+/** @param {{at: object, message: Message, pick: Pick, named: boolean, keyed: boolean, timed: boolean}} props the flags add columns for the stream, the key and the record's time */
+export function MessageRow({ at, message: m, pick, named, keyed, timed }) {
   const [open, setOpen] = useState(false);
   const body = useMemo(() => fromBase64(m.body ?? ""), [m.body]);
   const start = body.subarray(0, previewLength);
@@ -89,9 +96,9 @@ export function MessageRow({ at, message: m, pick, named, keyed }) {
     <details class="message" onToggle=${(e) => setOpen(e.target.open)}>
       <summary>
         ${named && html`<span class="partition" title="Partition ${m.stream}"><bdi dir="ltr">${m.stream}</bdi></span>`}
-        <b>${count(m.offset)}</b><time class="message-time" title=${new Date(m.timestamp_ms).toISOString()}>${timeOf(m)}</time>
-        ${keyed && html`<span class="message-key" title=${m.key && `Key ${m.key}`}>${m.key}</span>`}
-        <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>empty</small>`}</code>
+        <b>${count(m.offset)}</b>${timeCell("", "Stored", m.timestamp_ms)}${timed && timeCell("record", "Record time", m.record_ms)}
+        ${keyed && html`<span class="message-key" title=${m.key && `Key ${m.key}`}>${m.key === "" ? html`<small>empty</small>` : m.key}</span>`}
+        <code>${m.problem ? badge("warning", "can't be shown") : preview || html`<small>${m.null ? "null" : "empty"}</small>`}</code>
         <small>${bytes(m.bytes)}</small>
       </summary>
       ${open && html`<${Content} at=${at} message=${m} body=${body} pick=${pick} />`}

@@ -1,16 +1,17 @@
 // A page of messages of a stream or a super stream, newest first. The list changes only when the user asks for it.
 import { messagesPath, publish, publishByKey, saveMessages } from "../actions/messages.js";
-import { get, url } from "../lib/api.js";
+import { get } from "../lib/api.js";
 import { actionButton } from "../lib/dialog.js";
 import { command, count, counted, some, sum } from "../lib/format.js";
 import { html, useLayoutEffect, useRef, useState } from "../lib/html.js";
 import { generation, paused, refresh, useLive } from "../lib/live.js";
 import { Command, Failure, Loaded } from "../lib/parts.js";
+import { useRights } from "../lib/rights.js";
 import { go, href } from "../lib/route.js";
-import { defaultCount, isFiltered, isLatest, startSearch } from "../lib/search.js";
+import { defaultCount, filterOf, isFiltered, isLatest, startSearch } from "../lib/search.js";
 import { MessageHeadings, MessageRow, timeOf } from "./message.js";
 import { StreamHeading } from "./stream.js";
-import { partitionsOf, SuperHeading } from "./superstreams.js";
+import { partitionsOf, SuperHeading, useSuperStream } from "./superstreams.js";
 
 /** @typedef {import("../lib/search.js").Query} Query */
 /** @typedef {import("../lib/search.js").Result} Result */
@@ -25,7 +26,10 @@ const followMs = 2000;
 const nowhere = { offset: undefined, time: undefined, before: undefined };
 
 /** @param {Record<string, string>} params @returns {Query} */
-const queryOf = ({ match, field, property, where, offset, time, before, count: wanted }) => ({ match, field, property, where, offset, time, before, count: wanted });
+const queryOf = ({ offset, time, before, count: wanted, ...rest }) => ({ ...filterOf(rest), offset, time, before, count: wanted });
+
+/** @type {(query: Query, convert: (time?: string) => unknown) => Query} */
+const withTimes = (query, convert) => ({ ...query, time: convert(query.time), record_from: convert(query.record_from), record_until: convert(query.record_until) });
 
 /**
  * Converts Unix milliseconds for an input of the type datetime-local.
@@ -51,24 +55,27 @@ function show({ view, at }, query) {
  * @param {{topic: Topic, query: Query}} props
  */
 function Form({ topic, query }) {
-  const [form, setForm] = useState({ ...query, offset: topic.partitions ? undefined : query.offset, before: undefined, time: localTime(query.time) });
+  const [form, setForm] = useState({ ...withTimes(query, localTime), offset: topic.partitions ? undefined : query.offset, before: undefined });
   const [open, setOpen] = useState(false);
   const bind = (key, cleared) => ({ value: form[key] ?? "", onInput: (e) => setForm({ ...form, ...cleared, [key]: e.target.value }) });
   function submit(event) {
     event.preventDefault();
     setOpen(false);
-    show(topic, { ...form, time: form.time && Date.parse(form.time) });
+    show(topic, withTimes(form, (time) => time && Date.parse(time)));
   }
   return html`
     <button class="fold" aria-expanded=${String(open)} onClick=${() => setOpen(!open)}>
-      Search <code>${[query.match, query.field, query.property, query.where].filter(Boolean).join(" ")}</code>
+      Search <code>${[query.key, query.match, query.field, query.property, query.where].filter(Boolean).join(" ")}</code>
     </button>
     <form class="search" onSubmit=${submit}>
-      <label class="field">Containing<input type="search" ...${bind("match")} /></label>
+      <label class="field">Key<input type="search" ...${bind("key")} /></label>
+      <label class="field">Body contains<input type="search" ...${bind("match")} /></label>
       <label class="field conditions">JSON field<input type="search" placeholder="e.g. status=paid total>9" ...${bind("field")} /></label>
-      <label class="field">Property<input type="search" placeholder="e.g. region=eu" ...${bind("property")} /></label>
+      <label class="field">Header or property<input type="search" placeholder="e.g. region=eu" ...${bind("property")} /></label>
       ${!topic.partitions && html`<label class="field">From offset<input type="number" min="0" ...${bind("offset", { time: "" })} /></label>`}
-      <label class="field">From time<input type="datetime-local" step="1" ...${bind("time", { offset: "" })} /></label>
+      <label class="field">Stored from<input type="datetime-local" step="1" ...${bind("time", { offset: "" })} /></label>
+      <label class="field">Record time from<input type="datetime-local" step="1" ...${bind("record_from")} /></label>
+      <label class="field">Record time before<input type="datetime-local" step="1" ...${bind("record_until")} /></label>
       <label class="field">Count<input type="number" min="1" max="100" placeholder=${defaultCount} ...${bind("count")} /></label>
       <label class="field expression">SQL expression<input type="search" placeholder="e.g. region IN ('eu', 'uk') AND p.subject LIKE 'order.%'" ...${bind("where")} /></label>
       <button class="primary">Show</button>
@@ -113,7 +120,9 @@ function coverage({ partitions }, query, result) {
 function emptiness(query, result) {
   if (result.state !== "done") return "Nothing found so far.";
   const range = isWhole(result) ? "" : query.before ? " before this place" : " from this place on";
-  return isFiltered(query) ? `No message${range} matches.` : `No messages${range}.`;
+  const meaning = [result.lanes[0]?.meaning, query.where && "its properties meet the SQL expression"].filter(Boolean).join(", and ");
+  const hint = query.key ? "" : " To find a key, use the field Key.";
+  return isFiltered(query) ? html`No message${range} matches.<br /><small>A message matches if ${meaning}.${hint}</small>` : `No messages${range}.`;
 }
 
 /** @param {{topic: Topic, lanes: import("../lib/search.js").Lane[]}} props */
@@ -142,11 +151,12 @@ function useNews({ at, partitions }, { lanes, newer }) {
  * @param {Query} query
  * @param {Result} result
  */
-function consumeCommand({ at, partitions }, { match, field, property, where }, { messages }) {
+function consumeCommand({ at, partitions }, { key, match, field, property, where, record_from: from, record_until: until }, { messages }) {
   const range = partitions
     ? { offset: `@${messages[0].timestamp_ms}`, until: `@${messages.at(-1).timestamp_ms + 1}` }
     : { offset: String(messages[0].offset), count: messages.length };
-  return command("consume", [at.stream ?? at.name], { ...range, match, field, property, where, vhost: at.vhost });
+  const times = { "record-since": from && `@${from}`, "record-until": until && `@${until}` };
+  return command("consume", [at.stream ?? at.name], { ...range, "routing-key": key, match, field, property, where, ...times, vhost: at.vhost });
 }
 
 /** @param {{topic: Topic, query: Query, result: Result, search: ReturnType<typeof startSearch>}} props */
@@ -176,15 +186,16 @@ function List({ topic, query, result, search }) {
     show(topic, { ...query, ...nowhere, [kind]: [query[kind], condition].filter(Boolean).join(" ") });
   }
   const { read, total } = progressOf(result);
-  const columns = { named: Boolean(partitions), keyed: messages.some((m) => m.key) };
+  const columns = { named: Boolean(partitions), keyed: messages.some((m) => m.key != null), timed: messages.some((m) => m.record_ms != null) };
   // A heading gets a spare letter, because it is bold and the widths count the letters of the rows.
   /** @type {(heading: string, textOf: (m: import("./message.js").Message) => string) => number} */
   const longest = (heading, textOf) => Math.max(heading.length + 1, ...messages.map((m) => textOf(m).length));
   const widths = {
     "--letters": longest("Partition", (m) => m.stream),
     "--digits": longest("Offset", (m) => count(m.offset)),
-    "--time-letters": longest("Time", timeOf),
-    "--key-letters": longest("Key", (m) => m.key ?? ""),
+    "--time-letters": longest("Stored", (m) => timeOf(m.timestamp_ms)),
+    "--record-letters": longest("Record time", (m) => timeOf(m.record_ms)),
+    "--key-letters": longest("Key", (m) => m.key || "empty"),
   };
   return html`
     <div class="toolbar ${isFiltered(query) ? "" : "brief"}">
@@ -237,19 +248,14 @@ function Browser({ topic, query }) {
 
 /** @param {{at: {vhost: string, stream: string}, params: Record<string, string>}} props */
 export const Messages = ({ at, params }) => html`
-  <${StreamHeading} at=${at} tab="messages">${actionButton(publish(at), "primary")}<//>
+  <${StreamHeading} at=${at} tab="messages">${useRights(at.vhost, at.stream).publish && actionButton(publish(at), "primary")}<//>
   <${Browser} topic=${{ view: "messages", at }} query=${queryOf(params)} />`;
 
 /** @param {{at: {vhost: string}, params: Record<string, string>}} props */
 export function SuperMessages({ at: { vhost }, params }) {
   const at = { vhost, name: params.name };
-  function content(all) {
-    const found = all.find((s) => s.name === at.name);
-    if (!found) return html`<${Failure} error=${new Error(`There is no super stream "${at.name ?? ""}" in virtual host ${vhost}.`)} />`;
-    return html`<${Browser} topic=${{ view: "super-messages", at, partitions: partitionsOf(found) }} query=${queryOf(params)} />`;
-  }
-  // The list costs one request to each node. The call for one super stream costs one for each partition.
+  const found = useSuperStream(vhost, at.name);
   return html`
-    <${SuperHeading} at=${at} tab="super-messages">${actionButton(publishByKey(at), "primary")}<//>
-    <${Loaded} from=${useLive(url("/api/v1/super-streams", { vhost }))}>${content}<//>`;
+    <${SuperHeading} at=${at} tab="super-messages">${useRights(vhost, at.name).publish && found.data && actionButton(publishByKey(found.data), "primary")}<//>
+    <${Loaded} from=${found}>${(s) => html`<${Browser} topic=${{ view: "super-messages", at, partitions: partitionsOf(s) }} query=${queryOf(params)} />`}<//>`;
 }

@@ -1,11 +1,12 @@
 import { audit, flagsFor, promoteFeed, resumeMirror } from "../actions/mirrors.js";
 import { actionButton, mayRun } from "../lib/dialog.js";
-import { command, counted, period } from "../lib/format.js";
+import { command, count, counted, period, sum } from "../lib/format.js";
 import { html, useLayoutEffect, useState } from "../lib/html.js";
 import { useLive } from "../lib/live.js";
-import { badge, Card, Command, Heading, Loaded, streamLink, time } from "../lib/parts.js";
+import { badge, Card, Command, Heading, Loaded, time } from "../lib/parts.js";
 import { href } from "../lib/route.js";
 import { buttons, number, Table, text } from "../lib/table.js";
+import { figure, foldPartitions, topicLink, TopicTable, useSuperOf } from "../lib/topics.js";
 
 /** @type {Record<string, string>} */
 const levels = { level: "good", copying: "plain", detached: "warning", unreachable: "warning", unknown: "warning" };
@@ -19,6 +20,18 @@ const stateBadge = ({ state, stuck }) => (stuck ? badge("warning", `${state}, st
  */
 const rankOf = ({ state, stuck }) => (!levels[state] ? 0 : stuck || levels[state] === "warning" ? 1 : 2);
 
+/** @param {{behind_offsets: number, state: string}} m */
+const behindOf = (m) => (m.behind_offsets > 0 || m.state === "level" ? m.behind_offsets : undefined);
+
+/** A super stream shows its worst partition's state and lag. @param {object[]} partitions the worst first */
+function summaryOf(partitions) {
+  const worst = rankOf(partitions[0]) < 2 ? partitions[0] : partitions.find((m) => m.state !== "level") ?? partitions[0];
+  return {
+    ...worst, name: worst.parent, reason: worst.reason && `${worst.stream}: ${worst.reason}`, next_offset: undefined,
+    behind_offsets: sum(partitions, behindOf), lag_seconds: Math.max(...partitions.map((m) => m.lag_seconds)), lacking: partitions.some((m) => behindOf(m) === undefined),
+  };
+}
+
 const feedColumns = [
   text("Feed", (f) => f.name),
   text("Virtual host", (f) => (f.all ? "all" : f.vhost)),
@@ -29,12 +42,12 @@ const feedColumns = [
 ];
 
 const mirrorColumns = [
-  text("Stream", (m) => m.stream, (name, m) => (m.leader ? streamLink(m.vhost, name) : name)),
+  text("Stream", (m) => m.name, (name, m) => (m.leader || m.partitions ? topicLink(m) : name)),
   text("Virtual host", (m) => m.vhost),
   text("Feed", (m) => m.feed),
   text("State", (m) => m.state, (_, m) => html`${stateBadge(m)}${m.reason && html` <small>${m.reason}</small>`}`),
   number("Next offset", (m) => m.next_offset),
-  number("Behind", (m) => (m.behind_offsets > 0 || m.state === "level" ? m.behind_offsets : undefined), undefined, "Offsets that the source had at the last comparison, and the mirror lacks."),
+  figure("Behind", behindOf, count, "Offsets that the source had at the last comparison, and the mirror lacks."),
   number("Lag", (m) => (m.level_at || m.state === "detached" ? m.lag_seconds * 1000 : undefined), period, "Time since the mirror was known to have everything."),
   buttons((m) => ["overtaken", "diverged"].includes(m.state) && actionButton(resumeMirror(m))),
 ];
@@ -48,6 +61,8 @@ const definitionColumns = [
 
 export function Mirrors() {
   const report = useLive("/api/v1/mirrors");
+  const superOf = useSuperOf();
+  const mirrors = (report.data?.mirrors ?? []).map((m) => ({ ...m, name: m.stream, parent: superOf({ ...m, name: m.stream }) })).sort((a, b) => rankOf(a) - rankOf(b));
   const definitions = (report.data?.feeds ?? []).flatMap((f) => [
     ...(f.deletions ?? []).map((d) => ({ ...d, state: "to delete" })),
     ...(f.left_out ?? []).map((d) => ({ ...d, state: "left out" })),
@@ -59,10 +74,10 @@ export function Mirrors() {
       ${({ feeds }) => html`
         <${Table} name="feeds" rows=${feeds} columns=${feedColumns} rowKey=${(f) => f.name} empty="There are no feeds. millrace mirror create adds one." />`}
     <//>
-    ${report.data?.mirrors.length > 0 && html`
+    ${mirrors.length > 0 && html`
       <${Card} title="Streams">
-        <${Table} name="mirrors" rows=${report.data.mirrors.toSorted((a, b) => rankOf(a) - rankOf(b))} columns=${mirrorColumns}
-          rowKey=${(m) => `${m.feed}\0${m.vhost}\0${m.stream}`} />
+        <${TopicTable} name="mirrors" rows=${foldPartitions(mirrors, (m) => m.parent && `${m.parent}\0${m.feed}`, summaryOf)} columns=${mirrorColumns}
+          rowKey=${(m) => `${m.feed}\0${m.vhost}\0${m.name}`} />
       <//>`}
     ${definitions.length > 0 && html`
       <${Card} title="Definitions that differ from the source">

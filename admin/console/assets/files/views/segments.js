@@ -29,7 +29,7 @@ function segmentTable(at, segments) {
 const trackingFacts = (s) => html`<${Facts} list=${[
   ["Stored offsets", `${count(s.stored_offsets)} of at most ${count(s.stored_offsets_max)}, ${count(s.stored_offsets_evicted)} evicted`],
   ["Their disk space", `${bytes(s.tracking_bytes)} of at most ${bytes(s.tracking_bound_bytes)}`],
-  ["If all nodes lose power", `stored offsets fall back by up to ${s.window_ms < 2000 ? `${s.window_ms} ms` : period(s.window_ms)}`],
+  ["If all nodes lose power", `stored offsets fall back by up to ${s.window_ms < 2000 ? `${s.window_ms}ms` : period(s.window_ms)}`],
   ["Publisher sequences", `${count(s.publisher_sequences)} of at most ${count(s.publisher_sequences_max)}, ${bytes(s.sequence_bytes)}`],
   ["Compaction", `has freed ${bytes(s.compaction.dropped_bytes)} and could free ${bytes(s.compaction.droppable_bytes)} more`],
 ]} />`;
