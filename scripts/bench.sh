@@ -29,6 +29,7 @@
 #             RUN=Millrace, Kafka, /consumer or /cooperative takes a part
 #   crowd     MEMBERS (3000) Kafka members join at once and then idle, beside Kafka; RUN as for join
 #   assignments  the metadata's files, and the time to create a stream, during ROUNDS (1000) rebalances of 500 kB
+#   console   each page of the console with TOPICS (1000) topics of five partitions and a group each, on NODES (3)
 #   client    the Go client's cost for a message
 #   service   publishing, ConsumeBatch and Relay beside the last release's client in ROUNDS (5), and on PARTITIONS (48);
 #             RUN=release, wide or memory takes one part
@@ -218,6 +219,10 @@ bench_crowd() { RUN=/${RUN:-} kafka_group TestCrowd 3000; } # the first level of
 
 bench_assignments() {
   MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir go test ./integration/speed -run '^TestAssignments$' -count 1 -timeout 0 -v -args -assignments "${ROUNDS:-1000}"
+}
+
+bench_console() {
+  MILLRACE_BINARY=$PWD/bin/millrace TMPDIR=$dir CONSOLE=1 CONSOLE_TOPICS=${TOPICS:-1000} go test ./integration/console -run '^TestSpeed$' -count 1 -timeout 0 -v
 }
 
 bench_client() { go test ./client -run '^$' -bench '^BenchmarkClient_Send$' -benchtime 5s; }

@@ -36,14 +36,20 @@ type browser struct {
 	answers  *json.Decoder
 }
 
-func startBrowser(t *testing.T) *browser {
+// installed returns the browser's path, once the tools are there.
+func installed(t *testing.T) string {
 	t.Helper()
 	if os.Getenv("CONSOLE") == "" {
 		t.Skip("set CONSOLE=1 to run the tests in Chromium")
 	}
 	chromium, err := install()
 	harness.Must(t, err)
-	driver := exec.Command("node", "testdata/driver.js", chromium)
+	return chromium
+}
+
+func startBrowser(t *testing.T) *browser {
+	t.Helper()
+	driver := exec.Command("node", "testdata/driver.js", installed(t))
 	driver.Stderr = os.Stderr
 	in, err := driver.StdinPipe()
 	harness.Must(t, err)

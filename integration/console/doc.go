@@ -6,10 +6,11 @@
 //
 //	CONSOLE=1 go test ./integration/console                                            # pages, axe, actions and health
 //	CONSOLE=1 CONSOLE_SHOTS=$PWD/build/shots go test ./integration/console -run Pages  # also saves screenshots
-//	CONSOLE=1 CONSOLE_STREAMS=5000 go test ./integration/console -v -run manyStreams   # times each page
+//	make long STEP=console-deployed                                                    # behind nginx, with Java's consumers
+//	make bench OF=console                                                              # times each page
 //	scripts/console-picture.sh                                                         # makes docs/console.png
 //
-// These tests need Node.js, and install Playwright and axe with npm. They use chromium from the
+// These tests need Node.js, and install Playwright, axe, ESLint and TypeScript with npm. They use chromium from the
 // path, or the program that CHROMIUM names. If it is missing and they run as root, they install
 // Debian's package.
 package console

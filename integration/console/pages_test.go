@@ -1,10 +1,7 @@
 package console
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -132,46 +129,4 @@ func TestActions(t *testing.T) {
 		}
 	}
 	b.do("sessions")
-}
-
-// TestPages_manyStreams loads each page with CONSOLE_STREAMS streams on three nodes.
-func TestPages_manyStreams(t *testing.T) {
-	total, _ := strconv.Atoi(os.Getenv("CONSOLE_STREAMS"))
-	if total == 0 {
-		t.Skip("set CONSOLE_STREAMS=5000")
-	}
-	b, c := startBrowser(t), harness.StartCluster(t, 3)
-	furnish(t, c.Nodes[0])
-	const workers = 24
-	results := make(chan error, workers)
-	for worker := range workers {
-		conn := dial(t, c.Nodes[worker%3], "creator")
-		go func() {
-			var err error
-			for i := furnished + worker; i < total && err == nil; i += workers {
-				err = createUsed(t, conn, fmt.Sprint("tenant-", i))
-			}
-			results <- err
-		}()
-	}
-	for range workers {
-		harness.Must(t, <-results)
-	}
-	b.do("connect", c.Nodes[1].HTTP)
-	b.do("signIn", "guest", "guest")
-	for _, figure := range b.do("timePages", total) {
-		t.Logf("FIGURE console with %d streams, %s; goal 1000 ms", total, figure)
-	}
-}
-
-// createUsed creates a stream with messages and a stored offset that is behind.
-func createUsed(t *testing.T, conn *client.Conn, name string) error {
-	if err := conn.Create(t.Context(), name, nil); err != nil {
-		return err
-	}
-	pub, err := conn.DeclarePublisher(t.Context(), client.PublisherConfig{Stream: name})
-	if err != nil {
-		return err
-	}
-	return errors.Join(pub.Send(1, []byte("a")), pub.Send(2, []byte("b")), pub.Drain(t.Context()), conn.StoreOffset("reader", name, 0), pub.Close(t.Context()))
 }

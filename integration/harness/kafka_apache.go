@@ -80,8 +80,7 @@ offsets.topic.replication.factor=%d
 // PrepareKafka prepares a cluster of a release of Apache Kafka. Its nodes have the ids 0, 1 and so on.
 func PrepareKafka(t testing.TB, version string, size int, settings string) []KafkaNode {
 	t.Helper()
-	classPath, err := fetchKafka(version)
-	Must(t, err)
+	classPath := KafkaClassPath(t, version)
 	var controllers, voters []string
 	for id := range size {
 		controllers = append(controllers, nettest.FreeAddress(t))
@@ -101,6 +100,14 @@ func PrepareKafka(t testing.TB, version string, size int, settings string) []Kaf
 		nodes = append(nodes, n)
 	}
 	return nodes
+}
+
+// KafkaClassPath returns the jars of a release of Apache Kafka, with its Java client.
+func KafkaClassPath(t testing.TB, version string) string {
+	t.Helper()
+	classPath, err := fetchKafka(version)
+	Must(t, err)
+	return classPath
 }
 
 // fetchKafka downloads the broker's jars into the build folder, and returns their class path.

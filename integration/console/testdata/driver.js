@@ -3,14 +3,16 @@ import { createInterface } from "node:readline";
 import * as actions from "./actions.js";
 import * as basics from "./browser.js";
 import * as controls from "./controls.js";
+import * as deployed from "./deployed.js";
 import * as groups from "./groups.js";
 import * as guards from "./guards.js";
 import * as kafka from "./kafka.js";
+import * as operator from "./operator.js";
 import * as pages from "./pages.js";
 import * as search from "./search.js";
 import * as topics from "./topics.js";
 
-const steps = { ...basics, ...pages, ...controls, ...actions, ...groups, ...guards, ...kafka, ...search, ...topics };
+const steps = { ...basics, ...pages, ...controls, ...actions, ...deployed, ...groups, ...guards, ...kafka, ...operator, ...search, ...topics };
 for await (const line of createInterface({ input: process.stdin })) {
   const [name, ...args] = JSON.parse(line);
   try {
