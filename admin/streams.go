@@ -35,7 +35,7 @@ type Stream struct {
 	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
 	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
-	// DeletedSuperStream is set if the stream was undeleted without that super stream, which may still return.
+	// DeletedSuperStream is set if the stream was undeleted without that super stream, which can still return. Lists leave it out.
 	DeletedSuperStream string `json:"deleted_super_stream,omitempty"`
 	// KeepsAtLeast means that max-length-bytes is a floor, because it is a topic's retention.bytes.
 	KeepsAtLeast bool `json:"keeps_at_least,omitempty"`
@@ -196,7 +196,9 @@ func (s *Streams) show(r *Request, stream *catalog.Stream) (any, error) {
 	if r.forThisReplica() {
 		return s.describeLocally(stream), nil
 	}
-	return s.Describe(r, []*catalog.Stream{stream})[0], nil
+	out := s.Describe(r, []*catalog.Stream{stream})[0]
+	out.DeletedSuperStream = completable(r.View, stream)
+	return out, nil
 }
 
 func (s *Streams) delete(r *Request, stream *catalog.Stream) (any, error) {
@@ -307,11 +309,6 @@ func (s *Streams) describeLocally(stream *catalog.Stream) Stream {
 		Leader: string(stream.Leader.Node), Pinned: string(stream.Pinned), Epoch: uint64(stream.Epoch), Replicas: replicaNodes(stream),
 		Restoring: stream.Restoring(), Mirror: stream.Mirrored(), WantedReplicas: stream.WantedCopies(),
 		MissingReplicas: missingReplicas(stream, s.cluster.View().StayingNodes()), KeepsAtLeast: stream.Retention().BytesFloor,
-	}
-	for _, place := range stream.FormerPartitions {
-		if _, taken := s.cluster.View().Exchange(stream.VHost, place.Super); !taken {
-			out.DeletedSuperStream = place.Super
-		}
 	}
 	out.LeaderDown = out.Leader != "" && s.peers.checkUp(out.Leader) != nil
 	if _, from := stream.Compression(); from != (catalog.Source{Kind: catalog.ByArgument}) {

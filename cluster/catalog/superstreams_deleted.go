@@ -66,6 +66,8 @@ type DeletedSuperStream struct {
 	Created chunk.Timestamp
 	Deleted []*Deleted
 	Back    []*Stream // the partitions that have been undeleted alone
+	// Lacks counts the places whose partitions have been purged. It can return only if that is 0.
+	Lacks int
 }
 
 // DeletedSuperStreams returns those of one name, oldest first.
@@ -80,8 +82,9 @@ func (s *State) DeletedSuperStreams(vhost, name string) []*DeletedSuperStream {
 			return cmp.Compare(x.Created, created)
 		})
 		if !known {
-			list = slices.Insert(list, i, &DeletedSuperStream{Created: places[at].Created})
+			list = slices.Insert(list, i, &DeletedSuperStream{Created: places[at].Created, Lacks: places[at].Of})
 		}
+		list[i].Lacks -= len(places) - len(withoutSuper(places, name))
 		return list[i]
 	}
 	for _, d := range s.DeletedStreams() {

@@ -20,8 +20,8 @@ export function url(path, params) {
 function silence(unsure) {
   const { node, others = {} } = session.get() ?? {};
   const consoles = Object.entries(others).map(([name, address]) => (address ? `${name} at ${address}` : name));
-  const message = `${node ? `Node ${node}` : "The node"} does not answer${unsure ? ", but it may have made the change" : ""}`;
-  return Object.assign(new Error(message), { unsure, advice: consoles.length > 0 ? `the console of ${consoles.join(" or ")}` : undefined });
+  const steps = [unsure && "it may have made the change, so look before you repeat it", consoles.length > 0 && `the console of ${consoles.join(" or ")}`];
+  return Object.assign(new Error(`${node ? `Node ${node}` : "The node"} does not answer`), { unsure, advice: steps.filter(Boolean).join("; ") });
 }
 
 /**
