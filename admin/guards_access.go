@@ -118,7 +118,8 @@ func reachFindings(view *catalog.State, vhost, user string, dryRun bool) (list [
 	missing("read", "the user can't consume there", reads.missed)
 	missing("write", "only AMQP clients can publish there", writes.missed)
 	if dryRun {
-		list = append(list, note(FindingResult, "%q may then read %s; write to %s; and use the Kafka groups that match %s", user, reads, writes, groupsText(p)))
+		list = append(list, note(FindingResult, "%q may then read %s; write to %s; delete %s; and use the Kafka groups that match %s",
+			user, reads, writes, reachOf(view, p, catalog.Configure), groupsText(p)))
 	}
 	return list
 }

@@ -29,7 +29,8 @@ func beatenLimits(s *catalog.Stream, operator bool) (beaten, all int) {
 		}
 		all++
 		hasOwn := from.Kafka || from.Kind == catalog.BySetting
-		if s.IsCompact() || hasOwn && !operator {
+		keepsOwn := hasOwn && !operator
+		if s.IsCompact() || keepsOwn {
 			beaten++
 		}
 	}

@@ -197,7 +197,7 @@ func (s *Streams) show(r *Request, stream *catalog.Stream) (any, error) {
 		return s.describeLocally(stream), nil
 	}
 	out := s.Describe(r, []*catalog.Stream{stream})[0]
-	out.DeletedSuperStream = completable(r.View, stream)
+	out.DeletedSuperStream = completable(r.View, stream.VHost, stream.FormerPartitions)
 	return out, nil
 }
 

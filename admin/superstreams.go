@@ -12,7 +12,6 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
-	"github.com/millrace/millrace/internal/shell"
 	"github.com/millrace/millrace/wire/routing"
 )
 
@@ -237,8 +236,7 @@ func (a superStreamsAPI) create(r *Request, body CreateSuperStream) (_ any, err 
 		err = a.cluster.CreateSuperStream(r.Context(), q)
 	}
 	if errors.Is(err, catalog.ErrStreamExists) {
-		err = fmt.Errorf("%w: %w%s", errPartitionExists, err, when(len(r.View.DeletedSuperStreams(q.VHost, q.Name)) > 0,
-			fmt.Sprintf("; %s brings back the deleted super stream", shell.Millrace("super undelete", q.Name).In(q.VHost))))
+		err = fmt.Errorf("%w: %w%s", errPartitionExists, err, undeleteAdvice(r.View, q.VHost, q.Name))
 	}
 	r.View = a.cluster.View()
 	super, missing := findSuperStream(r.View, q.VHost, q.Name) // somebody may have deleted it again

@@ -269,9 +269,9 @@ func (c *UndeleteStreams) apply(e *edit) []Outcome {
 }
 
 func (c *UndeleteStreams) undelete(e *edit) *Refusal {
-	completes := c.Super != "" && len(c.Back) > 0
+	isEmpty := len(c.Streams) == 0 && (c.Super == "" || len(c.Back) == 0)
 	renamesSeveral := c.As != "" && (len(c.Streams) > 1 || c.Super != "")
-	if len(c.Streams) == 0 && !completes || renamesSeveral {
+	if isEmpty || renamesSeveral {
 		return refuse(ErrBadArgument, "an undelete needs a stream, and only a single stream can get a new name")
 	}
 	var list []Deleted
@@ -343,7 +343,7 @@ func (e *edit) revive(d *Deleted, name, super string) *Refusal {
 		s.Stored.RestorePoint.Sum = 0 // its leader writes a new one, which tells a restore that the stream is back
 	}
 	if e.Agreed() >= Release011 {
-		s.FormerPartitions = withoutSuper(d.FormerPartitions(), super)
+		s.FormerPartitions = d.placesToKeep(super)
 	}
 	e.PoliciesOf(s.VHost).Govern(&s)
 	if name != d.Stream.Name { // it keeps its own size limit too

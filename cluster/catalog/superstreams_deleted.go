@@ -19,6 +19,27 @@ type FormerPartition struct {
 	Order   int             `json:"order"`
 	// Of is the number of partitions if the super stream was deleted too, and otherwise 0.
 	Of int `json:"of,omitempty"`
+	// Name is the one that the stream had as that partition. It is set once the stream has been undeleted alone.
+	Name string `json:"name,omitempty" since:"11"`
+}
+
+// NameIn returns the name that the stream had as a partition of a deleted super stream. An undelete may have changed it.
+func (s *Stream) NameIn(super string) string {
+	for _, b := range s.FormerPartitions {
+		if b.Super == super {
+			return b.Name
+		}
+	}
+	return s.Name
+}
+
+// placesToKeep returns what a stream must remember after an undelete with the given super stream, or without one.
+func (d *Deleted) placesToKeep(super string) []FormerPartition {
+	places := withoutSuper(d.FormerPartitions(), super)
+	for i := range places {
+		places[i].Name = cmp.Or(places[i].Name, d.Stream.Name)
+	}
+	return places
 }
 
 func (b FormerPartition) partition(stream string) Partition {
@@ -68,6 +89,14 @@ type DeletedSuperStream struct {
 	Back    []*Stream // the partitions that have been undeleted alone
 	// Lacks counts the places whose partitions have been purged. It can return only if that is 0.
 	Lacks int
+}
+
+// Streams lists its deleted partitions, and then the others.
+func (x *DeletedSuperStream) Streams() (list []*Stream) {
+	for _, d := range x.Deleted {
+		list = append(list, d.Stream)
+	}
+	return append(list, x.Back...)
 }
 
 // DeletedSuperStreams returns those of one name, oldest first.

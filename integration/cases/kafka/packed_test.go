@@ -4,6 +4,7 @@ package kafka
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -160,7 +161,9 @@ func (w twins) compareTools() {
 		w.compare("the console with "+query, count, func(stream string) (messages []string) {
 			for _, m := range w.page(stream, query).Messages {
 				m.TimestampMS = 0
-				messages = append(messages, fmt.Sprint(m))
+				text, err := json.Marshal(m)
+				harness.Must(w.t, err)
+				messages = append(messages, string(text))
 			}
 			return messages
 		})

@@ -75,7 +75,7 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 	if offset, ok := usertext.ParseOffset(o.until); ok {
 		return limit{offset, noLimit.timestamp}, nil
 	}
-	ms, err := parseTime("--until", o.until, "an offset")
+	ms, err := parseTime("--until", o.until)
 	if err != nil {
 		return limit{}, err
 	}
@@ -85,8 +85,8 @@ func (o *consumeOptions) parseUntil() (limit, error) {
 	return limit{noLimit.offset, ms}, nil
 }
 
-// parseTime reads @TIME, or an age. It returns 0 for no text. others names what else the flag takes.
-func parseTime(flag, text string, others ...string) (ms int64, _ error) {
+// parseTime reads @TIME, or an age. It returns 0 for no text.
+func parseTime(flag, text string) (ms int64, _ error) {
 	ms, isMoment := command.ParseMoment(text)
 	age, isAge := command.ParsePeriod(text)
 	switch err := usertext.CheckMoment(ms); {
@@ -95,7 +95,7 @@ func parseTime(flag, text string, others ...string) (ms int64, _ error) {
 	case isAge:
 		return time.Now().Add(-age).UnixMilli(), nil
 	case !isMoment:
-		return 0, terminal.Usage("%s %s is not a position in a stream", flag, text).Suggest(strings.Join(append(others, "@2026-11-30T10:00:00Z, or an age such as 10m"), ", "))
+		return 0, terminal.Usage("%s %s is not a time", flag, text).Suggest("@2026-11-30T10:00:00Z, or an age such as 10m")
 	case err != nil && !strings.Contains(text, "T"):
 		return 0, terminal.Usage("%s %s: %w", flag, text, err).Suggest("@2026-11-30T10:00:00Z, @1764496800000 (ms)")
 	}
