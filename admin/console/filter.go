@@ -94,7 +94,8 @@ func (f *Filter) hasKey(raw []byte) bool {
 		return true
 	}
 	key, _ := amqp.Key(raw)
-	return string(key) == f.search.Key || len(key) > 0 && bytes.Equal(key, f.binaryKey)
+	isBinaryMatch := len(key) > 0 && bytes.Equal(key, f.binaryKey)
+	return isBinaryMatch || string(key) == f.search.Key
 }
 
 // isInTime takes the time of storing for a message without its own, as the Kafka port does.

@@ -39,11 +39,11 @@ var mistakes = []struct {
 	pattern *regexp.Regexp
 	advice  string
 }{
-	{regexp.MustCompile(`^(?i:or|not|in|is|like|between|contains|\|\|)$`), "all conditions must hold, and each has one of the signs = != < <= > >= ~"},
-	{regexp.MustCompile(`^[^=<>~]*:[^=<>~]*$`), "write name=value"},
-	{regexp.MustCompile(`^(\$\.|[^=<>~]*\[)`), "write a path like items.0.sku"},
-	{regexp.MustCompile(`^[^=<>~]*[=<>~]+\s*[^=?/]*[,;&]([\w.-]+[!=<>~].*)?$`), "separate conditions with a space"},
-	{regexp.MustCompile(`^[^=<>~]*([=<>~]+\s*)?[“”„‘’]|^'`), "use straight double quotes"},
+	{regexp.MustCompile(`^(?i:or|not|in|is|like|between|contains|\|\|)$`), "all conditions must hold, and each has one of the signs = != < <= > >= ~"}, // a=1 or b=2
+	{regexp.MustCompile(`^[^=<>~]*:[^=<>~]*$`), "write name=value"},                                                                                    // status:paid
+	{regexp.MustCompile(`^(\$\.|[^=<>~]*\[)`), "write a path like items.0.sku"},                                                                        // $.a=1, items[0]=1
+	{regexp.MustCompile(`^[^=<>~]*[=<>~]+\s*[^=?/]*[,;&]([\w.-]+[!=<>~].*)?$`), "separate conditions with a space"},                                    // a=1,b=2, but not url=/x?a=1&b=2
+	{regexp.MustCompile(`^[^=<>~]*([=<>~]+\s*)?[“”„‘’]|^'`), "use straight double quotes"},                                                             // a=“b”, 'a'=1
 }
 
 var quotedParts = regexp.MustCompile(quotedPattern + `|([=<>~]\s*)'[^']*'`)

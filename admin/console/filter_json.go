@@ -62,7 +62,7 @@ func (j *jsonCursor) holdsInList(c *condition, path []string) (holds bool) {
 
 // holdsInObject takes the last field of a name that occurs twice.
 func (j *jsonCursor) holdsInObject(c *condition, path []string) bool {
-	holds := make([]bool, len(path)) // by what the field's name leaves of the path
+	holds := make([]bool, len(path)) // one result for each name that can match, such as a and a.b
 	j.accept('{')
 	for !j.accept('}') {
 		if rest, ok := cutName(path, string(jsonText(j.skip()))); ok {

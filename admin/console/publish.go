@@ -23,7 +23,8 @@ type NewMessage struct {
 	Body       string      `json:"body"`
 	Properties [][2]string `json:"properties"` // keys and values
 	Filter     string      `json:"filter"`
-	Key        string      `json:"key,omitempty"` // is stored as the key for all ports, unless it is empty
+	Key        string      `json:"key,omitempty"`        // is stored as the key for all ports, unless it is empty
+	BinaryKey  []byte      `json:"key_base64,omitempty"` // in place of Key
 	// ID, if given, lets the node recognize the request when it comes again.
 	ID string `json:"id,omitempty"`
 }
@@ -70,8 +71,8 @@ func (m *NewMessage) encode() ([]byte, error) {
 		seen[pair[0]] = true
 	}
 	var encoded []byte
-	if m.Key != "" {
-		encoded = amqp.AppendKey(nil, m.Key)
+	if key := admin.Exact(m.Key, m.BinaryKey); key != "" {
+		encoded = amqp.AppendKey(nil, key)
 	}
 	return amqp.AppendData(amqp.AppendProperties(encoded, m.Properties), []byte(m.Body)), nil
 }

@@ -38,7 +38,8 @@ func rightsOf(r *admin.Request) (any, error) {
 	for _, s := range streams {
 		isClosed := s.Mirrored() || s.Restoring() || s.Fenced
 		rights.Read = rights.Read || r.Identity.Allowed(r.View, s.VHost, catalog.Read, s.Name)
-		rights.Publish = rights.Publish || !isClosed && r.Identity.Allowed(r.View, s.VHost, catalog.Write, s.Name)
+		takesMessage := !isClosed && r.Identity.Allowed(r.View, s.VHost, catalog.Write, s.Name)
+		rights.Publish = rights.Publish || takesMessage
 	}
 	return rights, err
 }

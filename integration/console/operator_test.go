@@ -259,6 +259,33 @@ func TestOperator_searches(t *testing.T) {
 		t.Errorf("the old records are %s", out)
 	}
 	o.do("kafkasValues")
+
+	key := []byte{0, 0, 0, 9}
+	o.do("publishBinaryKey", fmt.Sprintf("0x%X", key))
+	want := kgo.StickyKeyPartitioner(nil).ForTopic("people").Partition(&kgo.Record{Key: key}, 2)
+	isCorrection := func(r *kgo.Record) bool { return slices.Equal(r.Key, key) && int(r.Partition) == want }
+	if !slices.ContainsFunc(poll(t, rig.KafkaClient(t, o.node, kgo.ConsumeTopics("people")), 5), isCorrection) {
+		t.Errorf("partition %d has no record with the binary key", want)
+	}
+}
+
+// Release 0.10 ignores a search by key, and forgets the place of a partition that it undeletes.
+func TestOperator_duringAnUpgrade(t *testing.T) {
+	t.Parallel()
+	b, c := startBrowser(t), harness.LastRelease.StartCluster(t, 2)
+	harness.Must(t, dial(t, c.Nodes[0], "").Create(t.Context(), "old", map[string]string{"initial-cluster-size": "1", "queue-leader-locator": "client-local"}))
+	c.Nodes[0].Publish(t, "old", numbered(3)...)
+	o := operator{b, c.Nodes[1]}
+	o.node.Stop()
+	harness.Must(t, o.node.TryUpgrade())
+	o.do("connect", o.node.HTTP)
+	o.do("signIn", "guest", "guest")
+	o.do("searchAtOldLeader")
+
+	o.run("super create sales --partitions 2")
+	o.run("super delete sales --yes")
+	o.node.Run(t, "stream", "undelete", "sales-0").Want(7, "could not return any more")
+	o.run("stream undelete sales", "2 partitions")
 }
 
 // A proxy cuts the connection after the node has stored the message. Chromium then sends it again by itself.
@@ -295,6 +322,9 @@ func TestOperator_seesWhatIsMissing(t *testing.T) {
 		o.node.Publish(t, fmt.Sprint("single-", i), numbered(100)...)
 		o.run(fmt.Sprint("tracking set single-", i, " billing 9"))
 	}
+	o.run("stream create other")
+	o.node.Publish(t, "other", numbered(10)...)
+	o.run("tracking set other elsewhere 0")
 	c.Nodes[2].Kill()
 	o.do("connect", o.node.HTTP)
 	o.do("signIn", "guest", "guest")
@@ -309,6 +339,8 @@ func TestOperator_groupsAndUsers(t *testing.T) {
 	o := startOperator(t)
 	o.run("super create left --partitions 2")
 	o.run("stream create right")
+	o.run("super create wide --partitions 1")
+	o.run("stream create wide-2024")
 	for _, stream := range []string{"left-0", "left-1", "right"} {
 		o.node.Publish(t, stream, numbered(20)...)
 		o.run("tracking set " + stream + " audit 4")

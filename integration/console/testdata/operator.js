@@ -208,6 +208,26 @@ export async function publishWith(topic, key, partitioner) {
   await dialog.waitFor({ state: "detached" });
 }
 
+/** @param {string} key as the list shows a binary one */
+export async function publishBinaryKey(key) {
+  await open("super-messages?name=people");
+  await button("Publish").press("Enter");
+  await field("Key").fill(key);
+  await field("Partitioner").selectOption("java");
+  await dialog.getByText("may be bytes or text").waitFor();
+  await field("Key format").selectOption("hex");
+  await dialog.getByText("The key leads to").waitFor();
+  await look("binary-key");
+  await dialog.locator("[type=submit]:enabled").press("Enter");
+  await dialog.waitFor({ state: "detached" });
+}
+
+export async function searchAtOldLeader() {
+  await open("messages?stream=old&key=b");
+  await see("can't search by key");
+  assert.equal(await page.locator(".message").count(), 0);
+}
+
 export async function publishUnanswered() {
   await open("messages?stream=notes");
   await button("Publish").press("Enter");
@@ -231,6 +251,7 @@ export async function deadPartition() {
   await row("streams", /single.*none in 1.*≥ 200/).waitFor();
   await open("overview");
   await row("late consumers", "≥ 180").waitFor();
+  await row("late consumers", /elsewhere.*≥ 9/).waitFor(); // nobody knows whether it reads the dead partition too
   await row("streams", "≥ 200").waitFor();
 }
 
@@ -266,6 +287,9 @@ export async function addReader() {
   await field("Add a topic to Read").selectOption({ label: "left" });
   await dialog.getByText('"reader" may then read "left"; write to no existing stream').waitFor();
   await look("pick-topic");
+  await field("Add a topic to Write").selectOption({ label: "wide" });
+  assert.equal(await field("Write").inputValue(), "^(wide|wide-0)$"); // not wide-2024
+  await field("Write").fill("");
   await act(null, "permission set reader / --read '^left(-\\d+)?$'");
 
   await button("Sign out").click();

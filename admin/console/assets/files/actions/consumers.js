@@ -8,7 +8,7 @@ import { command, count, counted, fromBase64, some, sum } from "../lib/format.js
  */
 export const referenceOf = ({ reference, reference_base64: raw }) => (raw ? fromBase64(raw) : reference);
 
-/** A consumer at the start has one too, although it has no offset yet. @param {{elsewhere?: boolean, subscribed?: boolean}} r */
+/** A consumer that is set to the start has a position, although it has no offset yet. @param {{elsewhere?: boolean, subscribed?: boolean}} r */
 export const hasPosition = (r) => !r.elsewhere && !r.subscribed;
 
 /** @typedef {{vhost: string, stream?: string, reference: string, reference_base64?: string}} Reader */

@@ -41,20 +41,40 @@ const messageFields = [
   { key: "filter", label: "Filter value", hint: "For consumers that subscribe with a filter." },
 ];
 
+const keyFormatField = {
+  key: "format", label: "Key format", options: [["", "Text, unless it looks like 0x00ff"], ["text", "Text"], ["hex", "Bytes, written as 0x00ff"]],
+};
+
+/**
+ * The list shows a binary key as 0x00ff, but a text may look the same. So the user must say which is meant.
+ * @type {(v: {key: string, format: string}) => string | Uint8Array}
+ */
+function keyOf({ key, format }) {
+  const isHex = /^0x([0-9a-f]{2})+$/i.test(key);
+  if (isHex && !format) throw new Error(`Choose the key format, because ${key} may be bytes or text.`);
+  if (format !== "hex") return key;
+  if (!isHex) throw new Error("Write the key as 0x and two hexadecimal digits for each byte.");
+  return Uint8Array.from(key.slice(2).match(/../g), (pair) => parseInt(pair, 16));
+}
+
 /**
  * @param {Place} at
  * @param {Record<string, string>} values of messageFields, and the key
  */
-async function send(at, { body, key, properties, filter }) {
+async function send(at, { body, properties, filter, ...v }) {
+  const key = keyOf(v);
+  const keyField = typeof key === "string" ? { key } : { key_base64: btoa(String.fromCharCode(...key)) };
   const id = crypto.getRandomValues(new Uint32Array(4)).join();
-  await call("POST", messagesPath(at), { id, body, key: key || undefined, filter, properties: linesOf(properties).map(pairOf) }).catch((error) => {
+  await call("POST", messagesPath(at), { id, body, ...keyField, filter, properties: linesOf(properties).map(pairOf) }).catch((error) => {
     const unsure = { message: `It may be stored: ${error.message}`, advice: "look at the latest messages before you publish it again" };
     throw Object.assign(error, error.unsure && unsure);
   });
 }
 
-/** @param {string} key */
-const keyFlags = (key) => ({ "routing-key": key, "store-key": Boolean(key) });
+/** An argument can't hold every byte, so a binary key has no command. */
+const commandFor = (vhost, name, v) => (v.format === "hex" ? [] : command("publish", [name], {
+  "routing-key": v.key, "store-key": Boolean(v.key), routing: v.routing, properties: linesOf(v.properties), filter: v.filter, vhost,
+}));
 
 /** @param {Place} at */
 export const publish = (at) => ({
@@ -62,8 +82,8 @@ export const publish = (at) => ({
   title: `Publish a message to ${at.stream}`,
   right: "user",
   once: true,
-  fields: [...messageFields, { key: "key", label: "Key", hint: "Kafka's clients read it as the record's key, and AMQP's as the routing key." }],
-  command: (v) => command("publish", [at.stream], { ...keyFlags(v.key), properties: linesOf(v.properties), filter: v.filter, vhost: at.vhost }),
+  fields: [...messageFields, { key: "key", label: "Key", hint: "Kafka's clients read it as the record's key, and AMQP's as the routing key." }, keyFormatField],
+  command: (v) => commandFor(at.vhost, at.stream, v),
   async run(v) {
     await send(at, v);
     go("messages", at);
@@ -82,8 +102,8 @@ const partitioners = {
  * @param {{vhost: string, name: string, partitions: {key: string}[]}} superStream
  */
 export function publishByKey({ vhost, name, partitions: all }) {
-  async function route({ key, routing }) {
-    const { partitions } = await get(url("/api/v1/super-stream/route", { vhost, super: name, key, routing }));
+  async function route({ key, format, routing }) {
+    const { partitions } = await get(url("/api/v1/super-stream/route", { vhost, super: name, key: keyOf({ key, format }), routing }));
     if (partitions.length === 0) throw new Error(`No partition has the binding key "${key}". Choose the partitioner of its publishers.`);
     if (partitions.length > 1) throw new Error(`The key "${key}" is bound to several partitions: ${some(partitions)}. Publish to each on its own page.`);
     return partitions[0];
@@ -96,13 +116,14 @@ export function publishByKey({ vhost, name, partitions: all }) {
     once: true,
     fields: [
       { key: "key", label: "Key", required: true, hint: "It chooses the partition, and is stored with the message." },
+      keyFormatField,
       {
         key: "routing", label: "Partitioner", required: true, options: Object.entries(partitioners), value: isNumbered ? all.length === 1 ? "hash" : "" : "key",
-        hint: "Choose that of the topic's producers, or this key's messages lose their order. Confluent's Python, Go and .NET clients use librdkafka.",
+        hint: "Choose the one that the topic's producers use, or this key's messages lose their order. Confluent's Python, Go and .NET clients use librdkafka.",
       },
-      ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 4 } : field)),
+      ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 3 } : field)),
     ],
-    command: (v) => command("publish", [name], { ...keyFlags(v.key), routing: v.routing, properties: linesOf(v.properties), filter: v.filter, vhost }),
+    command: (v) => commandFor(vhost, name, v),
     preview: async (v) => (v.key && v.routing ? { text: `The key leads to ${await route(v)}, as with ${partitioners[v.routing]}.` } : {}),
     async run(v) {
       const stream = await route(v);

@@ -175,6 +175,6 @@ export function undelete({ vhost, name, id, partitions }) {
       const text = `This brings back ${what} (${bytes(sum(streams, (s) => s.disk_bytes))}) with the stored offsets.${aged}`;
       return v.limits.includes(shorten) ? { text: `${text} Retention may delete messages at once.`, confirm: name } : { text };
     },
-    run: (v) => send(call, v),
+    run: (v, guard) => send(guard.call, v),
   };
 }

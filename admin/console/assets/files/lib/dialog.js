@@ -72,8 +72,9 @@ function Form({ action, close }) {
   const preview = usePreview(action, values, accepted);
   const refusedPreview = preview.findings?.some((f) => f.verdict === "refuses");
   const failure = refusedPreview || outcome.error?.code === "not_accepted" ? null : preview.error ?? outcome.error;
-  const isSpent = action.once && outcome.error?.unsure;
-  const allowed = preview.ready && !outcome.running && !isSpent && (!preview.confirm || typed === visible(preview.confirm));
+  const line = [action.command(values)].flat().map((part) => withAccept(part, accepted)).join(" && ");
+  const mayBeDone = action.once && outcome.error?.unsure;
+  const allowed = preview.ready && !outcome.running && !mayBeDone && (!preview.confirm || typed === visible(preview.confirm));
 
   async function submit(event) {
     event.preventDefault();
@@ -101,13 +102,11 @@ function Form({ action, close }) {
       ${preview.text && html`<p role="status" class="notice ${preview.confirm ? "warning" : "plain"}">${preview.text}</p>`}
       <${Findings} findings=${[...preview.findings ?? [], ...outcome.findings ?? []]} accepted=${accepted} onAccept=${setAccepted} />
       ${preview.confirm && html`<${Field} field=${{ key: "confirm", label: `Type "${preview.confirm}" to confirm` }} value=${typed} onChange=${setTyped} />`}
-      <div class="field">
-        <small>On the command line</small><${Command} text=${[action.command(values)].flat().map((line) => withAccept(line, accepted)).join(" && ")} />
-      </div>
+      ${line && html`<div class="field"><small>On the command line</small><${Command} text=${line} /></div>`}
       <${Failure} error=${failure} />
       ${outcome.report && html`<p role="status" class="notice plain">${outcome.report}</p>`}
       <div class="buttons">
-        <button type="button" onClick=${close}>${outcome.report || isSpent ? "Close" : "Cancel"}</button>
+        <button type="button" onClick=${close}>${outcome.report || mayBeDone ? "Close" : "Cancel"}</button>
         <button type="submit" class=${action.danger ? "primary danger" : "primary"} disabled=${!allowed}>
           ${outcome.running ? "Working…" : action.label}
         </button>

@@ -38,6 +38,9 @@ export const defaultCount = 25;
 // A plain page needs little of the node. A filter takes one of its two slots for reading.
 const plainAtOnce = 4;
 
+// Such a leader ignores those filters, and its answer has no meaning.
+const ignoredFilter = new Error("Its leader runs release 0.10, which can't search by key or record time. Use millrace consume.");
+
 /** @param {Query} q @returns {Query} */
 export const filterOf = ({ key, match, field, property, where, record_from, record_until }) => ({ key, match, field, property, where, record_from, record_until });
 /** @param {Query} q */
@@ -163,6 +166,7 @@ export function startSearch(streams, query, read, tell) {
     // Most of many partitions add few messages to a page.
     const count = lane.began === undefined ? Math.min(Math.ceil((plainAtOnce * wanted) / lanes.length), wanted) : wanted - lane.found.length;
     return read({ stream: lane.stream, ...place, count, ...filterOf(query) })
+      .then((page) => (page.meaning || !(query.key || query.record_from || query.record_until) ? page : Promise.reject(ignoredFilter)))
       .then((page) => joined(advanced(lane, page, forward)), (error) => ({ ...lane, error }));
   }
 

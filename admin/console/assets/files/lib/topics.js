@@ -40,10 +40,14 @@ export function foldPartitions(rows, superOf, summaryOf) {
 export function patternsIn(streams, vhost) {
   /** @param {string} name */
   const literal = (name) => name.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
-  return foldPartitions(streams.filter((s) => s.vhost === vhost), (s) => s.partition_of?.[0], () => ({})).map(({ name, partitions }) => {
+  const own = streams.filter((s) => s.vhost === vhost);
+  const byStem = Map.groupBy(own, (s) => s.name.replace(/-\d+$/, ""));
+  return foldPartitions(own, (s) => s.partition_of?.[0], () => ({})).map(({ name, partitions }) => {
     if (!partitions) return [`^${literal(name)}$`, name];
-    const isNumbered = partitions.every((p) => p.name.replace(/-\d+$/, "") === name);
-    return [isNumbered ? `^${literal(name)}(-\\d+)?$` : `^(${[name, ...partitions.map((p) => p.name)].map(literal).join("|")})$`, name];
+    // The short form also covers later partitions, but must not cover a stranger such as orders-2024.
+    const matched = new Set(byStem.get(name));
+    const isExact = matched.size === partitions.length && partitions.every((p) => matched.has(p));
+    return [isExact ? `^${literal(name)}(-\\d+)?$` : `^(${[name, ...partitions.map((p) => p.name)].map(literal).join("|")})$`, name];
   });
 }
 

@@ -66,12 +66,14 @@ export function groupsOf(streams, singleActive = [], subscriptions = []) {
     ...singleActive.flatMap((g) => g.members.map((m) => ({ ...m, vhost: g.vhost, stream: g.stream, reference: g.name }))),
     ...subscriptions.filter((c) => c.reference && !c.activity).map((c) => ({ ...c, role: "active" })),
   ].map((entry) => Object.assign(entry, { topic: topics.get(streamKey(entry.vhost, entry.stream)) }));
-  return [...Map.groupBy(entries.filter((entry) => entry.topic), groupKey).values()].map(groupOf);
+  const silent = new Set(streams.filter((s) => s.messages == null).map((s) => s.vhost)); // any group may read such a stream
+  return [...Map.groupBy(entries.filter((entry) => entry.topic), groupKey).values()].map(groupOf).map((g) => ({ ...g, lacking: g.lacking || silent.has(g.vhost) }));
 }
 
 /** @param {{vhost?: string, stream?: string, reference?: string | Uint8Array}} only */
 export function useGroups(only) {
-  const [from, singleActive] = [useLive(url("/console/streams", only)), useLive(url("/api/v1/groups", { vhost: only.vhost, name: only.reference }))];
+  const from = useLive(url("/console/streams", only));
+  const singleActive = useLive(url("/api/v1/groups", { vhost: only.vhost, name: only.reference }));
   const consumers = useLive((from.data || from.error) && "/api/v1/consumers"); // this long list must not delay the lags
   const streams = from.data?.items ?? [];
   const groups = useMemo(() => groupsOf(streams, singleActive.data, consumers.data?.items), [from.data, singleActive.data, consumers.data]);
@@ -111,13 +113,10 @@ const totalLag = (g) => atLeast(count(g.lag_messages), g.lacking);
 const topicsColumn = text("Topics", (g) => g.topics.map((topic) => topic.name).join(", "), (_, { topics }) => html`
   ${topics.slice(0, topicsShown).map((topic) => html`<div>${topicLink(topic)}</div>`)}
   ${topics.length > topicsShown && html`<small>and ${count(topics.length - topicsShown)} more</small>`}`);
-export const briefColumns = [
-  text("Group", (g) => g.reference, (_, g) => groupLink(g, true)),
-  topicsColumn,
-  { ...paceColumn, show: showState },
-  number("Total lag", (g) => g.lag_messages, (_, g) => totalLag(g), "Unread messages in all partitions"),
-];
-const [nameColumn, , stateColumn, lagColumn] = briefColumns;
+const nameColumn = text("Group", (g) => g.reference, (_, g) => groupLink(g, true));
+const stateColumn = { ...paceColumn, show: showState };
+const lagColumn = number("Total lag", (g) => g.lag_messages, (_, g) => totalLag(g), "Unread messages in all partitions");
+export const briefColumns = [nameColumn, topicsColumn, stateColumn, lagColumn];
 const membersColumn = number("Members", memberCount, (n, g) => html`${count(n)}${n > 0 && html`<br /><small>${protocolsOf(g.members)}</small>`}`);
 const subscribedColumn = number("Subscribed", (g) => new Set(g.members.map((m) => m.stream)).size, (n, g) => `${count(n)} of ${count(g.partitions.length)}`,
   "The partitions in which a subscription has this name");

@@ -120,9 +120,9 @@ function coverage({ partitions }, query, result) {
 function emptiness(query, result) {
   if (result.state !== "done") return "Nothing found so far.";
   const range = isWhole(result) ? "" : query.before ? " before this place" : " from this place on";
-  const meaning = [result.lanes[0]?.meaning, query.where && "its properties meet the SQL expression"].filter(Boolean).join(", and ");
+  const meaning = [result.lanes.find((lane) => lane.meaning)?.meaning, query.where && "its properties meet the SQL expression"].filter(Boolean).join(", and ");
   const hint = query.key ? "" : " To find a key, use the field Key.";
-  return isFiltered(query) ? html`No message${range} matches.<br /><small>A message matches if ${meaning}.${hint}</small>` : `No messages${range}.`;
+  return isFiltered(query) ? html`No message${range} matches.<br /><small>${meaning && `A message matches if ${meaning}.`}${hint}</small>` : `No messages${range}.`;
 }
 
 /** @param {{topic: Topic, lanes: import("../lib/search.js").Lane[]}} props */

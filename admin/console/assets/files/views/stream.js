@@ -104,7 +104,8 @@ export function Stream({ user, at, params }) {
   const tracking = useLive(url("/api/v1/stream/tracking", { ...at, subscribed: true, starts: true }));
   const history = useLive(url("/console/stream/history", { ...at, span: params.span }));
   const rows = useLive(url("/console/streams", at), 10_000).data?.items;
-  const [isOwn, rights] = [useOwnVHosts().includes(at.vhost), useRights(at.vhost, at.stream)];
+  const isOwn = useOwnVHosts().includes(at.vhost);
+  const rights = useRights(at.vhost, at.stream);
   const publishers = useLive("/api/v1/publishers");
   const consumers = useLive("/api/v1/consumers");
   const readers = (tracking.data ?? []).filter((r) => r.kind === "offset").map((r) => ({ ...r, ...at }));

@@ -51,8 +51,8 @@ function replicas(following, stream) {
 
 const fullName = (s) => (s.vhost === "/" ? s.name : `${s.name} in ${s.vhost}`);
 
-export const [nameColumn, ...sizeColumns] = [
-  text("Name", fullName, (_, s) => topicLink(s)),
+export const nameColumn = text("Name", fullName, (_, s) => topicLink(s));
+export const sizeColumns = [
   figure("Messages", (s) => s.messages, count),
   figure("Size", (s) => s.user_bytes, bytes, "Bytes of messages, on disk and in the bucket, as the size limit counts them"),
 ];

@@ -15,17 +15,17 @@ import { KafkaCard, leaderOf, retentionFacts, sizeOf, sizeTiles } from "./topic.
 const largestOf = (s) => Math.max(0, ...s.partitions.map((p) => p.stream.messages));
 const isCounted = (s) => s.messages > 0 && s.partitions.every((p) => p.stream.figures_of);
 const skewOf = (s) => (isCounted(s) ? `${((largestOf(s) * s.partitions.length) / s.messages).toFixed(2)}×` : "–");
-const figure = (name, value, show) => number(name, (p) => p.stream.figures_of && value(p.stream), show);
+const ifCounted = (name, value, show) => number(name, (p) => p.stream.figures_of && value(p.stream), show);
 
 /** @type {(largest: number, lags: Map<string, number>) => object[]} */
 const partitionColumns = (largest, lags) => [
   text("Partition", (p) => p.stream.name, (name, p) => streamLink(p.stream.vhost, name)),
   text("Key", (p) => p.key),
   text("Leader", (p) => p.stream.leader, (_, p) => leaderOf(p.stream)),
-  figure("First offset", (s) => s.first_offset),
-  figure("Next offset", (s) => s.continues_at ?? s.next_offset),
-  figure("Messages", (s) => s.messages),
-  figure("Size", sizeOf, bytes),
+  ifCounted("First offset", (s) => s.first_offset),
+  ifCounted("Next offset", (s) => s.continues_at ?? s.next_offset),
+  ifCounted("Messages", (s) => s.messages),
+  ifCounted("Size", sizeOf, bytes),
   number("Worst lag", (p) => lags.get(p.stream.name)),
   picture("Share", (p) => html`<${Bar} label=${counted(p.stream.messages, "message")} whole=${largest} parts=${[p.stream.messages]} />`),
 ];
@@ -52,7 +52,8 @@ export function SuperStream({ user, at: { vhost }, params: { name, span } }) {
   const { from, streams, groups } = useGroups({ vhost, stream: name });
   const found = useSuperStream(vhost, name);
   const history = useLive(url("/console/super-stream/history", { vhost, super: name, span }));
-  const [isOwn, rights] = [useOwnVHosts().includes(vhost), useRights(vhost, name)];
+  const isOwn = useOwnVHosts().includes(vhost);
+  const rights = useRights(vhost, name);
   const partitions = found.data && partitionsOf(found.data);
   const isWhole = found.data && streams.some((s) => s.partition_of?.includes(name));
   const unsure = streams.filter(isUnsure).map((s) => s.name);
