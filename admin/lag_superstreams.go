@@ -38,10 +38,16 @@ type superReaders struct {
 	ConsumerNames [][]byte `json:"references"` // may not be UTF-8
 }
 
-// superReadersRoute lists the consumer names of the partitions that this node leads. It is for peers only.
+// superReadersRoute lists the consumer names of the partitions that this node leads. It is for peers only. All nodes ask
+// at once when the console lists the streams, so they share a round.
 func superReadersRoute(self string, local *LocalReplicas) Route {
+	var rounds backgroundValue[nodeResult[[]superReaders]]
 	return NewRoute("GET", superReadersPath, Monitor, func(r *Request) (any, error) {
-		return ledSuperReaders(r.Context(), self, local, r.View)
+		round := rounds.get(2*superReadersTimeout, func() (result nodeResult[[]superReaders]) {
+			result.value, result.err = ledSuperReaders(context.Background(), self, local, r.View)
+			return result
+		})
+		return round.value, round.err
 	})
 }
 

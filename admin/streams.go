@@ -234,12 +234,16 @@ func (s *Streams) unpin(r *Request, stream *catalog.Stream) (any, error) {
 	return nil, s.cluster.PinLeader(r.Context(), stream.Incarnation, "")
 }
 
-// listLocal lists the replicas on this node. With ?leading=true it lists only leaders.
+// listLocal lists the replicas on this node. With ?leading=true it lists only leaders, and with ?incarnation= only those streams.
 func (s *Streams) listLocal(r *Request) (any, error) {
 	list := []localReplica{}
 	leading := r.Query("leading") == "true"
+	only := r.URL.Query()["incarnation"]
 	for stream := range r.View.Streams() {
 		if leading && string(stream.Leader.Node) != s.peers.self {
+			continue
+		}
+		if only != nil && !slices.Contains(only, stream.Incarnation.String()) {
 			continue
 		}
 		if stats, err := s.local.Stats(stream.Incarnation); err == nil {
@@ -259,7 +263,13 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 			leaders = append(leaders, node)
 		}
 	}
-	answers := inParallel(leaders, func(node string) (map[string]*LogStats, error) { return s.statsAt(r, node, streams, leadingReplicas) })
+	leading := leadingReplicas
+	if len(list) <= namedReplicasMax {
+		for i := range list {
+			leading += "&incarnation=" + list[i].Incarnation
+		}
+	}
+	answers := inParallel(leaders, func(node string) (map[string]*LogStats, error) { return s.statsAt(r, node, streams, leading) })
 	for i := range list {
 		out := &list[i]
 		at := slices.Index(leaders, out.Leader)
@@ -276,6 +286,9 @@ func (s *Streams) Describe(r *Request, streams []*catalog.Stream) []Stream {
 	}
 	return list
 }
+
+// namedReplicasMax is up to how many streams a request names, so that one topic does not cost the stats of all.
+const namedReplicasMax = 100
 
 // The lists of a node's replicas.
 const (
