@@ -102,7 +102,7 @@ func (a *deletedAPI) describe(r *Request, list []*catalog.Deleted, hold bool) []
 			LeftMS: a.keeper.Left(d).Milliseconds(), Copies: []string{}, Silent: []string{}, CopiesNeeded: d.Quorum(),
 			SurvivesRemoval: d.SurvivesRemoval(), DeletedBy: d.By,
 		}
-		if places := d.FormerPartitions(); len(places) > 0 && !isRenamed(d.Stream, places[0].Super) {
+		if places := d.FormerPartitions(); len(places) > 0 && !isRenamed(d, places[0].Super) {
 			s.SuperStream = places[0].Super
 			s.SuperPartitions = places[0].Of
 			s.SuperCreated = timeOf(places[0].Created)

@@ -28,16 +28,26 @@ func completable(view *catalog.State, vhost string, places []catalog.FormerParti
 
 // undeleteAdvice continues an error about a super stream whose partitions' names are taken.
 func undeleteAdvice(view *catalog.State, vhost, super string) string {
-	isPartlyBack := func(x *catalog.DeletedSuperStream) bool { return len(x.Back) > 0 }
+	isPartlyBack := func(x *catalog.DeletedSuperStream) bool { return len(x.Back) > 0 && hasItsNames(view, x, super) }
 	return when(canReturn(view, vhost, super, isPartlyBack), fmt.Sprintf("; %s brings back the deleted super stream", shell.Millrace("super undelete", super).In(vhost)))
 }
 
 // isRenamed reports whether a former partition has returned under another name, and so counts as a stream of its own.
-func isRenamed(s *catalog.Stream, super string) bool { return s.NameIn(super) != s.Name }
+func isRenamed(d *catalog.Deleted, super string) bool { return d.NameIn(super) != d.Stream.Name }
+
+// hasItsNames reports whether no partition is renamed, and no other stream has taken a partition's name.
+func hasItsNames(view *catalog.State, x *catalog.DeletedSuperStream, super string) bool {
+	return !slices.ContainsFunc(x.All(), func(d *catalog.Deleted) bool { return isRenamed(d, super) || isNameTaken(view, d, super) })
+}
+
+func isNameTaken(view *catalog.State, d *catalog.Deleted, super string) bool {
+	other, exists := view.Stream(d.Stream.VHost, d.NameIn(super))
+	return exists && other.Incarnation != d.Stream.Incarnation
+}
 
 func (q *DeletedRequest) partialFindings(before, after *catalog.State, found *catalog.DeletedSuperStream) []Finding {
 	if q.Super {
-		return q.completionFindings(found)
+		return q.completionFindings(before, found)
 	}
 	places := found.Deleted[0].FormerPartitions()
 	super := completable(before, q.VHost, places)
@@ -48,18 +58,25 @@ func (q *DeletedRequest) partialFindings(before, after *catalog.State, found *ca
 	case completable(after, q.VHost, places) == "":
 		return []Finding{blocking(FindingPartition, whole, "%q is a partition of %q, which could not return any more, because a node runs release 0.10", q.Name, super).in(q.VHost, super)}
 	}
-	return []Finding{note(FindingPartition, "%q is only one of the %d partitions of %q, and returns as a plain stream; %s brings back the whole", q.Name, places[0].Of, super, whole).in(q.VHost, super)}
+	isReady := canReturn(after, q.VHost, super, func(x *catalog.DeletedSuperStream) bool { return hasItsNames(after, x, super) })
+	return []Finding{note(FindingPartition, "%q is only one of the %d partitions of %q, and returns as a plain stream%s",
+		q.Name, places[0].Of, super, when(isReady, "; "+whole+" brings back the whole")).in(q.VHost, super)}
 }
 
 // completionFindings refuses a partition with another name, because permissions and policies match partitions by their names.
-func (q *DeletedRequest) completionFindings(found *catalog.DeletedSuperStream) []Finding {
-	for _, s := range found.Streams() {
-		if !isRenamed(s, q.Name) {
+func (q *DeletedRequest) completionFindings(view *catalog.State, found *catalog.DeletedSuperStream) []Finding {
+	for _, d := range found.All() {
+		if !isRenamed(d, q.Name) {
 			continue
 		}
-		remedy := shell.Millrace("stream undelete", s.Name).In(q.VHost).With("--as", s.NameIn(q.Name)).String()
-		return []Finding{blocking(FindingPartition, when(slices.Contains(found.Back, s), "delete that stream, and then run ")+remedy,
-			"the partition %q is called %q now, so permissions and policies for %q may miss it", s.NameIn(q.Name), s.Name, q.Name).in(q.VHost, q.Name)}
+		remedy := shell.Millrace("stream undelete", d.Stream.Name).In(q.VHost).With("--as", d.NameIn(q.Name)).String()
+		if isNameTaken(view, d, q.Name) {
+			remedy = fmt.Sprintf("first delete the other stream that is called %q", d.NameIn(q.Name))
+		} else if slices.Contains(found.Back, d.Stream) {
+			remedy = "delete that stream, and then run " + remedy
+		}
+		return []Finding{blocking(FindingPartition, remedy,
+			"the partition %q is called %q now, so permissions and policies for %q may miss it", d.NameIn(q.Name), d.Stream.Name, q.Name).in(q.VHost, q.Name)}
 	}
 	var names []string
 	for _, s := range found.Back {

@@ -24,13 +24,13 @@ type FormerPartition struct {
 }
 
 // NameIn returns the name that the stream had as a partition of a deleted super stream. An undelete may have changed it.
-func (s *Stream) NameIn(super string) string {
-	for _, b := range s.FormerPartitions {
-		if b.Super == super {
+func (d *Deleted) NameIn(super string) string {
+	for _, b := range d.FormerPartitions() {
+		if b.Super == super && b.Name != "" {
 			return b.Name
 		}
 	}
-	return s.Name
+	return d.Stream.Name
 }
 
 // placesToKeep returns what a stream must remember after an undelete with the given super stream, or without one.
@@ -91,12 +91,13 @@ type DeletedSuperStream struct {
 	Lacks int
 }
 
-// Streams lists its deleted partitions, and then the others.
-func (x *DeletedSuperStream) Streams() (list []*Stream) {
-	for _, d := range x.Deleted {
-		list = append(list, d.Stream)
+// All lists its deleted partitions, and then the others in the same form.
+func (x *DeletedSuperStream) All() []*Deleted {
+	list := slices.Clone(x.Deleted)
+	for _, s := range x.Back {
+		list = append(list, &Deleted{Stream: s})
 	}
-	return append(list, x.Back...)
+	return list
 }
 
 // DeletedSuperStreams returns those of one name, oldest first.
