@@ -341,6 +341,8 @@ func TestOperator_groupsAndUsers(t *testing.T) {
 	o.run("stream create right")
 	o.run("super create wide --partitions 1")
 	o.run("stream create wide-2024")
+	o.run("super create pay --partitions 1")
+	o.run("super create pay-2024 --partitions 1")
 	for _, stream := range []string{"left-0", "left-1", "right"} {
 		o.node.Publish(t, stream, numbered(20)...)
 		o.run("tracking set " + stream + " audit 4")

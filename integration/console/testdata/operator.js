@@ -226,6 +226,8 @@ export async function searchAtOldLeader() {
   await open("messages?stream=old&key=b");
   await see("can't search by key");
   assert.equal(await page.locator(".message").count(), 0);
+  await open("messages?stream=old&field=status%3D'paid'");
+  await see("misses single quotes");
 }
 
 export async function publishUnanswered() {
@@ -287,8 +289,8 @@ export async function addReader() {
   await field("Add a topic to Read").selectOption({ label: "left" });
   await dialog.getByText('"reader" may then read "left"; write to no existing stream').waitFor();
   await look("pick-topic");
-  await field("Add a topic to Write").selectOption({ label: "wide" });
-  assert.equal(await field("Write").inputValue(), "^(wide|wide-0)$"); // not wide-2024
+  for (const label of ["wide", "pay"]) await field("Add a topic to Write").selectOption({ label });
+  assert.equal(await field("Write").inputValue(), "^(wide|wide-0)$|^(pay|pay-0)$"); // not the stream wide-2024, nor the topic pay-2024
   await field("Write").fill("");
   await act(null, "permission set reader / --read '^left(-\\d+)?$'");
 

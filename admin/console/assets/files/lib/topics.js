@@ -41,8 +41,9 @@ export function patternsIn(streams, vhost) {
   /** @param {string} name */
   const literal = (name) => name.replace(/[\\^$.*+?()[\]{}|]/g, "\\$&");
   const own = streams.filter((s) => s.vhost === vhost);
-  const byStem = Map.groupBy(own, (s) => s.name.replace(/-\d+$/, ""));
-  return foldPartitions(own, (s) => s.partition_of?.[0], () => ({})).map(({ name, partitions }) => {
+  const topics = foldPartitions(own, (s) => s.partition_of?.[0], () => ({}));
+  const byStem = Map.groupBy([...own, ...topics.filter((t) => t.partitions)].filter((s) => /-\d+$/.test(s.name)), (s) => s.name.replace(/-\d+$/, ""));
+  return topics.map(({ name, partitions }) => {
     if (!partitions) return [`^${literal(name)}$`, name];
     // The short form also covers later partitions, but must not cover a stranger such as orders-2024.
     const matched = new Set(byStem.get(name));

@@ -125,12 +125,14 @@ function emptiness(query, result) {
   return isFiltered(query) ? html`No message${range} matches.<br /><small>${meaning && `A message matches if ${meaning}.`}${hint}</small>` : `No messages${range}.`;
 }
 
-/** @param {{topic: Topic, lanes: import("../lib/search.js").Lane[]}} props */
-function Faults({ topic, lanes }) {
+/** @param {{topic: Topic, query: Query, lanes: import("../lib/search.js").Lane[]}} props */
+function Faults({ topic, query, lanes }) {
   const failed = lanes.filter((lane) => lane.error);
+  const isLiteral = (query.match || query.field || query.property) && lanes.some((lane) => lane.began !== undefined && !lane.meaning);
   const lacking = () => new Error(`The list may lack messages of ${counted(failed.length, "partition")}. ${some(failed.map((l) => `${l.stream}: ${l.error.message}`))}`);
   return html`
-    <${Failure} error=${failed.length > 0 && (topic.partitions ? lacking() : failed[0].error)} />`;
+    <${Failure} error=${failed.length > 0 && (topic.partitions ? lacking() : failed[0].error)} />
+    ${isLiteral && html`<p class="notice warning">A leader runs release 0.10, which misses single quotes, dotted names and escaped text. millrace consume finds them.</p>`}`;
 }
 
 /**
@@ -212,7 +214,7 @@ function List({ topic, query, result, search }) {
     </div>
     ${state === "running" && html`<progress aria-label="Messages searched" ...${total && { value: read, max: total }} />`}
     <${Failure} error=${error} />
-    <${Faults} topic=${topic} lanes=${lanes} />
+    <${Faults} topic=${topic} query=${query} lanes=${lanes} />
     <div class="messages" ref=${list} style=${widths}>
       ${messages.length === 0 ? html`<p class="empty">${emptiness(query, result)}</p>` : html`<${MessageHeadings} ...${columns} />`}
       ${messages.toReversed().map((m) => html`
