@@ -40,9 +40,11 @@ func TestOffsetIndex_followsTheLeader(t *testing.T) {
 		l.wantIndexed(name, true, 1)
 	}
 	l.wantIndexed("none", false, 1)
+	l.mustChange(TrackingChange{Reference: "stored", Offset: 5}) // commits it, so the election can do without n1
 	c.agree(l, "n2", "n3")
 
-	next := c.lead(2, "n2", "n1", "n3")
+	l.fence(2) // n1 must not run, because a paced delta could give it the longest log
+	next := c.lead(2, "n2", "n3")
 	for _, name := range []string{"g", "stored", "started"} {
 		next.wantIndexed(name, true, 2)
 		l.wantIndexed(name, false, 0)
