@@ -110,7 +110,11 @@ func (e *PolicyEffect) nameSuperStreams(view *catalog.State, vhost string) {
 // policyFindings says what a change of a policy replaces, and which operator policies cap the new one.
 func policyFindings(before, after *catalog.State, q *PolicyRequest) []Finding {
 	name := catalog.PolicyName{Name: q.Name, Operator: q.Operator}
-	list := replaceFindings(fmt.Sprintf("%s %q", name.Kind(), q.Name), policyValues(before, q.VHost, name), policyValues(after, q.VHost, name))
+	values := policyValues(after, q.VHost, name)
+	if values == nil { // it is deleted
+		return nil
+	}
+	list := replaceFindings(fmt.Sprintf("%s %q", name.Kind(), q.Name), policyValues(before, q.VHost, name), values)
 	for s := range after.StreamsOf(q.VHost) {
 		if q.Operator || s.Policy.Name != q.Name {
 			continue
