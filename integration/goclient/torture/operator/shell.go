@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"os/exec"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -55,14 +56,16 @@ func (sh *shell) begin(at node, stream string, words ...string) *command {
 	}}
 }
 
-// dryRun reports whether the dry run has passed without a warning. The operator accepts a note
-// that max-age deletes messages.
+// dryRun reports whether the dry run has passed without a warning. The operator accepts the notes that describe its own
+// request: that max-age deletes messages, what it replaces, and what an operator policy caps.
 func (c *command) dryRun(answer any) bool {
 	if c.execute(answer, "--dry-run") != history.OK {
 		return false
 	}
-	return !slices.ContainsFunc(slices.Collect(strings.Lines(c.Said)), func(line string) bool { return !strings.Contains(line, "max-age") })
+	return !slices.ContainsFunc(slices.Collect(strings.Lines(c.Said)), func(line string) bool { return !expectedNote.MatchString(line) })
 }
+
+var expectedNote = regexp.MustCompile(`max-age|^note: this changes |^note: operator policy .* keeps `)
 
 // run reports whether the command has ended with exit 0.
 func (c *command) run(flags ...string) bool {
