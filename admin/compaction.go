@@ -44,7 +44,7 @@ func (a compactionAPI) routes() []Route {
 // start makes one command for each topic, so that a refused topic does not stop the others.
 func (a compactionAPI) start(r *Request, q StartCompaction) (any, error) {
 	topics, err := q.topicsIn(r.View)
-	if err := cmp.Or(err, r.View.Requires(catalog.Release011)); err != nil {
+	if err := cmp.Or(err, r.View.CheckVersion(catalog.Release011)); err != nil {
 		return nil, err
 	}
 	out := CompactionStarted{DryRun: q.DryRun, Topics: make([]StartedTopic, len(topics))}

@@ -54,7 +54,7 @@ func (s *Service) create(r *admin.Request, body NewFeed) (_ any, err error) {
 		command.Caller = r.User
 	}
 	after, result, _ := r.View.Do(catalog.Command{Body: command})
-	if err := cmp.Or(r.View.Permits(catalog.Command{Body: command}), result.Err()); err != nil {
+	if err := cmp.Or(r.View.CheckCommand(catalog.Command{Body: command}), result.Err()); err != nil {
 		return nil, err
 	}
 	created, _ := after.Feed(f.Name)

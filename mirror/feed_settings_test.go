@@ -42,7 +42,7 @@ func TestSettingsFor_kafkaConfigs(t *testing.T) {
 		if got := fmt.Sprintf("%q %s", r.MaxAge, r.AgeFrom); got != row.want || after.Kafka != row.kafka || listed.err != nil {
 			t.Errorf("%s: the mirror gets %s and %v: %v", name, got, after.Kafka.Map(), listed.err)
 		}
-		if err := view.Permits(catalog.Command{Body: command}); err != nil || (command.Kafka != nil) != (after.Kafka != row.mirror.Kafka) {
+		if err := view.CheckCommand(catalog.Command{Body: command}); err != nil || (command.Kafka != nil) != (after.Kafka != row.mirror.Kafka) {
 			t.Errorf("%s: the command is %+v: %v", name, command, err)
 		}
 		if _, again := settingsFor(view, after, &listed.Stream); again.Arguments != after.Arguments || again.Set != after.Set {
@@ -84,7 +84,7 @@ func TestSettingsFor_defaultOutlastsThePolicy(t *testing.T) {
 	source := catalog.Stream{Policy: policy}.PackingLike("", *catalog.TopicPacking(catalog.Arguments{}, catalog.KafkaConfigs{}))
 	listed := streamOf(new(definitions.QueueOf(source)), sourcePolicies{})
 	listed.Policy = policy
-	if command, _ := settingsFor(view, &catalog.Stream{Policy: policy}, &listed.Stream); view.Permits(catalog.Command{Body: command}) != nil {
+	if command, _ := settingsFor(view, &catalog.Stream{Policy: policy}, &listed.Stream); view.CheckCommand(catalog.Command{Body: command}) != nil {
 		t.Errorf("a standby with a node of 0.10 refuses %+v", command)
 	}
 	for _, body := range []catalog.Body{&catalog.PutNode{ID: "n1", Disk: "d", Version: catalog.ReleaseOf(catalog.Version)}, &catalog.RaiseVersion{To: catalog.Version}} {
@@ -132,7 +132,7 @@ func TestSettingsFor_compression(t *testing.T) {
 		}
 		view := currentCluster()
 		command, after := settingsFor(view, row.mirror, &o.streams[0].Stream)
-		if err := view.Permits(catalog.Command{Body: command}); err != nil || after.DefaultCompression != row.copied || after.PacksBatches() != row.packs {
+		if err := view.CheckCommand(catalog.Command{Body: command}); err != nil || after.DefaultCompression != row.copied || after.PacksBatches() != row.packs {
 			t.Errorf("%s: the mirror gets %q, and packs: %v (%v)", name, after.DefaultCompression, after.PacksBatches(), err)
 		}
 		a := &audit{here: view}

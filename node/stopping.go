@@ -80,7 +80,7 @@ func (p *stopPreparer) Prepare(ctx context.Context, limits config.Stop) {
 	if limits.DrainTimeout <= 0 || !p.situation().hasHeir() {
 		return
 	}
-	if err := p.cluster.View().Permits(catalog.Command{Body: p.markNode(true)}); err != nil {
+	if err := p.cluster.View().CheckCommand(catalog.Command{Body: p.markNode(true)}); err != nil {
 		p.log.Info("stopping without a drain", "why", err)
 	} else if err := p.await(ctx, limits.DrainTimeout, drainEvery, p.drain); err != nil {
 		p.log.Warn("stopping before the drain is complete", "error", err)

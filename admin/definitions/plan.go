@@ -222,7 +222,7 @@ func (p *Plan) try(body catalog.Body, entries int) error {
 	}
 	command := catalog.Command{Body: body}
 	next, result, _ := p.state.Do(command)
-	if err := cmp.Or(p.state.Permits(command), result.Err()); err != nil {
+	if err := cmp.Or(p.state.CheckCommand(command), result.Err()); err != nil {
 		return err
 	}
 	p.state = next

@@ -132,7 +132,7 @@ func (p *Plan) addKeys(u *User, hash string) string {
 	if u.Password != "" {
 		err = errKeysBesidePassword
 	}
-	if err = cmp.Or(err, p.state.Requires(catalog.Release011)); err != nil {
+	if err = cmp.Or(err, p.state.CheckVersion(catalog.Release011)); err != nil {
 		p.note(Entry{Kind: "SCRAM keys", Name: u.Name}, Skipped, err.Error())
 		return hash
 	}

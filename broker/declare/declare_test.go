@@ -31,7 +31,7 @@ func (c *client) do(command catalog.Body, err error) error {
 	if err != nil || command == nil {
 		return err
 	}
-	if err := c.View.Permits(catalog.Command{Body: command}); err != nil {
+	if err := c.View.CheckCommand(catalog.Command{Body: command}); err != nil {
 		panic("the rules returned a command that a member does not know: " + err.Error())
 	}
 	next, result, _, err := c.View.Apply(catalog.Command{Body: command}.Encode())

@@ -34,7 +34,7 @@ func checkCleaning(view *catalog.State, from catalog.KafkaConfigs, after *catalo
 	if !now.HasDeadline() || now.LagMaxMillis == was.LagMaxMillis {
 		return nil
 	}
-	why := view.Requires(catalog.Release011)
+	why := view.CheckVersion(catalog.Release011)
 	if why == nil && after.KeepsAllRecords() {
 		why = errKeepsAllRecords
 	}

@@ -117,7 +117,7 @@ func (h *handlers) checkConsumerHeartbeat(c *caller, q *kmsg.ConsumerGroupHeartb
 	if err := c.catchUp(); err != nil { // another node may have announced the call
 		return err
 	}
-	if err := h.client.Directory().View().Requires(catalog.Release011); err != nil {
+	if err := h.client.Directory().View().CheckVersion(catalog.Release011); err != nil {
 		return refuse(unsupportedVersion, "group.protocol=consumer: %v", err)
 	}
 	return nil

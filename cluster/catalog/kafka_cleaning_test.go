@@ -25,7 +25,7 @@ func wantCleaned(t *testing.T, w *world, when string, want bool, streams ...chun
 func TestCleaning_waitsForAnOperatorAfterTheUpgrade(t *testing.T) {
 	table := kafkaConfigs("cleanup.policy=compact,delete", "retention.bytes=5")
 	w, streams := kafkaTopicWorld(t, table)
-	if w.state.Cleans(table) || w.state.Permits(Command{Body: &StartCleaning{Streams: streams}}) == nil {
+	if w.state.Cleans(table) || w.state.CheckCommand(Command{Body: &StartCleaning{Streams: streams}}) == nil {
 		t.Error("cleaning may start while a node runs release 0.10")
 	}
 	upgradeTo011(w)

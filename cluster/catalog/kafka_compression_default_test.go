@@ -75,7 +75,7 @@ func TestDefaultCompression_returnsAfterEachOverride(t *testing.T) {
 func TestDefaultCompression_needsAllNodes(t *testing.T) {
 	n := newStream("t", "n1")
 	n.Packing = TopicPacking(Arguments{}, KafkaConfigs{})
-	if err := policyWorld(t, Release010).state.Permits(Command{Body: &CreateStreams{[]NewStream{n}}}); !errors.Is(err, ErrOldMember) {
+	if err := policyWorld(t, Release010).state.CheckCommand(Command{Body: &CreateStreams{[]NewStream{n}}}); !errors.Is(err, ErrOldMember) {
 		t.Errorf("beside a node of 0.10: %v", err)
 	}
 	n.Packing.Default = "brotli"

@@ -27,7 +27,7 @@ func (w *world) declareCompressed(name, value string) Result {
 	n.Incarnation += chunk.Incarnation(w.now)
 	n.Arguments = a
 	create := &CreateStreams{Streams: []NewStream{n}}
-	if err := errors.Join(errParse, errOthers, w.state.Permits(Command{Body: create})); err != nil {
+	if err := errors.Join(errParse, errOthers, w.state.CheckCommand(Command{Body: create})); err != nil {
 		w.t.Fatal(err)
 	}
 	return w.do(create)

@@ -80,7 +80,7 @@ func (s *State) CheckEmptyCleanup(from, to KafkaConfigs) error {
 	if !to.HasEmptyCleanup() || from.HasEmptyCleanup() {
 		return nil
 	}
-	return s.Requires(Release011)
+	return s.CheckVersion(Release011)
 }
 
 func hasEmptyCleanup(configs map[string]string) bool {

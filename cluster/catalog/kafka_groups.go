@@ -205,5 +205,5 @@ func (g *KafkaGroup) isWellFormed() bool {
 			}
 		}
 	}
-	return len(g.Members) > 0 && g.isWellLed()
+	return len(g.Members) > 0 && g.validPhase()
 }

@@ -152,8 +152,8 @@ func (e *edit) generationAfter(last int32) int32 {
 	return next
 }
 
-// isWellLed checks what the commands rely on.
-func (g *KafkaGroup) isWellLed() bool {
+// validPhase reports whether the members fit the phase, which the commands rely on.
+func (g *KafkaGroup) validPhase() bool {
 	if !g.IsLed() {
 		return g.Led == Led{}
 	}

@@ -14,5 +14,5 @@ func (s *State) CheckAppendTime(from, to KafkaConfigs) error {
 	if !to.UsesAppendTime() || from.UsesAppendTime() {
 		return nil
 	}
-	return s.Requires(Release011)
+	return s.CheckVersion(Release011)
 }

@@ -10,7 +10,7 @@ import (
 func TestDrainNodes(t *testing.T) {
 	type nodes = []protocol.NodeID
 	all := nodes{"n1", "n2", "n3"}
-	if err := newWorld(t, all...).state.Permits(Command{Body: &DrainNodes{}}); !errors.Is(err, ErrOldMember) {
+	if err := newWorld(t, all...).state.CheckCommand(Command{Body: &DrainNodes{}}); !errors.Is(err, ErrOldMember) {
 		t.Errorf("beside an old node: %v", err)
 	}
 	for _, row := range []struct {

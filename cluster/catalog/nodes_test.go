@@ -8,7 +8,7 @@ import (
 func TestMarkNode_forStop(t *testing.T) {
 	stop, back := &MarkNode{ID: "n1", Draining: true, ForStop: true}, &MarkNode{ID: "n1", ForStop: true}
 	drain, remove := &MarkNode{ID: "n1", Draining: true}, &MarkNode{ID: "n1", Leaving: true}
-	if err := newWorld(t, "n1").state.Permits(Command{Body: stop}); !errors.Is(err, ErrOldMember) {
+	if err := newWorld(t, "n1").state.CheckCommand(Command{Body: stop}); !errors.Is(err, ErrOldMember) {
 		t.Errorf("beside an old node: %v", err)
 	}
 	for _, c := range []struct {

@@ -117,7 +117,7 @@ func TestPolicies_shortenOnlyIfAllowed(t *testing.T) {
 func TestPolicies_waitForAllMembers(t *testing.T) {
 	w := policyWorld(t, Release02)
 	for _, body := range []Body{setPolicies(true), &UpdateVHostMetadata{}, &SetRetention{Change: RetentionChange{Unset: LimitSet{MaxAge: true}}}} {
-		if err := w.state.Permits(Command{Body: body}); !errors.Is(err, ErrOldMember) {
+		if err := w.state.CheckCommand(Command{Body: body}); !errors.Is(err, ErrOldMember) {
 			t.Errorf("%s: %v", body.kind(), err)
 		}
 	}

@@ -132,7 +132,7 @@ func TestUndelete_refusesLateAndBadCommands(t *testing.T) {
 func TestDeleted_waitsForTheGate(t *testing.T) {
 	w := newWorld(t, "n1")
 	for _, body := range []Body{keeping(w.led("s", "n1")), &DeleteSuperStream{KeepMillis: 1}, &DeleteVHost{KeepMillis: 1}, &UndeleteStreams{}} {
-		if err := w.state.Permits(Command{Body: body}); !errors.Is(err, ErrOldMember) {
+		if err := w.state.CheckCommand(Command{Body: body}); !errors.Is(err, ErrOldMember) {
 			t.Errorf("%s beside an old node: %v", body.kind(), err)
 		}
 	}

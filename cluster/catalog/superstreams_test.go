@@ -33,7 +33,7 @@ func TestSuperStream_losesDeletedPartitionsOnceAllNodesAgree(t *testing.T) {
 	remove("p")
 	w.wantPartitions("p=0 q=1 r=2")
 	for _, body := range []Body{&BindPartition{}, &UnbindPartition{}, &DeleteSuperStream{KeepStreams: true}} {
-		if err := w.state.Permits(Command{Body: body}); !errors.Is(err, ErrOldMember) {
+		if err := w.state.CheckCommand(Command{Body: body}); !errors.Is(err, ErrOldMember) {
 			t.Errorf("%s with an old node: %v", body.kind(), err)
 		}
 	}
@@ -92,7 +92,7 @@ func TestSuperStream_bindsALongKeyOnceAllNodesAgree(t *testing.T) {
 	w.ok(&RaiseVersion{To: Release02})
 	w.ok(&CreateSuperStream{VHost: "/", Name: "super", Partitions: partitions("p")})
 	bind := &BindPartition{VHost: "/", Name: "super", Partition: Partition{Stream: "p", Key: strings.Repeat("k", 256)}}
-	if err := w.state.Permits(Command{Body: bind}); !errors.Is(err, ErrOldMember) {
+	if err := w.state.CheckCommand(Command{Body: bind}); !errors.Is(err, ErrOldMember) {
 		t.Errorf("with an old node: %v", err)
 	}
 	w.refused(bind, ErrBadArgument)

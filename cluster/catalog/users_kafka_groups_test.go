@@ -51,7 +51,7 @@ func TestSetPermission_groups(t *testing.T) {
 func TestSetPermission_groupsWaitForAllNodes(t *testing.T) {
 	state, _, _ := New().Do(Command{Body: &RaiseVersion{To: Release010}})
 	for given, refused := range map[GroupPattern]bool{"": false, AllGroups: false, NoGroups: true, "^app$": true} {
-		err := state.Permits(Command{Body: &SetPermission{Groups: state.KeptGroups(given)}})
+		err := state.CheckCommand(Command{Body: &SetPermission{Groups: state.KeptGroups(given)}})
 		if errors.Is(err, ErrOldMember) != refused {
 			t.Errorf("%q: got %v", given, err)
 		}

@@ -14,7 +14,7 @@ func TestPermits_pbkdf2HashesWaitForEveryNode(t *testing.T) {
 			&PutUser{Name: "ann", Hash: newer}: want, &ChangeUser{Name: "ann", Hash: &newer}: want,
 			&PutUser{Name: "ann", Hash: older}: nil, &ChangeUser{Name: "ann"}: nil,
 		} {
-			if err := s.Permits(Command{Body: body}); !errors.Is(err, want) {
+			if err := s.CheckCommand(Command{Body: body}); !errors.Is(err, want) {
 				t.Errorf("%s: %+v: %v, want %v", release, body, err, want)
 			}
 		}

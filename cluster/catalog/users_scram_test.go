@@ -56,7 +56,7 @@ func TestScramKeys_waitForEveryNode(t *testing.T) {
 	w.ok(w.state.Raise())
 	keys := keysOf(scram.SHA256, "salt")
 	for _, body := range []Body{&PutUser{Name: "a", Hash: "hash " + keys}, &ChangeUser{Name: "a", Hash: &keys}, &ChangeScramKeys{Name: "a", Set: keys}} {
-		if err := w.state.Permits(Command{Body: body}); !errors.Is(err, ErrOldMember) {
+		if err := w.state.CheckCommand(Command{Body: body}); !errors.Is(err, ErrOldMember) {
 			t.Errorf("%+v: %v", body, err)
 		}
 	}

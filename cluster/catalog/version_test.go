@@ -75,10 +75,10 @@ func TestGate(t *testing.T) {
 			t.Errorf("the gate would open: %+v", body)
 		}
 		w.refused(&RaiseVersion{To: Release02}, ErrOldMember)
-		if err := w.state.Permits(something); !errors.Is(err, ErrOldMember) || !strings.Contains(err.Error(), want) {
+		if err := w.state.CheckCommand(something); !errors.Is(err, ErrOldMember) || !strings.Contains(err.Error(), want) {
 			t.Errorf("something new: %v, want %q in it", err, want)
 		}
-		if err := w.state.Permits(Command{Body: put("n9", "")}); err != nil {
+		if err := w.state.CheckCommand(Command{Body: put("n9", "")}); err != nil {
 			t.Errorf("something old: %v", err)
 		}
 	}
@@ -92,26 +92,26 @@ func TestGate(t *testing.T) {
 	w.ok(put("n1", "0.1.0-dev")) // the way back is open
 	w.ok(put("n3", "0.3.0"))
 	closed(`"n1" runs 0.1.0-dev`)
-	if err := w.state.Admits("n4", "0.1.0-dev"); err != nil {
+	if err := w.state.CheckNode("n4", "0.1.0-dev"); err != nil {
 		t.Errorf("an old node while there are others: %v", err)
 	}
 
 	w.ok(&RemoveNode{ID: "n1"}) // the last old one
-	if err := w.state.Permits(something); !errors.Is(err, ErrOldMember) {
+	if err := w.state.CheckCommand(something); !errors.Is(err, ErrOldMember) {
 		t.Errorf("before the cluster has agreed: %v", err)
 	}
 	raise := w.state.Raise()
-	if err := w.state.Permits(Command{Body: raise}); err != nil {
+	if err := w.state.CheckCommand(Command{Body: raise}); err != nil {
 		t.Fatal(err)
 	}
 	w.ok(raise)
-	if err := w.state.Permits(something); err != nil || w.state.Agreed() != Release02 || w.state.Raise() != nil {
+	if err := w.state.CheckCommand(something); err != nil || w.state.Agreed() != Release02 || w.state.Raise() != nil {
 		t.Errorf("after it: version %d, %v", w.state.Agreed(), err)
 	}
-	if err := w.state.Admits("n4", "0.1.0-dev"); !errors.Is(err, ErrOldMember) || !strings.Contains(err.Error(), "upgrade this node") {
+	if err := w.state.CheckNode("n4", "0.1.0-dev"); !errors.Is(err, ErrOldMember) || !strings.Contains(err.Error(), "upgrade this node") {
 		t.Errorf("an old node: %v", err)
 	}
-	if err := w.state.Admits("n4", "0.2.0"); err != nil {
+	if err := w.state.CheckNode("n4", "0.2.0"); err != nil {
 		t.Errorf("a new node: %v", err)
 	}
 	w.ok(&RaiseVersion{To: Release01})

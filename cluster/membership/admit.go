@@ -42,7 +42,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 	}
 	put := a.Node
 	id := m.c.Identity.Get()
-	if err := m.c.Raft.View().Admits(put.ID, put.Version); err != nil {
+	if err := m.c.Raft.View().CheckNode(put.ID, put.Version); err != nil {
 		return tooOldError{err}
 	}
 	founder := put.ID == id.Node && id.Founding // a cluster's first node is in raft before it is in the catalog
@@ -77,7 +77,7 @@ func (m *Members) admitHere(ctx context.Context, a applicant) error {
 func (m *Members) isNewcomer(a applicant) bool {
 	view := m.c.Raft.View()
 	_, known := view.Node(a.Node.ID)
-	return !known && a.Cluster == "" && a.Node.ID != m.c.Node && view.Admits(a.Node.ID, a.Node.Version) == nil
+	return !known && a.Cluster == "" && a.Node.ID != m.c.Node && view.CheckNode(a.Node.ID, a.Node.Version) == nil
 }
 
 // checkReachable calls a new node back. If the leader can't, the node never gets the metadata. As a member it would

@@ -125,7 +125,7 @@ func (p *peers) probe(ctx context.Context, a answer) error {
 	return err
 }
 
-// versionNamedIn reads the cluster's version from a refusal by catalog.State.Admits. Any other text gives the oldest one.
+// versionNamedIn reads the cluster's version from a refusal by catalog.State.CheckNode. Any other text gives the oldest one.
 func versionNamedIn(refusal error) int {
 	_, rest, _ := strings.Cut(fmt.Sprint(refusal), "this cluster uses version ")
 	release, _, _ := strings.Cut(rest, ",")

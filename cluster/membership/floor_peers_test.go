@@ -15,7 +15,7 @@ func TestVersionNamedIn(t *testing.T) {
 		refusal error
 		want    int
 	}{
-		{current.Admits("n4", catalog.ReleaseOf(0)), catalog.Version}, // this release may lead beside nodes of 0.10
+		{current.CheckNode("n4", catalog.ReleaseOf(0)), catalog.Version}, // this release may lead beside nodes of 0.10
 		{errors.New(`a node runs an older version: this cluster uses version 0.10.0, and "n4" runs 0.1.0; upgrade this node`), catalog.KnownBy("0.10.0")},
 		{errors.New(`a node runs an older version: this cluster uses version 0.9.0, and "n4" runs 0.1.0; upgrade this node`), catalog.KnownBy("0.9.0")},
 		{errors.New(`this cluster uses version 0.9.0, and "this cluster uses version 0.10.0," runs 0.1.0`), catalog.KnownBy("0.9.0")},

@@ -51,8 +51,8 @@ func (c *Cluster) Must(body catalog.Body) {
 	if err := result.Err(); err != nil {
 		c.t.Fatalf("%T %+v: %v", body, body, err)
 	}
-	if _, raises := body.(*catalog.RaiseVersion); !raises && c.Permits(command) != nil {
-		c.t.Fatalf("%T %+v: %v", body, body, c.Permits(command))
+	if _, raises := body.(*catalog.RaiseVersion); !raises && c.CheckCommand(command) != nil {
+		c.t.Fatalf("%T %+v: %v", body, body, c.CheckCommand(command))
 	}
 	c.State = next
 }
