@@ -30,7 +30,7 @@ func (r *Repacker) Append(data []byte, ends []uint32, space []byte) ([]byte, []u
 	for pieces := r.Batch.Cut(r.Records); !pieces.Done(); {
 		piece, ok := pieces.Next(space)
 		if !ok {
-			return data, ends, Heavy // or malformed, and then the conversion refuses it
+			return data, ends, TooLargeToUnpack // or malformed, and then the conversion refuses it
 		}
 		s, outcome := judgeRecords(&piece, piece.Records, r.MessageBytesMax)
 		if outcome != Pack {

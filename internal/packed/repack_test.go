@@ -119,11 +119,11 @@ func TestRepack(t *testing.T) {
 		"null keys and values":    {packedtest.Batch(zstd, make([]packedtest.Record, 70_000)...), zstd, Repack},
 		"one that compresses":     {packedtest.Batch(chunk.CompressionNone, alike(1, 5000)...), gzip, Repack},
 		"one short record":        {packedtest.Batch(chunk.CompressionNone, alike(1, 20)...), gzip, Small},
-		"a record near the limit": {packedtest.Batch(zstd, alike(1, testMessageBytesMax-10)...), zstd, Heavy},
-		"a record above a piece":  {packedtest.Batch(zstd, alike(1, chunk.PackedWeightMax)...), zstd, Heavy},
-		"a record without a time": {packedtest.Batch(zstd, timeless...), zstd, Unusual},
-		"fewer records":           {resealed(resealed(ten, countAt, 0, 0, 0, 11), 23, 0, 0, 0, 10), zstd, Heavy},
-		"more records":            {resealed(resealed(ten, countAt, 0, 0, 0, 9), 23, 0, 0, 0, 8), zstd, Heavy},
+		"a record near the limit": {packedtest.Batch(zstd, alike(1, testMessageBytesMax-10)...), zstd, TooLargeToUnpack},
+		"a record above a piece":  {packedtest.Batch(zstd, alike(1, chunk.PackedWeightMax)...), zstd, TooLargeToUnpack},
+		"a record without a time": {packedtest.Batch(zstd, timeless...), zstd, NotPortable},
+		"fewer records":           {resealed(resealed(ten, countAt, 0, 0, 0, 11), 23, 0, 0, 0, 10), zstd, TooLargeToUnpack},
+		"more records":            {resealed(resealed(ten, countAt, 0, 0, 0, 9), 23, 0, 0, 0, 8), zstd, TooLargeToUnpack},
 	} {
 		if _, _, got := repack(t, repackerOf(t, row.batch, row.codec)); got != row.want {
 			t.Errorf("%s: %s, want %s", name, got, row.want)
