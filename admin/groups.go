@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
 )
@@ -260,11 +261,11 @@ func inContact(g *catalog.Group) (n int) {
 }
 
 // withConsumers adds what the broker knows to this node's report.
-func withConsumers(h Health, b *broker.Broker) Health {
-	stuck := b.StuckMembers()
+func withConsumers(h Health, b *broker.Broker, port *stream.Port) Health {
+	stuck := port.StuckMembers()
 	h.Resuming = b.Resuming()
 	h.GroupFilters = b.GroupFilters()
-	h.setPaused(b.PausedClients())
+	h.setPaused(port.PausedClients())
 	h.StuckConsumers = len(stuck)
 	h.StuckMembers = stuck[:min(len(stuck), namedMax)]
 	return h

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/kafka"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -83,9 +84,9 @@ func withInvalidTopics(h Health, view *catalog.State) Health {
 }
 
 // addInvalidTopic adds a name that a client has asked for, unless it has become valid since.
-func (h *Health) addInvalidTopic(name broker.TopicName, view *catalog.State) {
+func (h *Health) addInvalidTopic(name kafka.TopicName, view *catalog.State) {
 	if why := view.KafkaTopic(name.VHost, name.Topic).Invalid; why != "" {
-		h.Notices = append(h.Notices, Notice{Kind: broker.InvalidTopic.Code, Subject: Subject{VHost: name.VHost, Stream: name.Topic}})
+		h.Notices = append(h.Notices, Notice{Kind: kafka.InvalidTopic.Code, Subject: Subject{VHost: name.VHost, Stream: name.Topic}})
 		h.InvalidTopics = appendNamed(h.InvalidTopics, fmt.Sprintf("a client in %q within the last minute (%s)", name.VHost, why))
 	}
 }

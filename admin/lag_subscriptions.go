@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -25,9 +26,10 @@ const (
 // all nodes. Lag needs them where a stored offset tells too little: a filter skips chunks that its client
 // never sees, and a consumer may hang before its first store.
 type Subscribers struct {
-	broker *broker.Broker
-	peers  *Peers
-	local  *LocalReplicas
+	broker     *broker.Broker
+	streamPort *stream.Port
+	peers      *Peers
+	local      *LocalReplicas
 
 	recent   sharedValue[map[chunk.Incarnation]Positions]
 	rounds   backgroundValue[map[chunk.Incarnation]Positions] // runs one collect at a time
@@ -59,7 +61,7 @@ func (s *Subscribers) route() Route {
 				}
 			}
 		}
-		for _, ended := range s.broker.TakeEndedScans(leader) {
+		for _, ended := range s.streamPort.TakeEndedScans(leader) {
 			list = append(list, subscriber{Stream: ended.Stream, ConsumerName: []byte(ended.ConsumerName), Done: ended.Scan.To, Scan: ended.Scan})
 		}
 		return list, nil

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission/logins"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/node/config"
 )
@@ -99,11 +100,14 @@ var trafficMetrics = []metric[broker.Stats]{
 	scalar("blocked_connections", "Connections under backpressure: the node has stopped reading them because of an alarm or too many unconfirmed messages.", func(s *broker.Stats) int { return s.Blocked }),
 	scalar("refused_connections_total", "Stream, AMQP and Kafka connections that were refused because of a connection limit.", func(s *broker.Stats) uint64 { return s.Refused }),
 	scalar("unopened_connections", "Clients of the stream, AMQP and Kafka ports that are logging in.", func(s *broker.Stats) int { return s.Unopened }),
-	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *broker.Stats) uint64 { return s.Unanswered }),
 	scalar("overtaken_subscriptions_total", "Times that a subscription skipped unread messages, because retention had deleted them or an operator had accepted their loss.", func(s *broker.Stats) uint64 { return s.Overtaken }),
 	scalar("held_offsets", "Stored offsets that this node holds until their stream's leader takes them.", func(s *broker.Stats) int { return s.OffsetsHeld }),
 	scalar("dropped_offsets_total", "Stored offsets that this node dropped, because a later change may have superseded them or no leader accepted them in time.", func(s *broker.Stats) uint64 { return s.OffsetsDropped }),
-	family("protocol_errors_total", "Answers to stream clients by response code other than ok.", func(s *broker.Stats, add addSeries) {
+}
+
+var streamPortMetrics = []metric[stream.Stats]{
+	scalar("unanswered_consumer_updates_total", "Connections closed because a single active consumer did not answer in time.", func(s *stream.Stats) uint64 { return s.Unanswered }),
+	family("protocol_errors_total", "Answers to stream clients by response code other than ok.", func(s *stream.Stats, add addSeries) {
 		for code, n := range s.Errors {
 			add(float64(n), strconv.Itoa(int(code)))
 		}
@@ -214,6 +218,7 @@ func newMetricsAPI(p Parts, health *HealthView) *metricsAPI {
 		collector[BucketHealth]{bucketMetrics, func() *BucketHealth { return p.Health().Bucket }},
 		collector[logins.Guard]{loginMetrics, func() *logins.Guard { return p.Logins }},
 		collector[broker.Stats]{trafficMetrics, func() *broker.Stats { return new(p.Broker.Stats()) }},
+		collector[stream.Stats]{streamPortMetrics, func() *stream.Stats { return new(p.StreamPort.Stats()) }},
 		collector[usage]{usageMetrics, func() *usage { return a.usage.get(healthTimeout, readUsage) }},
 	)
 	return a

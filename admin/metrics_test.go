@@ -17,6 +17,7 @@ import (
 
 	"github.com/millrace/millrace/admin/lag"
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/retention"
 	"github.com/millrace/millrace/wire"
@@ -51,7 +52,8 @@ func TestMetrics_node(t *testing.T) {
 	h.health.ClockAheadMS = -7_200_000
 	_, body := call(t, h.server().Handler(), "", "GET", "/metrics", nil)
 	families := parse(t, body)
-	maps.Copy(families, collect(t, trafficMetrics, &broker.Stats{Published: 7, Confirmed: 6, Errored: 1, Delivered: 3, SentBytes: 300, Errors: map[wire.ResponseCode]uint64{17: 2}}))
+	maps.Copy(families, collect(t, trafficMetrics, &broker.Stats{Published: 7, Confirmed: 6, Errored: 1, Delivered: 3, SentBytes: 300}))
+	maps.Copy(families, collect(t, streamPortMetrics, &stream.Stats{Errors: map[wire.ResponseCode]uint64{17: 2}}))
 	rows := []struct {
 		name  string
 		value float64

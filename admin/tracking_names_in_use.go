@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
@@ -36,14 +37,14 @@ type usedName struct {
 }
 
 // usageRoute is for peers only. It lists the names that this node's connections use in the given streams.
-func usageRoute(b *broker.Broker) Route {
+func usageRoute(b *broker.Broker, port *stream.Port) Route {
 	return NewRoute("POST", usagePath, Administrator, func(r *Request) (any, error) {
 		var streams []chunk.Incarnation
 		if err := r.ReadJSON(&streams); err != nil {
 			return nil, err
 		}
 		list := []usedName{}
-		resumed := b.ResumedWithoutName() // first, because a store turns such a start into a name
+		resumed := port.ResumedWithoutName() // first, because a store turns such a start into a name
 		for stream, uses := range b.NamesInUse(streams) {
 			for _, start := range resumed[stream] {
 				list = append(list, usedName{Stream: stream, ResumedAt: start})

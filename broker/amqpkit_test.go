@@ -33,7 +33,7 @@ func (h *server) dialAMQP(t testing.TB) *amqpPeer {
 	if h.connectAMQP == nil {
 		var listener net.Listener
 		listener, h.connectAMQP = listen(t)
-		go func() { _ = h.broker.ServeProtocol(listener, nil, amqp.Protocol()) }() // until the broker closes
+		go func() { _ = h.broker.Serve(listener, nil, amqp.Protocol()) }() // until the broker closes
 	}
 	conn, err := h.connectAMQP()
 	if err != nil {

@@ -63,11 +63,6 @@ func (o *Obstacles) ReachesMajority(s *catalog.Stream) bool {
 	return isMajority(s, func(node string) bool { return !slices.Contains(o.Unreached, node) })
 }
 
-func (o *Obstacles) behind(node string, s *catalog.Stream) bool {
-	_, found := slices.BinarySearch(o.Behind.On(node), s.Incarnation)
-	return found
-}
-
 // isMajority reports whether more than half of a stream's voters are on nodes that count.
 func isMajority(s *catalog.Stream, counts func(node string) bool) bool {
 	counted := 0

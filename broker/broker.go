@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/internal/pace"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
+	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -38,23 +39,18 @@ type Broker struct {
 	logins         *logins.Guard
 	quotas         *admission.Quotas
 	flow           nodeFlow
-	users          streamUsers
-	endedScans     endedScans
-	requeues       Requeues
-	groups         *groups
+	watchers       streamWatchers
+	groups         atomic.Pointer[GroupHooks]
 	waker          socket.Waker
 	changes        changeQueue
 	properties     wire.Properties
 	stats          counters
 	warnings       admission.LogLimiter
-	losses         pace.Limiter  // rate-limits the log entries about lost messages
-	largeMetadata  chan struct{} // holds a token while a large Metadata request is handled
-	sharedBytes    atomic.Int64  // memory kept for chunks that clients get in pieces; see sharedPart
+	losses         pace.Limiter // rate-limits the log entries about lost messages
 	cursorMemory   cursor.Memory
 	catchUps       catchUps
 	catalogChanged wait.Broadcast
 	obstacles      atomic.Pointer[Obstacles]
-	sentAway       redirectedStreams
 
 	context context.Context // ends when the broker closes
 	cancel  context.CancelFunc
@@ -63,8 +59,6 @@ type Broker struct {
 	mu        sync.Mutex // guards the fields below
 	listeners map[net.Listener]struct{}
 	sessions  map[*Client]Session
-	port      int // of the first plain listener
-	portTLS   int // of the first TLS listener
 	closed    bool
 	suspended atomic.Uint32 // a Suspension; readers need no lock
 }
@@ -95,14 +89,13 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 			NewConnectionsPerAddress: config.NewConnectionsPerAddress,
 			Unopened:                 config.Unopened, UnopenedPerAddress: config.UnopenedPerAddress,
 		}),
-		warnings:      admission.LogLimiter{Window: warningPause, LinesMax: warningsMax},
-		quotas:        admission.NewQuotas(config.NodeName, config.Connections),
-		groups:        newGroups(directory, config.NodeName, config.GroupPatience),
-		changes:       changeQueue{wake: make(chan struct{}, 1)},
-		properties:    serverProperties(config),
-		largeMetadata: make(chan struct{}, 1),
-		listeners:     map[net.Listener]struct{}{},
-		sessions:      map[*Client]Session{},
+		warnings:   admission.LogLimiter{Window: warningPause, LinesMax: warningsMax},
+		quotas:     admission.NewQuotas(config.NodeName, config.Connections),
+		changes:    changeQueue{wake: make(chan struct{}, 1)},
+		properties: serverProperties(config),
+		watchers:   streamWatchers{byStream: map[chunk.Incarnation]map[*streamWatcher]bool{}},
+		listeners:  map[net.Listener]struct{}{},
+		sessions:   map[*Client]Session{},
 	}
 	b.proxies, _ = parseProxies(config.Proxies) // Validate has checked them
 	b.untracked = regexp.MustCompile(config.UntrackedConsumers)
@@ -110,7 +103,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
-		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected, PostponeZero: b.groups.postponeZero,
+		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected, PostponeZero: b.postponeZero,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)
@@ -118,31 +111,22 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 		defer unsubscribe()
 		b.followCatalog()
 	})
-	b.working.Go(func() { b.groups.watch(b.context) })
 	return b, nil
 }
 
-// Serve accepts connections until the listener fails. It returns ErrClosed after Close.
-func (b *Broker) Serve(listener net.Listener) error { return b.ServeTLS(listener, nil) }
+// Config returns the settings, with their defaults filled in.
+func (b *Broker) Config() *Config { return &b.config }
 
-// ServeTLS is Serve for TLS connections. The broker sends many records at a time, so the settings
-// should have DynamicRecordSizingDisabled.
-func (b *Broker) ServeTLS(listener net.Listener, settings *tls.Config) error {
-	b.mu.Lock()
-	port := &b.port
-	if settings != nil {
-		port = &b.portTLS
-	}
-	if tcp, ok := listener.Addr().(*net.TCPAddr); ok && *port == 0 {
-		*port = tcp.Port
-	}
-	b.mu.Unlock()
-	return b.ServeProtocol(listener, settings, func(c *Client) Session { return newSession(c) })
-}
+// Directory returns the cluster's metadata.
+func (b *Broker) Directory() Directory { return b.directory }
 
-// ServeProtocol is ServeTLS for any protocol. The settings are nil on a plain port. The connections
-// of all protocols share the broker's limits.
-func (b *Broker) ServeProtocol(listener net.Listener, settings *tls.Config, protocol Protocol) error {
+// Go runs a port's background task. Close cancels its context, and waits for it.
+func (b *Broker) Go(task func(context.Context)) { b.working.Go(func() { task(b.context) }) }
+
+// Serve accepts connections of a protocol until the listener fails, and returns ErrClosed after Close. The connections of
+// all protocols share the broker's limits. The settings are nil on a plain port. The broker sends many TLS records at a
+// time, so they should have DynamicRecordSizingDisabled.
+func (b *Broker) Serve(listener net.Listener, settings *tls.Config, protocol Protocol) error {
 	b.mu.Lock()
 	if b.closed {
 		b.mu.Unlock()
@@ -239,7 +223,9 @@ func (b *Broker) Close(ctx context.Context) error {
 	go func() {
 		b.working.Wait()
 		b.router.Close(ctx, storesWait)
-		b.groups.awaitLeaves(ctx)
+		if groups := b.groups.Load(); groups != nil {
+			groups.AwaitLeaves(ctx)
+		}
 		close(done)
 	}()
 	select {

@@ -9,17 +9,19 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 // Client is the protocol-independent state of a connection: its socket, its login, its share of the
-// limits, and its access to streams. The stream protocol's session embeds it. Another protocol uses its
-// exported methods, from the goroutine of Session.Run unless they say otherwise.
+// limits, and its access to streams. A session calls its methods from the goroutine of Session.Run,
+// unless they say otherwise.
 type Client struct {
-	// Protocol is ProtocolStream, unless the maker of another session has changed it.
-	Protocol string
+	// The maker of the session sets these.
+	Protocol string // ProtocolStream, ProtocolAMQP or ProtocolKafka
+	OnKill   func() // Kill calls it once; may be nil
 
 	broker  *Broker
 	config  *Config
@@ -30,15 +32,18 @@ type Client struct {
 	ticket  *admission.Ticket
 	account *admission.Account // the connection's share of the node's memory; set by attend
 
+	// The handshake sets vhost and quota, which never change after Open. A renewal changes the login's rights, but not its user.
+	login logins.Session
+	vhost string
+	quota *admission.QuotaUse // nil until the client has entered a virtual host
+
 	log     connectionLog
-	access  access      // what the user may do
-	streams locator     // where streams are
-	flow    flow        // backpressure on publishers
+	streams Locator
+	flow    Flow
 	opened  atomic.Bool // from entering a virtual host until the connection ends
 
 	waiter             wait.Waiter
 	stopOnce, killOnce sync.Once
-	killed             func() // is called by Kill; may be nil
 }
 
 // Session speaks one protocol with one Client. Any goroutine may call the methods other than Run,
@@ -67,16 +72,15 @@ type Protocol func(*Client) Session
 // newClient returns the client of an accepted socket. The settings are nil on a plain port.
 func newClient(b *Broker, conn net.Conn, settings *tls.Config, ticket *admission.Ticket) *Client {
 	c := &Client{
-		Protocol: ProtocolStream, broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
-		access: access{directory: b.directory},
+		broker: b, config: &b.config, since: time.Now(), conn: socket.New(conn, settings), ticket: ticket,
 		waiter: wait.Waiter{Stopping: make(chan struct{}), Closed: make(chan struct{}), Gauge: &b.stats.blocked},
 	}
 	c.setName()
 	c.frames = socket.NewReader(c.conn.Stream, b.config.InitialFrameMax)
 	c.frames.Counter = &b.stats.receivedBytes
 	c.frames.Until = c.since.Add(b.config.HandshakeTimeout)
-	c.streams = locator{access: &c.access, router: b.router, waiter: &c.waiter, config: c.config, context: b.context, obstacles: b.Obstacles}
-	c.flow = flow{node: &b.flow, config: c.config, waiter: &c.waiter, capacity: make(chan struct{}, 1)}
+	c.streams = Locator{Router: b.router, Waiter: &c.waiter, directory: b.directory, config: c.config, context: b.context, obstacles: b.Obstacles}
+	c.flow = b.newFlow(&c.waiter)
 	return c
 }
 
@@ -90,7 +94,7 @@ func (c *Client) setName() {
 func (c *Client) attend(s Session) {
 	c.account = c.config.Memory.Open(c.Kill)
 	defer c.account.Close()
-	defer c.access.login.End()
+	defer c.login.End()
 	c.frames.Account = c.account
 	err := c.learnPeer()
 	if err == nil {
@@ -109,6 +113,18 @@ func (c *Client) Config() *Config { return c.config }
 
 // Broker returns the broker that serves the client.
 func (c *Client) Broker() *Broker { return c.broker }
+
+// Directory returns the cluster's metadata.
+func (c *Client) Directory() Directory { return c.broker.directory }
+
+// Streams returns what finds the replicas of the client's streams.
+func (c *Client) Streams() *Locator { return &c.streams }
+
+// Flow returns the backpressure on the client's publishers.
+func (c *Client) Flow() *Flow { return &c.flow }
+
+// Name identifies the connection for operators.
+func (c *Client) Name() string { return c.name }
 
 // Log returns a logger that names the connection.
 func (c *Client) Log() Logger { return &c.log }
@@ -171,8 +187,8 @@ func (c *Client) Kill() {
 		c.opened.Store(false)
 		close(c.waiter.Closed)
 		c.conn.Close()
-		if c.killed != nil {
-			c.killed()
+		if c.OnKill != nil {
+			c.OnKill()
 		}
 	})
 }

@@ -28,23 +28,30 @@ func (l *connectionLog) named(pairs []any) []any {
 	return append([]any{"connection", l.name}, pairs...)
 }
 
+// Mistake is an error of Session.Run that the client has caused. The log reports it as a warning, with the pairs.
+type Mistake struct {
+	Err   error
+	Pairs []any
+}
+
+func (m Mistake) Error() string { return m.Err.Error() }
+
 // logEnd logs why a connection ended, unless it ended normally.
 func (c *Client) logEnd(err error) {
-	b := c.broker
-	broken := violation{}
+	mistake, isMistake := errors.AsType[Mistake](err)
 	switch {
 	case c.account.Dropped():
 		c.warn(errMemory, "connection", c.name)
-	case errors.Is(err, socket.ErrHandshake) && (isDisconnect(err) || b.context.Err() != nil):
+	case errors.Is(err, socket.ErrHandshake) && (isDisconnect(err) || c.broker.context.Err() != nil):
 		// a probe that only checks whether the port is open
 	case errors.Is(err, socket.ErrHandshake):
 		c.warn(err, "guess", guessTLSFailure(err, c.Protocol))
-	case errors.As(err, &broken) && c.access.quota == nil:
-		c.warn(err, "guess", guessProtocol(c.frames.First[:]))
-	case errors.As(err, &broken), errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
+	case isMistake:
+		c.warn(mistake.Err, mistake.Pairs...)
+	case errors.Is(err, socket.ErrBlocked), errors.Is(err, socket.ErrKeyUpdates):
 		c.warn(err, "connection", c.name)
 	case logins.Logged(err):
-	case errors.As(err, new(delayedRefusal)), errors.Is(err, socket.ErrProxyHeader):
+	case errors.Is(err, socket.ErrProxyHeader):
 		c.warn(err)
 	case err == nil, errors.Is(err, io.EOF), errors.Is(err, net.ErrClosed):
 	default:
@@ -80,23 +87,7 @@ func (b *Broker) warn(peer netip.AddrPort, user string, err error, pairs ...any)
 }
 
 func (c *Client) warn(err error, pairs ...any) {
-	c.broker.warn(c.conn.Peer, c.access.user(), err, pairs...)
-}
-
-// guessProtocol names a foreign protocol by a connection's first bytes.
-func guessProtocol(first []byte) string {
-	switch {
-	case first[0] == 0x16:
-		return "TLS: this port is plain; clients over TLS have a port of their own, stream.tls.addr"
-	case socket.LooksProxied(first):
-		return socket.GuessProxied
-	case bytes.HasPrefix(first, []byte("AMQP")):
-		return "AMQP: this port speaks the stream protocol; AMQP 0-9-1 has a port of its own, amqp.addr"
-	case bytes.Equal(first, []byte("GET ")), bytes.Equal(first, []byte("POST")),
-		bytes.Equal(first, []byte("HEAD")), bytes.Equal(first, []byte("PUT ")):
-		return "HTTP: this port speaks the stream protocol"
-	}
-	return "not the stream protocol"
+	c.broker.warn(c.conn.Peer, c.user(), err, pairs...)
 }
 
 // guessTLSFailure names the likely cause of a failed TLS handshake.

@@ -4,15 +4,18 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"runtime"
 	"time"
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/socket"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/password/scram"
 	"github.com/millrace/millrace/wire"
 )
+
+// ErrVHostAccess refuses a client that wants to enter a virtual host.
+var ErrVHostAccess = errors.New("user has no access to the virtual host")
 
 // Authenticate checks a password, token or certificate. Login takes the result.
 func (c *Client) Authenticate(port logins.Port, mechanism string, data []byte) (logins.Identity, error) {
@@ -24,7 +27,7 @@ func (c *Client) Authenticate(port logins.Port, mechanism string, data []byte) (
 // AuthenticateAgain checks a new password or token of the connection's user.
 func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.access.user(), secret)
+		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.user(), secret)
 	})
 }
 
@@ -72,15 +75,10 @@ func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, 
 	if !c.frames.Until.IsZero() {
 		c.frames.Until = c.frames.Until.Add(time.Since(began))
 	}
-	if err != nil && !errors.Is(err, logins.ErrLate) && !isUnrelatedToPassword(err) {
+	if err != nil && !errors.Is(err, logins.ErrLate) && !logins.IsUnrelatedToPassword(err) {
 		c.broker.stats.failedLogins.Add(1)
 	}
 	return id, err
-}
-
-// isUnrelatedToPassword reports whether a login failed for a reason other than its password.
-func isUnrelatedToPassword(err error) bool {
-	return errors.Is(err, logins.ErrMechanism) || errors.Is(err, logins.ErrMalformed) || errors.Is(err, logins.ErrLoopbackOnly)
 }
 
 func (c *Client) origin(port logins.Port) logins.Client {
@@ -95,7 +93,9 @@ func (c *Client) origin(port logins.Port) logins.Client {
 }
 
 // Login returns the holder of the connection's identity.
-func (c *Client) Login() *logins.Session { return &c.access.login }
+func (c *Client) Login() *logins.Session { return &c.login }
+
+func (c *Client) user() string { return c.login.Identity().Name }
 
 // DelayRefusal holds the answer to a failed login back until FailedLoginDelay after its arrival. That slows
 // down guessing, and hides how long the check took. It keeps reading, so that a client that disconnects
@@ -108,15 +108,16 @@ func (c *Client) DelayRefusal(arrived time.Time) bool {
 // Enter counts the connection in a virtual host. The error is ErrVHostAccess or admission.ErrQuota.
 func (c *Client) Enter(vhost string) (err error) {
 	b := c.broker
-	user := c.access.user()
-	if !c.access.mayEnter(vhost) {
+	user := c.user()
+	if !c.mayEnter(vhost) {
 		return fmt.Errorf("%w: user %q, virtual host %q", ErrVHostAccess, user, vhost)
 	}
 	remote := func() admission.QuotaCounts { return b.router.RemoteCounts(&c.waiter, user, vhost) }
-	if c.access.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
+	if c.quota, err = b.quotas.Connect(b.directory.View(), user, vhost, remote); err != nil {
 		return err
 	}
-	c.access.vhost = vhost
+	c.vhost = vhost
+	c.streams.vhost = vhost
 	return nil
 }
 
@@ -124,7 +125,7 @@ func (c *Client) Enter(vhost string) (err error) {
 // Call Open before answering the client, so that a connected client is always listed. Check MayStay afterwards: a
 // change of permissions closes only open connections, so one that came just before has missed this connection.
 func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
-	c.account.SetTenant(c.access.user(), c.access.vhost)
+	c.account.SetTenant(c.user(), c.vhost)
 	c.frames.ReserveLargeFrames(&c.waiter)
 	c.frames.SetLimit(frameMax)
 	c.frames.Until = time.Time{}
@@ -133,7 +134,7 @@ func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
 	c.opened.Store(true)
 	c.broker.admission.Opened(c.ticket)
 	c.broker.stats.opened.Add(1)
-	c.log.Debug("connection opened", "user", c.access.user(), "vhost", c.access.vhost)
+	c.log.Debug("connection opened", "user", c.user(), "vhost", c.vhost)
 }
 
 // Unlist hides a connection that is about to end from operators. Any goroutine may call it.
@@ -142,27 +143,32 @@ func (c *Client) Unlist() { c.opened.Store(false) }
 // Leave undoes Enter and Open, if they happened. Call it once.
 func (c *Client) Leave() {
 	c.Unlist()
-	if c.access.quota != nil {
-		c.access.quota.Close()
+	if c.quota != nil {
+		c.quota.Close()
 	}
 }
 
 // VHost returns the virtual host that the client has entered.
-func (c *Client) VHost() string { return c.access.vhost }
+func (c *Client) VHost() string { return c.vhost }
 
 // Quota returns the connection's entry in the limits of its user.
-func (c *Client) Quota() *admission.QuotaUse { return c.access.quota }
-
-// MayStay reports whether the user may still use the virtual host. Any goroutine may call it.
-func (c *Client) MayStay() bool { return c.access.mayStay() }
-
-// May reports whether the user has a permission on a stream or an exchange. Any goroutine may call it.
-func (c *Client) May(action catalog.Action, name string) bool { return c.access.may(action, name) }
-
-// MayOwn reports whether the user may create or delete a super stream. Any goroutine may call it.
-func (c *Client) MayOwn(name string, partitions []string) bool {
-	return c.access.mayOwn(name, partitions)
-}
+func (c *Client) Quota() *admission.QuotaUse { return c.quota }
 
 // ServerProperties returns what the broker says about itself.
 func (c *Client) ServerProperties() wire.Properties { return c.broker.properties }
+
+// protocolVersion is the RabbitMQ version that the broker announces. Clients derive from it which
+// features they may use. 4.3.0 added ResolveOffsetSpec and the statistic committed_offset.
+const protocolVersion = "4.3.0"
+
+// serverProperties has the same six keys as RabbitMQ. Clients read only the version.
+func serverProperties(config Config) wire.Properties {
+	return wire.PropertiesOf(
+		"cluster_name", config.ClusterName,
+		"copyright", "Copyright (c) The Millrace Authors",
+		"information", "Licensed under the Apache License 2.0",
+		"platform", "Millrace "+config.ReleaseVersion+", "+runtime.Version(),
+		"product", "Millrace",
+		"version", protocolVersion,
+	)
+}

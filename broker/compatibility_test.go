@@ -41,7 +41,7 @@ func TestSubscribe_answerHasItsOwnWrite(t *testing.T) {
 	h := serve(t, nil)
 	counted, connect := listen(t)
 	listener := writeCounter{counted, make(chan int, 100)}
-	go h.broker.Serve(listener)
+	go h.port.Serve(listener, nil)
 	h.connect = connect
 	p := h.open(t)
 	p.create("s")

@@ -16,7 +16,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// Config holds the settings of the stream port. The zero
+// Config holds the settings of the ports for clients. The zero
 // value of each field means its default. The name in brackets is the field's
 // name in the configuration file, and the one that errors mention.
 type Config struct {
@@ -236,42 +236,6 @@ func (config Config) withDefaults() Config {
 	return config
 }
 
-// proposedFrameMax is what Tune proposes.
-func (config *Config) proposedFrameMax() uint32 {
-	return cmp.Or(config.FrameMax, wire.FrameMaxDefault)
-}
-
-// One frame may take 1/framePart of Memory if no setting limits it. The read buffer
-// takes up to three times a frame's size, and unconfirmed messages may hold half of Memory.
-const framePart = 8
-
-// agreedFrameMax bounds the node's answers to a client that asks for a limit, or with 0 for none. A
-// client can lower the proposal, but not raise it.
-func (config *Config) agreedFrameMax(asked uint32) uint32 {
-	if asked == 0 {
-		limit, _ := config.frameLimit()
-		return limit
-	}
-	return min(asked, config.proposedFrameMax())
-}
-
-// frameLimit returns the largest frame that a client may send, and names what sets it. It ignores the
-// agreed size, because rstream 1.0.1 exceeds that and does not notice a refusal.
-func (config *Config) frameLimit() (limit uint32, from string) {
-	switch {
-	case config.FrameMax > 0:
-		return config.FrameMax, "stream.frame_max"
-	case config.Memory.Max()/framePart < wire.FrameMaxCeiling:
-		return max(uint32(config.Memory.Max()/framePart), wire.FrameMaxDefault), "from memory.limit, because stream.frame_max is not set"
-	}
-	return wire.FrameMaxCeiling, "the highest stream.frame_max"
-}
-
-// heartbeatSeconds is what Tune proposes.
-func (config *Config) heartbeatSeconds() uint32 {
-	return uint32(max(config.Heartbeat, 0) / time.Second)
-}
-
 func fill[T comparable](field *T, standard T) {
 	var zero T
 	if *field == zero {
@@ -291,7 +255,7 @@ func (config Config) Validate() error {
 	}
 	within("advertised.port", int64(config.AdvertisedPort), 0, 65535)
 	within("advertised.tls_port", int64(config.AdvertisedTLSPort), 0, 65535)
-	within("stream.frame_max", int64(config.proposedFrameMax()), 1024, wire.FrameMaxCeiling)
+	within("stream.frame_max", int64(cmp.Or(config.FrameMax, wire.FrameMaxDefault)), 1024, wire.FrameMaxCeiling)
 	within("stream.initial_frame_max", int64(config.InitialFrameMax), 1024, initialFrameMaxCeiling)
 	within("stream.connections", int64(config.Connections), 1, 1<<20)
 	within("stream.connections_per_address", int64(config.ConnectionsPerAddress), 1, 1<<20)

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // The protocols of a Connection.
@@ -72,9 +72,21 @@ type Consumer struct {
 	Source string
 }
 
+// Position says how far a subscription has come.
+type Position struct {
+	// ReadTo follows the last message that was sent, or that the filter has skipped.
+	ReadTo chunk.Offset
+	// Done is the first offset that the client may not have processed. A stream client acknowledges nothing, and
+	// libraries grant credit whatever the handler does. So Done stays at such a client's first delivery,
+	// unless the consumer is untracked.
+	Done chunk.Offset
+	// Scan is zero unless the filter has skipped the last message, and the node stores no offset for that.
+	Scan tracking.Scan
+}
+
 // Connections lists the connections that are open now, sorted by name.
 func (b *Broker) Connections() []Connection {
-	sessions := b.openSessions()
+	sessions := b.Sessions()
 	all := make([]Connection, 0, len(sessions))
 	for c, s := range sessions {
 		all = append(all, c.describe(s))
@@ -85,7 +97,7 @@ func (b *Broker) Connections() []Connection {
 
 // CloseConnection closes the named connection. It returns false if there is no such connection.
 func (b *Broker) CloseConnection(name, reason string) bool {
-	for c, s := range b.openSessions() {
+	for c, s := range b.Sessions() {
 		if c.name == name {
 			b.config.Log.Info("connection closed by an operator", "connection", name, "reason", reason)
 			s.Dismiss(reason)
@@ -95,7 +107,8 @@ func (b *Broker) CloseConnection(name, reason string) bool {
 	return false
 }
 
-func (b *Broker) openSessions() map[*Client]Session {
+// Sessions returns the sessions of the connections that are open now.
+func (b *Broker) Sessions() map[*Client]Session {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	open := maps.Clone(b.sessions)
@@ -105,10 +118,10 @@ func (b *Broker) openSessions() map[*Client]Session {
 
 func (c *Client) describe(s Session) Connection {
 	d := Connection{
-		Name:     c.name,
+		Name: c.name, Protocol: c.Protocol,
 		PeerHost: c.conn.Peer.Addr().String(), PeerPort: int(c.conn.Peer.Port()),
 		Host: c.conn.Local.Addr().String(), Port: int(c.conn.Local.Port()),
-		User: c.access.user(), VHost: c.access.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
+		User: c.user(), VHost: c.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
 	}
 	if c.conn.Secure() {
 		state := c.conn.TLS()
@@ -116,68 +129,4 @@ func (c *Client) describe(s Session) Connection {
 	}
 	s.Describe(&d)
 	return d
-}
-
-// Describe implements Session.
-func (s *session) Describe(c *Connection) {
-	h := &s.handshake
-	c.Protocol = ProtocolStream
-	c.Mechanism = h.mechanism
-	c.Properties = maps.Clone(h.properties)
-	c.FrameMax = h.frameMax
-	c.Heartbeat = time.Duration(h.heartbeatSeconds) * time.Second
-	c.Publishers, c.Consumers = s.uses.describe(!h.extended, s.broker.Untracked) // Millrace's client sends the name if it has one
-}
-
-// describe lists the table. With inferNames, a subscription without a name gets the one that the connection implies.
-func (us *streamUses) describe(inferNames bool, untracked func(consumerName string) bool) (publishers []Publisher, consumers []Consumer) {
-	var relays []*route.Relay
-	us.mu.Lock()
-	for _, p := range us.publishers {
-		publishers = append(publishers, Publisher{
-			ID: int(p.id), Stream: p.use.stream.Name, PublisherName: p.publisherName,
-			Published: p.published.Load(), Confirmed: p.confirmed.Load(), Errored: p.errored.Load(),
-		})
-	}
-	var implied map[chunk.Incarnation]string
-	if inferNames && len(us.subscriptions) > 0 {
-		implied = us.impliedNamesLocked()
-	}
-	for _, sub := range us.subscriptions {
-		c := sub.describe()
-		c.ConsumerName = cmp.Or(c.ConsumerName, implied[sub.use.stream.Incarnation])
-		if c.Activity != "waiting" {
-			c.Position = sub.progress.position(untracked(c.ConsumerName))
-		}
-		consumers = append(consumers, c)
-		relays = append(relays, sub.relay)
-	}
-	us.mu.Unlock()
-	for i, relay := range relays { // without the lock, because counting may wait for the disk
-		if c := &consumers[i]; c.Position != nil {
-			_, next := relay.Committed()
-			c.Lag = int64(relay.Count(c.Position.ReadTo, next))
-		}
-	}
-	slices.SortFunc(publishers, func(x, y Publisher) int { return cmp.Compare(x.ID, y.ID) })
-	slices.SortFunc(consumers, func(x, y Consumer) int { return cmp.Compare(x.SubscriptionID, y.SubscriptionID) })
-	return publishers, consumers
-}
-
-func (sub *subscription) describe() Consumer {
-	return Consumer{
-		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, ConsumerName: sub.properties[propertyName],
-		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(), Filter: sub.filter.String(), Skipped: sub.skipped.Load(),
-		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
-	}
-}
-
-func (sub *subscription) activity() string {
-	switch {
-	case sub.member == nil:
-		return "up"
-	case sub.member.isActive():
-		return "single_active"
-	}
-	return "waiting"
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/millrace/millrace/broker/cursor"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 )
 
 // This file is the registry of the named consumers on all ports. It keeps no state: each question walks the open
@@ -24,16 +25,16 @@ type NamedConsumer struct {
 	// Cancelled marks an AMQP consumer that gets no more messages, but may still acknowledge some.
 	Cancelled bool
 
-	superStream string
-	member      bool
-	untracked   bool
-	ownClient   bool // it uses Millrace's client
-	implied     bool // only the connection's offset queries or stores give its name
+	SuperStream string // of which Stream is a partition, if the consumer says so
+	Member      bool   // it belongs to a group
+	Untracked   bool
+	OwnClient   bool // it uses Millrace's client
+	Implied     bool // only the connection's offset queries or stores give its name
 }
 
 func (b *Broker) namedConsumers() iter.Seq[NamedConsumer] {
 	return func(yield func(NamedConsumer) bool) {
-		for _, s := range b.openSessions() {
+		for _, s := range b.Sessions() {
 			for _, c := range s.NamedConsumers() {
 				if !yield(c) {
 					return
@@ -52,9 +53,9 @@ func (b *Broker) kafkaConsumers(yield func(NamedConsumer) bool) {
 		untracked := b.Untracked(g.Name)
 		for _, name := range g.Topics() {
 			topic := view.KafkaTopic(g.VHost, name)
-			c := NamedConsumer{Name: g.Name, member: true, untracked: untracked}
+			c := NamedConsumer{Name: g.Name, Member: true, Untracked: untracked}
 			if topic.Super {
-				c.superStream = name
+				c.SuperStream = name
 			}
 			for _, partition := range topic.Streams {
 				var exists bool
@@ -66,36 +67,42 @@ func (b *Broker) kafkaConsumers(yield func(NamedConsumer) bool) {
 	}
 }
 
-// NamedConsumers implements Session.
-func (s *session) NamedConsumers() (list []NamedConsumer) {
-	us := &s.uses
-	us.mu.Lock()
-	defer us.mu.Unlock()
-	if len(us.subscriptions) == 0 {
-		return nil
-	}
-	implied := us.impliedNamesLocked()
-	for _, sub := range us.subscriptions {
-		given := sub.properties[propertyName]
-		if name := cmp.Or(given, implied[sub.use.stream.Incarnation]); name != "" {
-			list = append(list, NamedConsumer{
-				Stream: sub.use.stream, Name: name, Filter: sub.filter, superStream: sub.properties[propertySuperStream],
-				member: sub.member != nil, untracked: s.broker.Untracked(name), ownClient: s.handshake.extended, implied: given == "",
-			})
-		}
-	}
-	return list
-}
-
 // connected reports whether a consumer of that name reads a stream through this node. It leaves out Millrace's own
 // clients. Their applications form groups, and the command line must not find its own broken connection.
 func (b *Broker) connected(stream chunk.Incarnation, consumerName string) bool {
 	for c := range b.namedConsumers() {
-		if c.Stream.Incarnation == stream && c.Name == consumerName && !c.ownClient {
+		if c.Stream.Incarnation == stream && c.Name == consumerName && !c.OwnClient {
 			return true
 		}
 	}
 	return false
+}
+
+// offsetUser is a Session whose clients store and query offsets apart from their subscriptions.
+type offsetUser interface {
+	EachAccessedName(visit func(stream chunk.Incarnation, name string))
+}
+
+// NamesInUse returns the consumer names that this node's connections use in some streams. It never waits for the disk.
+func (b *Broker) NamesInUse(streams []chunk.Incarnation) map[chunk.Incarnation]tracking.Uses {
+	all := map[chunk.Incarnation]tracking.Uses{}
+	for _, stream := range streams {
+		all[stream] = tracking.Uses{}
+	}
+	add := func(stream chunk.Incarnation, name string, use tracking.Use) {
+		if uses := all[stream]; uses != nil && len(name) <= tracking.ReferenceLengthMax {
+			uses.Add(name, use)
+		}
+	}
+	for c := range b.namedConsumers() {
+		add(c.Stream.Incarnation, c.Name, tracking.Subscribed)
+	}
+	for _, open := range b.Sessions() {
+		if s, ok := open.(offsetUser); ok {
+			s.EachAccessedName(func(stream chunk.Incarnation, name string) { add(stream, name, tracking.Accessed) })
+		}
+	}
+	return all
 }
 
 // listedMax bounds the lists below, because they are part of each health report between nodes.
@@ -137,19 +144,19 @@ type GroupFilter struct {
 func (b *Broker) GroupFilters() []GroupFilter {
 	distinct := map[GroupFilter]int{} // the values become Ungrouped
 	for c := range b.namedConsumers() {
-		if unnamed := c.implied && c.ownClient; unnamed || c.Cancelled { // that client sends its name if it has one
+		if unnamed := c.Implied && c.OwnClient; unnamed || c.Cancelled { // that client sends its name if it has one
 			continue
 		}
 		f := GroupFilter{
-			VHost: c.Stream.VHost, Stream: cmp.Or(c.superStream, c.Stream.Name), Group: c.Name,
+			VHost: c.Stream.VHost, Stream: cmp.Or(c.SuperStream, c.Stream.Name), Group: c.Name,
 			Digest: c.Filter.Digest(), Mistaken: c.Filter.Mistaken(), LacksField: c.Filter.LacksField(),
 		}
 		ungrouped := 0
 		switch {
-		case c.member:
-		case c.untracked: // it shares nothing with the others of its name
+		case c.Member:
+		case c.Untracked: // it shares nothing with the others of its name
 			f.Digest = 0
-		case c.superStream == "":
+		case c.SuperStream == "":
 			ungrouped = 1
 		}
 		distinct[f] += ungrouped

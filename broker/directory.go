@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -35,6 +36,10 @@ type Directory interface {
 	// CatchUp is Current without a write. It asks a quorum of the metadata's voters in place of their leader.
 	CatchUp(ctx context.Context) error
 }
+
+// ErrMetadata is returned by a Directory if the metadata could not be changed in time, or the
+// outcome is unknown. Retrying is safe.
+var ErrMetadata = errors.New("the cluster's metadata can't be changed now")
 
 // CreateStream is a client's request for a new stream.
 type CreateStream struct {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"maps"
 	"slices"
 	"sync"
@@ -35,9 +36,6 @@ func (q *changeQueue) take() (changes []catalog.Change) {
 
 // followCatalog applies the catalog's changes until the broker closes.
 func (b *Broker) followCatalog() {
-	for g := range b.directory.View().Groups() { // may have members from this node's previous run
-		b.groups.changed(g)
-	}
 	for b.context.Err() == nil {
 		b.apply(b.changes.take())
 		select {
@@ -57,11 +55,11 @@ func (b *Broker) apply(changes []catalog.Change) {
 			if change.Stream == nil {
 				b.stats.byStream.forget(change.Before.Incarnation)
 			}
-			for _, uses := range b.users.of(cmp.Or(change.Stream, change.Before).Incarnation) {
-				uses.streamChanged(change.Before, change.Stream)
-			}
+			b.watchers.notify(change.Before, change.Stream)
 		case catalog.GroupChanged:
-			b.groups.changed(cmp.Or(change.Group, change.GroupBefore))
+			if groups := b.groups.Load(); groups != nil {
+				groups.Changed(cmp.Or(change.Group, change.GroupBefore))
+			}
 		case catalog.AccessChanged:
 			accessChanged = true
 		}
@@ -71,7 +69,7 @@ func (b *Broker) apply(changes []catalog.Change) {
 		b.flow.capacity.Announce() // another node may lead a blocked publisher's stream now
 	}
 	if accessChanged {
-		for _, s := range b.openSessions() {
+		for _, s := range b.Sessions() {
 			s.RecheckAccess()
 		}
 	}
@@ -81,58 +79,59 @@ func (b *Broker) apply(changes []catalog.Change) {
 // consumers as if the stream had changed, which makes them check for that failure.
 func (b *Broker) relayFailed(stream chunk.Incarnation) {
 	if now, exists := b.directory.View().Incarnation(stream); exists { // a deletion comes as a change
-		for _, uses := range b.users.of(stream) {
-			uses.streamChanged(now, now)
+		b.watchers.notify(now, now)
+	}
+}
+
+// streamWatchers finds the functions that OnChange has registered for a stream.
+type streamWatchers struct {
+	mu       sync.Mutex // guards byStream
+	byStream map[chunk.Incarnation]map[*streamWatcher]bool
+}
+
+type streamWatcher func(before, after *catalog.Stream)
+
+// OnChange calls changed whenever the catalog changes or deletes a stream, or its Relay finds no usable replica. after is
+// nil for a deletion. Any goroutine may call OnChange and cancel, and any calls changed, which must not block.
+func (c *Client) OnChange(stream chunk.Incarnation, changed func(before, after *catalog.Stream)) (cancel func()) {
+	w := &c.broker.watchers
+	watcher := new(streamWatcher(changed))
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.byStream[stream] == nil {
+		w.byStream[stream] = map[*streamWatcher]bool{}
+	}
+	w.byStream[stream][watcher] = true
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		delete(w.byStream[stream], watcher)
+		if len(w.byStream[stream]) == 0 {
+			delete(w.byStream, stream)
 		}
 	}
 }
 
-// streamUser is notified when a stream changes. It is either a connection's table of publishers and subscriptions
-// (streamUses), or a consumer of another protocol (ConsumerHooks).
-type streamUser interface {
-	streamChanged(before, after *catalog.Stream)
-}
-
-// streamUsers finds the connections that use a stream.
-type streamUsers struct {
-	mu   sync.Mutex // guards uses
-	uses multimap[chunk.Incarnation, streamUser]
-}
-
-func (x *streamUsers) add(stream chunk.Incarnation, us streamUser) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.uses.add(stream, us)
-}
-
-func (x *streamUsers) remove(stream chunk.Incarnation, us streamUser) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.uses.remove(stream, us)
-}
-
-func (x *streamUsers) of(stream chunk.Incarnation) []streamUser {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return slices.Collect(maps.Keys(x.uses[stream]))
-}
-
-// multimap has a non-empty set of values for each key. The zero value is ready to use.
-type multimap[K, V comparable] map[K]map[V]struct{}
-
-func (m *multimap[K, V]) add(key K, value V) {
-	if *m == nil {
-		*m = multimap[K, V]{}
+func (w *streamWatchers) notify(before, after *catalog.Stream) {
+	w.mu.Lock()
+	watchers := slices.Collect(maps.Keys(w.byStream[cmp.Or(after, before).Incarnation]))
+	w.mu.Unlock()
+	for _, changed := range watchers {
+		(*changed)(before, after)
 	}
-	if (*m)[key] == nil {
-		(*m)[key] = map[V]struct{}{}
-	}
-	(*m)[key][value] = struct{}{}
 }
 
-func (m *multimap[K, V]) remove(key K, value V) {
-	delete((*m)[key], value)
-	if len((*m)[key]) == 0 {
-		delete(*m, key)
-	}
+// GroupHooks lead to the single active consumers of this node, which the stream port keeps.
+type GroupHooks struct {
+	Changed      func(*catalog.Group)                              // the catalog has changed or deleted the group
+	PostponeZero func(stream chunk.Incarnation, group string) bool // see route.Config
+	AwaitLeaves  func(context.Context)                             // Close calls it after all sessions have ended
+}
+
+// SetGroupHooks must precede the first connection of the stream port.
+func (b *Broker) SetGroupHooks(hooks GroupHooks) { b.groups.Store(&hooks) }
+
+func (b *Broker) postponeZero(stream chunk.Incarnation, group string) bool {
+	groups := b.groups.Load()
+	return groups != nil && groups.PostponeZero(stream, group)
 }

@@ -1,45 +1,30 @@
-// Package broker serves clients of the stream protocol, and keeps what all protocols share.
+// Package broker is the core on which a node's three ports for clients are built: stream, amqp and kafka.
 //
-// It listens on the stream port and keeps one session for each connection. A session passes each
-// command on to the package that can carry it out: Publish to the leading replica, Subscribe to a
-// reader of any replica, Create to the catalog.
+// It accepts connections, and gives each a Client: its socket, its login, and its share of the node's limits. A port makes
+// a Session of that, which speaks the protocol. So all ports share logins, limits, alarms and the lists for operators.
 //
-//	            ┌ reader goroutine: frame → dispatch → outbox
-//	socket ─────┤
-//	            └ writer goroutine: outbox → answers, confirms, Deliver frames
+//	listener ─→ Broker ─→ Client ←── calls ── Session (stream, amqp, kafka)
+//	                        ├ Locator: finds a stream's replicas, through package route
+//	                        └ Flow:    backpressure on publishers
+//
+// The core imports no port, and reaches them only through Session, GroupHooks and the functions that a consumer registers.
+// A change here can affect every port. A helper that only one port needs belongs in that port.
 //
 // A file's name begins with its subject. In reading order:
 //
-//   - broker, config, errors: the listeners, their settings, and the response code of each error.
-//   - session: one connection of the stream protocol. Read first the table in session_dispatch.go, which names each command's handler.
-//   - client, permissions, proxy: who is connected, and what they may do.
-//   - publishers, publish: how messages come in.
-//   - subscriptions, deliver: how they go out.
-//   - offsets, start: stored offsets, and where a named consumer starts.
-//   - consumers, groups: the names in use, and single active consumers.
-//   - streams, superstreams, metadata, queries: the other commands.
+//   - broker, config: the listeners, and the settings of all ports.
+//   - client, proxy, container: who is connected, what they may do, and at which address they reach the node.
+//   - locator, flow, publish: the way to a stream's replicas.
 //   - directory, availability: the cluster's metadata, and whether this node can serve a stream.
-//   - library: workarounds for the faults of client libraries.
-//   - connections, stats, topics: what operators see.
+//   - start: where a named consumer starts.
+//   - connections, consumers, stats: what operators see.
 //
-// Client is the part of a connection that knows no protocol. Packages amqp and kafka build their
-// sessions on it, so all protocols share logins, limits, alarms and the lists for operators.
+// Four packages below this one belong to the core too. route carries a command to a replica, on this node or on another.
+// socket moves bytes to and from a client. cursor takes chunks apart into messages. admission sets the limits on clients.
 //
-// The handlers are methods of session. The parts keep the state, and none of them points back to
-// the session. access, locator and flow know no frame of the stream protocol.
-//
-// Package route finds the replica that carries out a command, on this node or on another. Package
-// socket moves bytes to and from a client. Packages admission and logins set the limits on clients.
-//
-// Not here: the bytes of frames (wire), the log (segstore), and when a message is safe (replication).
+// The tests in package broker_test connect to the ports as clients, over a fake node.
 //
 // Invariants:
-//   - The frames of a connection are handled one after another, and answered in that order.
 //   - No client can make the broker hold more memory than Config allows. An error names the limit.
-//   - A Publish frame is checked completely before any of it is passed on.
-//   - A confirm goes to the publisher that sent the message, never to a later one with the same id.
-//   - Permissions are checked on the client's node, and nowhere else.
-//   - Each Deliver costs one credit, and none is sent without credit.
-//   - A member of a group gets messages only while it is active, and none after the ConsumerUpdate
-//     that stops it.
+//   - Permissions are checked on the client's node, and nowhere else. The ports check them; Locator and Flow don't.
 package broker

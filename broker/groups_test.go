@@ -223,7 +223,7 @@ func TestGroup_unanswered(t *testing.T) {
 		b.wantMessages(1, "0", "1", "2")
 		a.wantEnd()
 		h.wantRoles(t, "active")
-		if n := h.broker.Stats().Unanswered; n != 1 {
+		if n := h.port.Stats().Unanswered; n != 1 {
 			t.Errorf("%d connections are counted", n)
 		}
 		// With an answer in time nothing of it is left.

@@ -14,7 +14,7 @@ func TestHistogram(t *testing.T) {
 	if got.Count != 6 || got.Sum != 60.005 || got.AtMost[0.0005] != 0 || got.AtMost[0.001] != 3 || got.AtMost[0.0025] != 5 || got.AtMost[10] != 5 {
 		t.Errorf("got %+v", got)
 	}
-	if n := testing.AllocsPerRun(1000, func() { h.observe(uptime(), 100) }); n != 0 {
+	if n := testing.AllocsPerRun(1000, func() { h.observe(Uptime(), 100) }); n != 0 {
 		t.Errorf("an observation makes %v allocations", n)
 	}
 }

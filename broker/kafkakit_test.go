@@ -23,7 +23,7 @@ func (h *server) openKafka(t *testing.T) *kafkaPeer {
 	t.Helper()
 	listener, connect := listen(t)
 	go func() {
-		_ = h.broker.ServeProtocol(listener, nil, kafka.Protocol(kafka.Config{AnonymousUser: "guest"}))
+		_ = h.broker.Serve(listener, nil, kafka.Protocol(kafka.Config{AnonymousUser: "guest"}))
 	}() // until the broker closes
 	conn, err := connect()
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/admission/tokens"
+	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs"
@@ -39,6 +40,7 @@ type server struct {
 	*fakeNode
 	directory broker.Directory
 	broker    *broker.Broker
+	port      *stream.Port
 	addr      string
 	connect   func() (net.Conn, error)
 
@@ -84,7 +86,8 @@ func startGuarded(
 	}
 	listener, connect := listen(t)
 	served := make(chan error, 1)
-	go func() { served <- b.Serve(listener) }()
+	port := stream.NewPort(b)
+	go func() { served <- port.Serve(listener, nil) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 		defer cancel()
@@ -95,7 +98,7 @@ func startGuarded(
 			t.Errorf("serve: %v", err)
 		}
 	})
-	return &server{directory: directory, broker: b, addr: listener.Addr().String(), connect: connect}
+	return &server{directory: directory, broker: b, port: port, addr: listener.Addr().String(), connect: connect}
 }
 
 // guardOf has users prove themselves by the passwords that addUser gave them.

@@ -57,7 +57,7 @@ func serveBalanced(t *testing.T, log *logged, proxies ...string) *balanced {
 	if err != nil {
 		t.Fatal(err)
 	}
-	go b.broker.Serve(balancerListener{listener}) //nolint:errcheck // it ends with the broker
+	go b.port.Serve(balancerListener{listener}, nil) //nolint:errcheck // it ends with the broker
 	return b
 }
 

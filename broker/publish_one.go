@@ -6,7 +6,6 @@ import (
 	"errors"
 
 	"github.com/millrace/millrace/broker/route"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -21,14 +20,13 @@ var ErrAlarm = errors.New("a memory or disk alarm stops publishers")
 // message's size.
 func (b *Broker) PublishOne(ctx context.Context, id chunk.Incarnation, message []byte, filter string) error {
 	stream, exists := b.directory.View().Incarnation(id)
-	switch {
-	case !exists:
+	if !exists {
 		return replication.ErrNotLeader
-	case stream.Mirrored():
-		return replication.ErrMirror
-	case stream.Fenced:
-		return catalog.ErrFenced
-	case b.flow.stopsLeaders():
+	}
+	if err := checkWritable(stream); err != nil {
+		return err
+	}
+	if b.flow.stopsLeaders() {
 		return ErrAlarm
 	}
 	waiter := new(wait.Waiter) // a local leader makes nobody wait
@@ -41,12 +39,10 @@ func (b *Broker) PublishOne(ctx context.Context, id chunk.Incarnation, message [
 		return err
 	}
 	defer publisher.Close()
-	one := &oneMessage{flow: flow{node: &b.flow, config: &b.config, waiter: waiter}, stats: &b.stats, done: make(chan error, 1)}
+	one := &oneMessage{flow: b.newFlow(waiter), done: make(chan error, 1)}
 	batch := batchOf(message, filter)
 	batch.Sink = one
-	one.flow.add(batch)
-	b.stats.published.Add(1)
-	b.stats.publishedBytes.Add(uint64(len(batch.Data)))
+	one.flow.Add(batch, 1)
 	if err := publisher.Publish(batch, nil); err != nil {
 		one.Failed(batch, err)
 	}
@@ -60,7 +56,7 @@ func (b *Broker) PublishOne(ctx context.Context, id chunk.Incarnation, message [
 
 func batchOf(message []byte, filter string) *replication.Batch {
 	b := route.EmptyBatch()
-	b.Received = uptime()
+	b.Received = Uptime()
 	b.IDs = append(b.IDs, 0)
 	b.Data = append(binary.BigEndian.AppendUint32(b.Data, uint32(len(message))), message...)
 	b.Ends = append(b.Ends, uint32(len(b.Data)))
@@ -73,16 +69,14 @@ func batchOf(message []byte, filter string) *replication.Batch {
 // oneMessage receives the replica's answer for the batch of PublishOne. It counts and frees the batch even if the
 // caller has stopped waiting.
 type oneMessage struct {
-	flow  flow
-	stats *counters
-	done  chan error
+	flow Flow
+	done chan error
 }
 
 func (o *oneMessage) Confirmed(b *replication.Batch)         { o.finish(b, nil) }
 func (o *oneMessage) Failed(b *replication.Batch, err error) { o.finish(b, err) }
 
 func (o *oneMessage) finish(b *replication.Batch, err error) {
-	o.stats.finished(b, err == nil)
-	o.flow.release(b)
+	o.flow.Finish(b, err == nil)
 	o.done <- err
 }

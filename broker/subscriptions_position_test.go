@@ -153,7 +153,7 @@ func TestGroup_stuckMembers(t *testing.T) {
 		want := func(after time.Duration, stuck int) {
 			t.Helper()
 			time.Sleep(after)
-			if got := h.broker.StuckMembers(); len(got) != stuck {
+			if got := h.port.StuckMembers(); len(got) != stuck {
 				t.Fatalf("stuck: %+v, want %d", got, stuck)
 			}
 		}

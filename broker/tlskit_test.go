@@ -107,7 +107,7 @@ func serveTLS(t testing.TB, change func(*broker.Config), auth tls.ClientAuthType
 		SessionTicketsDisabled: true, DynamicRecordSizingDisabled: true,
 	}
 	served := make(chan error, 1)
-	go func() { served <- h.broker.ServeTLS(listener, settings) }()
+	go func() { served <- h.port.Serve(listener, settings) }()
 	t.Cleanup(func() {
 		listener.Close()
 		if err := <-served; err == nil || errors.Is(err, broker.ErrClosed) {

@@ -48,7 +48,7 @@ func (n *Node) AdminParts() admin.Parts {
 	replicas := n.storage.localReplicas()
 	replicas.View = n.cluster.View
 	return admin.Parts{
-		Config: &n.config, Cluster: n.cluster, Broker: n.broker, Replicas: replicas, Network: adminNetwork{n.cluster, n.network},
+		Config: &n.config, Cluster: n.cluster, Broker: n.broker, StreamPort: n.streamPort, Replicas: replicas, Network: adminNetwork{n.cluster, n.network},
 		Logins: n.logins, Health: n.Health, Status: n.Status, Log: n.log.Named("admin"),
 	}
 }

@@ -115,7 +115,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	}
 	c.window.redelivers = c.consumerName != "" && s.hasResumeTag()
 	c.window.scan.From = c.resumeAt
-	if offset, ok := s.client.Requeues().Take(stream.Incarnation, c.consumerName); ok {
+	if offset, ok := s.requeues.take(stream.Incarnation, c.consumerName); ok {
 		c.requeuedEnd = offset + 1
 	}
 	if c.tag == "" {
@@ -129,7 +129,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.Bytes()
 
-	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, &broker.ConsumerHooks{Advanced: c.cursor.Wake, Changed: func() { s.recheck(c) }})
+	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, c.cursor.Wake, func() { s.recheck(c) })
 	s.out.start(c, q.NoWait)
 	if c.consumerName != "" {
 		s.watchRetention(c)
@@ -158,7 +158,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 		return err
 	}
 	name := c.stream.Name
-	if c.relay, err = s.client.OpenRelay(name); err != nil {
+	if c.relay, err = s.client.Streams().OpenRelay(name); err != nil {
 		return err
 	}
 	if err = s.openCursor(c, spec); err != nil {
@@ -171,7 +171,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 	action := broker.StartAsAsked
 	if c.consumerName != "" {
-		stored, known, err := s.client.StoredOffset(c.stream.Name, c.consumerName)
+		stored, known, err := s.storedOffset(c)
 		if err != nil {
 			return err
 		}
@@ -180,7 +180,8 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 			c.resumeAt = spec.Offset
 		}
 	}
-	start, err := s.client.FindStart(c.relay, spec)
+	streams := s.client.Streams()
+	start, err := streams.AwaitLeader(func() (route.Start, error) { return streams.Router.FindStart(streams.Waiter, c.relay, spec) })
 	if err != nil {
 		return err
 	}
@@ -202,11 +203,11 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 
 // storeFirstAsStart gives a consumer that fails at its first message a lag between its connections too.
 func (s *session) storeFirstAsStart(c *consumer) error {
-	first, err := s.client.FirstOffset(c.stream)
+	first, err := s.firstOffset(c)
 	if err != nil {
 		return err
 	}
-	return s.client.StoreStart(c.stream, c.consumerName, first)
+	return s.storeStartAt(c, first)
 }
 
 // storeStart stores the start offset for a relative start such as "next", which would resolve to a
@@ -222,7 +223,8 @@ func (s *session) storeStart(c *consumer, start route.Start) error {
 		_, next := c.relay.Committed()
 		c.resumeAt = min(c.cursor.Offset(), next) // uncommitted messages may be truncated
 		if start.Spec.Kind == segstore.AtTimestamp && c.cursor.Pending() && c.resumeAt < next {
-			found, err := s.client.Resolve(c.stream.Name, start.Spec) // the reader has yet to search the bucket
+			// The reader has yet to search the bucket.
+			found, err := s.client.Streams().AskReplicas(c.stream.Name, func(t *route.Target) (chunk.Offset, error) { return t.ResolveReadable(start.Spec) })
 			if err != nil {
 				return err
 			}
@@ -230,13 +232,13 @@ func (s *session) storeStart(c *consumer, start route.Start) error {
 		}
 	}
 	if c.resumeAt < start.Deleted.Before { // or else the consumer would seem to have missed the deleted messages
-		first, err := s.client.FirstOffset(c.stream)
+		first, err := s.firstOffset(c)
 		if err != nil {
 			return err
 		}
 		c.resumeAt = max(c.resumeAt, first)
 	}
-	return s.client.StoreStart(c.stream, c.consumerName, c.resumeAt)
+	return s.storeStartAt(c, c.resumeAt)
 }
 
 // consumerNameOf returns the consumer name under which offsets are stored, or "" if none are stored.

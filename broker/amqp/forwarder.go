@@ -184,7 +184,7 @@ func (f *forwarder) holdLocked(p *pendingBatch) {
 	f.held = slices.Insert(f.held, at, p)
 	if !f.holding {
 		f.holding = true
-		release := f.client.CountUnconfirmed(holdBytes)
+		release := f.client.Flow().CountUnconfirmed(holdBytes)
 		f.holdRuns.Go(func() {
 			defer release()
 			f.hold()
@@ -384,5 +384,5 @@ func (p *pendingBatch) finish(err error) {
 	}
 	count.Add(uint64(len(p.batch.IDs)))
 	f.out.finished(p.receipts, confirmed) // first, so that the confirms are queued when the last batch is gone
-	f.client.FinishBatch(p.batch, confirmed)
+	f.client.Flow().Finish(p.batch, confirmed)
 }

@@ -74,10 +74,14 @@ func (o *offsetStore) flush() {
 	o.due, o.spare = o.spare, o.due
 	o.mu.Unlock()
 	for c, resumeAt := range o.spare {
-		if o.client.May(catalog.Read, c.stream.Name) {
-			o.client.StoreOffset(c.stream, c.consumerName, resumeAt-1)
-			o.streams[c.stream.Incarnation] = true
+		if !o.client.May(catalog.Read, c.stream.Name) {
+			continue
 		}
+		leader, err := o.client.Streams().Router.Storer(o.client.Waiter(), c.stream.VHost, c.stream.Name)
+		if err == nil && leader.Stream.Incarnation == c.stream.Incarnation {
+			_ = leader.StoreOffset(c.consumerName, resumeAt-1) // AMQP has no answer to an ack
+		}
+		o.streams[c.stream.Incarnation] = true
 	}
 	clear(o.spare)
 }
@@ -87,7 +91,7 @@ func (o *offsetStore) await() {
 	o.flush()
 	o.flushing.Lock()
 	defer o.flushing.Unlock()
-	o.client.AwaitStores(slices.Collect(maps.Keys(o.streams))...)
+	o.client.Streams().AwaitStores(slices.Collect(maps.Keys(o.streams))...)
 	clear(o.streams)
 }
 

@@ -192,7 +192,7 @@ func (s *session) accept(ch *channel, m *incoming, body []byte) error {
 		s.client.Lost("a message without a confirm has no route, and this node's metadata may be old", "exchange", string(m.exchange))
 	}
 	if len(streams) == 0 && !(doubtful && ch.confirming) {
-		s.client.CountUnroutable(m.mandatory)
+		s.client.Broker().CountUnroutable(m.mandatory)
 		if m.mandatory {
 			s.out.answerRaw(func(b []byte) []byte { return m.appendReturn(b, ch.id, body, s.agreed.frameMax) })
 		}

@@ -71,7 +71,7 @@ func (s *session) redeliver(c *consumer, sent map[*consumer]chunk.Offset, waited
 		return
 	}
 	c.unfollow()
-	s.client.Requeues().Note(c.stream.Incarnation, c.consumerName, requeued)
+	s.requeues.note(c.stream.Incarnation, c.consumerName, requeued)
 	cause := errRequeued
 	if unsettledBefore {
 		cause = errRequeuedEarly

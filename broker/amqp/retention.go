@@ -21,7 +21,7 @@ func (s *session) watchRetention(c *consumer) {
 		if at, held := s.out.heldAt(c); !held || at != before {
 			return
 		}
-		if first, err := s.client.FirstOffset(c.stream); err == nil && first > before {
+		if first, err := s.firstOffset(c); err == nil && first > before {
 			s.client.Lost("retention has deleted a message that a consumer has not acknowledged", "stream", c.stream.Name, "reference", c.consumerName, "offset", before)
 			s.out.expired(c, first, s.offsets.advanceSoon)
 		}

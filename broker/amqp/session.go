@@ -15,11 +15,12 @@ import (
 	"github.com/millrace/millrace/wire/amqp091"
 )
 
-// Protocol returns what Broker.ServeProtocol needs for AMQP 0-9-1.
+// Protocol returns what Broker.Serve needs for AMQP 0-9-1. All listeners of a node share one result.
 func Protocol() broker.Protocol {
+	requeues := new(requeues)
 	return func(c *broker.Client) broker.Session {
 		c.Protocol = broker.ProtocolAMQP
-		s := &session{client: c, frames: c.Reader(), channels: map[uint16]*channel{}, written: make(chan struct{})}
+		s := &session{client: c, frames: c.Reader(), requeues: requeues, channels: map[uint16]*channel{}, written: make(chan struct{})}
 		s.offsets.init(c)
 		s.out.init()
 		s.forwarders.init(c, &s.out)
@@ -41,6 +42,7 @@ type session struct {
 	credited   bool // the next flush wakes the writer
 
 	// Any goroutine may use these.
+	requeues     *requeues // of the node
 	out          outbox
 	offsets      offsetStore
 	channelCount atomic.Int64
@@ -134,7 +136,7 @@ func (s *session) end(err error) error {
 	}
 	c.Unlist()
 	s.endConsumers(s.out.consumersOf(nil)...)
-	c.AwaitBatches(timeout)
+	c.Flow().AwaitConfirms(timeout)
 	// A publisher without confirms has only the end of the connection to tell that its messages are safe.
 	if n := s.forwarders.atRisk.Load(); n > 0 && errors.Is(err, errClosedByClient) {
 		e = raise(amqp091.InternalError, "%d of the messages that were published without confirms may be lost", n)
@@ -221,7 +223,6 @@ func (s *session) dismissFor(stream, why string) {
 // Describe implements broker.Session.
 func (s *session) Describe(c *broker.Connection) {
 	s.agreed.describe(c)
-	c.Protocol = broker.ProtocolAMQP
 	c.Channels = int(s.channelCount.Load())
 	c.Publishers = s.forwarders.describe()
 	c.Consumers = s.out.describe()

@@ -41,6 +41,6 @@ func (rs *readers) checkWalk(p topicPartition, stream *catalog.Stream, offset ch
 	}
 	rs.walks[p] = walk
 	if walk.steps >= gapStepsMin {
-		rs.client.ReportStalledInGap(stream, offset)
+		reportStalledInGap(rs.client, stream, offset)
 	}
 }

@@ -13,12 +13,17 @@ import (
 //
 // No answer to those calls has a place for a message, so a refusal goes to the node's status.
 
+// mayUseGroup reports whether the user may join a group, and change its offsets.
+func (h *handlers) mayUseGroup(group string) bool {
+	return h.client.Login().Identity().MayUseGroup(h.client.Directory().View(), h.client.VHost(), group)
+}
+
 // checkMayUse demands the right to join a group, or to change its offsets.
 func (h *handlers) checkMayUse(group string) error {
-	if h.client.MayUseGroup(group) {
+	if h.mayUseGroup(group) {
 		return nil
 	}
-	h.client.ReportRefusedGroup(group, false)
+	reportRefusedGroup(h.client, group, false)
 	return refuse(groupAuthorizationFailed, "the user's groups pattern does not match %q, and it lacks the write permission for %q",
 		group, catalog.GroupResource(group))
 }
@@ -27,7 +32,7 @@ func (h *handlers) checkMayUse(group string) error {
 // can starve the others, and Connect's workers forward passwords to it.
 func (h *handlers) checkMayLead(group string) error {
 	if name := catalog.GroupResource(group); !h.client.May(catalog.Write, name) {
-		h.client.ReportRefusedGroup(group, true)
+		reportRefusedGroup(h.client, group, true)
 		return refuse(groupAuthorizationFailed, "the user lacks the write permission for %q, which a group needs if a client assigns its work", name)
 	}
 	return nil
@@ -35,7 +40,7 @@ func (h *handlers) checkMayLead(group string) error {
 
 // checkSurelyMayUse catches up before it refuses, because the permission may be new, and clients take a refusal as final.
 func (h *handlers) checkSurelyMayUse(c *caller) error {
-	if h.client.MayUseGroup(c.ref.Group) {
+	if h.mayUseGroup(c.ref.Group) {
 		return nil
 	}
 	if err := c.catchUp(); err != nil {
@@ -48,7 +53,7 @@ func (h *handlers) checkSurelyMayUse(c *caller) error {
 // the others get its partitions at once.
 func (h *handlers) findPermitted(c *caller, generation int32) (*catalog.State, *catalog.KafkaMember, error) {
 	view, m, err := c.findAfterJoin(generation)
-	if view == nil || h.client.MayUseGroup(c.ref.Group) {
+	if view == nil || h.mayUseGroup(c.ref.Group) {
 		return view, m, err
 	}
 	check := h.checkMayUse

@@ -228,7 +228,7 @@ func (h *handlers) describeGroups(q *kmsg.DescribeGroupsRequest, a *kmsg.Describ
 	behind := h.catchUpToDescribe()
 	view := h.client.Directory().View()
 	readable := h.readableTopics(view)
-	stopped := stoppedGroups{h: h, search: h.client.SearchOffsets(view), all: sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })}
+	stopped := stoppedGroups{h: h, search: h.searchOffsetsIn(view), all: sync.OnceValues(func() (map[string]bool, error) { return h.storedGroups(view) })}
 	for name := range eachOnce(q.Groups) {
 		answer := kmsg.NewDescribeGroupsResponseGroup()
 		answer.Group = name

@@ -69,7 +69,7 @@ func askLeader(c *broker.Client, stream *catalog.Stream, query func(*route.Targe
 	if _, service := c.Service(stream.Incarnation); service.Refuses {
 		return errNoQuorum
 	}
-	leader, err := c.Leader(stream)
+	leader, err := c.Streams().LeaderOf(stream)
 	if err != nil {
 		return err
 	}

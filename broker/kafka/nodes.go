@@ -108,11 +108,22 @@ func (h *handlers) members() (members []member) {
 		if h.client.Conn().Secure() {
 			m.address = n.KafkaTLS
 		} else if h.config.AddressByPeer && m.name == h.client.Config().NodeName {
-			m.address = h.client.AddressForPeer(m.address)
+			m.address = h.addressForPeer(m.address)
 		}
 		members = append(members, m)
 	}
 	return members
+}
+
+// addressForPeer is Client.AddressForPeer for host:port.
+func (h *handlers) addressForPeer(usual string) string {
+	host, service, _ := net.SplitHostPort(usual)
+	port, err := strconv.Atoi(service)
+	if err != nil {
+		return usual
+	}
+	host, port = h.client.AddressForPeer(host, port)
+	return net.JoinHostPort(host, strconv.Itoa(port))
 }
 
 // coordinatorKeysMax bounds the keys that one FindCoordinator resolves, because each repeats a host's name in the answer.

@@ -17,7 +17,7 @@ func (h *handlers) searchOffsets() *route.OffsetSearch {
 	if h.client.CatchUpWithoutWrite() != nil {
 		return nil
 	}
-	return h.client.SearchOffsets(h.client.Directory().View())
+	return h.searchOffsetsIn(h.client.Directory().View())
 }
 
 // candidates returns the readable streams in which a group may have an offset. Without a search, those are all.
@@ -89,4 +89,10 @@ func (h *handlers) hasOffset(group string, streams []*catalog.Stream) (bool, err
 		}
 	}
 	return false, nil
+}
+
+// searchOffsetsIn finds the streams in which consumers have positions. The view must be from after a catch-up.
+func (h *handlers) searchOffsetsIn(current *catalog.State) *route.OffsetSearch {
+	streams := h.client.Streams().InBackground()
+	return streams.Router.SearchOffsets(streams.Waiter, current)
 }

@@ -69,7 +69,7 @@ func (h *handlers) findAtOnce(stream *catalog.Stream, timestamp int64, p *kmsg.L
 	if timestamp != latest {
 		return false
 	}
-	end, found := h.client.ConfirmedEndAtOnce(stream)
+	end, found := h.client.Streams().Router.ConfirmedEndAtOnce(stream)
 	if found {
 		p.Offset = int64(end)
 	}

@@ -61,7 +61,7 @@ func readHeader(c *broker.Client, stream *catalog.Stream, offset chunk.Offset) (
 
 // readChunk shows that chunk to use.
 func readChunk(c *broker.Client, stream *catalog.Stream, offset chunk.Offset, use func(*segstore.View)) error {
-	relay, err := c.OpenRelay(stream.Name)
+	relay, err := c.Streams().OpenRelay(stream.Name)
 	if err != nil {
 		return err
 	}

@@ -10,7 +10,6 @@ import (
 
 // Describe implements broker.Session.
 func (s *session) Describe(c *broker.Connection) {
-	c.Protocol = broker.ProtocolKafka
 	s.login.describe(c)
 	c.Publishers = s.produces.producers.describe()
 	c.Consumers = s.fetches.readers.describe()

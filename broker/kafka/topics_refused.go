@@ -15,6 +15,6 @@ func (h *handlers) reportRefusal(call kmsg.Key, topic string, partitions int, er
 	case errors.Is(err, errLacksTag): // that has a report of its own
 	case h.client.Directory().View().CheckSite(h.client.VHost()) != nil: // the report would advise creating the topic on the wrong site
 	default:
-		h.client.ReportRefusedTopic(call.Name(), shorten(topic), shorten(err.Error()), partitions)
+		reportRefusedTopic(h.client, call.Name(), shorten(topic), shorten(err.Error()), partitions)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // oldGates are the files outside the catalog that may name an older version, each with its reason.
 var oldGates = map[string]string{
 	"cmd/millrace/cli/cluster_recover.go": "it reads an old catalog offline",
-	"broker/deliver_coalesce.go":          "the version that a cluster was founded with is a stored fact",
+	"broker/stream/deliver_coalesce.go":   "the version that a cluster was founded with is a stored fact",
 }
 
 // floorGates are the files that may name catalog.Floor. All other code runs only at or above it.

@@ -8,6 +8,7 @@ import (
 	"go/token"
 	"io/fs"
 	"os"
+	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -68,9 +69,26 @@ func TestLayers_tablePointsDown(t *testing.T) {
 	}
 }
 
-// layerOf returns the index of the first row that covers the package, or -1.
+// layerOf returns the index of the innermost row that covers the package, or -1.
 func layerOf(dir string) int {
-	return slices.IndexFunc(layers, func(r layer) bool { return below(dir, r.path) })
+	for ; dir != "."; dir = path.Dir(dir) {
+		if at := slices.IndexFunc(layers, func(r layer) bool { return r.path == dir }); at >= 0 {
+			return at
+		}
+	}
+	return -1
+}
+
+// TestLayers_portsStayApart holds whatever the table's rows say.
+func TestLayers_portsStayApart(t *testing.T) {
+	ports := []string{"broker/stream", "broker/amqp", "broker/kafka"}
+	for _, dir := range goFolders(t) {
+		for _, other := range ports {
+			if below(dir, "broker") && !below(dir, other) && judge(dir, moduleName+"/"+other, false) == "" {
+				t.Errorf("the table lets %s import the port %s", dir, other)
+			}
+		}
+	}
 }
 
 // judge says what is wrong if the package in dir imports path, or returns "".
@@ -179,6 +197,9 @@ func TestLayers_judge(t *testing.T) {
 		{"broker", moduleName + "/client", true, true},
 		{"node", moduleName + "/cluster/catalog", false, true},
 		{"node", moduleName + "/client", false, false},
+		{"broker", moduleName + "/broker/stream", false, false},
+		{"broker/amqp", moduleName + "/broker/stream", true, false},
+		{"broker/stream", moduleName + "/broker/route", false, true},
 		{"broker/admission", moduleName + "/broker", false, false},
 		{"internal/wait", moduleName + "/internal/ring", false, false},
 		{"internal/wait", moduleName + "/segstore/vfs/vfstest", true, false},

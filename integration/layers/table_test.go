@@ -50,14 +50,18 @@ var layers = []layer{
 		reason: "all ports share these limits, so they know no protocol"},
 	{path: "broker/declare", may: []string{"cluster/catalog", "broker/admission"}, testsMay: []string{"replication/protocol", "segstore/chunk"},
 		reason: "the AMQP port and the management API share these rules, so they know neither"},
-	{path: "broker", may: []string{"wire/...", "tracking", "segstore", "segstore/chunk", "segstore/recordtime", "replication", "replication/protocol", "cluster/actor", "cluster/catalog", "cluster/password/scram", "broker/admission/...", "broker/declare", "internal/fields", "internal/pace", "internal/ring", "internal/wait", "internal/notices", "internal/topicconfig", "internal/packed", "internal/shell"},
-		testsMay: []string{"client", "segstore/vfs", "segstore/segfile", "cluster/catalog/catalogtest"}, libraries: []string{"broker/kafka"},
-		reason: "a session speaks to the catalog and to replicas, never to raft or files"},
+	{path: "broker", may: []string{"wire", "wire/compress", "wire/sqlfilter", "tracking", "segstore", "segstore/chunk", "segstore/recordtime", "replication", "replication/protocol", "cluster/actor", "cluster/catalog", "cluster/password/scram", "broker/admission/...", "internal/fields", "internal/pace", "internal/ring", "internal/wait", "internal/notices", "internal/packed"},
+		testsMay: []string{"broker/stream", "broker/amqp", "broker/kafka", "wire/...", "client", "segstore/vfs", "segstore/segfile"},
+		reason:   "the core serves every port, so it knows none of them, and it speaks to the catalog and to replicas, never to raft or files"},
+	{path: "broker/stream", may: port(), reason: portReason},
+	{path: "broker/amqp", may: port("wire/amqp091", "wire/convert", "broker/declare", "internal/ring"), reason: portReason},
+	{path: "broker/kafka", may: port("wire/kafka", "segstore/recordtime", "cluster/password/scram", "internal/notices", "internal/packed", "internal/shell", "internal/topicconfig"),
+		libraries: []string{"broker/kafka"}, reason: portReason},
 	{path: "node/config", may: []string{"tracking", "segstore", "segstore/plan", "broker", "broker/admission/tokens", "internal/usertext"}, libraries: []string{"node/config"},
 		reason: "settings are checked without a running node"},
 	{path: "node/hosting", may: []string{"tracking", "segstore/...", "replication/...", "cluster/...", "node/config", "internal/wait", "internal/shell", "internal/topicconfig"}, libraries: []string{"node/hosting"},
 		reason: "which replicas run depends on neither clients nor operators"},
-	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext", "internal/wait", "internal/notices", "internal/topicconfig", "internal/shell"},
+	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "broker/stream", "broker/kafka", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext", "internal/wait", "internal/notices", "internal/topicconfig", "internal/shell"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
 	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext", "internal/packed"},
@@ -68,7 +72,7 @@ var layers = []layer{
 	{path: "bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/recordtime", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "backup/...", "node/config", "internal/packed", "internal/topicconfig", "internal/usertext", "internal/wait"},
 		testsMay: []string{"integration/tables"}, libraries: []string{"bucket/objects/..."},
 		reason: "it reads replicas and changes the catalog, and no client waits for it"},
-	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/amqp", "broker/kafka", "broker/socket", "admin/...", "backup/...", "node/config", "node/hosting", "broker/admission/...", "internal/disks", "internal/pace", "internal/usertext", "internal/wait", "internal/notices"},
+	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/stream", "broker/amqp", "broker/kafka", "broker/socket", "admin/...", "backup/...", "node/config", "node/hosting", "broker/admission/...", "internal/disks", "internal/pace", "internal/usertext", "internal/wait", "internal/notices"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
@@ -80,6 +84,13 @@ var layers = []layer{
 		reason: "main only calls the command line"},
 	{path: "integration", may: []string{"*"}, libraries: []string{"integration/..."},
 		reason: "it tests the whole"},
+}
+
+const portReason = "a port builds on the core, and knows no other port"
+
+// port returns what every port may import, and the port's own further packages.
+func port(own ...string) []string {
+	return append([]string{"broker", "broker/admission/...", "broker/cursor", "broker/route", "broker/socket", "cluster/catalog", "replication", "segstore", "segstore/chunk", "tracking", "wire", "internal/wait"}, own...)
 }
 
 // pure lists the packages that decide and never act, so that the simulator can replay them by seed.

@@ -77,6 +77,11 @@ func (l *List) Report(kind Kind, subject Subject, text func(previous fmt.Stringe
 	return ofKind < ofKindMax
 }
 
+// Set is Report for a text that does not depend on the previous one.
+func (l *List) Set(kind Kind, subject Subject, text fmt.Stringer) {
+	l.Report(kind, subject, func(fmt.Stringer) fmt.Stringer { return text })
+}
+
 // Current returns the notices that have not expired, in the order of their first reports.
 func (l *List) Current() []Notice {
 	l.mu.Lock()

@@ -28,6 +28,11 @@ var reasons = [...]struct {
 	name string
 }{{ErrWrong, "wrong"}, {ErrLimited, "limited"}, {ErrLoopbackOnly, "loopback_only"}, {tokens.ErrRefused, "token"}, {tokens.ErrNoKeys, "no_keys"}, {ErrLate, "late"}}
 
+// IsUnrelatedToPassword reports whether a login failed for a reason other than its password.
+func IsUnrelatedToPassword(err error) bool {
+	return errors.Is(err, ErrMechanism) || errors.Is(err, ErrMalformed) || errors.Is(err, ErrLoopbackOnly)
+}
+
 // Logged reports whether err is a failed login that a Guard has counted and logged.
 func Logged(err error) bool {
 	for _, reason := range reasons {

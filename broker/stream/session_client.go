@@ -1,0 +1,51 @@
+package stream
+
+import (
+	"slices"
+
+	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/segstore/chunk"
+)
+
+// client adds what this port often asks about a broker.Client. Any goroutine may call these methods.
+type client struct{ *broker.Client }
+
+func (c client) user() string { return c.Login().Identity().Name }
+
+func (c client) view() *catalog.State { return c.Directory().View() }
+
+// stream looks a stream up in the connection's virtual host.
+func (c client) stream(name string) (*catalog.Stream, bool) { return c.view().Stream(c.VHost(), name) }
+
+// exists reports whether the catalog still has a stream.
+func (c client) exists(stream chunk.Incarnation) bool {
+	_, exists := c.view().Incarnation(stream)
+	return exists
+}
+
+func (c client) service(stream *catalog.Stream) broker.Service {
+	return c.Broker().Obstacles().Service(c.Config().NodeName, stream)
+}
+
+// maySee reports whether the user may read or write each of the streams.
+func (c client) maySee(streams ...string) bool {
+	return !slices.ContainsFunc(streams, func(name string) bool { return !c.May(catalog.Read, name) && !c.May(catalog.Write, name) })
+}
+
+// slot counts one publisher or subscription in its user's quota and in the node's total.
+type slot struct {
+	quota *admission.QuotaUse
+	count func(change int)
+}
+
+func (s slot) take() {
+	s.count(1)
+	s.quota.ChannelOpened()
+}
+
+func (s slot) free() {
+	s.count(-1)
+	s.quota.ChannelClosed()
+}
