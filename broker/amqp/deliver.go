@@ -12,9 +12,6 @@ import (
 	"github.com/millrace/millrace/wire/convert"
 )
 
-// turnBytes is how much one consumer may send before the next has its turn. One message always fits.
-const turnBytes = 64 << 10
-
 // deliverer turns messages into deliveries. Only the writer goroutine uses it.
 type deliverer struct {
 	client  *broker.Client
@@ -32,30 +29,19 @@ type deliverer struct {
 	offsets []chunk.Offset
 }
 
-// deliver lets the ready consumers take turns to add to the writer's round, the output of its next
-// write. more is true if the round filled up before they were done. All wait while one waits for memory.
+// deliver is the way out for messages; see socket.Writer.Round.
 func (d *deliverer) deliver() (more bool, err error) {
-	before := len(d.socket.Buf)
-	for work, most := 0, d.socket.RoundBytes(d.client.Config().DeliverBytes); work < most; {
-		c, credit := d.out.next()
-		if c == nil {
-			d.socket.Release() // the consumer that waited may have ended
-			return false, nil
-		}
-		t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
-		if err := d.serve(c, credit, t); err != nil {
-			return false, err
-		}
-		work += t.Bytes
-		if d.socket.EndTurn() {
-			d.out.favour(c)
-			return d.socket.FlushFirst(before), nil
-		}
-		if work < most && !d.socket.Grow(turnBytes) {
-			break
-		}
+	return d.socket.Round(d.client.Config().DeliverBytes, d.serveNext, d.out.favour)
+}
+
+func (d *deliverer) serveNext(int) (_ *consumer, bytes int, err error) {
+	c, credit := d.out.next()
+	if c == nil {
+		return nil, 0, nil
 	}
-	return true, nil
+	t := d.cursors.Begin(d.socket.RoundBytes(socket.TurnBytes))
+	err = d.serve(c, credit, t)
+	return c, t.Bytes, err
 }
 
 // serve gives one consumer its turn. A large body ends the turn, and leaves straight from its chunk. It

@@ -87,16 +87,6 @@ func (w *Writer) EndTurn() (starved bool) {
 	return starved
 }
 
-// FlushFirst takes a starved Writer out of the queue for memory if deliveries have made Buf longer than before, and
-// then returns true. Writing them may block, and memory that is granted meanwhile would be of no use to anyone.
-func (w *Writer) FlushFirst(before int) bool {
-	delivered := len(w.Buf) > before
-	if delivered {
-		w.claim.Release()
-	}
-	return delivered
-}
-
 // Release gives back reserved memory, or the place in the queue for it.
 func (w *Writer) Release() { w.claim.Release() }
 
@@ -108,30 +98,6 @@ func (w *Writer) Close() {
 
 // Tight reports whether the node is short of memory for connections.
 func (w *Writer) Tight() bool { return w.account.Tight() }
-
-// RoundBytes returns how much to deliver before the next Flush, given the setting for that.
-func (w *Writer) RoundBytes(setting int) int {
-	if w.Tight() {
-		return min(setting, admission.TightBytes)
-	}
-	return setting
-}
-
-// Grow counts a turn's bytes against the budget in advance. It is called before a turn that may add this many
-// bytes to the round. It returns false if the round should end instead. Flush alone would count too late: many
-// writers could gather large rounds at once, and none would find the budget tight. A small round is not
-// counted yet, so that live deliveries don't touch the shared counter.
-func (w *Writer) Grow(bytes int) bool {
-	gathered := w.size - w.covered + len(w.Buf) - w.begun
-	if gathered < admission.TightBytes {
-		return true
-	}
-	if w.Tight() {
-		return false
-	}
-	w.account.Hold(admission.Answered, gathered+bytes)
-	return true
-}
 
 // Send is Refer for data that is counted elsewhere, such as by Admit. It flushes from time to time.
 // Drain must follow.

@@ -7,13 +7,12 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
 const (
-	// turnBytes is how much one subscription may send before the next has its turn. One chunk always fits.
-	turnBytes = 64 << 10
 	// skippedBytes is what a chunk counts as if the filter skips it, since reading it took time too.
 	skippedBytes = 1 << 10
 	// readersKept is the number of subscriptions up to which a connection's readers keep their
@@ -42,31 +41,18 @@ type deliverer struct {
 	view        segstore.View // the chunk in hand; a local variable would escape to the heap
 }
 
-// deliver is the way out for messages. The ready subscriptions take turns to add chunks to the
-// writer's round, the output of its next write. more is true if the round filled up before they
-// were done. All wait while one waits for memory.
+// deliver is the way out for messages; see socket.Writer.Round.
 func (d *deliverer) deliver() (more bool, err error) {
-	before := len(d.socket.Buf)
-	for d.roundLeft = d.socket.RoundBytes(d.client.Config().DeliverBytes); d.roundLeft > 0 && !d.socket.Full(); {
-		sub, credit, seen := d.out.next()
-		if sub == nil {
-			d.socket.Release() // the subscription that waited may have ended
-			return false, nil
-		}
-		n, err := d.serve(sub, credit, seen)
-		if err != nil {
-			return false, err
-		}
-		if d.socket.EndTurn() {
-			d.out.favour(sub)
-			return d.socket.FlushFirst(before), nil
-		}
-		d.roundLeft -= n
-		if d.roundLeft > 0 && !d.socket.Grow(turnBytes) {
-			break
-		}
+	return d.socket.Round(d.client.Config().DeliverBytes, d.serveNext, d.out.favour)
+}
+
+func (d *deliverer) serveNext(roundLeft int) (_ *subscription, bytes int, err error) {
+	sub, credit, seen := d.out.next()
+	if sub != nil {
+		d.roundLeft = roundLeft
+		bytes, err = d.serve(sub, credit, seen)
 	}
-	return true, nil
+	return sub, bytes, err
 }
 
 // turnEnd says how a subscription's turn has ended.
@@ -125,7 +111,7 @@ func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err e
 	commit, streamEnd := sub.relay.Committed()
 	var sent, skipped uint64
 	merged := false
-	for most := d.socket.RoundBytes(turnBytes); f.canSend() && end.bytes < most && !d.socket.Full() && err == nil; {
+	for most := d.socket.RoundBytes(socket.TurnBytes); f.canSend() && end.bytes < most && !d.socket.Full() && err == nil; {
 		expected := reader.Offset()
 		if !d.read(sub, f, commit, &end) {
 			break

@@ -1,13 +1,16 @@
 package stream
 
-import "github.com/millrace/millrace/cluster/catalog"
+import (
+	"github.com/millrace/millrace/broker/socket"
+	"github.com/millrace/millrace/cluster/catalog"
+)
 
 // skipDeleted is the turn of a new subscription to a stream that has a start. It sends nothing, and looks at chunks until
 // one has a message that is not deleted. If that one begins with deleted messages, sendMatches slices it.
 func (d *deliverer) skipDeleted(sub *subscription, f framer) (end turnEnd) {
 	f.unshared = false // a part of a chunk can't be put back
 	commit, _ := sub.relay.Committed()
-	for found := false; !found && end.bytes < turnBytes && d.read(sub, &f, commit, &end); {
+	for found := false; !found && end.bytes < socket.TurnBytes && d.read(sub, &f, commit, &end); {
 		end.bytes += skippedBytes
 		h := &d.view.Header
 		first := sub.start.Deleted.SkipIn(h)

@@ -2,6 +2,7 @@ package stream
 
 import (
 	"github.com/millrace/millrace/broker/cursor"
+	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -16,7 +17,7 @@ func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err 
 	}
 	c := sub.cursor
 	began := c.Offset()
-	t := d.cursors.Begin(d.socket.RoundBytes(turnBytes))
+	t := d.cursors.Begin(d.socket.RoundBytes(socket.TurnBytes))
 	_, streamEnd := sub.relay.Committed()
 	var sentEnd chunk.Offset
 	for f.canSend() && !t.Over() && end.broken == nil && err == nil && !c.Sliced() {
