@@ -87,7 +87,7 @@ func (b *Broker) warn(peer netip.AddrPort, user string, err error, pairs ...any)
 }
 
 func (c *Client) warn(err error, pairs ...any) {
-	c.broker.warn(c.conn.Peer, c.user(), err, pairs...)
+	c.broker.warn(c.conn.Peer, c.User(), err, pairs...)
 }
 
 // guessTLSFailure names the likely cause of a failed TLS handshake.

@@ -27,7 +27,7 @@ func (c *Client) Authenticate(port logins.Port, mechanism string, data []byte) (
 // AuthenticateAgain checks a new password or token of the connection's user.
 func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.user(), secret)
+		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.User(), secret)
 	})
 }
 
@@ -95,7 +95,16 @@ func (c *Client) origin(port logins.Port) logins.Client {
 // Login returns the holder of the connection's identity.
 func (c *Client) Login() *logins.Session { return &c.login }
 
-func (c *Client) user() string { return c.login.Identity().Name }
+// LogIn gives the connection an identity. If its token expires before a renewal, LogIn logs that and calls end.
+func (c *Client) LogIn(id logins.Identity, end func()) {
+	c.login.Begin(id, func() {
+		c.log.Info("connection closed, because its token has expired", "user", id.Name)
+		end()
+	})
+}
+
+// User returns the name of the user that has logged in, or "". Any goroutine may call it.
+func (c *Client) User() string { return c.login.Identity().Name }
 
 // DelayRefusal holds the answer to a failed login back until FailedLoginDelay after its arrival. That slows
 // down guessing, and hides how long the check took. It keeps reading, so that a client that disconnects
@@ -108,7 +117,7 @@ func (c *Client) DelayRefusal(arrived time.Time) bool {
 // Enter counts the connection in a virtual host. The error is ErrVHostAccess or admission.ErrQuota.
 func (c *Client) Enter(vhost string) (err error) {
 	b := c.broker
-	user := c.user()
+	user := c.User()
 	if !c.mayEnter(vhost) {
 		return fmt.Errorf("%w: user %q, virtual host %q", ErrVHostAccess, user, vhost)
 	}
@@ -125,7 +134,7 @@ func (c *Client) Enter(vhost string) (err error) {
 // Call Open before answering the client, so that a connected client is always listed. Check MayStay afterwards: a
 // change of permissions closes only open connections, so one that came just before has missed this connection.
 func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
-	c.account.SetTenant(c.user(), c.vhost)
+	c.account.SetTenant(c.User(), c.vhost)
 	c.frames.ReserveLargeFrames(&c.waiter)
 	c.frames.SetLimit(frameMax)
 	c.frames.Until = time.Time{}
@@ -134,7 +143,7 @@ func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
 	c.opened.Store(true)
 	c.broker.admission.Opened(c.ticket)
 	c.broker.stats.opened.Add(1)
-	c.log.Debug("connection opened", "user", c.user(), "vhost", c.vhost)
+	c.log.Debug("connection opened", "user", c.User(), "vhost", c.vhost)
 }
 
 // Unlist hides a connection that is about to end from operators. Any goroutine may call it.

@@ -13,7 +13,7 @@ import (
 
 // RequestContext bounds the time of one command, and names the client as the actor of its changes.
 func (c *Client) RequestContext() (context.Context, context.CancelFunc) {
-	by := catalog.Actor{User: c.user(), Address: c.conn.Peer.String(), Port: c.Protocol, Node: c.config.NodeName}
+	by := catalog.Actor{User: c.User(), Address: c.conn.Peer.String(), Port: c.Protocol, Node: c.config.NodeName}
 	return context.WithTimeout(actor.With(c.broker.context, by), c.config.RequestTimeout)
 }
 

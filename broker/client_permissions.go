@@ -20,6 +20,11 @@ func (c *Client) May(action catalog.Action, name string) bool {
 	return c.login.Identity().Allowed(c.Directory().View(), c.vhost, action, name)
 }
 
+// MaySee reports whether the user may read or write a stream or an exchange, and so learn that it exists.
+func (c *Client) MaySee(name string) bool {
+	return c.May(catalog.Read, name) || c.May(catalog.Write, name)
+}
+
 // MayOwn reports whether the user may create or delete a super stream.
 func (c *Client) MayOwn(name string, partitions []string) bool {
 	isForbidden := func(partition string) bool {

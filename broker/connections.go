@@ -121,7 +121,7 @@ func (c *Client) describe(s Session) Connection {
 		Name: c.name, Protocol: c.Protocol,
 		PeerHost: c.conn.Peer.Addr().String(), PeerPort: int(c.conn.Peer.Port()),
 		Host: c.conn.Local.Addr().String(), Port: int(c.conn.Local.Port()),
-		User: c.user(), VHost: c.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
+		User: c.User(), VHost: c.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
 	}
 	if c.conn.Secure() {
 		state := c.conn.TLS()

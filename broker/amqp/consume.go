@@ -149,7 +149,7 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 	}
 	if resumes {
 		c.consumerName, err = s.resumeName()
-		c.resumeUser = s.client.Login().Identity().Name
+		c.resumeUser = s.client.User()
 		spec = segstore.Spec{Kind: segstore.First}
 	} else {
 		c.consumerName, err = consumerNameOf(arguments, c.tag)

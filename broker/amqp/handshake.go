@@ -145,10 +145,7 @@ func (s *session) logIn() error {
 	if err != nil {
 		return s.refuseLogin(amqp091.AccessRefused, err, arrived)
 	}
-	s.client.Login().Begin(id, func() {
-		s.client.Log().Info("connection closed, because its token has expired", "user", id.Name)
-		s.Dismiss("the token has expired")
-	})
+	s.client.LogIn(id, func() { s.Dismiss("the token has expired") })
 	return nil
 }
 

@@ -50,7 +50,7 @@ func (s *session) hasResumeTag() bool {
 
 // resumeName returns a tool's consumer name.
 func (s *session) resumeName() (consumerName string, _ error) {
-	consumerName = broker.ResumePrefix + s.client.Login().Identity().Name
+	consumerName = broker.ResumePrefix + s.client.User()
 	if len(consumerName) > tracking.ReferenceLengthMax {
 		return "", raise(amqp091.PreconditionFailed, "the tag %s needs a user name of at most %d bytes", catalog.ResumeTag, tracking.ReferenceLengthMax-len(broker.ResumePrefix))
 	}

@@ -157,7 +157,7 @@ func (h *handlers) joinConsumer(c *caller, q *kmsg.ConsumerGroupHeartbeatRequest
 	if err = cmp.Or(err, wanted.check()); err != nil {
 		return err
 	}
-	consumer.ID = newMemberID(h.client.Login().Identity().Name, q.InstanceID, clientID, consumer.Assignor).id
+	consumer.ID = newMemberID(h.client.User(), q.InstanceID, clientID, consumer.Assignor).id
 	consumer.Nonce = c.nonce
 	consumer.Topics = wanted.topics
 	consumer.SessionMS = int32(h.config.SessionTimeout.Milliseconds())

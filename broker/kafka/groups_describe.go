@@ -92,7 +92,7 @@ func (h *handlers) visibleMembers(g *catalog.KafkaGroup, readable readableTopics
 		}
 		return nil
 	}
-	user := h.client.Login().Identity().Name
+	user := h.client.User()
 	return slices.DeleteFunc(slices.Clone(g.Members), func(m catalog.KafkaMember) bool {
 		return m.User != user && !slices.ContainsFunc(m.Topics, readable.hasAny)
 	})
@@ -261,7 +261,7 @@ func (h *handlers) describeConsumerGroups(q *kmsg.ConsumerGroupDescribeRequest, 
 		answer.Group = name
 		err := cmp.Or(checkGroupID(name), behind)
 		if g, _ := h.runningGroup(view, readable, name); err == nil && g.kind() == consumerGroup {
-			g.describeAsConsumerGroup(g.members(readable, h.topics.placesOf), h.client.Login().Identity().Name, &answer)
+			g.describeAsConsumerGroup(g.members(readable, h.topics.placesOf), h.client.User(), &answer)
 		} else if err == nil {
 			err = errNoConsumerGroup
 		}

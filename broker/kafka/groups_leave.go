@@ -58,7 +58,7 @@ func (h *handlers) aimAsTool(c *caller, named kmsg.LeaveGroupRequestMember) {
 	c.ref.ID = named.MemberID
 	byInstance := named.MemberID == "" && named.InstanceID != nil
 	if byInstance {
-		c.ref.ID = staticID(h.client.Login().Identity().Name, *named.InstanceID)
+		c.ref.ID = staticID(h.client.User(), *named.InstanceID)
 	}
 	if !h.client.May(catalog.Write, catalog.GroupResource(c.ref.Group)) || c.catchUp() != nil { // findNow returns that error
 		return

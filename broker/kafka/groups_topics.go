@@ -72,7 +72,7 @@ func compilePattern(pattern string) (matches func(name string) bool, _ error) {
 func (h *handlers) firstUnreadable(view *catalog.State, topics []string) string {
 	for _, topic := range topics {
 		streams := view.KafkaTopic(h.client.VHost(), topic).Streams
-		if len(streams) == 0 && !h.topics.maySee(topic) {
+		if len(streams) == 0 && !h.client.MaySee(topic) {
 			return topic
 		}
 		for _, stream := range streams {

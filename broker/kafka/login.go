@@ -227,10 +227,7 @@ func (l *login) tryPlain(message []byte) error {
 
 func (l *login) enter(id logins.Identity, vhost string) error {
 	c := l.client
-	c.Login().Begin(id, func() {
-		c.Log().Info("connection closed, because its token has expired", "user", id.Name)
-		c.Kill()
-	})
+	c.LogIn(id, c.Kill)
 	if err := c.Enter(vhost); err != nil {
 		c.Warn(err)
 		return err

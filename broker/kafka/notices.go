@@ -44,7 +44,7 @@ func (r RefusedAlter) String() string {
 
 // reportRefusedAlter gives the notice AlterRefused, once for each user, call and virtual host.
 func reportRefusedAlter(c *broker.Client, call, topic string) {
-	refused := RefusedAlter{User: c.Login().Identity().Name, Call: call, VHost: c.VHost()}
+	refused := RefusedAlter{User: c.User(), Call: call, VHost: c.VHost()}
 	subject := notices.Subject{Name: refused.String()}
 	refused.Topic = topic
 	c.Config().Notices.Set(AlterRefused, subject, refused)
@@ -66,7 +66,7 @@ func (r RefusedTopic) String() string { return fmt.Sprintf("%s: %s", r.RefusedAl
 
 // reportRefusedTopic gives the notice TopicRefused, once for each user, call and topic, because each report ends by itself.
 func reportRefusedTopic(c *broker.Client, call, topic, reason string, partitions int) {
-	refused := RefusedTopic{RefusedAlter: RefusedAlter{User: c.Login().Identity().Name, Call: call, VHost: c.VHost(), Topic: topic}, Reason: reason, Partitions: partitions}
+	refused := RefusedTopic{RefusedAlter: RefusedAlter{User: c.User(), Call: call, VHost: c.VHost(), Topic: topic}, Reason: reason, Partitions: partitions}
 	subject := notices.Subject{Name: refused.RefusedAlter.String()}
 	c.Config().Notices.Set(TopicRefused, subject, refused)
 }
@@ -100,7 +100,7 @@ func (r RefusedGroup) IsGranted(view *catalog.State) bool {
 
 // reportRefusedGroup gives the notice GroupRefused.
 func reportRefusedGroup(c *broker.Client, group string, needsWrite bool) {
-	refused := RefusedGroup{User: c.Login().Identity().Name, VHost: c.VHost(), Group: group, NeedsWrite: needsWrite}
+	refused := RefusedGroup{User: c.User(), VHost: c.VHost(), Group: group, NeedsWrite: needsWrite}
 	c.Config().Notices.Set(GroupRefused, notices.Subject{Name: refused.String()}, refused)
 }
 

@@ -55,7 +55,7 @@ func (h *handlers) createPartitions(q *kmsg.CreatePartitionsRequest, a *kmsg.Cre
 //
 // A count that is reached needs no tag. Every instance of a Spring application may send it, and ignores only that code.
 func (h *handlers) checkGrowth(asked *kmsg.CreatePartitionsRequestTopic, catchUp func() error) error {
-	if !h.topics.maySee(asked.Topic) {
+	if !h.client.MaySee(asked.Topic) {
 		return h.topics.deny("read or write", asked.Topic)
 	}
 	if err := catchUp(); err != nil {

@@ -71,7 +71,7 @@ func (s *session) metadata(q *wire.Metadata) error {
 // metadataRefusal returns OK if the user may learn where a stream is. A refusal does not tell whether it exists.
 func (s *session) metadataRefusal(stream string) wire.ResponseCode {
 	switch {
-	case s.maySee(stream):
+	case s.MaySee(stream):
 		return wire.CodeOK
 	case !s.handshake.library.needsMetadata:
 		return wire.CodeAccessRefused

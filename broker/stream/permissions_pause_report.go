@@ -16,7 +16,7 @@ type PausedClient struct {
 func (p *Port) PausedClients() (list []PausedClient) {
 	for _, s := range p.sessions() {
 		if s.handshake.library.givesUp {
-			list = append(list, s.uses.paused(s.user())...)
+			list = append(list, s.uses.paused(s.User())...)
 		}
 	}
 	slices.SortFunc(list, func(x, y PausedClient) int {

@@ -31,7 +31,7 @@ func (s *session) queryPublisherSequence(q *wire.QueryPublisherSequence) error {
 
 // lastPublishingID accepts the write permission too, because libraries ask before they publish.
 func (s *session) lastPublishingID(stream, publisherName string) (uint64, error) {
-	if !s.maySee(stream) {
+	if !s.MaySee(stream) {
 		return 0, errAccess
 	}
 	leader, err := s.streams.Leader(stream)

@@ -125,12 +125,6 @@ func (s *session) recheckUnless(stillAllowed bool) {
 // Dismiss closes the socket without sending Close.
 func (s *session) Dismiss(string) { s.Kill() }
 
-// tokenExpired closes a connection whose client has not renewed its token in time.
-func (s *session) tokenExpired() {
-	s.Log().Info("connection closed, because its token has expired", "user", s.user())
-	s.Kill()
-}
-
 // heartbeat has nothing to do, because any frame resets the read deadline.
 func (s *session) heartbeat(*wire.Heartbeat) error { return nil }
 

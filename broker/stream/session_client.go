@@ -1,8 +1,6 @@
 package stream
 
 import (
-	"slices"
-
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -11,8 +9,6 @@ import (
 
 // client adds what this port often asks about a broker.Client. Any goroutine may call these methods.
 type client struct{ *broker.Client }
-
-func (c client) user() string { return c.Login().Identity().Name }
 
 func (c client) view() *catalog.State { return c.Directory().View() }
 
@@ -27,11 +23,6 @@ func (c client) exists(stream chunk.Incarnation) bool {
 
 func (c client) service(stream *catalog.Stream) broker.Service {
 	return c.Broker().Obstacles().Service(c.Config().NodeName, stream)
-}
-
-// maySee reports whether the user may read or write each of the streams.
-func (c client) maySee(streams ...string) bool {
-	return !slices.ContainsFunc(streams, func(name string) bool { return !c.May(catalog.Read, name) && !c.May(catalog.Write, name) })
 }
 
 // slot counts one publisher or subscription in its user's quota and in the node's total.

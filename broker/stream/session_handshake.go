@@ -84,7 +84,7 @@ func (s *session) saslAuthenticate(q *wire.SaslAuthenticate) error {
 		return s.renew(q, id, arrived)
 	}
 	s.respond(q.Key(), q.Correlation, wire.CodeOK)
-	s.Login().Begin(id, s.tokenExpired)
+	s.LogIn(id, s.Kill)
 	h.state = tuning
 	h.mechanism = q.Mechanism
 	h.frameMax = proposedFrameMax(s.config) // applies if the client sends Open without answering Tune

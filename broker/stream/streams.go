@@ -46,7 +46,7 @@ func (s *session) createStream(given string, properties wire.Properties) error {
 	ctx, cancel := s.RequestContext()
 	defer cancel()
 	if err := s.Directory().CreateStream(ctx, broker.CreateStream{
-		VHost: s.VHost(), Name: name, Arguments: arguments, Creator: s.user(),
+		VHost: s.VHost(), Name: name, Arguments: arguments, Creator: s.User(),
 	}); err != nil {
 		return err
 	}

@@ -27,7 +27,7 @@ func (s *session) route(q *wire.Route) (wire.Command, error) {
 }
 
 func (s *session) partitions(q *wire.Partitions) (wire.Command, error) {
-	if !s.maySee(q.SuperStream) {
+	if !s.MaySee(q.SuperStream) {
 		return nil, errAccess
 	}
 	super, ok := s.view().SuperStream(s.VHost(), q.SuperStream)
@@ -35,7 +35,7 @@ func (s *session) partitions(q *wire.Partitions) (wire.Command, error) {
 		return nil, catalog.ErrSuperStreamMissing
 	}
 	streams := super.Streams()
-	if !s.maySee(streams...) {
+	if slices.ContainsFunc(streams, func(name string) bool { return !s.MaySee(name) }) {
 		return nil, errAccess
 	}
 	return &wire.PartitionsResponse{Correlation: q.Correlation, Code: wire.CodeOK, Streams: wire.StringsOf(streams...)}, nil
@@ -61,7 +61,7 @@ func (s *session) createSuperStream(q *wire.CreateSuperStream) error {
 // checkSuperStream checks a request before anything is created. Bad arguments give an internal
 // error here, as in RabbitMQ.
 func (s *session) checkSuperStream(q *wire.CreateSuperStream) (broker.CreateSuperStream, error) {
-	request := broker.CreateSuperStream{VHost: s.VHost(), Creator: s.user()}
+	request := broker.CreateSuperStream{VHost: s.VHost(), Creator: s.User()}
 	var err error
 	if request.Name, err = catalog.StreamName(q.Name); err != nil {
 		return request, err
