@@ -127,6 +127,17 @@ func (l *Locator) AwaitStream[T any](try func() (T, error)) (T, error) {
 	return l.AwaitLeader(try)
 }
 
+// AskLeader asks a stream's leader, under AwaitLeader.
+func (l *Locator) AskLeader[A any](stream string, ask func(*route.Target) (A, error)) (A, error) {
+	return l.AwaitLeader(func() (answer A, err error) {
+		leader, err := l.Leader(stream)
+		if err != nil {
+			return answer, err
+		}
+		return ask(&leader)
+	})
+}
+
 // AskReplicas asks a stream's leader. If the leader is unavailable, it asks the other replicas.
 func (l *Locator) AskReplicas[A any](stream string, ask func(*route.Target) (A, error)) (answer A, err error) {
 	if l.outOfReach(stream) {

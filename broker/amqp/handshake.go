@@ -75,11 +75,9 @@ func (s *session) greet() error {
 }
 
 func guessProtocol(first []byte) string {
-	switch {
-	case first[0] == 0x16:
-		return "TLS: this port is plain; clients over TLS have a port of their own, amqp.tls.addr"
-	case socket.LooksProxied(first):
-		return socket.GuessProxied
+	switch wrapper := socket.GuessWrapper(first, "amqp.tls.addr"); {
+	case wrapper != "":
+		return wrapper
 	case first[0] == 0:
 		return "a stream client: the stream protocol has a port of its own, stream.addr"
 	case bytes.HasPrefix(first, []byte("AMQP")):

@@ -48,23 +48,17 @@ func (s *session) firstOffset(c *consumer) (chunk.Offset, error) {
 // storedOffset asks the leader for the offset stored under a consumer's name. The result may be the
 // marker tracking.AtStart, which means that the consumer begins at offset 0 and has stored nothing yet.
 func (s *session) storedOffset(c *consumer) (offset chunk.Offset, known bool, err error) {
-	streams := s.client.Streams()
-	known, err = streams.AwaitLeader(func() (known bool, err error) {
-		leader, err := streams.Leader(c.stream.Name)
-		if err == nil {
-			offset, known, err = leader.QueryOffset(c.consumerName)
-		}
-		return known, err
+	offset, err = s.client.Streams().AskLeader(c.stream.Name, func(leader *route.Target) (offset chunk.Offset, err error) {
+		offset, known, err = leader.QueryOffset(c.consumerName)
+		return offset, err
 	})
 	return offset, known, err
 }
 
 // storeStartAt records where a consumer without a stored offset begins, and waits until that is committed.
 func (s *session) storeStartAt(c *consumer, start chunk.Offset) error {
-	streams := s.client.Streams()
-	_, err := streams.AwaitLeader(func() (struct{}, error) {
-		leader, err := streams.Leader(c.stream.Name)
-		if err == nil && leader.Stream.Incarnation == c.stream.Incarnation {
+	_, err := s.client.Streams().AskLeader(c.stream.Name, func(leader *route.Target) (_ struct{}, err error) {
+		if leader.Stream.Incarnation == c.stream.Incarnation {
 			err = leader.StoreIfAbsent(c.consumerName, tracking.Before(start))
 		}
 		return struct{}{}, err

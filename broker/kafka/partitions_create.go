@@ -82,8 +82,8 @@ func (h *handlers) checkGrowth(asked *kmsg.CreatePartitionsRequestTopic, catchUp
 		return err
 	case asked.Assignment != nil:
 		return refuse(invalidReplicaAssignment, "Millrace places replicas itself: give only the number of partitions")
-	case asked.Count > partitionsMax: // not invalidPartitions, which Spring would ignore
-		return refuse(policyViolation, "a topic has at most %d partitions", partitionsMax)
+	case asked.Count > catalog.PartitionsMax: // not invalidPartitions, which Spring would ignore
+		return refuse(policyViolation, "a topic has at most %d partitions", catalog.PartitionsMax)
 	}
 	var added []string
 	for i := len(t.streams); i < int(asked.Count); i++ {

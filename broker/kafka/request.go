@@ -262,11 +262,9 @@ func (in *input) skipTags() {
 
 // guessProtocol names a foreign protocol by a connection's first bytes, or returns "".
 func guessProtocol(first []byte) string {
-	switch {
-	case first[0] == 0x16:
-		return "TLS: this port is plain; clients over TLS have a port of their own, kafka.tls.addr"
-	case socket.LooksProxied(first):
-		return socket.GuessProxied
+	switch wrapper := socket.GuessWrapper(first, "kafka.tls.addr"); {
+	case wrapper != "":
+		return wrapper
 	case string(first) == "AMQP":
 		return "AMQP: it has a port of its own, amqp.addr"
 	}

@@ -38,6 +38,18 @@ const (
 // ErrProxyHeader says that a connection of a load balancer does not begin with a valid header.
 var ErrProxyHeader = errors.New("the address is in stream.proxies, but it sent no valid header of the PROXY protocol")
 
+// GuessWrapper tells the log that a connection to a plain port begins with TLS or a PROXY header, or returns "". tlsSetting
+// names the port's counterpart with TLS.
+func GuessWrapper(first []byte, tlsSetting string) string {
+	switch {
+	case first[0] == 0x16:
+		return "TLS: this port is plain; clients over TLS have a port of their own, " + tlsSetting
+	case LooksProxied(first):
+		return GuessProxied
+	}
+	return ""
+}
+
 // GuessProxied is the hint for the log if LooksProxied.
 const GuessProxied = "the PROXY protocol: add the load balancer's address to stream.proxies"
 

@@ -22,15 +22,11 @@ import (
 // withholdsZero reports whether a store of offset 0 must not be made now. Without a leader it drops the store, which
 // repeats one message, whereas a lost start would skip a backlog.
 func (o *offsetStore) withholdsZero(stream, consumerName string) bool {
-	withheld, err := o.streams.AwaitLeader(func() (bool, error) {
-		leader, err := o.streams.Leader(stream)
-		if err != nil {
-			return false, err
-		}
+	withheld, err := o.streams.AskLeader(stream, func(leader *route.Target) (bool, error) {
 		if !o.client.May(catalog.Read, stream) && !o.uses.subscribed(leader.Stream.Incarnation) {
 			return false, errAccess
 		}
-		return o.protectStart(&leader, consumerName)
+		return o.protectStart(leader, consumerName)
 	})
 	return withheld || err != nil
 }

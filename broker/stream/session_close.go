@@ -109,11 +109,9 @@ func (s *session) blame(err error) error {
 
 // guessProtocol names a foreign protocol by a connection's first bytes.
 func guessProtocol(first []byte) string {
-	switch {
-	case first[0] == 0x16:
-		return "TLS: this port is plain; clients over TLS have a port of their own, stream.tls.addr"
-	case socket.LooksProxied(first):
-		return socket.GuessProxied
+	switch wrapper := socket.GuessWrapper(first, "stream.tls.addr"); {
+	case wrapper != "":
+		return wrapper
 	case bytes.HasPrefix(first, []byte("AMQP")):
 		return "AMQP: this port speaks the stream protocol; AMQP 0-9-1 has a port of its own, amqp.addr"
 	case bytes.Equal(first, []byte("GET ")), bytes.Equal(first, []byte("POST")),

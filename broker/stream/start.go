@@ -23,7 +23,9 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 	consumerName := s.uses.takeReference(sub.use, name)
 	if spec.Kind == segstore.Next && consumerName != "" {
 		var err error
-		spec, err = s.streams.AwaitLeader(func() (segstore.Spec, error) { return s.insteadOfNext(sub, consumerName, end) })
+		spec, err = s.streams.AskLeader(sub.use.stream.Name, func(leader *route.Target) (segstore.Spec, error) {
+			return s.insteadOfNext(leader, sub, consumerName, end)
+		})
 		if err != nil {
 			return nil, route.Start{}, err
 		}
@@ -74,14 +76,10 @@ func (s *session) kindOf(sub *subscription, consumerName string) broker.Consumer
 }
 
 // insteadOfNext asks the leader where a consumer starts that has asked for "next".
-func (s *session) insteadOfNext(sub *subscription, consumerName string, end chunk.Offset) (segstore.Spec, error) {
+func (s *session) insteadOfNext(leader *route.Target, sub *subscription, consumerName string, end chunk.Offset) (segstore.Spec, error) {
 	next := segstore.Spec{Kind: segstore.Next}
-	leader, err := s.streams.Leader(sub.use.stream.Name)
-	if err != nil {
-		return next, err
-	}
 	kind := s.kindOf(sub, consumerName)
-	p, err := s.queryPosition(&leader, sub, kind, consumerName, end)
+	p, err := s.queryPosition(leader, sub, kind, consumerName, end)
 	if err != nil {
 		return next, err
 	}
@@ -90,10 +88,10 @@ func (s *session) insteadOfNext(sub *subscription, consumerName string, end chun
 	case broker.StartAfterStored:
 		return broker.SpecAfter(stored), nil
 	case broker.StoreStart:
-		return rememberEnd(&leader, consumerName)
+		return rememberEnd(leader, consumerName)
 	case broker.StartAtRemembered:
 		if !p.Remembered {
-			return rememberEnd(&leader, tracking.StartName(consumerName))
+			return rememberEnd(leader, tracking.StartName(consumerName))
 		}
 		stored, _ = p.WithStart()
 		return broker.SpecAfter(stored), nil
@@ -141,16 +139,13 @@ func (s *session) noteEndAtJoin(m *member) {
 	if entry, _ := m.entry(); entry.Role != catalog.Active || !mayAnswerNext {
 		return
 	}
-	ask := func() (route.Bounds, error) {
-		leader, err := s.streams.Leader(m.group.Stream)
-		if err != nil {
-			return route.Bounds{}, err
-		}
-		return leader.Bounds()
+	var bounds route.Bounds
+	leader, err := s.streams.Leader(m.group.Stream)
+	if err == nil {
+		bounds, err = leader.Bounds()
 	}
-	bounds, err := ask()
 	if err != nil && asksForNext { // its activation would wait for the leader too
-		bounds, err = s.streams.AwaitLeader(ask)
+		bounds, err = s.streams.AskLeader(m.group.Stream, (*route.Target).Bounds)
 	}
 	if err == nil {
 		m.setEnd(chunk.Offset(bounds.Next))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -15,8 +16,7 @@ import (
 func (s *session) checkStartAhead(sub *subscription, requested chunk.Offset) {
 	stream := sub.use.stream
 	_, committed := sub.relay.Committed()
-	skipsNothing := requested <= max(committed, stream.Gaps.End()) || stream.Mirrored()
-	if skipsNothing || requested >= math.MaxInt64 || s.handshake.extended || !s.checksStart.CompareAndSwap(false, true) {
+	if !broker.MayBeBeyondEnd(stream, requested, committed) || requested >= math.MaxInt64 || s.handshake.extended || !s.checksStart.CompareAndSwap(false, true) {
 		return
 	}
 	streams := s.streams.InBackground()

@@ -41,9 +41,6 @@ func (s *session) partitions(q *wire.Partitions) (wire.Command, error) {
 	return &wire.PartitionsResponse{Correlation: q.Correlation, Code: wire.CodeOK, Streams: wire.StringsOf(streams...)}, nil
 }
 
-// partitionsMax bounds the partitions of a super stream.
-const partitionsMax = 1000
-
 func (s *session) createSuperStream(q *wire.CreateSuperStream) error {
 	request, err := s.checkSuperStream(q)
 	if err == nil {
@@ -76,8 +73,8 @@ func (s *session) checkSuperStream(q *wire.CreateSuperStream) (broker.CreateSupe
 	if !s.MayOwn(request.Name, streams) {
 		return request, errAccess
 	}
-	if len(streams) != len(keys) || len(streams) > partitionsMax {
-		return request, fmt.Errorf("%w: %d partitions and %d binding keys, at most %d", errPartitions, len(streams), len(keys), partitionsMax)
+	if len(streams) != len(keys) || len(streams) > catalog.PartitionsMax {
+		return request, fmt.Errorf("%w: %d partitions and %d binding keys, at most %d", errPartitions, len(streams), len(keys), catalog.PartitionsMax)
 	}
 	for i, stream := range streams {
 		request.Partitions = append(request.Partitions, catalog.Partition{Stream: stream, Key: keys[i]})
