@@ -34,11 +34,11 @@ type throttle chan struct{}
 
 // A turn holds the throttle slot or the memory reservation with which a request builds its answer.
 type turn struct {
-	context  context.Context // of the request, before a handler has given it a deadline
-	cancel   func()
-	leave    func() // gives the throttle's slot back, if it has one
-	reserved bool
-	claim    *admission.Claim
+	context     context.Context // of the request, before a handler has given it a deadline
+	cancel      func()
+	leave       func() // gives the throttle's slot back, if it has one
+	reserved    bool
+	reservation *admission.Reservation
 }
 
 // acquire waits for a free slot. The first write of the answer releases the slot, because
@@ -62,7 +62,7 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 	return func() {
 		own.leave()
 		own.cancel()
-		own.claim.Release()
+		own.reservation.Release()
 	}, nil
 }
 
@@ -76,7 +76,7 @@ func (r *Request) Reserve(bytes int) (err error) {
 	}
 	t.leave() // small answers must not wait behind large ones
 	began := time.Now()
-	if t.claim, err = admission.ReserveForList(t.context, r.User, bytes); err != nil {
+	if t.reservation, err = admission.ReserveForList(t.context, r.User, bytes); err != nil {
 		return fmt.Errorf("wait for other large lists: %w", err)
 	}
 	t.reserved = true
@@ -99,7 +99,7 @@ func (w turnWriter) Write(p []byte) (written int, err error) {
 		return w.ResponseWriter.Write(p)
 	}
 	for piece := range slices.Chunk(p, listPieceBytes) {
-		w.turn.claim.Progress()
+		w.turn.reservation.Progress()
 		n, err := w.ResponseWriter.Write(piece)
 		written += n
 		if err != nil {

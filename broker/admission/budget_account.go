@@ -67,7 +67,7 @@ func (a *Account) Tight() bool {
 	return a != nil && (a.budget.held.Load() > a.budget.max/100*tightPercent || a.budget.requests.waiters.Load() > 0)
 }
 
-// Large reports whether an allocation of this size must first be reserved with a Claim.
+// Large reports whether an allocation of this size must first get a Reservation.
 func (a *Account) Large(bytes int) bool {
 	return a != nil && (bytes > LargeBytes || bytes > TightBytes && a.Tight())
 }

@@ -42,23 +42,23 @@ func (g *HTTPGuard) watch(next http.Handler) http.Handler {
 //
 // Each answer takes at least a quarter of the memory pool, because a handler knows only a part of its
 // needs at first.
-func ReserveForList(ctx context.Context, user string, bytes int) (*Claim, error) {
+func ReserveForList(ctx context.Context, user string, bytes int) (*Reservation, error) {
 	c, ok := ctx.Value(connectionKey{}).(*httpConnection)
 	if !ok {
 		return nil, nil
 	}
 	c.account.SetTenant(user, "")
-	claim := c.account.ClaimForLists(make(chan struct{}, 1))
-	for !claim.Reserve(nil, max(bytes, int(claim.pool.size/lightPart))) {
+	reservation := c.account.ReservationForLists(make(chan struct{}, 1))
+	for !reservation.Reserve(nil, max(bytes, int(reservation.pool.size/lightPart))) {
 		select {
-		case <-claim.granted:
+		case <-reservation.granted:
 		case <-ctx.Done():
-			claim.Release()
+			reservation.Release()
 			return nil, ctx.Err()
 		}
 	}
-	claim.Excuse()
-	return claim, nil
+	reservation.Excuse()
+	return reservation, nil
 }
 
 // httpBody wraps a request's body. It calls extend after each bodyStepBytes, and whole at its end.

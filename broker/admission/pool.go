@@ -11,13 +11,13 @@ import (
 // This file lets connections reserve large amounts of memory before they use them.
 //
 // Closing connections afterwards is too late for those: 400 consumers can each copy a message of
-// 10 MB before the first one is closed. So a connection makes a Claim on a memory pool, and waits
+// 10 MB before the first one is closed. So a connection makes a Reservation in a memory pool, and waits
 // if the pool is full. Requests, deliveries and lists have a pool each. So
 // neither publishers that a memory or disk alarm blocks nor a busy dashboard can stop consumers.
 //
 // A tenant is a user in a virtual host. The tenant with the least memory goes first, and a quarter of the
-// pool is kept for tenants that hold little. If a claim waits all the same, the pool closes connections of
-// a tenant that has more, or ones that have stalled. A tenant's small, medium and large claims wait in
+// pool is kept for tenants that hold little. If a reservation waits all the same, the pool closes connections of
+// a tenant that has more, or ones that have stalled. A tenant's small, medium and large reservations wait in
 // separate lanes, and each lane may use the kept quarter.
 
 const (
@@ -25,13 +25,13 @@ const (
 	poolPart = 2
 	// A pool keeps 1/lightPart of its memory for tenants that use no more than that amount.
 	lightPart = 4
-	// waitMax is how long a claim waits before the pool closes connections for it.
+	// waitMax is how long a reservation waits before the pool closes connections for it.
 	waitMax = time.Second
 	// keptMin is how long a connection may keep its memory before it is closed for another tenant.
 	keptMin = 2 * time.Second
 	// stalledAfter is how long its client may make no progress before it is closed for any tenant.
 	stalledAfter = 10 * time.Second
-	// evictEvery is how often a pool looks for connections to close while claims wait.
+	// evictEvery is how often a pool looks for connections to close while reservations wait.
 	evictEvery = 250 * time.Millisecond
 )
 
@@ -43,22 +43,22 @@ type memoryPool struct {
 	waiters atomic.Int64 // changes under mu
 	holding atomic.Int64 // the number of holders
 
-	mu       sync.Mutex // guards the fields below, and those of the claims
+	mu       sync.Mutex // guards the fields below, and those of the reservations
 	lanes    map[lane]int64
-	waiting  map[lane][]*Claim // oldest first
-	holders  map[*Claim]struct{}
+	waiting  map[lane][]*Reservation // oldest first
+	holders  map[*Reservation]struct{}
 	shares   map[any]share
 	tickets  uint64
 	watching bool // the timer for evict is set
 }
 
-// lane holds one tenant's claims of similar size. So its small ones go before its large ones.
+// lane holds one tenant's reservations of similar size. So its small ones go before its large ones.
 type lane struct {
 	tenant string
 	size   int // 0 is small, 1 medium and 2 large
 }
 
-// laneStep sets the size classes. A medium claim is at most 1/laneStep of the pool, and a small claim
+// laneStep sets the size classes. A medium reservation is at most 1/laneStep of the pool, and a small reservation
 // at most 1/laneStep of the largest medium one.
 const laneStep = 16
 
@@ -70,8 +70,8 @@ func (p *memoryPool) laneOf(a *Account, bytes int64) lane {
 	return l
 }
 
-// share is memory that several claims use, such as one chunk that many consumers send. It is counted only once, in
-// the lane of the claim that reserved it first.
+// share is memory that several reservations use, such as one chunk that many consumers send. It is counted only once, in
+// the lane of the reservation that reserved it first.
 type share struct {
 	bytes   int64
 	lane    lane
@@ -81,7 +81,7 @@ type share struct {
 func newMemoryPool(b *Budget) *memoryPool {
 	return &memoryPool{
 		budget: b, size: b.max / poolPart,
-		lanes: map[lane]int64{}, waiting: map[lane][]*Claim{}, holders: map[*Claim]struct{}{}, shares: map[any]share{},
+		lanes: map[lane]int64{}, waiting: map[lane][]*Reservation{}, holders: map[*Reservation]struct{}{}, shares: map[any]share{},
 	}
 }
 
@@ -97,9 +97,9 @@ func (p *memoryPool) total(tenant string) int64 {
 	return p.lanes[lane{tenant, 0}] + p.lanes[lane{tenant, 1}] + p.lanes[lane{tenant, 2}]
 }
 
-// next returns the waiting claim whose tenant would hold the least memory, or nil.
-func (p *memoryPool) next() (first *Claim) {
-	after := func(c *Claim) int64 { return p.total(c.lane.tenant) + c.bytes }
+// next returns the waiting reservation whose tenant would hold the least memory, or nil.
+func (p *memoryPool) next() (first *Reservation) {
+	after := func(c *Reservation) int64 { return p.total(c.lane.tenant) + c.bytes }
 	for _, queue := range p.waiting {
 		if c := queue[0]; first == nil || cmp.Or(cmp.Compare(after(c), after(first)), cmp.Compare(c.ticket, first.ticket)) < 0 {
 			first = c
@@ -108,7 +108,7 @@ func (p *memoryPool) next() (first *Claim) {
 	return first
 }
 
-func (p *memoryPool) enqueue(c *Claim) {
+func (p *memoryPool) enqueue(c *Reservation) {
 	p.tickets++
 	c.state = waiting
 	c.ticket = p.tickets
@@ -117,7 +117,7 @@ func (p *memoryPool) enqueue(c *Claim) {
 	p.waiters.Add(1)
 }
 
-// grant serves waiting claims for as long as the next one fits.
+// grant serves waiting reservations for as long as the next one fits.
 func (p *memoryPool) grant() {
 	for c := p.next(); c != nil; c = p.next() {
 		if !p.fits(c.lane, c.bytes) {
@@ -130,8 +130,8 @@ func (p *memoryPool) grant() {
 	}
 }
 
-// hold gives memory to a claim that has none. shared may be nil.
-func (p *memoryPool) hold(c *Claim, shared any, bytes int64) {
+// hold gives memory to a reservation that has none. shared may be nil.
+func (p *memoryPool) hold(c *Reservation, shared any, bytes int64) {
 	c.state = holding
 	c.shared = shared
 	c.bytes = bytes
@@ -151,8 +151,8 @@ func (p *memoryPool) hold(c *Claim, shared any, bytes int64) {
 	}
 }
 
-// remove takes a claim's memory, or its place in the queue.
-func (p *memoryPool) remove(c *Claim) {
+// remove takes a reservation's memory, or its place in the queue.
+func (p *memoryPool) remove(c *Reservation) {
 	switch c.state {
 	case waiting:
 		queue := p.waiting[c.lane]
@@ -178,7 +178,7 @@ func (p *memoryPool) remove(c *Claim) {
 	c.shared = nil
 }
 
-func (p *memoryPool) shareOf(c *Claim) share {
+func (p *memoryPool) shareOf(c *Reservation) share {
 	if c.shared == nil {
 		return share{c.bytes, c.lane, 1}
 	}
@@ -200,7 +200,7 @@ func (p *memoryPool) watch() {
 	}
 }
 
-// evict closes connections for the next claim, if that has waited long enough.
+// evict closes connections for the next reservation, if that has waited long enough.
 func (p *memoryPool) evict() {
 	var victims []*Account
 	p.mu.Lock()
@@ -213,15 +213,15 @@ func (p *memoryPool) evict() {
 	p.budget.close(victims)
 }
 
-// victims returns the connections to close for a waiting claim. Those of the tenant with the most memory
-// go first, and among them the ones that have made no progress for longest. A tenant's only claim goes
+// victims returns the connections to close for a waiting reservation. Those of the tenant with the most memory
+// go first, and among them the ones that have made no progress for longest. A tenant's only reservation goes
 // only if it has stalled. Otherwise many slow tenants would close each other, and none would finish.
-func (p *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
+func (p *memoryPool) victims(waiter *Reservation, now int64) (accounts []*Account) {
 	if now-waiter.since < int64(waitMax) {
 		return nil
 	}
 	type candidate struct {
-		*Claim
+		*Reservation
 		tenantHas, stalled int64
 	}
 	var all []candidate
@@ -242,7 +242,7 @@ func (p *memoryPool) victims(waiter *Claim, now int64) (accounts []*Account) {
 		if freed >= waiter.bytes {
 			break
 		}
-		s := p.shareOf(c.Claim)
+		s := p.shareOf(c.Reservation)
 		freed += s.bytes/int64(s.holders) + 1
 		accounts = append(accounts, c.account)
 	}

@@ -17,12 +17,12 @@ func inTenancy(t *testing.T, test func(*testing.T, *tenancy)) {
 	synctest.Test(t, func(t *testing.T) { test(t, &tenancy{Budget: NewBudget(16 << 20)}) })
 }
 
-// claim reserves MiB for a new connection. The first letter of its name is its tenant.
-func (b *tenancy) claim(t *testing.T, name string, shared any, mib int, want bool) *Claim {
+// reservation reserves MiB for a new connection. The first letter of its name is its tenant.
+func (b *tenancy) reservation(t *testing.T, name string, shared any, mib int, want bool) *Reservation {
 	t.Helper()
 	a := b.gone.open(b.Budget, name)
 	a.SetTenant(name[:1], "/")
-	c := a.ClaimForAnswers(make(chan struct{}, 1))
+	c := a.ReservationForAnswers(make(chan struct{}, 1))
 	t.Cleanup(c.Release)
 	if got := c.Reserve(shared, mib<<20); got != want {
 		t.Fatalf("%s has its memory: %v", name, got)
@@ -40,11 +40,11 @@ func (b *tenancy) wantClosedAfter(t *testing.T, wait time.Duration, names ...str
 
 func TestPool_tenantWithLeastGoesFirst(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		a1 := b.claim(t, "a1", nil, 3, true)
-		b.claim(t, "a2", nil, 3, true)
-		a3 := b.claim(t, "a3", nil, 1, false) // the last quarter is for others
-		b1 := b.claim(t, "b1", nil, 2, true)
-		c1 := b.claim(t, "c1", nil, 3, false)
+		a1 := b.reservation(t, "a1", nil, 3, true)
+		b.reservation(t, "a2", nil, 3, true)
+		a3 := b.reservation(t, "a3", nil, 1, false) // the last quarter is for others
+		b1 := b.reservation(t, "b1", nil, 2, true)
+		c1 := b.reservation(t, "c1", nil, 3, false)
 		a1.Release()
 		if len(a3.granted) != 0 || len(c1.granted) != 1 || !c1.Reserve(nil, 3<<20) {
 			t.Fatal("the tenant without memory has not got it")
@@ -52,24 +52,24 @@ func TestPool_tenantWithLeastGoesFirst(t *testing.T) {
 		b1.Release()
 		c1.Release()
 		if len(a3.granted) != 1 || b.Held() != 4<<20 || b.Waiting() != 0 {
-			t.Errorf("%d bytes are held, and %d claims wait", b.Held(), b.Waiting())
+			t.Errorf("%d bytes are held, and %d reservations wait", b.Held(), b.Waiting())
 		}
 	})
 }
 
 // Most clusters have one tenant, so its stalled large frames must not stop its ordinary ones.
-func TestPool_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
+func TestPool_smallReservationsPassLargeOnesOfTheirTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "a1", nil, 3, true)
-		b.claim(t, "a2", nil, 3, true)
-		b.claim(t, "a3", nil, 3, false)
+		b.reservation(t, "a1", nil, 3, true)
+		b.reservation(t, "a2", nil, 3, true)
+		b.reservation(t, "a3", nil, 3, false)
 		for _, bytes := range []int{20 << 10, 300 << 10} {
 			a := b.gone.open(b.Budget, "a small")
 			a.SetTenant("a", "/")
-			c := a.ClaimForAnswers(make(chan struct{}, 1))
+			c := a.ReservationForAnswers(make(chan struct{}, 1))
 			t.Cleanup(c.Release)
 			if !c.Reserve(nil, bytes) {
-				t.Errorf("%d bytes wait behind large claims", bytes)
+				t.Errorf("%d bytes wait behind large reservations", bytes)
 			}
 		}
 	})
@@ -77,15 +77,15 @@ func TestPool_smallClaimsPassLargeOnesOfTheirTenant(t *testing.T) {
 
 func TestPool_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "a large", nil, 4, true)
+		b.reservation(t, "a large", nil, 4, true)
 		for range 4 {
 			a := b.gone.open(b.Budget, "a medium")
 			a.SetTenant("a", "/")
-			c := a.ClaimForAnswers(make(chan struct{}, 1))
+			c := a.ReservationForAnswers(make(chan struct{}, 1))
 			t.Cleanup(c.Release)
 			c.Reserve(nil, 512<<10)
 		}
-		b.claim(t, "b", nil, 3, false)
+		b.reservation(t, "b", nil, 3, false)
 		time.Sleep(keptMin + time.Second)
 		if len(b.gone.list()) == 0 {
 			t.Error("no connection of the tenant with most memory was closed")
@@ -95,9 +95,9 @@ func TestPool_closesForAnotherTenantWhateverTheSizes(t *testing.T) {
 
 func TestPool_sharedMemoryCountsOnce(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		first := b.claim(t, "a1", "chunk", 100, true) // counts as half of the pool
-		b.claim(t, "a2", nil, 4, false).Release()
-		second := b.claim(t, "a3", "chunk", 100, true)
+		first := b.reservation(t, "a1", "chunk", 100, true) // counts as half of the pool
+		b.reservation(t, "a2", nil, 4, false).Release()
+		second := b.reservation(t, "a3", "chunk", 100, true)
 		first.Release()
 		if b.Held() != 4<<20 {
 			t.Errorf("%d bytes are held for the second", b.Held())
@@ -111,41 +111,41 @@ func TestPool_sharedMemoryCountsOnce(t *testing.T) {
 
 func TestPool_closesForAnotherTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "a alarm", nil, 2, true).Excuse()
-		b.claim(t, "b slow", nil, 2, true)
-		b.claim(t, "a slowest", nil, 2, true)
-		b.claim(t, "c slow", nil, 2, true)
-		b.claim(t, "d", nil, 2, false)
+		b.reservation(t, "a alarm", nil, 2, true).Excuse()
+		b.reservation(t, "b slow", nil, 2, true)
+		b.reservation(t, "a slowest", nil, 2, true)
+		b.reservation(t, "c slow", nil, 2, true)
+		b.reservation(t, "d", nil, 2, false)
 		b.wantClosedAfter(t, keptMin-time.Millisecond)
 		b.wantClosedAfter(t, time.Second, "a slowest")
 	})
 }
 
-func TestPool_sparesTheOnlyClaimOfASlowTenant(t *testing.T) {
+func TestPool_sparesTheOnlyReservationOfASlowTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "a", nil, 4, true)
-		b.claim(t, "b", nil, 4, true)
-		b.claim(t, "c", nil, 1, false)
+		b.reservation(t, "a", nil, 4, true)
+		b.reservation(t, "b", nil, 4, true)
+		b.reservation(t, "c", nil, 1, false)
 		b.wantClosedAfter(t, stalledAfter-time.Second)
 	})
 }
 
 func TestPool_excusesNoClientThatDoesNotRead(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "a alarm", nil, 3, true).Excuse()
-		deaf := b.claim(t, "a deaf", nil, 3, true)
+		b.reservation(t, "a alarm", nil, 3, true).Excuse()
+		deaf := b.reservation(t, "a deaf", nil, 3, true)
 		deaf.Excuse()
 		deaf.account.Hold(Answered, 100<<10)
-		b.claim(t, "b", nil, 3, false)
+		b.reservation(t, "b", nil, 3, false)
 		b.wantClosedAfter(t, keptMin+time.Second, "a deaf")
 	})
 }
 
 func TestPool_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		slow := b.claim(t, "a slow", nil, 3, true)
-		b.claim(t, "a stalled", nil, 3, true)
-		b.claim(t, "a", nil, 3, false)
+		slow := b.reservation(t, "a slow", nil, 3, true)
+		b.reservation(t, "a stalled", nil, 3, true)
+		b.reservation(t, "a", nil, 3, false)
 		b.wantClosedAfter(t, stalledAfter-time.Second)
 		slow.Progress()
 		b.wantClosedAfter(t, 2*time.Second, "a stalled")
@@ -155,10 +155,10 @@ func TestPool_closesOnlyStalledOnesForTheSameTenant(t *testing.T) {
 // An old connection with a few consumers weighs more than each of many new ones.
 func TestBudget_closesTheTenantThatHoldsMost(t *testing.T) {
 	inTenancy(t, func(t *testing.T, b *tenancy) {
-		b.claim(t, "old", nil, 0, true).account.Hold(Declared, 100<<10)
+		b.reservation(t, "old", nil, 0, true).account.Hold(Declared, 100<<10)
 		time.Sleep(time.Hour)
 		for range 17 {
-			b.claim(t, "new", nil, 0, true).account.Hold(Declared, 1<<20)
+			b.reservation(t, "new", nil, 0, true).account.Hold(Declared, 1<<20)
 		}
 		if gone := b.gone.list(); len(gone) == 0 || slices.Contains(gone, "old") {
 			t.Errorf("closed: %q", gone)

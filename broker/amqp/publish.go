@@ -23,13 +23,13 @@ import (
 type incoming struct {
 	exchange, key []byte
 	mandatory     bool
-	header        []byte             // the payload of the header frame; empty until that has come
-	properties    amqp091.Properties // they point into header
-	size          uint64             // of the whole body
-	body          []byte             // stays empty if the body is one frame
-	giveBack      func()             // returns a large body's memory to its pool; may be nil
-	charged       int                // its part of Reader.Assembled
-	claim         *admission.Claim   // the memory reservation for the body or new forwarders; may be nil
+	header        []byte                 // the payload of the header frame; empty until that has come
+	properties    amqp091.Properties     // they point into header
+	size          uint64                 // of the whole body
+	body          []byte                 // stays empty if the body is one frame
+	giveBack      func()                 // returns a large body's memory to its pool; may be nil
+	charged       int                    // its part of Reader.Assembled
+	reservation   *admission.Reservation // for the body or new forwarders; may be nil
 }
 
 var incomings = sync.Pool{New: func() any { return new(incoming) }}
@@ -53,7 +53,7 @@ func (s *session) publish(ch *channel, q *amqp091.BasicPublish) error {
 
 func (s *session) charge(m *incoming) {
 	held := incomingBytes + cap(m.header)
-	if m.claim == nil {
+	if m.reservation == nil {
 		held += cap(m.body)
 	}
 	s.frames.Assembled += held - m.charged
@@ -75,7 +75,7 @@ func (s *session) dropIncoming(ch *channel) {
 	}
 	m.dropBody()
 	s.frames.PassOn(m.charged)
-	if m.claim != nil {
+	if m.reservation != nil {
 		s.frames.Unreserve()
 	}
 	ch.incoming = nil
@@ -92,14 +92,14 @@ func (s *session) reserve(m *incoming, bytes int) (err error) {
 	if err := s.flush(); err != nil {
 		return err
 	}
-	m.claim, err = s.frames.Reserve(bytes)
+	m.reservation, err = s.frames.Reserve(bytes)
 	return err
 }
 
 // reserveForwarders waits for memory for the new forwarders that a complete message needs. It returns
 // the body, which may have been copied.
 func (s *session) reserveForwarders(m *incoming, body []byte, streams []*catalog.Stream) ([]byte, error) {
-	if len(streams)*forwarderBytes <= admission.TightBytes || m.claim != nil {
+	if len(streams)*forwarderBytes <= admission.TightBytes || m.reservation != nil {
 		return body, nil
 	}
 	bytes := s.forwarders.bytesFor(streams)
@@ -109,7 +109,7 @@ func (s *session) reserveForwarders(m *incoming, body []byte, streams []*catalog
 	m.body = append(m.body[:0], body...)
 	s.charge(m)
 	err := s.reserve(m, bytes+len(body))
-	m.claim.Excuse()
+	m.reservation.Excuse()
 	return m.body, err
 }
 
@@ -131,7 +131,7 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 		if err := s.reserve(m, socket.BorrowedSize(int(m.size))); err != nil {
 			return err
 		}
-		if m.claim != nil {
+		if m.reservation != nil {
 			m.body, m.giveBack = socket.BorrowBytes(int(m.size))
 		}
 	case uint64(len(m.body)+len(frame.Payload)) > m.size:
@@ -141,18 +141,18 @@ func (s *session) content(ch *channel, frame amqp091.Frame) (err error) {
 	default:
 		m.body = append(m.body, frame.Payload...)
 		body = m.body
-		m.claim.Progress()
+		m.reservation.Progress()
 	}
 	s.charge(m)
 	if uint64(len(body)) < m.size {
 		return nil
 	}
 	defer s.dropIncoming(ch)
-	m.claim.Excuse()
-	if err := s.accept(ch, m, body); err != nil || m.claim == nil && !s.forwarders.full() {
+	m.reservation.Excuse()
+	if err := s.accept(ch, m, body); err != nil || m.reservation == nil && !s.forwarders.full() {
 		return err
 	}
-	m.dropBody() // the claim covers the converted message from now on, and must not wait for the client
+	m.dropBody() // the reservation covers the converted message from now on, and must not wait for the client
 	return s.forwarders.flush(s.agreed.wantsBlocked)
 }
 

@@ -40,8 +40,8 @@ var errFetchedMetadata = refuse(offsetMetadataTooLarge, "the offsets of one requ
 // keeps only a small amount of metadata, and counts the rest. If there is more, it reserves that, and asks again.
 func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, out *output, correlation int32) error {
 	granted := make(chan struct{}, 1)
-	claim := h.client.Account().ClaimForLists(granted)
-	defer claim.Release()
+	reservation := h.client.Account().ReservationForLists(granted)
+	defer reservation.Release()
 	groups := askedGroups(q)
 	for room := admission.TightBytes; ; {
 		f := h.newOffsetFetch(room)
@@ -51,17 +51,17 @@ func (h *handlers) offsetFetch(q *kmsg.OffsetFetchRequest, out *output, correlat
 		}
 		found := int(f.bytes.Load())
 		if found <= room {
-			return cmp.Or(out.answerOffsets(correlation, a, claim), h.followSwitch(a))
+			return cmp.Or(out.answerOffsets(correlation, a, reservation), h.followSwitch(a))
 		}
 		room = min(2*found, fetchedBytesMax) // commits may add some meanwhile
-		for !claim.Reserve(nil, room) {
+		for !reservation.Reserve(nil, room) {
 			select {
 			case <-granted:
 			case <-h.client.Waiter().Closed:
 				return wait.ErrClosed
 			}
 		}
-		claim.Excuse()
+		reservation.Excuse()
 	}
 }
 

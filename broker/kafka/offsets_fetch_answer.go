@@ -9,7 +9,7 @@ import (
 )
 
 // answerOffsets writes the answer to an OffsetFetch in pieces. kmsg would copy its metadata several times.
-func (o *output) answerOffsets(correlation int32, a *kmsg.OffsetFetchResponse, claim *admission.Claim) error {
+func (o *output) answerOffsets(correlation int32, a *kmsg.OffsetFetchResponse, reservation *admission.Reservation) error {
 	o.socket.Resume()
 	size := 0
 	e := &encoder{flexible: a.IsFlexible(), buf: appendAnswerHeader(o.socket.Buf, correlation, a.IsFlexible())}
@@ -25,7 +25,7 @@ func (o *output) answerOffsets(correlation int32, a *kmsg.OffsetFetchResponse, c
 		o.socket.Buf = e.buf
 		err := o.socket.Flush()
 		e.buf = o.socket.Buf
-		claim.Progress()
+		reservation.Progress()
 		return err
 	})
 }

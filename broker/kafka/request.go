@@ -138,17 +138,17 @@ func (in *input) take(n int) []byte {
 }
 
 func (in *input) takeLarge(n int) []byte {
-	var claim *admission.Claim
-	if claim, in.err = in.frames.Reserve(bufferSize(n)); in.err != nil {
+	var reservation *admission.Reservation
+	if reservation, in.err = in.frames.Reserve(bufferSize(n)); in.err != nil {
 		return nil
 	}
 	in.large = takeBuffer(n)
 	field := *in.large
 	in.eachPiece(n, func(piece []byte) {
 		field = append(field, piece...)
-		claim.Progress()
+		reservation.Progress()
 	})
-	claim.Excuse()
+	reservation.Excuse()
 	return field
 }
 

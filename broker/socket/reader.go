@@ -65,7 +65,7 @@ func (r *Reader) Next() ([]byte, error) {
 			r.begun = time.Time{}
 			r.pause.next = 0
 			if r.reservation.inBuffer {
-				r.reservation.claim.Excuse()
+				r.reservation.memory.Excuse()
 			}
 			return payload, err
 		}
@@ -277,7 +277,7 @@ func (r *Reader) count(n int) {
 		r.Counter.Add(uint64(n))
 	}
 	if r.reservation.inBuffer {
-		r.reservation.claim.Progress()
+		r.reservation.memory.Progress()
 	}
 	r.charge()
 }

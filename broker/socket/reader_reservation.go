@@ -10,7 +10,7 @@ import (
 
 // readerReservation is a Reader's reservation of memory. It is for one frame, or for one message of the owner.
 type readerReservation struct {
-	claim    *admission.Claim // nil before the login, when frames are small
+	memory   *admission.Reservation // nil before the login, when frames are small
 	granted  chan struct{}
 	waiter   *wait.Waiter
 	reserved bool
@@ -21,23 +21,23 @@ type readerReservation struct {
 // is free.
 func (r *Reader) ReserveLargeFrames(waiter *wait.Waiter) {
 	granted := make(chan struct{}, 1)
-	r.reservation = readerReservation{claim: r.Account.ClaimForRequests(granted), granted: granted, waiter: waiter}
+	r.reservation = readerReservation{memory: r.Account.ReservationForRequests(granted), granted: granted, waiter: waiter}
 }
 
 // Reserve waits for the memory of a message that the owner assembles from frames. It fails only if the
 // connection ends. It makes the bytes that Peek has returned invalid.
-func (r *Reader) Reserve(bytes int) (*admission.Claim, error) {
+func (r *Reader) Reserve(bytes int) (*admission.Reservation, error) {
 	reservation := &r.reservation
-	for !reservation.claim.Reserve(nil, bytes) {
+	for !reservation.memory.Reserve(nil, bytes) {
 		r.shrink()
 		if err := reservation.waiter.Pause(reservation.granted, nil); err != nil {
-			reservation.claim.Release()
+			reservation.memory.Release()
 			return nil, err
 		}
 		r.begun = time.Time{} // the wait is not the client's fault
 	}
 	reservation.reserved = true
-	return reservation.claim, nil
+	return reservation.memory, nil
 }
 
 // Reserved reports whether Reserve has succeeded since the last Unreserve.
@@ -47,7 +47,7 @@ func (r *Reader) Reserved() bool { return r.reservation.reserved }
 func (r *Reader) Unreserve() {
 	r.reservation.reserved = false
 	r.reservation.inBuffer = false
-	r.reservation.claim.Release()
+	r.reservation.memory.Release()
 }
 
 // shrink moves the held bytes to the smallest buffer that fits, because thousands of connections may wait.
@@ -70,7 +70,7 @@ func (r *Reader) fitFrame() error {
 		r.Unreserve()
 		r.want = 0 // the next frame is probably large too, so only its size is of use
 	}
-	if r.reservation.claim == nil || r.splitter.Buffered() < wire.SizeSize {
+	if r.reservation.memory == nil || r.splitter.Buffered() < wire.SizeSize {
 		return nil
 	}
 	size := wire.SizeSize + int(r.NextSize())

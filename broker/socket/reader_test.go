@@ -106,12 +106,12 @@ func TestFrameReader_splitsWhatComesInAnyPieces(t *testing.T) {
 }
 
 func TestFrameReader_claimCostsNothing(t *testing.T) {
-	for _, claim := range []uint32{0xffffffff, 0x80000000, 8193} {
+	for _, reservation := range []uint32{0xffffffff, 0x80000000, 8193} {
 		client, server := socketPair(t)
-		client.Write(binary.BigEndian.AppendUint32(nil, claim))
+		client.Write(binary.BigEndian.AppendUint32(nil, reservation))
 		reader := NewReader(server, 8192)
 		if _, err := reader.Next(); !errors.Is(err, wire.ErrFrameTooLarge) {
-			t.Fatalf("claim of %#x: %v, want %v", claim, err, wire.ErrFrameTooLarge)
+			t.Fatalf("reservation of %#x: %v, want %v", reservation, err, wire.ErrFrameTooLarge)
 		}
 	}
 	client, server := socketPair(t)
@@ -123,7 +123,7 @@ func TestFrameReader_claimCostsNothing(t *testing.T) {
 		t.Fatalf("half a frame: %v, want %v", err, io.ErrUnexpectedEOF)
 	}
 	if n := cap(reader.splitter.Held()); n > 16<<10 {
-		t.Fatalf("10,000 bytes of a claimed 16 MiB took a buffer of %d", n)
+		t.Fatalf("10,000 bytes of a reservationed 16 MiB took a buffer of %d", n)
 	}
 }
 

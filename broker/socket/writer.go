@@ -34,9 +34,9 @@ type Writer struct {
 	counter     *atomic.Uint64 // of sent bytes
 	timeout     time.Duration
 	sendTimeout *admission.SendTimeout
-	claim       *admission.Claim
+	reservation *admission.Reservation
 	wake        chan struct{}
-	reserved    bool // memory is reserved through claim
+	reserved    bool // the reservation holds memory
 	starved     bool // it waits for memory
 	sending     bool // the caller holds data that it has given to Send
 	spooled     spoolFile
@@ -46,7 +46,7 @@ type Writer struct {
 	left    net.Buffers // the unwritten rest of vectors; a local variable would escape to the heap
 	records [1][]byte   // the memory of left under TLS
 	size    int         // bytes in vectors
-	covered int         // those of them that the claim covers
+	covered int         // those of them that the reservation covers
 }
 
 // NewWriter returns a Writer that fails with ErrBlocked if the client reads nothing for the time
@@ -54,7 +54,7 @@ type Writer struct {
 func NewWriter(conn *Conn, timeout time.Duration, account *admission.Account, spool *Spool, counter *atomic.Uint64, wake chan struct{}) Writer {
 	return Writer{
 		conn: conn, account: account, counter: counter, timeout: timeout, wake: wake, spooled: spoolFile{spool: spool},
-		sendTimeout: admission.NewSendTimeout(conn.raw, timeout, account), claim: account.ClaimForAnswers(wake),
+		sendTimeout: admission.NewSendTimeout(conn.raw, timeout, account), reservation: account.ReservationForAnswers(wake),
 	}
 }
 
@@ -65,7 +65,7 @@ func (w *Writer) Admit(shared any, bytes int) bool {
 	if !w.account.Large(bytes) {
 		return true
 	}
-	w.reserved = w.claim.Reserve(shared, bytes)
+	w.reserved = w.reservation.Reserve(shared, bytes)
 	w.starved = !w.reserved
 	return w.reserved
 }
@@ -79,7 +79,7 @@ func (w *Writer) Reserved() bool { return w.reserved }
 func (w *Writer) EndTurn() (starved bool) {
 	starved = w.starved
 	if !starved {
-		w.claim.Release()
+		w.reservation.Release()
 	}
 	w.reserved = false
 	w.starved = false
@@ -88,11 +88,11 @@ func (w *Writer) EndTurn() (starved bool) {
 }
 
 // Release gives back reserved memory, or the place in the queue for it.
-func (w *Writer) Release() { w.claim.Release() }
+func (w *Writer) Release() { w.reservation.Release() }
 
 // Close frees all that the Writer holds, once the connection has ended.
 func (w *Writer) Close() {
-	w.claim.Release()
+	w.reservation.Release()
 	w.spooled.close()
 }
 
@@ -107,7 +107,7 @@ func (w *Writer) Tight() bool { return w.account.Tight() }
 func (w *Writer) Send(data []byte) error {
 	w.sending = true
 	size := sendPiece
-	crowded := w.claim.Crowded()
+	crowded := w.reservation.Crowded()
 	if crowded {
 		size = sendPieceCrowded
 	}
@@ -120,7 +120,7 @@ func (w *Writer) Send(data []byte) error {
 		if err := w.Flush(); err != nil {
 			return err
 		}
-		w.claim.Progress()
+		w.reservation.Progress()
 		if crowded {
 			runtime.Gosched()
 		}

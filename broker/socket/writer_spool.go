@@ -36,8 +36,8 @@ func (w *Writer) Drain() error {
 	if w.spooled.size == 0 {
 		return nil
 	}
-	if w.claim.Active() {
-		w.claim.Release()
+	if w.reservation.Active() {
+		w.reservation.Release()
 		wait.Signal(w.wake)
 	}
 	w.Idle()
@@ -60,10 +60,10 @@ func (w *Writer) writeOrSpool() error {
 	if err := w.sendSpooled(); err != nil {
 		return err
 	}
-	holdsMemory := w.spooled.spool != nil && (w.sending || w.claim.Active())
+	holdsMemory := w.spooled.spool != nil && (w.sending || w.reservation.Active())
 	var patience time.Duration // 0 is as long as the timeout allows
 	switch {
-	case holdsMemory && w.claim.Scarce():
+	case holdsMemory && w.reservation.Scarce():
 		patience = spoolAfter
 	case holdsMemory:
 		patience = scarceCheckEvery
@@ -77,9 +77,9 @@ func (w *Writer) writeOrSpool() error {
 		case err == nil:
 		case !w.sendTimeout.Left(int(n), err):
 			return w.explain(err)
-		case !holdsMemory || w.claim.WidelyShared():
+		case !holdsMemory || w.reservation.WidelyShared():
 			patience = 0
-		case w.claim.Scarce() && w.spooled.add(w.left):
+		case w.reservation.Scarce() && w.spooled.add(w.left):
 			return nil
 		default:
 			patience = scarceCheckEvery
