@@ -46,7 +46,7 @@ func TestSessionStore_aSessionEndsWithItsToken(t *testing.T) {
 		}
 		go verifier.Run(t.Context(), func(error) {})
 		guard := logins.New(logins.Config{Tokens: verifier, Timeout: time.Minute, Stored: func(string) (string, bool) { return "", false }})
-		id, err := guard.Token(t.Context(), logins.Origin{}, []byte(issuer.Token("ann", "tag:management")))
+		id, err := guard.Token(t.Context(), logins.Endpoint{}, []byte(issuer.Token("ann", "tag:management")))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/admission/logins"
 )
 
-func TestOrigin(t *testing.T) {
+func TestClientAddressOf(t *testing.T) {
 	for _, row := range []struct {
 		name, remote  string
 		header, value string
@@ -34,7 +34,7 @@ func TestOrigin(t *testing.T) {
 		if row.header != "" {
 			req.Header.Set(row.header, row.value)
 		}
-		if got := originAddress(req); got != netip.MustParseAddr(row.want) {
+		if got := clientAddressOf(req); got != netip.MustParseAddr(row.want) {
 			t.Errorf("%s: %s, want %s", row.name, got, row.want)
 		}
 	}

@@ -20,21 +20,21 @@ var ErrVHostAccess = errors.New("user has no access to the virtual host")
 // Authenticate checks a password, token or certificate. Login takes the result.
 func (c *Client) Authenticate(port logins.Port, mechanism string, data []byte) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		return c.broker.logins.SASL(c.broker.context, c.origin(port), mechanism, data)
+		return c.broker.logins.SASL(c.broker.context, c.loginClient(port), mechanism, data)
 	})
 }
 
 // AuthenticateAgain checks a new password or token of the connection's user.
 func (c *Client) AuthenticateAgain(port logins.Port, secret []byte) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		return c.broker.logins.Secret(c.broker.context, c.origin(port).Origin, c.User(), secret)
+		return c.broker.logins.Secret(c.broker.context, c.loginClient(port).Endpoint, c.User(), secret)
 	})
 }
 
 // AuthenticateByKey checks the client key of a SCRAM login, under the limits of a password.
 func (c *Client) AuthenticateByKey(port logins.Port, user string, key scram.ClientKey) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		if err := c.broker.logins.ClientKey(c.broker.context, c.origin(port).Origin, user, key); err != nil {
+		if err := c.broker.logins.ClientKey(c.broker.context, c.loginClient(port).Endpoint, user, key); err != nil {
 			return logins.Identity{}, err
 		}
 		return logins.Identity{Name: user}, nil
@@ -44,7 +44,7 @@ func (c *Client) AuthenticateByKey(port logins.Port, user string, key scram.Clie
 // AuthenticateByToken checks a token, and takes no password in its place.
 func (c *Client) AuthenticateByToken(port logins.Port, token []byte) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		return c.broker.logins.Token(c.broker.context, c.origin(port).Origin, token)
+		return c.broker.logins.Token(c.broker.context, c.loginClient(port).Endpoint, token)
 	})
 }
 
@@ -53,14 +53,14 @@ func (c *Client) TakesTokens() bool { return c.broker.logins.TakesTokens() }
 
 // CertifiedUser returns the name in the client's verified certificate, or "".
 func (c *Client) CertifiedUser(port logins.Port) string {
-	return c.broker.logins.CertifiedUser(c.origin(port))
+	return c.broker.logins.CertifiedUser(c.loginClient(port))
 }
 
 // AuthenticateAs asks for no proof, so the name must come from CertifiedUser or from a setting. It checks only that
 // the user exists, and may log in from the client's address.
 func (c *Client) AuthenticateAs(port logins.Port, user string) (logins.Identity, error) {
 	return c.check(func() (logins.Identity, error) {
-		if err := c.broker.logins.Certified(c.origin(port).Origin, user); err != nil {
+		if err := c.broker.logins.Certified(c.loginClient(port).Endpoint, user); err != nil {
 			return logins.Identity{}, err
 		}
 		return logins.Identity{Name: user}, nil
@@ -81,9 +81,9 @@ func (c *Client) check(login func() (logins.Identity, error)) (logins.Identity, 
 	return id, err
 }
 
-func (c *Client) origin(port logins.Port) logins.Client {
+func (c *Client) loginClient(port logins.Port) logins.Client {
 	client := logins.Client{
-		Origin:           logins.Origin{Port: port, Address: logins.ClientAddress(c.conn.Peer.Addr(), c.conn.Local.Addr())},
+		Endpoint:         logins.Endpoint{Port: port, Address: logins.ClientAddress(c.conn.Peer.Addr(), c.conn.Local.Addr())},
 		CertificateLogin: c.config.CertificateLogin,
 	}
 	if c.conn.Secure() {

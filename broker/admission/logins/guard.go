@@ -61,8 +61,8 @@ type Config struct {
 	Warn func(message string, pairs ...any)
 }
 
-// Origin is where a login comes from.
-type Origin struct {
+// Endpoint is the port and the address from which a login comes.
+type Endpoint struct {
 	Port    Port
 	Address netip.Addr
 }
@@ -130,7 +130,7 @@ func New(config Config) *Guard {
 }
 
 // Password checks a login by password. It returns nil or wraps one of this package's errors.
-func (g *Guard) Password(ctx context.Context, from Origin, user string, password []byte) error {
+func (g *Guard) Password(ctx context.Context, from Endpoint, user string, password []byte) error {
 	return g.recordFailure(from, user, g.admit(ctx, from.Address, user, secret{bytes: password}))
 }
 
@@ -146,7 +146,7 @@ func (g *Guard) admit(ctx context.Context, address netip.Addr, user string, s se
 
 // Certified checks a login by a certificate that TLS has verified. Certificates can't be guessed,
 // so there is no limit.
-func (g *Guard) Certified(from Origin, user string) error {
+func (g *Guard) Certified(from Endpoint, user string) error {
 	err := error(ErrWrong)
 	if _, known := g.config.Stored(user); known {
 		err = g.allowed(from.Address, user)

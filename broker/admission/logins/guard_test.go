@@ -64,7 +64,7 @@ func inWorld(t *testing.T, test func(t *testing.T, w *world)) {
 }
 
 func (w *world) try(from netip.Addr, user, password string) error {
-	return w.Password(context.Background(), Origin{HTTPPort, from}, user, []byte(password))
+	return w.Password(context.Background(), Endpoint{HTTPPort, from}, user, []byte(password))
 }
 
 // set gives a user a password.
@@ -173,7 +173,7 @@ func TestLogins_guessesAtManyUsersKeepNobodyOut(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		ctx, cancel := context.WithCancel(t.Context())
 		for i := range 500 {
-			go func() { _ = w.Password(ctx, Origin{HTTPPort, stranger}, fmt.Sprint("user", i), []byte("guess")) }()
+			go func() { _ = w.Password(ctx, Endpoint{HTTPPort, stranger}, fmt.Sprint("user", i), []byte("guess")) }()
 		}
 		synctest.Wait()
 		quick := func(within time.Duration, from netip.Addr, user string) {
@@ -232,7 +232,7 @@ func TestLogins_loopback(t *testing.T) {
 func TestLogins_certificates(t *testing.T) {
 	inWorld(t, func(t *testing.T, w *world) {
 		for user, want := range map[string]error{"ann": nil, "nobody": ErrWrong, "guest": ErrLoopbackOnly} {
-			if err := w.Certified(Origin{StreamPort, stranger}, user); !errors.Is(err, want) {
+			if err := w.Certified(Endpoint{StreamPort, stranger}, user); !errors.Is(err, want) {
 				t.Errorf("%s: %v", user, err)
 			}
 		}

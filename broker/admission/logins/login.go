@@ -15,7 +15,7 @@ var ErrNoCertificate = errors.New("the client has shown no certificate that name
 
 // Client is what a port knows of a connection before its login.
 type Client struct {
-	Origin
+	Endpoint
 	TLS *tls.ConnectionState // nil on a plain port
 	// CertificateLogin is the setting tls.login_from: the part of a client's certificate that names its user.
 	CertificateLogin string
@@ -28,13 +28,13 @@ func (g *Guard) SASL(ctx context.Context, client Client, mechanism string, data 
 		if err != nil {
 			return Identity{}, err
 		}
-		return g.Secret(ctx, client.Origin, user, secret)
+		return g.Secret(ctx, client.Endpoint, user, secret)
 	}
 	user := g.CertifiedUser(client)
 	if user == "" {
 		return Identity{}, ErrNoCertificate
 	}
-	return local(user, g.Certified(client.Origin, user))
+	return local(user, g.Certified(client.Endpoint, user))
 }
 
 // CertifiedUser returns the name in a client's certificate, or "" unless that is verified against tls.client_ca. Of
@@ -53,7 +53,7 @@ func (g *Guard) CertifiedUser(client Client) string {
 }
 
 // Secret logs a client in by a password, or by a token in its place. With a token, user is ignored.
-func (g *Guard) Secret(ctx context.Context, from Origin, user string, secret []byte) (Identity, error) {
+func (g *Guard) Secret(ctx context.Context, from Endpoint, user string, secret []byte) (Identity, error) {
 	if g.config.Tokens != nil && tokens.Resembles(secret) {
 		return g.Token(ctx, from, secret)
 	}
@@ -69,7 +69,7 @@ func local(user string, err error) (Identity, error) {
 
 // Token logs a client in by a token. A signature can't be guessed and is cheap to check, so there is
 // neither a limit nor a cache. The error wraps tokens.ErrRefused or ErrLate.
-func (g *Guard) Token(ctx context.Context, from Origin, text []byte) (Identity, error) {
+func (g *Guard) Token(ctx context.Context, from Endpoint, text []byte) (Identity, error) {
 	id, err := g.token(ctx, text)
 	return id, g.recordFailure(from, unknownTokenUser, err)
 }

@@ -64,7 +64,7 @@ func (g *Guard) Failures() (list []Failures) {
 }
 
 // recordFailure counts and logs a failure. It returns err with the user and address added.
-func (g *Guard) recordFailure(from Origin, user string, err error) error {
+func (g *Guard) recordFailure(from Endpoint, user string, err error) error {
 	if err == nil {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 
 // ClientKey checks a login by SCRAM. A wrong key is a guess like a wrong password: both count towards one limit, and
 // take the same time. It returns nil or wraps one of this package's errors.
-func (g *Guard) ClientKey(ctx context.Context, from Origin, user string, key scram.ClientKey) error {
+func (g *Guard) ClientKey(ctx context.Context, from Endpoint, user string, key scram.ClientKey) error {
 	err := g.admit(ctx, from.Address, user, secret{key.Mechanism, key.Bytes})
 	if stored, known := g.config.Stored(user); errors.Is(err, ErrWrong) || errors.Is(err, ErrLimited) {
 		switch _, hasKeys := scram.Read(stored).KeysOf(key.Mechanism); {

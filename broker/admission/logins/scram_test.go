@@ -23,7 +23,7 @@ func (w *world) setKeys(user, clientKey string) string {
 }
 
 func (w *world) tryKey(user string, m scram.Mechanism, key string) error {
-	return w.ClientKey(context.Background(), Origin{KafkaPort, stranger}, user, scram.ClientKey{Mechanism: m, Bytes: []byte(key)})
+	return w.ClientKey(context.Background(), Endpoint{KafkaPort, stranger}, user, scram.ClientKey{Mechanism: m, Bytes: []byte(key)})
 }
 
 func TestClientKey_isNoPassword(t *testing.T) {
