@@ -53,9 +53,9 @@ type diskWatch struct {
 	// freeSpace is the number of bytes left above the floor. exhausted is set once a replica has
 	// found none.
 	freeSpace atomic.Int64
-	// commitSpace is the number of bytes left above half of the floor. See commitsSlowlyEvery.
-	commitSpace atomic.Int64
-	exhausted   atomic.Bool
+	// offsetCommitSpace is the number of bytes left above half of the floor. See offsetCommitsSlowlyEvery.
+	offsetCommitSpace atomic.Int64
+	exhausted         atomic.Bool
 
 	checking sync.Mutex // held by the goroutine that measures
 
@@ -82,7 +82,7 @@ func newDiskWatch(n *Node, c DiskConfig) *diskWatch {
 	if d.watched {
 		d.status.Since = n.config.Clock.Now()
 		d.freeSpace.Store(1) // allows writes until the first measurement
-		d.commitSpace.Store(math.MaxInt64)
+		d.offsetCommitSpace.Store(math.MaxInt64)
 	}
 	return d
 }
@@ -110,14 +110,14 @@ func (d *diskWatch) full() bool {
 // fits reports whether the disk stays above its floor if that many more bytes are written.
 func (d *diskWatch) fits(bytes int) bool { return !d.watched || d.freeSpace.Load() > int64(bytes) }
 
-// slowsCommits reports whether half of the space below the floor is gone too.
-func (d *diskWatch) slowsCommits() bool { return d.watched && d.commitSpace.Load() <= 0 }
+// slowsOffsetCommits reports whether half of the space below the floor is gone too.
+func (d *diskWatch) slowsOffsetCommits() bool { return d.watched && d.offsetCommitSpace.Load() <= 0 }
 
-// wrote subtracts a chunk's length from freeSpace and commitSpace.
+// wrote subtracts a chunk's length from freeSpace and offsetCommitSpace.
 func (d *diskWatch) wrote(bytes int) {
 	if d.watched {
 		d.freeSpace.Add(-int64(bytes))
-		d.commitSpace.Add(-int64(bytes))
+		d.offsetCommitSpace.Add(-int64(bytes))
 	}
 }
 
@@ -220,7 +220,7 @@ func (d *diskWatch) updateLevel(now time.Time) (begin bool) {
 func (d *diskWatch) refill(s *DiskStatus) {
 	free := int64(min(s.Free, 1<<62))
 	floor := int64(min(s.Limits.Floor, 1<<62))
-	d.commitSpace.Store(free - floor/2)
+	d.offsetCommitSpace.Store(free - floor/2)
 	space := max(free-floor, 0)
 	d.freeSpace.Store(space)
 	if space > 0 && d.exhausted.Swap(false) {

@@ -241,6 +241,6 @@ func TestMirror_copiesBatchesAndMetadata(t *testing.T) {
 	settings.Mirror = false
 	f.replica.SetSettings(settings)
 	f.lead(2)
-	f.wantCommit("g", 1, "m")
+	f.wantOffsetCommit("g", 1, "m")
 	f.send(f.declare(kafkaName(1)), 0, 1, "m").want(t, 1, nil)
 }

@@ -27,8 +27,8 @@ func (r *Replica) StoreClock() uint64 {
 	return r.stores.position(r.core.node.position(r.core.node.config.Clock.Now()))
 }
 
-// CommitOffsetAfter is CommitOffset for a commit that another node has sent after it has learned the StoreClock. It fails
-// with ErrOvertaken, and changes nothing, if the name has changed since. Such a commit may have been held up on the
+// CommitOffsetAfter is CommitOffset for an offset commit that another node has sent after it has learned the StoreClock. It fails
+// with ErrOvertaken, and changes nothing, if the name has changed since. Such an offset commit may have been held up on the
 // link until its client gave up, and must not replace what was stored afterwards.
 func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {
 	changes := []TrackingChange{{Reference: consumerName, Offset: offset, Metadata: metadata}}
@@ -48,16 +48,16 @@ func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerNam
 			done(err)
 			return
 		}
-		r.commits.inOrder(changes, func() {
-			if err := r.commits.take(known, epoch, changes, done); err != nil {
+		r.offsetCommits.inOrder(changes, func() {
+			if err := r.offsetCommits.take(known, epoch, changes, done); err != nil {
 				done(err)
 			}
 		})
 	})
 }
 
-// BeginQueryCommit is BeginQueryOffset for an offset together with its metadata.
-func (r *Replica) BeginQueryCommit(consumerName string, answer func(stored tracking.StoredOffset, ok bool, err error)) {
+// BeginQueryOffsetCommit is BeginQueryOffset for an offset together with its metadata.
+func (r *Replica) BeginQueryOffsetCommit(consumerName string, answer func(stored tracking.StoredOffset, ok bool, err error)) {
 	if err := checkReference(consumerName); err != nil {
 		answer(tracking.StoredOffset{}, false, err)
 		return
@@ -67,11 +67,11 @@ func (r *Replica) BeginQueryCommit(consumerName string, answer func(stored track
 			answer(tracking.StoredOffset{}, false, err)
 			return
 		}
-		answer(r.pacing.queryCommit(consumerName))
+		answer(r.pacing.queryOffsetCommit(consumerName))
 	})
 }
 
-func (p *pacing) queryCommit(name string) (tracking.StoredOffset, bool, error) {
+func (p *pacing) queryOffsetCommit(name string) (tracking.StoredOffset, bool, error) {
 	p.takeStores()
 	if _, ok, err := p.query(name); ok {
 		stored, _ := p.pending.StoredOffset(p.core.run.log.Tracking(), []byte(name))
@@ -83,21 +83,21 @@ func (p *pacing) queryCommit(name string) (tracking.StoredOffset, bool, error) {
 	return tracking.StoredOffset{Name: name, Offset: offset}, waitsForPoll, nil
 }
 
-// commits writes the offsets whose clients wait, as promptly as messages.
+// offsetCommits writes the offsets whose clients wait, as promptly as messages.
 //
 // Two cheaper ways fail. The followers' pending offsets (F5) are not safe, because a follower drops them when it restarts
-// or begins a session. And waiting for the pacer would allow a client only a few commits a second. Nor is the pacer needed to
+// or begins a session. And waiting for the pacer would allow a client only a few offset commits a second. Nor is the pacer needed to
 // bound the offsets on disk. Once a segment has many deltas, the next one begins with a snapshot, and compaction drops them.
-type commits struct {
+type offsetCommits struct {
 	core     *core
 	pacing   *pacing
 	editor   *editor
 	requests *requests
 
-	polling   map[string]int  // how many commits of each name wait for a poll (F10)
+	polling   map[string]int  // how many offset commits of each name wait for a poll (F10)
 	lastWrite chunk.Timestamp // monotonic
 
-	// These describe the commits that are taken and not written.
+	// These describe the offset commits that are taken and not written.
 	waiting  []func(error)
 	names    []string // whose pending offsets they need
 	needsAll bool     // they need all pending offsets: a new name must come with the deletion that makes room for it (F10)
@@ -105,14 +105,14 @@ type commits struct {
 	firstTail, tail chunk.Tail
 }
 
-// commitsSlowlyEvery is the milliseconds between a stream's writes of commits on a disk that is almost full. Messages stop
-// at the disk's floor. Commits go on, because consumers need them, and may take half of the space below it. At their full
+// offsetCommitsSlowlyEvery is the milliseconds between a stream's writes of offset commits on a disk that is almost full. Messages stop
+// at the disk's floor. Offset commits go on, because consumers need them, and may take half of the space below it. At their full
 // rate they could also take the rest, which the node needs to run.
-const commitsSlowlyEvery = 1000
+const offsetCommitsSlowlyEvery = 1000
 
-// inOrder runs take after the clients' earlier stores and commits of the name, and after a poll if it may evict another.
+// inOrder runs take after the clients' earlier stores and offset commits of the name, and after a poll if it may evict another.
 // A name that has an offset passes the work that waits for a poll, because that can take seconds.
-func (c *commits) inOrder(changes []TrackingChange, take func()) {
+func (c *offsetCommits) inOrder(changes []TrackingChange, take func()) {
 	p := c.pacing
 	p.takeStores()
 	name := changes[0].Reference
@@ -133,8 +133,8 @@ func (c *commits) inOrder(changes []TrackingChange, take func()) {
 	})
 }
 
-// take makes a commit pending. Its own change is the first. If take returns nil, done is called later.
-func (c *commits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
+// take makes an offset commit pending. Its own change is the first. If take returns nil, done is called later.
+func (c *offsetCommits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
 	p := c.pacing
 	if !c.editor.accepts() || c.core.epoch != epoch || !p.stores.open() {
 		return ErrNotLeader
@@ -151,14 +151,14 @@ func (c *commits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange
 		return ErrMetadataFull
 	}
 	p.observeStart()
-	p.usage.touch(name) // the cap must not undo the commit at once
+	p.usage.touch(name) // the cap must not undo the offset commit at once
 	for i := range changes {
 		p.change(&changes[i])
 		_, isLogged := state.Offset([]byte(changes[i].Reference))
 		c.needsAll = c.needsAll || !isLogged
 		c.names = append(c.names, changes[i].Reference)
 	}
-	p.stores.countCommit()
+	p.stores.countOffsetCommit()
 	c.tail = c.core.run.protocol.Tail()
 	if !c.waits() {
 		c.firstTail = c.tail
@@ -167,12 +167,12 @@ func (c *commits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange
 	return nil
 }
 
-// write appends the taken commits, and answers them when the log is committed up to there.
+// write appends the taken offset commits, and answers them when the log is committed up to there.
 //
 // If the log has their values already, no new chunk proves that this replica still leads. Its successor may have stored
-// a later offset, and the client may be rewinding to just the value that this log holds. So these commits wait for a
+// a later offset, and the client may be rewinding to just the value that this log holds. So these offset commits wait for a
 // round of checks (F3).
-func (c *commits) write() {
+func (c *offsetCommits) write() {
 	c.lastWrite = c.core.monotonic
 	c.forgetStarts()
 	if c.needsAll {
@@ -194,11 +194,11 @@ func (c *commits) write() {
 }
 
 // waits reports whether commits are taken and not written.
-func (c *commits) waits() bool { return len(c.waiting) > 0 }
+func (c *offsetCommits) waits() bool { return len(c.waiting) > 0 }
 
-// isDue reports whether the commits should be written now. If not, a later turn is certain.
-func (c *commits) isDue(syncIsOvertaken bool) bool {
-	if wait := c.lastWrite + commitsSlowlyEvery - c.core.monotonic; wait > 0 && c.core.node.disk.slowsCommits() {
+// isDue reports whether the offset commits should be written now. If not, a later turn is certain.
+func (c *offsetCommits) isDue(syncIsOvertaken bool) bool {
+	if wait := c.lastWrite + offsetCommitsSlowlyEvery - c.core.monotonic; wait > 0 && c.core.node.disk.slowsOffsetCommits() {
 		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))
 		return false
 	}
@@ -207,9 +207,9 @@ func (c *commits) isDue(syncIsOvertaken bool) bool {
 	return !c.core.run.syncing || syncIsOvertaken || c.core.run.protocol.Tail() != c.firstTail
 }
 
-// forgetStarts deletes the remembered starts that the commits replace. It must not come before the write. The followers
+// forgetStarts deletes the remembered starts that the offset commits replace. It must not come before the write. The followers
 // would hold the deletion without an offset that has metadata (F12), and after an election the group would have neither.
-func (c *commits) forgetStarts() {
+func (c *offsetCommits) forgetStarts() {
 	for _, name := range c.names {
 		offset, has, _ := c.pacing.lookup(name)
 		if has && tracking.ReplacesStart(offset) && c.pacing.forgetStart([]byte(name)) {
@@ -218,9 +218,9 @@ func (c *commits) forgetStarts() {
 	}
 }
 
-// writeNamed writes only the commits' own names, and does not charge the pacer. Otherwise each commit would write the
+// writeNamed writes only the offset commits' own names, and does not charge the pacer. Otherwise each offset commit would write the
 // offsets of all stream consumers, and its debt would lengthen their window.
-func (c *commits) writeNamed() {
+func (c *offsetCommits) writeNamed() {
 	p := c.pacing
 	isPending := func(name string) bool {
 		_, ok := p.pending.Lookup([]byte(name))
@@ -238,8 +238,8 @@ func (c *commits) writeNamed() {
 	}
 }
 
-// takeAnswer ends the list, and returns the function that answers all its commits.
-func (c *commits) takeAnswer() func(error) {
+// takeAnswer ends the list, and returns the function that answers all its offset commits.
+func (c *offsetCommits) takeAnswer() func(error) {
 	waiting := c.waiting
 	c.waiting = nil
 	c.names = nil
@@ -251,10 +251,10 @@ func (c *commits) takeAnswer() func(error) {
 	}
 }
 
-// stepDown fails the commits that are not written yet. The editor and the protocol fail the others.
-func (c *commits) stepDown() { c.takeAnswer()(ErrNotLeader) }
+// stepDown fails the offset commits that are not written yet. The editor and the protocol fail the others.
+func (c *offsetCommits) stepDown() { c.takeAnswer()(ErrNotLeader) }
 
-// MetadataFull returns the streams that this node leads, and in which a commit's metadata may not fit.
+// MetadataFull returns the streams that this node leads, and in which an offset commit's metadata may not fit.
 func (n *Node) MetadataFull() []chunk.Incarnation {
 	return n.streamsWhere(func(r *Replica) bool {
 		return r.ElectionState().Leads != 0 && r.counters.largeMetadataBytes() > tracking.LargeMetadataBytesMax-tracking.MetadataLengthMax

@@ -22,7 +22,7 @@ func atTheCap(t *testing.T) polledFixture {
 func awaitStores() { time.Sleep(2 * storesEvery) }
 
 // A commit overtakes pending offsets, so the name of one of those can be the oldest.
-func TestCommit_leavesTheCapItsOrder(t *testing.T) {
+func TestOffsetCommit_leavesTheCapItsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := atTheCap(t)
 		f.must(f.replica.StoreOffset("old0", 5))
@@ -35,7 +35,7 @@ func TestCommit_leavesTheCapItsOrder(t *testing.T) {
 	})
 }
 
-func TestCommit_protectsItsNameFromAPendingOne(t *testing.T) {
+func TestOffsetCommit_protectsItsNameFromAPendingOne(t *testing.T) {
 	for _, offset := range []chunk.Offset{1, 2} { // the logged value, and another
 		synctest.Test(t, func(t *testing.T) {
 			f := atTheCap(t)
@@ -49,28 +49,28 @@ func TestCommit_protectsItsNameFromAPendingOne(t *testing.T) {
 }
 
 // A poll takes seconds while a node is silent.
-func TestCommit_waitsOnlyForItsOwnPoll(t *testing.T) {
+func TestOffsetCommit_waitsOnlyForItsOwnPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := atTheCap(t)
 		f.storeMany("new", 1)
 		awaitStores()
 		f.commit("old3", 9, "m")
-		f.wantCommit("old3", 9, "m")
-		f.wantCommit("new0", 1, "")
+		f.wantOffsetCommit("old3", 9, "m")
+		f.wantOffsetCommit("new0", 1, "")
 
-		first := f.beginCommit("old3", 0, "") // its start is a new name
-		second := f.beginCommit("old3", 10, "")
+		first := f.beginOffsetCommit("old3", 0, "") // its start is a new name
+		second := f.beginOffsetCommit("old3", 10, "")
 		if synctest.Wait(); len(first)+len(second) > 0 {
 			t.Error("a commit has passed the poll that it needs, or an earlier commit")
 		}
 		f.answer(true, "old3")
 		f.must(<-first)
 		f.must(<-second)
-		f.wantCommit("old3", 10, "")
+		f.wantOffsetCommit("old3", 10, "")
 	})
 }
 
-func TestCommit_slowsDownAtHalfOfTheDisksFloor(t *testing.T) {
+func TestOffsetCommit_slowsDownAtHalfOfTheDisksFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
 		defer d.stop()
@@ -96,18 +96,18 @@ func TestCommit_slowsDownAtHalfOfTheDisksFloor(t *testing.T) {
 	})
 }
 
-func TestCommit_followsAStoreThatWaitsForAPoll(t *testing.T) {
+func TestOffsetCommit_followsAStoreThatWaitsForAPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := atTheCap(t)
-		first := f.beginCommit("new", 1, "")
+		first := f.beginOffsetCommit("new", 1, "")
 		poll := <-f.polls
 		f.must(f.replica.StoreOffset("new", 2)) // needs the next poll
 		awaitStores()
 		poll(Usage{Names: tracking.Uses{}, Complete: true})
 		f.must(<-first)
-		last := f.beginCommit("new", 3, "m")
+		last := f.beginOffsetCommit("new", 3, "m")
 		f.answer(true, "new")
 		f.must(<-last)
-		f.wantCommit("new", 3, "m")
+		f.wantOffsetCommit("new", 3, "m")
 	})
 }

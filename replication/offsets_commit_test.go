@@ -19,7 +19,7 @@ func withoutBudget(f *fixture) {
 	f.stream.Settings.Pacing = tracking.Pacing{FloorBytesPerSecond: 1, IntervalMax: 3_600_000}
 }
 
-func (f *fixture) beginCommit(name string, offset chunk.Offset, metadata string) <-chan error {
+func (f *fixture) beginOffsetCommit(name string, offset chunk.Offset, metadata string) <-chan error {
 	done := make(chan error, 1)
 	f.replica.CommitOffset(f.replica.ElectionState().Leads, name, offset, metadata, func(err error) { done <- err })
 	return done
@@ -27,14 +27,14 @@ func (f *fixture) beginCommit(name string, offset chunk.Offset, metadata string)
 
 func (f *fixture) commit(name string, offset chunk.Offset, metadata string) {
 	f.t.Helper()
-	f.must(<-f.beginCommit(name, offset, metadata))
+	f.must(<-f.beginOffsetCommit(name, offset, metadata))
 }
 
-func (f *fixture) wantCommit(name string, offset chunk.Offset, metadata string) {
+func (f *fixture) wantOffsetCommit(name string, offset chunk.Offset, metadata string) {
 	f.t.Helper()
 	var got tracking.StoredOffset
 	done := make(chan error, 1)
-	f.replica.BeginQueryCommit(name, func(stored tracking.StoredOffset, _ bool, err error) {
+	f.replica.BeginQueryOffsetCommit(name, func(stored tracking.StoredOffset, _ bool, err error) {
 		got = stored
 		done <- err
 	})
@@ -53,7 +53,7 @@ func committedAt10(t *testing.T) (*cluster, *fixture) {
 }
 
 // A new session replaces a follower's pending offsets before the chunk arrives that has taken them (F5).
-func TestCommit_outlivesAFlappingLeader(t *testing.T) {
+func TestOffsetCommit_outlivesAFlappingLeader(t *testing.T) {
 	c, l := committedAt10(t)
 	l.commit("g", 20, "")
 	var sessions int
@@ -78,7 +78,7 @@ func TestCommit_outlivesAFlappingLeader(t *testing.T) {
 	c.lead(2, "n2", "n3").wantOffset("g", 20)
 }
 
-func TestCommit_outlivesARestartedFollower(t *testing.T) {
+func TestOffsetCommit_outlivesARestartedFollower(t *testing.T) {
 	c, l := committedAt10(t)
 	c.link("n3", false)
 	l.commit("g", 20, "m")
@@ -88,23 +88,23 @@ func TestCommit_outlivesARestartedFollower(t *testing.T) {
 	c.nodes["n2"].start(false)
 	c.link("n3", true)
 	c.link("n2", true)
-	c.lead(2, "n3", "n2").wantCommit("g", 20, "m")
+	c.lead(2, "n3", "n2").wantOffsetCommit("g", 20, "m")
 }
 
 // A leader that has been replaced must not confirm a rewind, even if its own log has that value already.
-func TestCommit_ofTheSameValueAsksAMajority(t *testing.T) {
+func TestOffsetCommit_ofTheSameValueAsksAMajority(t *testing.T) {
 	c, l := committedAt10(t)
 	c.link("n1", false)
 	c.lead(2, "n2", "n3").commit("g", 90, "")
-	done := l.beginCommit("g", 10, "")
-	l.wantCommit("g", 10, "") // a round through the turn
+	done := l.beginOffsetCommit("g", 10, "")
+	l.wantOffsetCommit("g", 10, "") // a round through the turn
 	c.link("n1", true)
 	if err := <-done; err == nil {
 		t.Fatal("a deposed leader has confirmed a commit")
 	}
 }
 
-func TestCommit_outlivesAPowerLoss(t *testing.T) {
+func TestOffsetCommit_outlivesAPowerLoss(t *testing.T) {
 	disk := vfstest.NewMem()
 	f := newFixture(t, disk, "data", withoutBudget)
 	f.lead(1)
@@ -113,18 +113,18 @@ func TestCommit_outlivesAPowerLoss(t *testing.T) {
 	f.commit("g", 20, "second")
 	g := f.on(disk.Crash(vfstest.Policy{Writes: vfstest.KeepNone, Names: vfstest.KeepNone}, vfstest.Seeded(1)))
 	g.lead(2)
-	g.wantCommit("g", 20, "second")
+	g.wantOffsetCommit("g", 20, "second")
 }
 
 // The others' offsets stay paced, and still survive an election although a higher version is in the log.
-func TestCommit_writesOnlyItsOwnName(t *testing.T) {
+func TestOffsetCommit_writesOnlyItsOwnName(t *testing.T) {
 	c, l := committedAt10(t)
 	const others = 100
 	for i := range others {
 		l.must(l.replica.StoreOffset(fmt.Sprint("c", i), 7))
 	}
 	l.commit("g", 20, "")
-	l.wantCommit("g", 20, "")
+	l.wantOffsetCommit("g", 20, "")
 	controls := l.replica.Stats().Controls
 	l.commit("g", 20, "")
 	if s := l.replica.Stats(); s.Controls != controls {
@@ -141,7 +141,7 @@ func TestCommit_writesOnlyItsOwnName(t *testing.T) {
 	next.wantOffset("c0", 7)
 }
 
-func TestCommit_andOtherChangesOfItsName(t *testing.T) {
+func TestOffsetCommit_andOtherChangesOfItsName(t *testing.T) {
 	for _, tt := range []struct {
 		name     string
 		change   func(f *fixture)
@@ -162,16 +162,16 @@ func TestCommit_andOtherChangesOfItsName(t *testing.T) {
 				f.lead(1)
 				f.commit("g", 10, "m")
 				tt.change(f)
-				f.wantCommit("g", tt.offset, tt.metadata)
+				f.wantOffsetCommit("g", tt.offset, tt.metadata)
 				f.wantOffset("g", tt.offset)
 				f.lead(3)
-				f.wantCommit("g", tt.offset, tt.metadata)
+				f.wantOffsetCommit("g", tt.offset, tt.metadata)
 			})
 		})
 	}
 }
 
-func TestCommit_ofZeroBecomesTheStart(t *testing.T) {
+func TestOffsetCommit_ofZeroBecomesTheStart(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data", withoutBudget)
 	f.lead(1)
 	start := tracking.StartName("g")
@@ -182,13 +182,13 @@ func TestCommit_ofZeroBecomesTheStart(t *testing.T) {
 	f.wantNoOffset(start)
 }
 
-func TestCommit_refusals(t *testing.T) {
+func TestOffsetCommit_refusals(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data")
 	f.lead(1)
 	full := strings.Repeat("m", tracking.MetadataLengthMax)
 	var fitting []<-chan error
 	for i := range tracking.LargeMetadataBytesMax / len(full) {
-		fitting = append(fitting, f.beginCommit(fmt.Sprint(i), 1, full))
+		fitting = append(fitting, f.beginOffsetCommit(fmt.Sprint(i), 1, full))
 	}
 	for _, tt := range []struct {
 		name, metadata string
@@ -199,7 +199,7 @@ func TestCommit_refusals(t *testing.T) {
 		{"", "", ErrReferenceLength},
 		{positionReference, "", ErrReferenceInUse},
 	} {
-		if err := <-f.beginCommit(tt.name, 2, tt.metadata); !errors.Is(err, tt.want) {
+		if err := <-f.beginOffsetCommit(tt.name, 2, tt.metadata); !errors.Is(err, tt.want) {
 			t.Errorf("%q: %v, want %v", tt.name, err, tt.want)
 		}
 	}
@@ -208,7 +208,7 @@ func TestCommit_refusals(t *testing.T) {
 	}
 	until(t, "the node reports the stream", func() bool { return len(f.node.MetadataFull()) == 1 })
 	f.wantNoOffset("one more")
-	f.wantCommit("0", 1, full)
+	f.wantOffsetCommit("0", 1, full)
 	f.commit("small", 2, full[:tracking.SmallMetadataLengthMax])
 	f.commit("0", 2, full)
 	f.commit("0", 3, "")
@@ -227,20 +227,20 @@ func newHangingFixture(t *testing.T, before func(*fixture)) (f *fixture, release
 	f.lead(1)
 	before(f)
 	release = f.hangSyncs()
-	f.beginCommit("other", 1, "")
+	f.beginOffsetCommit("other", 1, "")
 	synctest.Wait()
 	return f, release
 }
 
 // An election report would otherwise delete the start, and lack the offset.
-func TestCommit_keepsTheStartUntilItIsWritten(t *testing.T) {
+func TestOffsetCommit_keepsTheStartUntilItIsWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start := tracking.StartName("g")
 		f, release := newHangingFixture(t, func(f *fixture) {
 			f.wantChanged([]string{start}, TrackingChange{Reference: start, Offset: 19})
 			f.publish(f.declare(""), message{body: "m"}) // paced offsets now wait for the next message
 		})
-		done := f.beginCommit("g", 30, "m")
+		done := f.beginOffsetCommit("g", 30, "m")
 		synctest.Wait()
 		f.wantOffset(start, 19)
 		release()
@@ -249,12 +249,12 @@ func TestCommit_keepsTheStartUntilItIsWritten(t *testing.T) {
 	})
 }
 
-func TestCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
+func TestOffsetCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, release := newHangingFixture(t, func(f *fixture) { f.commit("g", 1, "") })
 		var before, after int64
 		f.turn(func() { _, before = f.replica.pacing.pacer.Share() })
-		done := f.beginCommit("g", 2, "")
+		done := f.beginOffsetCommit("g", 2, "")
 		time.Sleep(time.Second) // virtual
 		release()
 		f.must(<-done)
@@ -265,7 +265,7 @@ func TestCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
 }
 
 // A commit that a link has held up must not replace what anybody has stored since it was sent.
-func TestCommit_thatArrivesLateIsRefused(t *testing.T) {
+func TestOffsetCommit_thatArrivesLateIsRefused(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "/data")
 	f.lead(1)
 	commitAfter := func(known uint64, offset chunk.Offset) error {
@@ -284,6 +284,6 @@ func TestCommit_thatArrivesLateIsRefused(t *testing.T) {
 		if err := commitAfter(sent, 90); !errors.Is(err, ErrOvertaken) {
 			t.Errorf("after %s: %v", name, err)
 		}
-		f.wantCommit("g", 10, "")
+		f.wantOffsetCommit("g", 10, "")
 	}
 }

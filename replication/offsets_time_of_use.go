@@ -83,7 +83,7 @@ func (p *pacing) polled() {
 func (p *pacing) finishUsePoll() {
 	c := p.core
 	p.usePoll.polling = false
-	if !p.accepts() || c.ending() || !p.stores.open() || c.stream.Settings.Restoring || c.node.disk.slowsCommits() {
+	if !p.accepts() || c.ending() || !p.stores.open() || c.stream.Settings.Restoring || c.node.disk.slowsOffsetCommits() {
 		return
 	}
 	if p.beginTimes() {

@@ -129,13 +129,13 @@ func (r *Replica) appendDue() {
 		r.pacing.expedite()
 	}
 	// Asking once serves both alike: after the first one's chunk, the followers would no longer have the whole log.
-	waits := r.commits.waits() || r.assembly.draft.open
+	waits := r.offsetCommits.waits() || r.assembly.draft.open
 	overtaken := waits && c.run.syncing && c.syncIsOvertaken()
-	if r.commits.waits() && (flush || r.commits.isDue(overtaken)) {
-		r.commits.write()
+	if r.offsetCommits.waits() && (flush || r.offsetCommits.isDue(overtaken)) {
+		r.offsetCommits.write()
 	}
 	r.assembly.finishIfDue(flush, overtaken)
-	if !r.commits.waits() || r.pacing.urgent { // the delta would take the commits along, and charge the pacer for them
+	if !r.offsetCommits.waits() || r.pacing.urgent { // the delta would take the offset commits along, and charge the pacer for them
 		r.pacing.writeDelta()
 	}
 	if r.retention.takeRollCheck() && c.failed == nil {
@@ -239,7 +239,7 @@ func (r *Replica) stepDown() {
 	r.publishers.end()
 	r.pacing.stepDown()
 	r.editor.stepDown()
-	r.commits.stepDown()
+	r.offsetCommits.stepDown()
 	r.core.epoch = 0
 	r.core.elected = false
 	r.flushWanted = false

@@ -49,7 +49,7 @@ func TestSlowDisk_starvesNeitherMessagesNorCommits(t *testing.T) {
 	for g := range 20 {
 		groups.Go(func() {
 			for offset := chunk.Offset(1); !stops.Load(); offset++ {
-				if err := <-l.beginCommit(fmt.Sprint(g), offset, ""); err != nil {
+				if err := <-l.beginOffsetCommit(fmt.Sprint(g), offset, ""); err != nil {
 					t.Error(err)
 				}
 			}

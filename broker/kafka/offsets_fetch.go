@@ -198,12 +198,12 @@ func (h *handlers) position(leader *route.Target, group string) (offset int64, m
 	if err := leader.Confirm(); err != nil {
 		return noOffset, "", err
 	}
-	var committed route.Committed
+	var committed route.OffsetCommit
 	query := func(name string) (_ chunk.Offset, _ bool, err error) {
 		if name != group {
 			return leader.QueryOffset(name)
 		}
-		committed, err = leader.QueryCommit(name)
+		committed, err = leader.QueryOffsetCommit(name)
 		return committed.Offset, committed.Known, err
 	}
 	var p tracking.Position

@@ -31,13 +31,13 @@ func goldenRequests() map[string][]byte {
 	whole := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096}
 	part := readRequest{stream: 0x0102030405060708, offset: 28, bytes: 29, wantsPart: true, position: 30}
 	pipelined := readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33}
-	commit := offsetCommit{stream: 0x0102030405060708, epoch: 9, offset: 35, consumerName: "reader", metadata: "hi"}
+	commit := offsetCommitRequest{stream: 0x0102030405060708, epoch: 9, offset: 35, consumerName: "reader", metadata: "hi"}
 	return map[string][]byte{
 		"indexed":  appendIndexAnswer([]chunk.Incarnation{0x0102030405060708, 2}, protocol.Leaderships(0).With(0x0102030405060708, 9, +1)),
 		"commit":   commit.append(nil),
 		"ordered":  commit.append(appendU64(nil, 36)),
-		"refused":  commitReceipt{position: 37}.append(nil),
-		"found":    Committed{Offset: 35, Known: true, Metadata: "hi"}.append(nil),
+		"refused":  offsetCommitReceipt{position: 37}.append(nil),
+		"found":    OffsetCommit{Offset: 35, Known: true, Metadata: "hi"}.append(nil),
 		"chained":  pipelined.append(nil),
 		"floored":  (&readRequest{stream: 0x0102030405060708, offset: 28, bytes: 4096, floor: 38}).append(nil),
 		"both":     (&readRequest{stream: 0x0102030405060708, bytes: 4096, id: 34, after: 33, floor: 38}).append(nil),
@@ -130,13 +130,13 @@ func FuzzRequests(f *testing.F) {
 			again = s.append(again)
 		}
 		same("store", err, again)
-		commit, err := decodeCommit(body)
+		commit, err := decodeOffsetCommitRequest(body)
 		same("commit", err, commit.append(nil))
-		position, commit, err := decodeOrderedCommit(body)
+		position, commit, err := decodeOrderedOffsetCommit(body)
 		same("ordered", err, commit.append(appendU64(nil, position)))
-		answer, err := decodeCommitReceipt(body)
+		answer, err := decodeOffsetCommitReceipt(body)
 		same("refused", err, answer.append(nil))
-		committed, err := decodeCommitted(body)
+		committed, err := decodeOffsetCommit(body)
 		same("found", err, committed.append(nil))
 		streams, covers, err := decodeIndexAnswer(body)
 		same("indexed", err, appendIndexAnswer(streams, covers))

@@ -17,11 +17,11 @@ import (
 // replication/PROTOCOL.md).
 //
 // Each node has an index of the names in the streams that it leads. But a stream that no index names may still have an
-// acknowledged commit: its leader may have moved between two nodes' answers, or a deposed one may have answered.
+// acknowledged offset commit: its leader may have moved between two nodes' answers, or a deposed one may have answered.
 // Confirming each leader with its followers would cost what the index saves. So each answer has a digest of the streams
 // and epochs that it covers, and the search compares that with a catalog from after the client's request:
 //
-//	the node's digest is the catalog's    no later epoch had begun, so its index has all commits of its streams
+//	the node's digest is the catalog's    no later epoch had begun, so its index has all offset commits of its streams
 //	it differs, or the node is silent     all of that node's streams must be asked
 //	a stream has no leader                it must be asked
 

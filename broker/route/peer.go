@@ -26,10 +26,10 @@ const busyPause = 5 * time.Millisecond
 // peer holds what this node's clients have under way to one other node.
 type peer struct {
 	caller
-	window     frameWindow
-	publishers remotePublishers
-	commits    chan struct{} // has a token for each unanswered commit
-	position   knownPosition
+	window        frameWindow
+	publishers    remotePublishers
+	offsetCommits chan struct{} // has a token for each unanswered offset commit
+	position      knownPosition
 }
 
 // caller sends requests to one other node.
@@ -46,7 +46,7 @@ func (r *Router) peer(node string) *peer {
 	if p == nil {
 		p = &peer{caller: caller{r.config.Peers, node, r.config.RequestTimeout}, window: frameWindow{byStream: map[chunk.Incarnation]int{}}}
 		p.publishers = remotePublishers{caller: &p.caller, window: &p.window, open: map[uint64]*remotePublisher{}}
-		p.commits = make(chan struct{}, commitsMax)
+		p.offsetCommits = make(chan struct{}, offsetCommitsMax)
 		p.position.forget()
 		r.peers[node] = p
 	}

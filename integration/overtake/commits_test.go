@@ -53,7 +53,7 @@ func (s *stream) wantCommit(name string, offset chunk.Offset, metadataBytes int)
 	s.t.Helper()
 	s.await(func() error {
 		done := make(chan error, 1)
-		s.replica.BeginQueryCommit(name, func(got tracking.StoredOffset, ok bool, err error) {
+		s.replica.BeginQueryOffsetCommit(name, func(got tracking.StoredOffset, ok bool, err error) {
 			if err == nil && (!ok || got.Offset != offset || got.Metadata != metadataOf(offset, metadataBytes)) {
 				err = fmt.Errorf("state lost: %s has offset %d and %d bytes of metadata (%.12q), committed were %d and %d bytes (I35)",
 					name, got.Offset, len(got.Metadata), got.Metadata, offset, metadataBytes)

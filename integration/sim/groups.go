@@ -192,7 +192,7 @@ func (g *group) query(r *replication.Replica, at leaderEpoch) {
 		since = nil
 	}
 	w.stats.Queries++
-	r.BeginQueryCommit(g.name, func(stored tracking.StoredOffset, ok bool, err error) {
+	r.BeginQueryOffsetCommit(g.name, func(stored tracking.StoredOffset, ok bool, err error) {
 		if err != nil || !at.node.lives(at.life) || s.deleted {
 			return
 		}

@@ -16,8 +16,8 @@ type clockedLeader struct {
 }
 
 func (l *clockedLeader) Ask(_ string, _ Method, body []byte, _ time.Time, done func(Status, []byte, error)) error {
-	known, _, err := decodeOrderedCommit(body)
-	done(statusOf(err), commitReceipt{stored: known >= l.changedAt, position: l.now}.append(nil), nil)
+	known, _, err := decodeOrderedOffsetCommit(body)
+	done(statusOf(err), offsetCommitReceipt{stored: known >= l.changedAt, position: l.now}.append(nil), nil)
 	return nil
 }
 
@@ -27,7 +27,7 @@ func TestCommit_namesTheLastPositionThatItsNodeKnows(t *testing.T) {
 	p.position.forget()
 	want := func(why string, want error) {
 		t.Helper()
-		if err := p.commitInOrder(new(wait.Waiter), offsetCommit{consumerName: "g"}); !errors.Is(err, want) {
+		if err := p.commitOffsetInOrder(new(wait.Waiter), offsetCommitRequest{consumerName: "g"}); !errors.Is(err, want) {
 			t.Fatalf("%s: %v", why, err)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// commitsMax bounds the unanswered commits to one node. Each waits for a sync, and with framesMax they must leave
+// offsetCommitsMax bounds the unanswered offset commits to one node. Each waits for a sync, and with framesMax they must leave
 // room on the link for the metadata's requests.
-const commitsMax = 256
+const offsetCommitsMax = 256
 
 // Outcome waits for the end of an operation. Call it once.
 type Outcome func() error
@@ -25,16 +25,16 @@ func Settled(err error) Outcome { return func() error { return err } }
 // IsLocal reports whether the replica is on this node.
 func (t *Target) IsLocal() bool { return t.peer == nil }
 
-// BeginCommit stores an offset with its metadata. Its outcome is nil only when a majority has synced them (rule F11 in
-// replication/PROTOCOL.md). It does not wait for a local leader, so one goroutine can let many commits share a sync.
+// BeginOffsetCommit stores an offset with its metadata. Its outcome is nil only when a majority has synced them (rule F11 in
+// replication/PROTOCOL.md). It does not wait for a local leader, so one goroutine can let many offset commits share a sync.
 //
-// After replication.ErrOvertaken nothing is stored. The caller should repeat the commit at once if it still wants it.
-func (t *Target) BeginCommit(consumerName string, offset chunk.Offset, metadata string) Outcome {
+// After replication.ErrOvertaken nothing is stored. The caller should repeat the offset commit at once if it still wants it.
+func (t *Target) BeginOffsetCommit(consumerName string, offset chunk.Offset, metadata string) Outcome {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return Settled(err)
 	}
 	if !t.IsLocal() {
-		return Settled(t.commitAtPeer(offsetCommit{
+		return Settled(t.commitOffsetAtPeer(offsetCommitRequest{
 			stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, offset: offset, consumerName: consumerName, metadata: metadata,
 		}))
 	}
@@ -44,30 +44,30 @@ func (t *Target) BeginCommit(consumerName string, offset chunk.Offset, metadata 
 	return func() error { return t.router.awaitUntil(deadline, done, t.waiter.Closed) }
 }
 
-func (t *Target) commitAtPeer(c offsetCommit) error {
-	if err := t.peer.reserveCommit(t.waiter); err != nil {
+func (t *Target) commitOffsetAtPeer(c offsetCommitRequest) error {
+	if err := t.peer.reserveOffsetCommit(t.waiter); err != nil {
 		return err
 	}
-	defer func() { <-t.peer.commits }()
+	defer func() { <-t.peer.offsetCommits }()
 	if t.router.config.Catalog.View().Agreed() >= catalog.Release011 {
-		return t.peer.commitInOrder(t.waiter, c)
+		return t.peer.commitOffsetInOrder(t.waiter, c)
 	}
-	_, err := t.peer.call(t.waiter, methodCommit, c.append(nil))
+	_, err := t.peer.call(t.waiter, methodOffsetCommit, c.append(nil))
 	return err
 }
 
-// commitInOrder sends a commit that can't replace a change that is made after this call has ended.
+// commitOffsetInOrder sends an offset commit that can't replace a change that is made after this call has ended.
 //
 // A link can hold a request up for longer than its caller waits. Meanwhile the client may commit through another node,
 // or its partition may go to another member. So the request names the last position that this node has heard from the
 // leader's node, and the leader refuses it if the name has changed since. Each answer brings a new position.
-func (p *peer) commitInOrder(w *wait.Waiter, c offsetCommit) error {
+func (p *peer) commitOffsetInOrder(w *wait.Waiter, c offsetCommitRequest) error {
 	known := p.position.ofLink.Load()
-	body, err := p.call(w, methodCommitInOrder, c.append(appendU64(nil, known.Load())))
+	body, err := p.call(w, methodOffsetCommitInOrder, c.append(appendU64(nil, known.Load())))
 	if err != nil {
 		return err
 	}
-	receipt, err := decodeCommitReceipt(body)
+	receipt, err := decodeOffsetCommitReceipt(body)
 	if err != nil {
 		return err
 	}
@@ -86,8 +86,8 @@ type knownPosition struct{ ofLink atomic.Pointer[atomic.Uint64] }
 
 func (k *knownPosition) forget() { k.ofLink.Store(new(atomic.Uint64)) }
 
-func (s *Server) commitInOrder(body []byte, reply replyFunc) {
-	known, c, err := decodeOrderedCommit(body)
+func (s *Server) commitOffsetInOrder(body []byte, reply replyFunc) {
+	known, c, err := decodeOrderedOffsetCommit(body)
 	var replica Replica
 	if err == nil {
 		replica, err = s.leader(c.stream, c.epoch)
@@ -97,7 +97,7 @@ func (s *Server) commitInOrder(body []byte, reply replyFunc) {
 		return
 	}
 	replica.CommitOffsetAfter(known, c.epoch, c.consumerName, c.offset, c.metadata, func(err error) {
-		receipt := commitReceipt{stored: err == nil, position: replica.StoreClock()}
+		receipt := offsetCommitReceipt{stored: err == nil, position: replica.StoreClock()}
 		if errors.Is(err, replication.ErrOvertaken) {
 			err = nil
 		}
@@ -105,9 +105,9 @@ func (s *Server) commitInOrder(body []byte, reply replyFunc) {
 	})
 }
 
-func (p *peer) reserveCommit(w *wait.Waiter) error {
+func (p *peer) reserveOffsetCommit(w *wait.Waiter) error {
 	select {
-	case p.commits <- struct{}{}:
+	case p.offsetCommits <- struct{}{}:
 		return nil
 	case <-time.After(p.timeout):
 		return unreached(ErrPeerBusy)
@@ -116,8 +116,8 @@ func (p *peer) reserveCommit(w *wait.Waiter) error {
 	}
 }
 
-// CommitPaced is a commit without metadata, and without waiting for a sync.
-func (t *Target) CommitPaced(consumerName string, offset chunk.Offset) error {
+// CommitOffsetPaced is an offset commit without metadata, and without waiting for a sync.
+func (t *Target) CommitOffsetPaced(consumerName string, offset chunk.Offset) error {
 	if !tracking.ReplacesStart(offset) { // any remembered start would overrule this offset, so it becomes the start too
 		if err := t.StoreNow(tracking.StartName(consumerName), offset); err != nil {
 			return err
@@ -126,8 +126,8 @@ func (t *Target) CommitPaced(consumerName string, offset chunk.Offset) error {
 	return t.StoreNow(consumerName, offset)
 }
 
-func (s *Server) commit(body []byte, reply replyFunc) {
-	c, err := decodeCommit(body)
+func (s *Server) commitOffset(body []byte, reply replyFunc) {
+	c, err := decodeOffsetCommitRequest(body)
 	var replica Replica
 	if err == nil {
 		replica, err = s.leader(c.stream, c.epoch)
@@ -139,49 +139,49 @@ func (s *Server) commit(body []byte, reply replyFunc) {
 	replica.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, func(err error) { reply.with(nil, err) })
 }
 
-// Committed is a stored offset with the metadata of its commit.
-type Committed struct {
+// OffsetCommit is a stored offset with the metadata that came with it.
+type OffsetCommit struct {
 	Offset   chunk.Offset
 	Known    bool
 	Metadata string
 }
 
-// QueryCommit is QueryOffset with the metadata. Two queries could return those of different commits.
-func (t *Target) QueryCommit(consumerName string) (Committed, error) {
+// QueryOffsetCommit is QueryOffset with the metadata. Two queries could return those of different offset commits.
+func (t *Target) QueryOffsetCommit(consumerName string) (OffsetCommit, error) {
 	if err := t.awaitOwnStore(consumerName); err != nil {
-		return Committed{}, err
+		return OffsetCommit{}, err
 	}
 	q := nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: consumerName}
 	if t.peer == nil {
-		var found Committed
+		var found OffsetCommit
 		done := make(chan error, 1)
-		t.router.queryCommitHere(t.replica, q, func(c Committed, err error) {
+		t.router.queryOffsetCommitHere(t.replica, q, func(c OffsetCommit, err error) {
 			found = c
 			done <- err
 		})
 		if err := t.await(done); err != nil {
-			return Committed{}, err
+			return OffsetCommit{}, err
 		}
 		return found, nil
 	}
-	body, err := t.peer.call(t.waiter, methodQueryCommit, q.append(nil))
+	body, err := t.peer.call(t.waiter, methodQueryOffsetCommit, q.append(nil))
 	if err != nil {
-		return Committed{}, err
+		return OffsetCommit{}, err
 	}
-	return decodeCommitted(body)
+	return decodeOffsetCommit(body)
 }
 
-func (s *Server) queryCommit(body []byte, reply replyFunc) {
+func (s *Server) queryOffsetCommit(body []byte, reply replyFunc) {
 	s.asLeader(body, reply, func(replica Replica, q nameQuery) {
-		s.router.queryCommitHere(replica, q, func(c Committed, err error) { reply.with(c.append(nil), err) })
+		s.router.queryOffsetCommitHere(replica, q, func(c OffsetCommit, err error) { reply.with(c.append(nil), err) })
 	})
 }
 
-func (r *Router) queryCommitHere(replica Replica, q nameQuery, answer func(Committed, error)) {
-	replica.BeginQueryCommit(q.reference, func(stored tracking.StoredOffset, known bool, err error) {
+func (r *Router) queryOffsetCommitHere(replica Replica, q nameQuery, answer func(OffsetCommit, error)) {
+	replica.BeginQueryOffsetCommit(q.reference, func(stored tracking.StoredOffset, known bool, err error) {
 		if err == nil && !known {
 			r.misses.add(q)
 		}
-		answer(Committed{Offset: stored.Offset, Known: known, Metadata: stored.Metadata}, err)
+		answer(OffsetCommit{Offset: stored.Offset, Known: known, Metadata: stored.Metadata}, err)
 	})
 }
