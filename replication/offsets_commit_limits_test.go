@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -109,5 +110,37 @@ func TestOffsetCommit_followsAStoreThatWaitsForAPoll(t *testing.T) {
 		f.answer(true, "new")
 		f.must(<-last)
 		f.wantOffsetCommit("new", 3, "m")
+	})
+}
+
+// While they wait for a poll, offset commits keep their order among each other and among an operator's changes.
+func TestOffsetCommit_keepsItsPlaceWhileItWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := atTheCap(t)
+		first := f.beginOffsetCommit("a", 1, "first")
+		other := f.beginOffsetCommit("b", 2, "other")
+		f.replica.BeginChangeTracking([]TrackingChange{set("a", 3), set("b", 4)}, func([]string, error) {})
+		last := f.beginOffsetCommit("a", 5, "last")
+		f.answer(true, "a", "b")
+		f.must(errors.Join(<-first, <-other, <-last))
+		f.wantOffsetCommit("a", 5, "last")
+		f.wantOffsetCommit("b", 4, "")
+	})
+}
+
+// An election fails the offset commits that wait for a poll, and leaves nothing that later ones would wait for.
+func TestOffsetCommit_electionEndsTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := atTheCap(t)
+		first := f.beginOffsetCommit("old3", 0, "") // its start is a new name
+		second := f.beginOffsetCommit("old3", 10, "")
+		f.lead(2)
+		for _, done := range []<-chan error{first, second} {
+			if err := <-done; !errors.Is(err, ErrNotLeader) {
+				t.Errorf("the offset commit ends with %v", err)
+			}
+		}
+		f.commit("old3", 11, "m")
+		f.wantOffsetCommit("old3", 11, "m")
 	})
 }
