@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/millrace/millrace/internal/ring"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/plan"
@@ -31,8 +32,8 @@ func (r *Replica) StoreClock() uint64 {
 // with ErrOvertaken, and changes nothing, if the name has changed since. Such an offset commit may have been held up on the
 // link until its client gave up, and must not replace what was stored afterwards.
 func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerName string, offset chunk.Offset, metadata string, done func(error)) {
-	changes := []TrackingChange{{Reference: consumerName, Offset: offset, Metadata: metadata}}
-	if err := changes[0].check(); err != nil {
+	change := TrackingChange{Reference: consumerName, Offset: offset, Metadata: metadata}
+	if err := change.check(); err != nil {
 		done(err)
 		return
 	}
@@ -40,20 +41,20 @@ func (r *Replica) CommitOffsetAfter(known uint64, epoch chunk.Epoch, consumerNam
 		done(ErrStuck)
 		return
 	}
+	o := &offsetCommit{known: known, epoch: epoch, name: consumerName, changes: []TrackingChange{change}, done: done}
 	if !tracking.ReplacesStart(offset) { // any remembered start would overrule this offset, so it becomes the start too
-		changes = append(changes, TrackingChange{Reference: tracking.StartName(consumerName), Offset: offset})
+		o.changes = append(o.changes, TrackingChange{Reference: tracking.StartName(consumerName), Offset: offset})
 	}
-	r.inbox.call(func(err error) {
-		if err != nil {
-			done(err)
-			return
-		}
-		r.offsetCommits.inOrder(changes, func() {
-			if err := r.offsetCommits.take(known, epoch, changes, done); err != nil {
-				done(err)
-			}
-		})
-	})
+	r.inbox.ask(event{kind: eventOffsetCommit, offsetCommit: o, done: done})
+}
+
+// offsetCommit holds the arguments of CommitOffsetAfter on their way through the inbox, receive and take.
+type offsetCommit struct {
+	known   uint64
+	epoch   chunk.Epoch
+	name    string
+	changes []TrackingChange // the name's own change is the first
+	done    func(error)
 }
 
 // BeginQueryOffsetCommit is BeginQueryOffset for an offset together with its metadata.
@@ -94,8 +95,9 @@ type offsetCommits struct {
 	editor   *editor
 	requests *requests
 
-	polling   map[string]int  // how many offset commits of each name wait for a poll (F10)
-	lastWrite chunk.Timestamp // monotonic
+	deferred   ring.Queue[*offsetCommit] // those that wait for a poll (F10), or behind work that does
+	deferredOf map[string]int            // counts them by name
+	lastWrite  chunk.Timestamp           // monotonic
 
 	// These describe the offset commits that are taken and not written.
 	waiting  []func(error)
@@ -110,61 +112,71 @@ type offsetCommits struct {
 // rate they could also take the rest, which the node needs to run.
 const offsetCommitsSlowlyEvery = 1000
 
-// inOrder runs take after the clients' earlier stores and offset commits of the name, and after a poll if it may evict another.
-// A name that has an offset passes the work that waits for a poll, because that can take seconds.
-func (c *offsetCommits) inOrder(changes []TrackingChange, take func()) {
+// receive takes an offset commit after the clients' earlier stores and offset commits of its name, and after a poll if it
+// may evict another name. A name that has an offset passes the work that waits for a poll, because that can take seconds.
+func (c *offsetCommits) receive(o *offsetCommit) {
 	p := c.pacing
 	p.takeStores()
-	name := changes[0].Reference
-	needsPoll := p.mayEvict(changes)
-	if _, has, _ := p.lookup(name); has && !needsPoll && c.polling[name] == 0 && !p.stores.waitsForPoll(name) {
-		take()
+	needsPoll := p.mayEvict(o.changes)
+	if _, has, _ := p.lookup(o.name); has && !needsPoll && c.deferredOf[o.name] == 0 && !p.stores.waitsForPoll(o.name) {
+		c.take(o)
 		return
 	}
-	if c.polling == nil {
-		c.polling = map[string]int{}
+	if c.deferredOf == nil {
+		c.deferredOf = map[string]int{}
 	}
-	c.polling[name]++
-	p.usage.inOrder(needsPoll, func() {
-		if c.polling[name]--; c.polling[name] == 0 {
-			delete(c.polling, name)
-		}
-		take()
-	})
+	c.deferredOf[o.name]++
+	c.deferred.Push(o)
+	p.usage.inOrder(needsPoll, c.takeDeferred)
 }
 
-// take makes an offset commit pending. Its own change is the first. If take returns nil, done is called later.
-func (c *offsetCommits) take(known uint64, epoch chunk.Epoch, changes []TrackingChange, done func(error)) error {
+// takeDeferred takes the oldest deferred offset commit. usage calls it once for each, in the order of their arrival.
+func (c *offsetCommits) takeDeferred() {
+	o := c.deferred.Pop()
+	if c.deferredOf[o.name]--; c.deferredOf[o.name] == 0 {
+		delete(c.deferredOf, o.name)
+	}
+	c.take(o)
+}
+
+// check returns why the replica refuses an offset commit, or nil.
+func (c *offsetCommits) check(o *offsetCommit) error {
 	p := c.pacing
-	if !c.editor.accepts() || c.core.epoch != epoch || !p.stores.open() {
+	switch {
+	case !c.editor.accepts() || c.core.epoch != o.epoch || !p.stores.open():
 		return ErrNotLeader
-	}
-	state := c.core.run.log.Tracking()
-	name := changes[0].Reference
-	if reservedForMirror(name) {
+	case reservedForMirror(o.name):
 		return ErrReferenceInUse
-	}
-	if p.stores.changedAfter(name, known) {
+	case p.stores.changedAfter(o.name, o.known):
 		return ErrOvertaken
-	}
-	if !p.pending.MetadataFits(state, []byte(name), changes[0].Metadata) {
+	case !p.pending.MetadataFits(c.core.run.log.Tracking(), []byte(o.name), o.changes[0].Metadata):
 		return ErrMetadataFull
 	}
+	return nil
+}
+
+// take makes an offset commit pending until the next write, or refuses it.
+func (c *offsetCommits) take(o *offsetCommit) {
+	if err := c.check(o); err != nil {
+		o.done(err)
+		return
+	}
+	p := c.pacing
+	state := c.core.run.log.Tracking()
 	p.observeStart()
-	p.usage.touch(name) // the cap must not undo the offset commit at once
-	for i := range changes {
-		p.change(&changes[i])
-		_, isLogged := state.Offset([]byte(changes[i].Reference))
+	p.usage.touch(o.name) // the cap must not undo the offset commit at once
+	for _, change := range o.changes {
+		p.change(&change)
+		_, isLogged := state.Offset([]byte(change.Reference))
 		c.needsAll = c.needsAll || !isLogged
-		c.names = append(c.names, changes[i].Reference)
+		c.names = append(c.names, change.Reference)
 	}
 	p.stores.countOffsetCommit()
 	c.tail = c.core.run.protocol.Tail()
 	if !c.waits() {
 		c.firstTail = c.tail
 	}
-	c.waiting = append(c.waiting, done)
-	return nil
+	c.waiting = append(c.waiting, o.done)
 }
 
 // write appends the taken offset commits, and answers them when the log is committed up to there.

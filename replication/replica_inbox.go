@@ -28,15 +28,16 @@ type work struct {
 
 // event is any input other than a batch or a frame.
 type event struct {
-	kind      eventKind
-	run       *run            // if set, the event is ignored once the log has been reopened
-	reference *sequenceState  // eventForget
-	name      string          // eventSequence, eventOffset
-	id        uint64          // eventSynced, eventPersisted: the protocol's request
-	tail      chunk.Tail      // eventSynced: how far the log is durable
-	input     *protocol.Input // eventStep
-	err       error           // eventSynced, eventPersisted, eventFailed
-	settings  *Settings       // eventSettings
+	kind         eventKind
+	run          *run            // if set, the event is ignored once the log has been reopened
+	reference    *sequenceState  // eventForget
+	name         string          // eventSequence, eventOffset
+	id           uint64          // eventSynced, eventPersisted: the protocol's request
+	tail         chunk.Tail      // eventSynced: how far the log is durable
+	input        *protocol.Input // eventStep
+	err          error           // eventSynced, eventPersisted, eventFailed
+	settings     *Settings       // eventSettings
+	offsetCommit *offsetCommit   // eventOffsetCommit
 
 	// At most one of these is set. It gets the answer.
 	sequence func(uint64, bool, error)
@@ -48,20 +49,21 @@ type event struct {
 type eventKind uint8
 
 const (
-	eventSynced    eventKind = iota // a sync of the log has ended
-	eventPersisted                  // a write to the journal has ended
-	eventStep                       // the coordinator has an input for the protocol
-	eventForget                     // a publisher name may have lost its last session
-	eventSequence                   // a client asks for a publisher's sequence
-	eventOffset                     // a client asks for a stored offset
-	eventCall                       // call done inside the turn
-	eventSettings                   // the stream's settings have changed
-	eventRetain                     // apply retention
-	eventDamage                     // a segment was found to be damaged
-	eventFailed                     // the node's disk has failed for good
-	eventClose                      // flush and close the replica
-	eventRetire                     // like eventClose, but with a short deadline, for a deleted stream
-	eventRemove                     // delete the replica
+	eventSynced       eventKind = iota // a sync of the log has ended
+	eventPersisted                     // a write to the journal has ended
+	eventStep                          // the coordinator has an input for the protocol
+	eventForget                        // a publisher name may have lost its last session
+	eventSequence                      // a client asks for a publisher's sequence
+	eventOffset                        // a client asks for a stored offset
+	eventOffsetCommit                  // a client stores an offset, and waits
+	eventCall                          // call done inside the turn
+	eventSettings                      // the stream's settings have changed
+	eventRetain                        // apply retention
+	eventDamage                        // a segment was found to be damaged
+	eventFailed                        // the node's disk has failed for good
+	eventClose                         // flush and close the replica
+	eventRetire                        // like eventClose, but with a short deadline, for a deleted stream
+	eventRemove                        // delete the replica
 )
 
 // refuse answers an event with an error.

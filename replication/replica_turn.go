@@ -97,6 +97,8 @@ func (r *Replica) handle(e *event) {
 		r.requests.querySequence(e.name, e.sequence)
 	case eventOffset:
 		e.offset(r.pacing.query(e.name))
+	case eventOffsetCommit:
+		r.offsetCommits.receive(e.offsetCommit)
 	case eventCall:
 		e.done(nil)
 	case eventSettings:
