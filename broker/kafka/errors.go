@@ -7,6 +7,7 @@ import (
 
 	"github.com/millrace/millrace/broker/admission"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire/kafka"
 )
 
@@ -100,27 +101,33 @@ var (
 var codes = []struct {
 	err  error
 	code int16
+	text string // what the client reads, unless that is the error's own text
 }{
-	{kafka.ErrCorrupt, corruptMessage},
-	{kafka.ErrInvalid, invalidRecord},
-	{kafka.ErrTooLarge, messageTooLarge},
-	{kafka.ErrTransactional, transactionalIDAuthorizationFailed},
+	{kafka.ErrCorrupt, corruptMessage, ""},
+	{kafka.ErrInvalid, invalidRecord, ""},
+	{kafka.ErrTooLarge, messageTooLarge, ""},
+	{kafka.ErrTransactional, transactionalIDAuthorizationFailed, ""},
 
-	{catalog.ErrSuperStreamExists, topicAlreadyExists},
-	{catalog.ErrSuperStreamMissing, unknownTopicOrPartition},
-	{catalog.ErrStreamMissing, unknownTopicOrPartition},
-	{catalog.ErrStreamExists, invalidTopic}, // a partition's name is taken
-	{catalog.ErrStreamDiffers, invalidTopic},
-	{catalog.ErrExchangeDiffers, invalidTopic},
-	{catalog.ErrGroupMissing, unknownMemberID},
-	{catalog.ErrGroupDiffers, inconsistentGroupProtocol},
-	{catalog.ErrMemberReplaced, fencedInstanceID},
-	{catalog.ErrBadArgument, invalidConfig},
-	{catalog.ErrLimit, policyViolation},
-	{catalog.ErrStandby, notController},
-	{catalog.ErrMoved, notController},
-	{admission.ErrQuota, policyViolation},
-	{admission.ErrStreamsFull, policyViolation},
+	{replication.ErrSequenceGap, outOfOrderSequenceNumber, "the batch does not follow the producer's last one"},
+	{replication.ErrSequenceReused, outOfOrderSequenceNumber, "the producer has used these sequences for other batches"},
+	{replication.ErrProducerUnknown, unknownProducerID, "the partition has no earlier batch of this producer"},
+	{replication.ErrReferenceInUse, invalidProducerEpoch, "the producer has since written to this partition under a later epoch"},
+
+	{catalog.ErrSuperStreamExists, topicAlreadyExists, ""},
+	{catalog.ErrSuperStreamMissing, unknownTopicOrPartition, ""},
+	{catalog.ErrStreamMissing, unknownTopicOrPartition, ""},
+	{catalog.ErrStreamExists, invalidTopic, ""}, // a partition's name is taken
+	{catalog.ErrStreamDiffers, invalidTopic, ""},
+	{catalog.ErrExchangeDiffers, invalidTopic, ""},
+	{catalog.ErrGroupMissing, unknownMemberID, ""},
+	{catalog.ErrGroupDiffers, inconsistentGroupProtocol, ""},
+	{catalog.ErrMemberReplaced, fencedInstanceID, ""},
+	{catalog.ErrBadArgument, invalidConfig, ""},
+	{catalog.ErrLimit, policyViolation, ""},
+	{catalog.ErrStandby, notController, ""},
+	{catalog.ErrMoved, notController, ""},
+	{admission.ErrQuota, policyViolation, ""},
+	{admission.ErrStreamsFull, policyViolation, ""},
 }
 
 // codeOf returns an error's code, or 0 for nil. All other errors, such as a missing leader, are temporary. They
@@ -156,7 +163,17 @@ func messageOf(err error) *string {
 	if err == nil {
 		return nil
 	}
-	return new(shorten(err.Error()))
+	return new(shorten(textOf(err)))
+}
+
+// textOf describes an error in Kafka's terms.
+func textOf(err error) string {
+	for _, row := range codes {
+		if row.text != "" && errors.Is(err, row.err) {
+			return row.text
+		}
+	}
+	return err.Error()
 }
 
 // textBytesMax bounds a text that may repeat what a client has sent. An answer can't hold one above 32 KiB.

@@ -108,7 +108,7 @@ func (p *produce) awaitSilently(c *broker.Client) error {
 	p.await(nil, c.Waiter().Closed)
 	for _, o := range p.outcomes {
 		if err := o.result(); err != nil && !errors.Is(err, errDuplicate) {
-			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.key.topic), "partition", o.key.partition, "error", err)
+			c.Lost("records of a producer with acks=0 may be lost", "topic", shorten(o.key.topic), "partition", o.key.partition, "error", textOf(err))
 			return errSendAway
 		}
 	}
