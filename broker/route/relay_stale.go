@@ -5,6 +5,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
+	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -51,7 +52,7 @@ func (r *Relay) decline(node string, p progress) (declined bool) {
 func (r *Relay) hasAsMuchHere(stream *catalog.Stream, next chunk.Offset) bool {
 	self := r.all.config.Node
 	replica, open := r.all.config.Replicas.Replica(r.stream)
-	if !open || !HasReplica(stream, self) || time.Since(r.search.failures[self]) < shunFor {
+	if !open || !stream.HasReplica(protocol.NodeID(self)) || time.Since(r.search.failures[self]) < shunFor {
 		return false
 	}
 	_, here := replica.Committed()
