@@ -28,24 +28,10 @@ func decodeClaim(body []byte) (claimRequest, error) {
 // Claim passes a claim of a publisher name to the leader, and returns the name's owner.
 func (t *Target) Claim(name string, claim tracking.Claim) (tracking.Instance, error) {
 	if t.peer != nil {
-		q := claimRequest{nameQuery{t.Stream.Incarnation, t.Stream.Epoch, name}, claim}
-		body, err := t.peer.call(t.waiter, methodClaim, q.append(nil))
-		if err != nil {
-			return tracking.NoInstance, err
-		}
-		owner, err := decodeU64(body)
-		return tracking.Instance(owner), err
+		q := claimRequest{t.about(name), claim}
+		return t.peer.query(t.waiter, methodClaim, q.append(nil), decodeU64[tracking.Instance])
 	}
-	var owner tracking.Instance
-	done := make(chan error, 1)
-	t.replica.Claim(name, claim, func(now tracking.Instance, err error) {
-		owner = now
-		done <- err
-	})
-	if err := t.await(done); err != nil {
-		return tracking.NoInstance, err
-	}
-	return owner, nil
+	return t.awaitValue(func(answer func(tracking.Instance, error)) { t.replica.Claim(name, claim, answer) })
 }
 
 func (s *Server) claim(body []byte, reply replyFunc) {
@@ -53,13 +39,7 @@ func (s *Server) claim(body []byte, reply replyFunc) {
 	if err == nil && s.alarm() { // the declaration would fail, so the name must keep its owner
 		err = ErrAlarm
 	}
-	var replica Replica
-	if err == nil {
-		replica, err = s.leader(q.stream, q.epoch)
-	}
-	if err != nil {
-		reply.with(nil, err)
-		return
-	}
-	replica.Claim(q.reference, q.claim, func(owner tracking.Instance, err error) { reply.with(appendU64(nil, uint64(owner)), err) })
+	s.withLeader(q.stream, q.epoch, err, reply, func(replica Replica) {
+		replica.Claim(q.reference, q.claim, func(owner tracking.Instance, err error) { reply.with(appendU64(nil, uint64(owner)), err) })
+	})
 }

@@ -112,7 +112,7 @@ func FuzzRequests(f *testing.F) {
 		}
 		closed, err := decodeClosed(body)
 		same("close", err, appendU64(nil, closed...))
-		stream, err := decodeU64(body)
+		stream, err := decodeU64[uint64](body)
 		same("extent", err, appendU64(nil, stream))
 		e, err := decodeBounds(body)
 		same("extended", err, e.append(nil))
@@ -122,7 +122,7 @@ func FuzzRequests(f *testing.F) {
 		same("count", err, appendCounted(nil, user, vhost))
 		c, err := decodeCounts(body)
 		same("counted", err, appendCounts(nil, c))
-		offset, err := decodeU64(body)
+		offset, err := decodeU64[uint64](body)
 		same("offset", err, appendU64(nil, offset))
 		list, err := decodeStored(body)
 		var again []byte

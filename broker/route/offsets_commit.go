@@ -63,11 +63,7 @@ func (t *Target) commitOffsetAtPeer(c offsetCommitRequest) error {
 // leader's node, and the leader refuses it if the name has changed since. Each answer brings a new position.
 func (p *peer) commitOffsetInOrder(w *wait.Waiter, c offsetCommitRequest) error {
 	known := p.position.ofLink.Load()
-	body, err := p.call(w, methodOffsetCommitInOrder, c.append(appendU64(nil, known.Load())))
-	if err != nil {
-		return err
-	}
-	receipt, err := decodeOffsetCommitReceipt(body)
+	receipt, err := p.query(w, methodOffsetCommitInOrder, c.append(appendU64(nil, known.Load())), decodeOffsetCommitReceipt)
 	if err != nil {
 		return err
 	}
@@ -88,20 +84,14 @@ func (k *knownPosition) forget() { k.ofLink.Store(new(atomic.Uint64)) }
 
 func (s *Server) commitOffsetInOrder(body []byte, reply replyFunc) {
 	known, c, err := decodeOrderedOffsetCommit(body)
-	var replica Replica
-	if err == nil {
-		replica, err = s.leader(c.stream, c.epoch)
-	}
-	if err != nil {
-		reply.with(nil, err)
-		return
-	}
-	replica.CommitOffsetAfter(known, c.epoch, c.consumerName, c.offset, c.metadata, func(err error) {
-		receipt := offsetCommitReceipt{stored: err == nil, position: replica.StoreClock()}
-		if errors.Is(err, replication.ErrOvertaken) {
-			err = nil
-		}
-		reply.with(receipt.append(nil), err)
+	s.withLeader(c.stream, c.epoch, err, reply, func(replica Replica) {
+		replica.CommitOffsetAfter(known, c.epoch, c.consumerName, c.offset, c.metadata, func(err error) {
+			receipt := offsetCommitReceipt{stored: err == nil, position: replica.StoreClock()}
+			if errors.Is(err, replication.ErrOvertaken) {
+				err = nil
+			}
+			reply.with(receipt.append(nil), err)
+		})
 	})
 }
 
@@ -128,15 +118,9 @@ func (t *Target) CommitOffsetPaced(consumerName string, offset chunk.Offset) err
 
 func (s *Server) commitOffset(body []byte, reply replyFunc) {
 	c, err := decodeOffsetCommitRequest(body)
-	var replica Replica
-	if err == nil {
-		replica, err = s.leader(c.stream, c.epoch)
-	}
-	if err != nil {
-		reply.with(nil, err)
-		return
-	}
-	replica.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, func(err error) { reply.with(nil, err) })
+	s.withLeader(c.stream, c.epoch, err, reply, func(replica Replica) {
+		replica.CommitOffset(c.epoch, c.consumerName, c.offset, c.metadata, func(err error) { reply.with(nil, err) })
+	})
 }
 
 // OffsetCommit is a stored offset with the metadata that came with it.
@@ -151,24 +135,11 @@ func (t *Target) QueryOffsetCommit(consumerName string) (OffsetCommit, error) {
 	if err := t.awaitOwnStore(consumerName); err != nil {
 		return OffsetCommit{}, err
 	}
-	q := nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: consumerName}
-	if t.peer == nil {
-		var found OffsetCommit
-		done := make(chan error, 1)
-		t.router.queryOffsetCommitHere(t.replica, q, func(c OffsetCommit, err error) {
-			found = c
-			done <- err
-		})
-		if err := t.await(done); err != nil {
-			return OffsetCommit{}, err
-		}
-		return found, nil
+	q := t.about(consumerName)
+	if t.peer != nil {
+		return t.peer.query(t.waiter, methodQueryOffsetCommit, q.append(nil), decodeOffsetCommit)
 	}
-	body, err := t.peer.call(t.waiter, methodQueryOffsetCommit, q.append(nil))
-	if err != nil {
-		return OffsetCommit{}, err
-	}
-	return decodeOffsetCommit(body)
+	return t.awaitValue(func(answer func(OffsetCommit, error)) { t.router.queryOffsetCommitHere(t.replica, q, answer) })
 }
 
 func (s *Server) queryOffsetCommit(body []byte, reply replyFunc) {

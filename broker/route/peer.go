@@ -98,3 +98,12 @@ func (c *caller) call(w *wait.Waiter, method Method, body []byte) ([]byte, error
 		return nil, wait.ErrClosed
 	}
 }
+
+// query is call for an answer that decode reads.
+func (c *caller) query[T any](w *wait.Waiter, method Method, body []byte, decode func([]byte) (T, error)) (none T, _ error) {
+	answer, err := c.call(w, method, body)
+	if err != nil {
+		return none, err
+	}
+	return decode(answer)
+}

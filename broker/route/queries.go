@@ -43,18 +43,14 @@ func (t *Target) Sequence(publisherName string) (uint64, error) {
 		sequence, _, err := t.askLeader(methodSequence, publisherName)
 		return sequence, err
 	}
-	var sequence uint64
-	done := make(chan error, 1)
-	t.replica.Sequence(publisherName, func(last uint64, known bool, err error) {
-		if known {
-			sequence = last
-		}
-		done <- err
+	return t.awaitValue(func(answer func(uint64, error)) {
+		t.replica.Sequence(publisherName, func(last uint64, known bool, err error) {
+			if !known {
+				last = 0
+			}
+			answer(last, err)
+		})
 	})
-	if err := t.await(done); err != nil {
-		return 0, err
-	}
-	return sequence, nil
 }
 
 // Confirm waits until a quorum has confirmed that the leader still leads, and knows all commits.
@@ -77,8 +73,19 @@ func (t *Target) Confirm() error {
 	return err
 }
 
-// await waits for the answer of the local replica.
-func (t *Target) await(done <-chan error) error { return t.router.await(done, t.waiter.Closed) }
+// awaitValue begins a call to the local replica, and waits for its answer.
+func (t *Target) awaitValue[T any](begin func(answer func(T, error))) (none T, _ error) {
+	var value T
+	done := make(chan error, 1)
+	begin(func(v T, err error) {
+		value = v
+		done <- err
+	})
+	if err := t.router.await(done, t.waiter.Closed); err != nil {
+		return none, err // a late answer may still set value
+	}
+	return value, nil
+}
 
 func (r *Router) await(done <-chan error, closed <-chan struct{}) error {
 	return r.awaitUntil(time.Now().Add(r.config.RequestTimeout), done, closed)
@@ -114,7 +121,7 @@ func (t *Target) QueryOffset(consumerName string) (offset chunk.Offset, known bo
 		return 0, false, err
 	}
 	if t.peer == nil {
-		return t.router.queryHere(t.replica, nameQuery{t.Stream.Incarnation, t.Stream.Epoch, consumerName})
+		return t.router.queryHere(t.replica, t.about(consumerName))
 	}
 	value, known, err := t.askLeader(methodOffset, consumerName)
 	return chunk.Offset(value), known, err
@@ -149,7 +156,7 @@ func (t *Target) StoreIfAbsent(consumerName string, value chunk.Offset) error {
 	}
 	done := make(chan error, 1)
 	storeIfAbsent(t.replica, one, func(err error) { done <- err })
-	return t.await(done)
+	return t.router.await(done, t.waiter.Closed)
 }
 
 func (s *Server) storeIfAbsent(body []byte, reply replyFunc) {
@@ -158,12 +165,9 @@ func (s *Server) storeIfAbsent(body []byte, reply replyFunc) {
 		reply.with(nil, errMalformedRequest)
 		return
 	}
-	replica, err := s.leader(list[0].stream, list[0].epoch)
-	if err != nil {
-		reply.with(nil, err)
-		return
-	}
-	storeIfAbsent(replica, list[0], func(err error) { reply.with(nil, err) })
+	s.withLeader(list[0].stream, list[0].epoch, nil, reply, func(replica Replica) {
+		storeIfAbsent(replica, list[0], func(err error) { reply.with(nil, err) })
+	})
 }
 
 func storeIfAbsent(replica Replica, one offsetUpdate, done func(error)) {
@@ -191,11 +195,7 @@ func (t *Target) Bounds() (Bounds, error) {
 	if t.peer == nil {
 		return boundsOf(t.replica)
 	}
-	body, err := t.peer.call(t.waiter, methodBounds, appendU64(nil, uint64(t.Stream.Incarnation)))
-	if err != nil {
-		return Bounds{}, err
-	}
-	return decodeBounds(body)
+	return t.peer.query(t.waiter, methodBounds, appendU64(nil, uint64(t.Stream.Incarnation)), decodeBounds)
 }
 
 // ConfirmedBounds is Bounds after Confirm.
@@ -214,12 +214,8 @@ func (t *Target) ConfirmedEnd() (chunk.Offset, error) {
 		bounds, err := t.ConfirmedBounds()
 		return chunk.Offset(bounds.Next), err
 	case t.peer != nil:
-		body, err := t.peer.call(t.waiter, methodEnd, (&nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch}).append(nil))
-		if err != nil {
-			return 0, err
-		}
-		end, err := decodeU64(body)
-		return chunk.Offset(end), err
+		q := t.about(replication.NoPublisher)
+		return t.peer.query(t.waiter, methodEnd, q.append(nil), decodeU64[chunk.Offset])
 	}
 	if err := t.Confirm(); err != nil {
 		return 0, err
@@ -255,8 +251,8 @@ func (s *Server) end(body []byte, reply replyFunc) {
 }
 
 func (s *Server) bounds(body []byte, reply replyFunc) {
-	stream, err := decodeU64(body)
-	s.asReplica(chunk.Incarnation(stream), err, reply, func(replica Replica) {
+	stream, err := decodeU64[chunk.Incarnation](body)
+	s.asReplica(stream, err, reply, func(replica Replica) {
 		bounds, err := boundsOf(replica)
 		reply.with(bounds.append(nil), err)
 	})
@@ -269,12 +265,7 @@ func (t *Target) Resolve(spec segstore.Spec) (chunk.Offset, error) {
 		return t.router.resolveHere(t.waiter, t.Stream.Incarnation, t.replica, spec)
 	}
 	q := resolution{t.Stream.Incarnation, spec}
-	body, err := t.peer.call(t.waiter, methodResolve, q.append(nil))
-	if err != nil {
-		return 0, err
-	}
-	offset, err := decodeU64(body)
-	return chunk.Offset(offset), err
+	return t.peer.query(t.waiter, methodResolve, q.append(nil), decodeU64[chunk.Offset])
 }
 
 func (s *Server) resolve(body []byte, reply replyFunc) {
@@ -285,9 +276,14 @@ func (s *Server) resolve(body []byte, reply replyFunc) {
 	})
 }
 
+// about returns the question to this leader about a reference.
+func (t *Target) about(reference string) nameQuery {
+	return nameQuery{stream: t.Stream.Incarnation, epoch: t.Stream.Epoch, reference: reference}
+}
+
 // askLeader sends a question about a reference to the leader's node, where asLeader receives it.
 func (t *Target) askLeader(method Method, reference string) (value uint64, known bool, err error) {
-	q := nameQuery{t.Stream.Incarnation, t.Stream.Epoch, reference}
+	q := t.about(reference)
 	body, err := t.peer.call(t.waiter, method, q.append(nil))
 	if err != nil {
 		return 0, false, err
@@ -295,18 +291,21 @@ func (t *Target) askLeader(method Method, reference string) (value uint64, known
 	return decodeKnown(body)
 }
 
-// asLeader calls answer if this node leads the question's stream. Otherwise it replies with an error.
+// asLeader is withLeader for a body that is a nameQuery.
 func (s *Server) asLeader(body []byte, reply replyFunc, answer func(Replica, nameQuery)) {
 	q, err := decodeQuestion(body)
-	var replica Replica
-	if err == nil {
-		replica, err = s.leader(q.stream, q.epoch)
-	}
-	if err != nil {
+	s.withLeader(q.stream, q.epoch, err, reply, func(replica Replica) { answer(replica, q) })
+}
+
+// withLeader calls answer if this node leads a stream in an epoch, and the request is not refused already. Otherwise it
+// replies with an error.
+func (s *Server) withLeader(stream chunk.Incarnation, epoch chunk.Epoch, refused error, reply replyFunc, answer func(Replica)) {
+	replica, err := s.leader(stream, epoch)
+	if err = cmp.Or(refused, err); err != nil {
 		reply.with(nil, err)
 		return
 	}
-	answer(replica, q)
+	answer(replica)
 }
 
 // asReplica calls answer in a new goroutine, where it may read the disk. It replies with an error

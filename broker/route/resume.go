@@ -27,7 +27,7 @@ func (t *Target) Resume(group string, asked time.Time, start chunk.Offset) (offs
 	if err := t.awaitOwnStore(group); err != nil {
 		return 0, false, err
 	}
-	q := nameQuery{t.Stream.Incarnation, t.Stream.Epoch, group}
+	q := t.about(group)
 	if t.peer == nil {
 		return t.router.resumeHere(t.replica, q, asked, start)
 	}
