@@ -22,11 +22,7 @@ func appendPublishPacked(publisher uint64, b *replication.Batch) []byte {
 	for _, value := range b.Filters {
 		size += lengthBytes + len(value)
 	}
-	var idempotent byte
-	if b.Idempotent {
-		idempotent = 1
-	}
-	body := append(appendU64(make([]byte, 0, size), publisher, b.IDs[0]), idempotent)
+	body := appendFlag(appendU64(make([]byte, 0, size), publisher, b.IDs[0]), b.Idempotent)
 	body = binary.BigEndian.AppendUint32(body, uint32(len(b.Filters)))
 	for _, value := range b.Filters {
 		body = append(binary.BigEndian.AppendUint16(body, uint16(len(value))), value...)
@@ -40,7 +36,7 @@ func decodePublishPacked(body []byte) (publisher uint64, _ *replication.Batch, _
 	r := fields.NewReader(body)
 	publisher = r.U64()
 	firstID := r.U64()
-	idempotent := r.U8()
+	idempotent := flagOf(&r)
 	count := r.U32()
 	var filters [][]byte
 	for ; count > 0 && len(filters) < packedRecordsMax && !r.Failed(); count-- {
@@ -50,12 +46,12 @@ func decodePublishPacked(body []byte) (publisher uint64, _ *replication.Batch, _
 	b := EmptyBatch()
 	var records uint64
 	b.Ends, records = appendPackedEnds(b.Ends, data)
-	if r.Failed() || count > 0 || idempotent > 1 || records == 0 || records > packedRecordsMax || firstID > math.MaxUint64-records {
+	if r.Failed() || count > 0 || records == 0 || records > packedRecordsMax || firstID > math.MaxUint64-records {
 		FreeBatch(b)
 		return 0, nil, errMalformedRequest
 	}
 	b.Packed = true
-	b.Idempotent = idempotent == 1
+	b.Idempotent = idempotent
 	b.Data = append(b.Data, data...)
 	b.Filters = filters
 	for i := range records {
