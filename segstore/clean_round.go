@@ -11,7 +11,6 @@ import (
 	"github.com/millrace/millrace/segstore/keys"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/plan"
-	"github.com/millrace/millrace/segstore/segfile"
 )
 
 // TableBytesDefault bounds the table of a round's dirty keys. It holds 5.7 million; more take further passes.
@@ -74,9 +73,8 @@ type marking struct {
 	dirty  int // the first dirty segment
 	read   int // segments that this pass has finished
 
-	source *handle
-	walk   *segfile.Walker
-	number uint64 // of the source's next message
+	walk   sourceWalk
+	number uint64 // of the walk's next message
 }
 
 func (m *marking) Step(bytes int64) (read int64, done bool, err error) {
@@ -100,7 +98,7 @@ func (m *marking) Step(bytes int64) (read int64, done bool, err error) {
 // step goes on by one chunk of the round's segment i, or to the next segment.
 func (m *marking) step(i int) (read int64, _ error) {
 	r := m.round
-	if m.walk == nil {
+	if m.walk.Walker == nil {
 		return 0, m.open(i)
 	}
 	h, head, data, at, err := m.walk.Next()
@@ -115,7 +113,7 @@ func (m *marking) step(i int) (read int64, _ error) {
 		m.number += uint64(h.Messages())
 	}
 	if err != nil {
-		return 0, m.source.segment.diagnose(at, 0, 0, err)
+		return 0, m.walk.file.segment.diagnose(at, 0, 0, err)
 	}
 	return int64(h.Length()), nil
 }
@@ -132,19 +130,18 @@ func (m *marking) open(i int) error {
 		return nil
 	}
 	s := lay.segments[at]
-	if m.source, err = list.folder.handles.acquire(s); err != nil {
+	if err := m.walk.open(s); err != nil {
 		if list.layout.Load() != lay {
 			return nil // the next step looks again
 		}
 		return s.diagnose(0, 0, 0, err)
 	}
-	m.walk = segfile.NewWalker(m.source, list.folder.inc, 0, s.end.Load(), true)
 	m.number = m.round.first[i]
 	return nil
 }
 
 func (m *marking) endSegment() {
-	m.closeSource()
+	m.walk.close()
 	if m.read++; m.read < len(m.round.segments) {
 		return
 	}
@@ -154,20 +151,12 @@ func (m *marking) endSegment() {
 	}
 }
 
-func (m *marking) closeSource() {
-	if m.source != nil {
-		m.source.segment.folder.handles.release(m.source)
-		m.source = nil
-		m.walk = nil
-	}
-}
-
 func (m *marking) Install() error {
 	m.round.sieve = &keys.Sieve{Marks: m.marks, Horizon: m.round.horizon}
 	return nil
 }
 
-func (m *marking) Abandon()         { m.closeSource() }
+func (m *marking) Abandon()         { m.walk.close() }
 func (m *marking) failed(err error) { m.cleaner.failRound(m.round, err) }
 
 // failRound notes the error of a round's job, unless that round is over.

@@ -67,11 +67,18 @@ func (w *replacementFile) begin() {
 	w.index = segfile.Sparse{}
 	w.buffer = w.buffer[:0]
 	w.unsynced = 0
-	if w.file != nil {
-		w.folder.syncer.Forget(w.file)
-		_ = w.file.Close() // its content is discarded
-		w.file = nil       // flush empties it
+	_ = w.closeFile() // its content is discarded, and flush empties it
+}
+
+// closeFile closes the new file, if that is open.
+func (w *replacementFile) closeFile() error {
+	f := w.file
+	if f == nil {
+		return nil
 	}
+	w.file = nil
+	w.folder.syncer.Forget(f)
+	return f.Close()
 }
 
 // keepStripped adds a user chunk without its trailer, which holds stored offsets and
@@ -155,10 +162,7 @@ func (w *replacementFile) finish() error {
 	if err := w.sync(); err != nil {
 		return err
 	}
-	err := w.file.Close()
-	w.folder.syncer.Forget(w.file)
-	w.file = nil
-	if err = errors.Join(err, w.folder.fs.SyncDir(w.folder.dir)); err != nil {
+	if err := errors.Join(w.closeFile(), w.folder.fs.SyncDir(w.folder.dir)); err != nil {
 		return err
 	}
 	w.buffer = nil
@@ -173,16 +177,13 @@ func (w *replacementFile) sync() error {
 
 // abandon drops the work and its file, unless it is installed.
 func (w *replacementFile) abandon() {
-	if w.file != nil {
-		w.folder.syncer.Forget(w.file)
-		_ = w.file.Close()
-	}
+	exists := w.file != nil || w.done
+	_ = w.closeFile()
 	// A failed removal is harmless, because the next opening of the log removes the file. If the
 	// log has been reopened already, skip the removal: a newer job may be using the same name.
-	if (w.file != nil || w.done) && !w.folder.reopened() {
+	if exists && !w.folder.reopened() {
 		_ = w.folder.fs.Remove(w.path())
 	}
-	w.file = nil
 	w.done = false
 	w.finished.Store(true)
 }
