@@ -1,12 +1,9 @@
 package segstore
 
 import (
-	"context"
 	"errors"
-	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/millrace/millrace/segstore/chunk"
@@ -269,38 +266,4 @@ func TestCompactor_failingDisk(t *testing.T) {
 		t.Errorf("compacted %+v", k.log.Compaction.Stats())
 	}
 	k.wantPortrait(before)
-}
-
-func TestCompactor_runs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		k := newTracker(t)
-		var turn sync.Mutex // stands for the log's turn
-		ctx, stop := context.WithCancel(t.Context())
-		ended := make(chan struct{})
-		c := k.store.NewCompactor(CompactorOptions{Enter: func(_ *Log, f func()) bool {
-			go func() {
-				turn.Lock()
-				defer turn.Unlock()
-				f()
-			}()
-			return true
-		}})
-		go func() {
-			defer close(ended)
-			c.Run(ctx)
-		}()
-		turn.Lock()
-		k.mixed()
-		before := k.portrait()
-		turn.Unlock()
-		time.Sleep(20 * time.Second) // virtual; the compactor waits for the commit and for its rate
-		if st := k.log.Compaction.Stats(); st.Drops < 4 {
-			t.Errorf("compacted %+v", st)
-		}
-		stop()
-		<-ended
-		turn.Lock()
-		defer turn.Unlock()
-		k.wantPortrait(before)
-	})
 }

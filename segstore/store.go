@@ -114,8 +114,6 @@ func NewStore(o Options) (*Store, error) {
 	s.loader = newLoader(o.ReplayBytes)
 	s.timeReads = newTimeReads()
 	s.returns.after = o.ReturnAfter
-	s.candidates.wake = make(chan struct{}, 1)
-	s.toClean.wake = make(chan struct{}, 1)
 	s.cache.max = o.CacheBytes
 	if s.cache.max <= 0 {
 		s.cache.max = cacheBytesDefault
