@@ -31,8 +31,6 @@ var (
 	// ErrNoSnapshot refuses a log start that would lose stored offsets or publisher sequences,
 	// because no complete, committed and durable snapshot of them follows it (E3).
 	ErrNoSnapshot = errors.New("segstore: no complete snapshot behind the new log start")
-	// ErrNotSegmentStart refuses a log start inside a segment (E3).
-	ErrNotSegmentStart = errors.New("segstore: no segment starts there")
 	// ErrGone reports that the data directory, or a file that is being written, is not there
 	// under its name any more. The next start would find nothing there, or something else.
 	ErrGone = vfs.ErrGone

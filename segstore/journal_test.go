@@ -27,7 +27,9 @@ func TestJournal_remembersOverRestarts(t *testing.T) {
 		func(done func(error)) { j.Promise(1, 5, done) }, // never goes down
 		func(done func(error)) { j.Progress(1, 20, 30, done) },
 		func(done func(error)) { j.Progress(1, 10, 3, done) },
-		func(done func(error)) { j.SetNonVoting(2, journal.NonVotingLearner, done) },
+		func(done func(error)) {
+			j.Change(2, func(s *journal.StreamState) { s.NonVoting = journal.NonVotingLearner }, done)
+		},
 		func(done func(error)) { j.Progress(3, 9, 9, done) },
 		func(done func(error)) { j.Lower(3, 4, done) },
 		func(done func(error)) { j.Promise(4, 1, done) },

@@ -625,14 +625,3 @@ func (s *segment) index(w *segfile.Walker) (segfile.Index, error) {
 	}
 	return x, nil
 }
-
-// Skip moves the Reader past the sealed segment in which Next has reported damage.
-func (r *Reader) Skip() {
-	if s := r.segment; s != nil {
-		if sum := s.summary.Load(); sum != nil {
-			r.lsn = sum.LastLSN + 1
-			r.offset = sum.NextOffset
-			r.forgetPlace()
-		}
-	}
-}

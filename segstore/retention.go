@@ -1,8 +1,6 @@
 package segstore
 
 import (
-	"fmt"
-
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
 )
@@ -52,33 +50,9 @@ func (r *Retention) Units(policy retention.Policy, now chunk.Timestamp) []retent
 	return retention.Units(&in)
 }
 
-// SetLogStart drops everything before the segment that begins at lsn (E3). Readers in the
-// dropped part move to the new start. A start at or below the current one changes nothing.
-//
-// Errors: ErrNotSegmentStart, ErrNoSnapshot, I/O errors.
-func (r *Retention) SetLogStart(lsn chunk.LSN) error {
-	if err := r.progress.Err(); err != nil {
-		return err
-	}
-	if lsn <= r.segments.state.Start.LSN {
-		return nil
-	}
-	in := r.input()
-	for i := range in.Segments {
-		if in.Segments[i].FirstLSN != lsn {
-			continue
-		}
-		if !retention.MayStart(&in, i) {
-			return r.folder.wrap(fmt.Sprintf("log start %d", lsn), fmt.Errorf("%w: commit %d, durable %d", ErrNoSnapshot, in.Commit, in.Durable))
-		}
-		return r.moveStart(i)
-	}
-	return r.folder.wrap(fmt.Sprintf("log start %d", lsn), ErrNotSegmentStart)
-}
-
 // RaiseLogStart follows a leader whose log starts at lsn. Compaction merges different
 // segments on each replica, so it takes the highest segment start at or below lsn that has
-// the required snapshot.
+// the required snapshot (E3). Readers in the dropped part move to the new start.
 func (r *Retention) RaiseLogStart(lsn chunk.LSN) error {
 	if err := r.progress.Err(); err != nil {
 		return err

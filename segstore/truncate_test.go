@@ -190,20 +190,17 @@ func TestReset_dropsTrackingThatEndsAtTheNewStart(t *testing.T) {
 
 // The log start moves only to a segment start behind which a complete snapshot
 // is committed and durable (E3).
-func TestSetLogStart(t *testing.T) {
+func TestRaiseLogStart(t *testing.T) {
 	f := rolledFixture(t)
 	f.log.progress.commit.Store(7)
-	for lsn, want := range map[chunk.LSN]error{6: ErrNotSegmentStart, 99: ErrNotSegmentStart, 9: ErrNoSnapshot} {
-		if err := f.log.Retention.SetLogStart(lsn); !errors.Is(err, want) {
-			t.Errorf("log start %d: %v, want %v", lsn, err, want)
-		}
-	}
+	f.must(f.log.Retention.RaiseLogStart(4)) // inside the first segment
 	f.wantAll(0, 22)
-	f.must(f.log.Retention.SetLogStart(5))
+	f.must(f.log.Retention.RaiseLogStart(9)) // its snapshot is not committed, so the segment before it begins the log
 	f.wantAll(6, 22)
-	f.must(f.log.Retention.SetLogStart(1)) // below the present one: nothing
+	f.must(f.log.Retention.RaiseLogStart(1)) // below the present one: nothing
+	f.wantAll(6, 22)
 	f.log.SetCommit(15)
-	f.must(f.log.Retention.SetLogStart(13)) // the active segment alone
+	f.must(f.log.Retention.RaiseLogStart(13)) // the active segment alone
 	f.wantAll(18, 22)
 	if want := []string{segmentOf(13), segfile.ManifestName}; !slices.Equal(f.files(), want) {
 		t.Errorf("files %v, want %v", f.files(), want)
@@ -247,7 +244,7 @@ func TestRetention_keepsTheLongestRunThatFits(t *testing.T) {
 }
 
 // A file that can't be removed holds nothing up, and goes later.
-func TestSetLogStart_retriesRemovals(t *testing.T) {
+func TestRaiseLogStart_retriesRemovals(t *testing.T) {
 	f := newFixture(t, memFS(), "data")
 	faulty := f.faulty()
 	f.barrier()
@@ -269,8 +266,8 @@ func TestSetLogStart_retriesRemovals(t *testing.T) {
 	}
 }
 
-// TestSetLogStart_isLookedAtByCompaction: the bound of tracking has become less.
-func TestSetLogStart_isLookedAtByCompaction(t *testing.T) {
+// TestRaiseLogStart_isLookedAtByCompaction: the bound of tracking has become less.
+func TestRaiseLogStart_isLookedAtByCompaction(t *testing.T) {
 	f := newFixture(t, memFS(), "data")
 	f.barrier()
 	f.publish(1, 10)

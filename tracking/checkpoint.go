@@ -11,7 +11,7 @@ const checkpointVersion = 1
 
 // AppendCheckpoint appends the whole state, with the short ids that stand for long publisher names,
 // so that Apply can resume from here. Equal states give equal bytes. It must not be called between
-// the chunks of a snapshot (Assembling): ok is then false and nothing is appended.
+// the chunks of a snapshot: ok is then false and nothing is appended.
 //
 //	+----+-------+-----+-------+------------+------------+-----------+---
 //	| 01 | flags | LSN | epoch | publishers | references | short ids | items …

@@ -98,7 +98,7 @@ func TestGoldens(t *testing.T) {
 			t.Fatalf("after %s:\n%s\nwant\n%s", step.name, got, step.want)
 		}
 	}
-	if !s.Known() || s.Assembling() {
+	if !s.Known() || s.staging != nil {
 		t.Fatal("the snapshot's last part does not complete it")
 	}
 	if v, _ := s.Offset([]byte("billing")); v.Time != 1700000060000-59100 {

@@ -125,9 +125,6 @@ func (s *State) Known() bool { return s.known }
 // Last returns the LSN and epoch of the last applied chunk.
 func (s *State) Last() chunk.Tail { return s.last }
 
-// Assembling reports whether only some parts of a snapshot have been applied.
-func (s *State) Assembling() bool { return s.staging != nil }
-
 // Offset returns a reference's stored offset.
 func (s *State) Offset(ref []byte) (Stored, bool) {
 	e := s.offsets.find(ref)

@@ -123,14 +123,14 @@ func TestState_known(t *testing.T) {
 func TestState_partsOfTwoEpochs(t *testing.T) {
 	s := New(Caps{}, 5)
 	apply(t, s, chunk.Header{Type: chunk.Snapshot, Flags: partFlags(0, 2), LSN: 5, Epoch: 1}, []byte{0, 0, 0, 2})
-	if !s.Assembling() {
+	if s.staging == nil {
 		t.Fatal("not assembling")
 	}
 	if _, ok := s.AppendCheckpoint(nil); ok {
 		t.Fatal("checkpoint in the middle of a snapshot")
 	}
 	apply(t, s, chunk.Header{Type: chunk.Snapshot, Flags: partFlags(1, 2), LSN: 6, Epoch: 2}, []byte{0, 1, 0, 2})
-	if s.Known() || s.Assembling() {
+	if s.Known() || s.staging != nil {
 		t.Fatal("parts of two epochs count")
 	}
 }

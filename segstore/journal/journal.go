@@ -218,11 +218,6 @@ func (j *Journal) Lower(inc chunk.Incarnation, n chunk.LSN, done func(error)) {
 	}, done)
 }
 
-// SetNonVoting records why the replica counts towards no majority. Voting ends that (D2).
-func (j *Journal) SetNonVoting(inc chunk.Incarnation, why NonVotingReason, done func(error)) {
-	j.Change(inc, func(s *StreamState) { s.NonVoting = why }, done)
-}
-
 // Change modifies a stream's state, which starts as the zero value. It calls done when the
 // state is durable: later on another goroutine, or at once if nothing changes. done must be
 // short, and may be nil.

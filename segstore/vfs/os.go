@@ -148,10 +148,6 @@ type osFile struct {
 	at atomic.Pointer[fileID]
 }
 
-var _ OSFile = (*osFile)(nil)
-
-func (f *osFile) OSFile() *os.File { return f.File }
-
 // writeBuffersMax is the kernel's limit of buffers in one pwritev.
 const writeBuffersMax = 1024
 

@@ -85,13 +85,6 @@ type File interface {
 	io.Closer
 }
 
-// OSFile gives access to the descriptor of a File of OS, for sendfile. The descriptor's
-// position is shared, so every system call must pass its own.
-type OSFile interface {
-	File
-	OSFile() *os.File
-}
-
 // Entry describes a name in a directory.
 type Entry struct {
 	Name string      // last element only

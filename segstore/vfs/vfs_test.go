@@ -251,14 +251,6 @@ func TestOS_followsNoLink(t *testing.T) {
 	}
 }
 
-func TestOS_givesItsDescriptor(t *testing.T) {
-	f := create(t, vfs.OS{}, path.Join(t.TempDir(), "a"), "x")
-	of, ok := f.(vfs.OSFile)
-	if !ok || of.OSFile().Name() != f.Name() {
-		t.Fatalf("no descriptor of %v", f)
-	}
-}
-
 func TestMem_limitIsENOSPC(t *testing.T) {
 	m := vfstest.NewMem()
 	m.Limit(10)
