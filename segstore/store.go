@@ -413,7 +413,7 @@ func (s *Store) removeFolder(inc chunk.Incarnation, gone func() error) error {
 	from := s.streamDir(dir)
 	to := s.streamDir(dir + segfile.RemovedSuffix)
 	err := s.shared.Abandon(inc, func() error {
-		if err := ignoreMissing(s.fs.Rename(from, to)); err != nil {
+		if err := vfs.IgnoreMissing(s.fs.Rename(from, to)); err != nil {
 			return err
 		}
 		return s.syncNames()

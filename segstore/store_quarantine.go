@@ -122,7 +122,7 @@ func (q quarantine) purge(streams []chunk.Incarnation) error {
 func (q quarantine) purgeIn(folder string, streams []chunk.Incarnation) error {
 	found, err := q.fs.List(folder)
 	if err != nil || len(found) == 0 {
-		return ignoreMissing(err)
+		return vfs.IgnoreMissing(err)
 	}
 	for _, e := range found {
 		name := path.Join(folder, e.Name)

@@ -3,7 +3,6 @@ package segstore
 import (
 	"errors"
 	"fmt"
-	"io/fs"
 	"iter"
 	"os"
 	"path"
@@ -83,7 +82,7 @@ func (w *writeBack) run(records iter.Seq2[*wal.Record, error]) (err error) {
 		}
 	}
 	if err = errors.Join(err, w.closeSegment()); err == nil && w.newNames && !w.syncedLater {
-		err = w.synced(ignoreMissing(w.store.fs.SyncDir(w.dir)))
+		err = w.synced(vfs.IgnoreMissing(w.store.fs.SyncDir(w.dir)))
 	}
 	if err != nil {
 		return fmt.Errorf("write the write-ahead log back to %s: %w", w.dir, err)
@@ -189,15 +188,16 @@ func (w *writeBack) syncFolder() error {
 		}
 	}
 	if err == nil {
-		err = w.synced(ignoreMissing(w.store.fs.SyncDir(w.dir)))
+		err = w.synced(vfs.IgnoreMissing(w.store.fs.SyncDir(w.dir)))
 	}
-	return ignoreMissing(err)
+	return vfs.IgnoreMissing(err)
 }
 
 // open returns nil for a missing file.
+// A missing file or folder is no error here, because the stream's log reports it.
 func (w *writeBack) open(name string, flag int) (f vfs.File, size int64, err error) {
 	if f, err = w.store.fs.OpenFile(path.Join(w.dir, name), os.O_RDWR|flag, segfile.FilePerm); err != nil {
-		return nil, 0, ignoreMissing(err)
+		return nil, 0, vfs.IgnoreMissing(err)
 	}
 	if size, err = f.Size(); err != nil {
 		return nil, 0, errors.Join(err, f.Close())
@@ -268,15 +268,6 @@ func (w *writeBack) synced(err error) error {
 	if l != nil {
 		err = l.progress.poisonIf(err, err)
 		l.folder.alarm.notify()
-	}
-	return err
-}
-
-// ignoreMissing returns nil if err says that a stream's file or folder is not there. The stream's
-// log reports that. A data directory that has vanished stays an error.
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
 	}
 	return err
 }

@@ -99,6 +99,15 @@ func (e Entry) IsDir() bool { return e.Mode.IsDir() }
 // socket or device.
 func (e Entry) IsRegular() bool { return e.Mode.IsRegular() }
 
+// IgnoreMissing returns nil if err says that a file or folder is not there. A data directory that has vanished stays
+// an error.
+func IgnoreMissing(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
 // Exists reports whether a name exists.
 func Exists(fsys FS, name string) (bool, error) {
 	_, err := fsys.Stat(name)

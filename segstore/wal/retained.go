@@ -104,7 +104,7 @@ func (w *Waiting) finishRetainedDir() error {
 	dir := path.Join(w.dir, unfinishedRetainedDir)
 	found, err := w.fs.List(dir)
 	if err != nil {
-		return ignoreMissing(err)
+		return vfs.IgnoreMissing(err)
 	}
 	if slices.ContainsFunc(found, func(e vfs.Entry) bool { return e.Name == fileName(0) || e.Name == fileName(1) }) {
 		return w.fillRetainedDir()
@@ -128,7 +128,7 @@ func (w *Waiting) fillRetainedDir() error {
 	for i := range 2 {
 		moved, err := vfs.Exists(w.fs, path.Join(dir, fileName(i)))
 		if err == nil && !moved {
-			err = ignoreMissing(w.fs.Rename(path.Join(w.dir, fileName(i)), path.Join(dir, fileName(i))))
+			err = vfs.IgnoreMissing(w.fs.Rename(path.Join(w.dir, fileName(i)), path.Join(dir, fileName(i))))
 		}
 		if err != nil {
 			return err
@@ -221,7 +221,7 @@ func (s *retainedDir) open(flag int, use func(*[2]file) error) error {
 
 func (s *retainedDir) unmark(inc chunk.Incarnation) error {
 	s.erased = false
-	return ignoreMissing(cmp.Or(ignoreMissing(s.fs.Remove(path.Join(s.dir, inc.String()))), s.fs.SyncDir(s.dir)))
+	return vfs.IgnoreMissing(cmp.Or(vfs.IgnoreMissing(s.fs.Remove(path.Join(s.dir, inc.String()))), s.fs.SyncDir(s.dir)))
 }
 
 // erase overwrites all but the records of some streams. Their cancelling records stay too, because a crash
@@ -263,13 +263,6 @@ func eraseAllBut(f vfs.File, keep []recordLocation) error {
 func writeZeros(f vfs.File, from, to int64) (err error) {
 	for ; from < to && err == nil; from += int64(len(zeros)) {
 		_, err = f.WriteAt(zeros[:min(to-from, int64(len(zeros)))], from)
-	}
-	return err
-}
-
-func ignoreMissing(err error) error {
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil
 	}
 	return err
 }

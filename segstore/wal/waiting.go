@@ -54,7 +54,7 @@ func (w *Waiting) load(flag int) error {
 			err = w.loadRetainedDir(path.Join(w.dir, e.Name), flag)
 		}
 	}
-	return ignoreMissing(err)
+	return vfs.IgnoreMissing(err)
 }
 
 func (w *Waiting) loadRetainedDir(dir string, flag int) error {
