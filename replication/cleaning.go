@@ -32,26 +32,16 @@ func (k *cleaning) check() {
 	if permit == nil || k.asking {
 		return
 	}
-	askMetadata := c.node.config.CurrentSettings
-	if askMetadata == nil {
-		run.log.Cleaner.Start(permit)
-		return
-	}
 	k.asking = true
-	askMetadata(c.stream.Incarnation, func(current Settings, err error) {
-		c.inbox.call(func(closed error) {
-			if closed != nil {
-				return
-			}
-			k.asking = false
-			switch {
-			case c.run != run:
-			case err != nil:
-				run.log.Cleaner.Refuse(fmt.Errorf("the metadata has not confirmed the topic's configs: %w", err))
-			case current.Log.Cleaning.Allows(&permit.Config, permit.Horizon):
-				run.log.Cleaner.Start(permit)
-			}
-		})
+	c.currentSettings(func(current Settings, err error) {
+		k.asking = false
+		switch {
+		case c.run != run:
+		case err != nil:
+			run.log.Cleaner.Refuse(fmt.Errorf("the metadata has not confirmed the topic's configs: %w", err))
+		case current.Log.Cleaning.Allows(&permit.Config, permit.Horizon):
+			run.log.Cleaner.Start(permit)
+		}
 	})
 }
 

@@ -14,12 +14,6 @@ func (r *Replica) PauseCleaning(answer func(resume func(), err error)) {
 			return
 		}
 		resume := r.core.run.log.Cleaner.Pause()
-		answer(func() {
-			r.inbox.call(func(closed error) {
-				if closed == nil {
-					resume()
-				}
-			})
-		}, nil)
+		answer(func() { r.inbox.do(resume) }, nil)
 	})
 }

@@ -34,8 +34,8 @@ type runningCopy struct {
 // KeepTombstones tells the replica that a feed has copied the messages before an offset. The replica keeps the later
 // tombstones for as long as that offset changes each minute. It does not block.
 func (r *Replica) KeepTombstones(feed string, from chunk.Offset) {
-	r.inbox.call(func(err error) {
-		if err == nil && r.core.stream.Settings.Log.Cleaning.On {
+	r.inbox.do(func() {
+		if r.core.stream.Settings.Log.Cleaning.On {
 			r.tombstones.see(runningCopy{feed: feed, from: from})
 		}
 	})

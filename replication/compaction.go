@@ -42,11 +42,7 @@ func newCompaction(n *Node, bytesPerSecond int64, create func(segstore.Compactor
 // enterLog runs f inside a turn of the replica that owns the log.
 func (n *Node) enterLog(l *segstore.Log, f func()) bool {
 	r, ok := n.Replica(l.Incarnation())
-	return ok && r.inbox.post(event{kind: eventCall, done: func(err error) {
-		if err == nil {
-			f() // does nothing if the log was closed meanwhile
-		}
-	}})
+	return ok && r.inbox.do(f) // f does nothing if the log was closed meanwhile
 }
 
 // arm schedules a step after wait, unless one is scheduled earlier.

@@ -94,8 +94,8 @@ func (r *Replica) DamagedOpenSegment() (first chunk.LSN, found bool) {
 
 // CloseSegment makes a leader start a new segment, unless the one with an LSN is closed already. It does not wait.
 func (r *Replica) CloseSegment(holding chunk.LSN) {
-	r.inbox.call(func(err error) {
-		if err != nil || !r.editor.accepts() || !r.stores.open() {
+	r.inbox.do(func() {
+		if !r.editor.accepts() || !r.stores.open() {
 			return
 		}
 		if all := r.core.run.log.Segments(); len(all) > 0 && all[len(all)-1].FirstLSN <= holding {

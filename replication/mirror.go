@@ -116,8 +116,8 @@ func (p *pacing) reservedOffsets() (count int) {
 
 // SetSourceFirst lets the limits of a mirror delete the messages before the first one of its source.
 func (r *Replica) SetSourceFirst(first chunk.Offset) {
-	r.inbox.call(func(err error) {
-		if err == nil && r.core.stream.Settings.Mirror && r.retention.sourceFirst != first {
+	r.inbox.do(func() {
+		if r.core.stream.Settings.Mirror && r.retention.sourceFirst != first {
 			r.retention.sourceFirst = first
 			r.retention.request()
 		}

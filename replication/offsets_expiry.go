@@ -82,9 +82,9 @@ func (r *Replica) NoteScans(scans map[string]tracking.Scan, unprocessed map[stri
 	if len(scans) == 0 && r.counters.scans.Load() == 0 {
 		return
 	}
-	r.inbox.call(func(err error) {
+	r.inbox.do(func() {
 		p := &r.pacing
-		if err != nil || !p.accepts() {
+		if !p.accepts() {
 			return
 		}
 		p.takeStores()

@@ -112,8 +112,8 @@ func (u *usage) poll() {
 	number := u.begun
 	began := c.monotonic
 	c.node.config.PollUsage(c.stream.Incarnation, func(found Usage) {
-		c.inbox.call(func(err error) {
-			if err == nil && number > u.answered {
+		c.inbox.do(func() {
+			if number > u.answered {
 				u.adopt(found, began)
 				u.polled()
 				u.runAnswered()

@@ -19,11 +19,7 @@ func (n *Node) GiveUp(stuck []chunk.Incarnation) {
 		a := &r.assembly
 		a.stuck.Store(listed)
 		if listed && r.progress().Pending && !a.givingUp.Swap(true) {
-			r.inbox.call(func(err error) {
-				if err == nil {
-					a.giveUp()
-				}
-			})
+			r.inbox.do(a.giveUp)
 		}
 	})
 }

@@ -15,9 +15,9 @@ const redeclareWait = 5000
 // The leader leaves them out of a snapshot. A delta that deletes them would free much less, because
 // tables keep their capacity, and short ids their names, until a snapshot replaces them.
 func (r *Replica) ForgetIdlePublishers(keep int) {
-	r.inbox.call(func(err error) {
+	r.inbox.do(func() {
 		c := &r.core
-		if err != nil || !r.mayForget() {
+		if !r.mayForget() {
 			return
 		}
 		idle := c.run.log.Tracking().IdlePublishers(keep, r.publishers.connected)
@@ -36,8 +36,8 @@ const rewrittenPerForgottenMax = 16
 
 // ForgetIdleKafkaProducers is ForgetIdlePublishers for Kafka's producers. That is routine, so Stats does not count them.
 func (r *Replica) ForgetIdleKafkaProducers(keep int) {
-	r.inbox.call(func(err error) {
-		if err != nil || !r.mayForget() {
+	r.inbox.do(func() {
+		if !r.mayForget() {
 			return
 		}
 		state := r.core.run.log.Tracking()

@@ -109,6 +109,15 @@ func (in *inbox) ask(e event) {
 // call runs f(nil) inside a turn, or f(ErrClosed) if the replica closes first.
 func (in *inbox) call(f func(error)) { in.ask(event{kind: eventCall, done: f}) }
 
+// do runs f inside a turn, unless the replica closes first. It returns false if the inbox is closed already.
+func (in *inbox) do(f func()) bool {
+	return in.post(event{kind: eventCall, done: func(closed error) {
+		if closed == nil {
+			f()
+		}
+	}})
+}
+
 // wake schedules a turn without work.
 func (in *inbox) wake() {
 	in.mu.Lock()

@@ -58,28 +58,34 @@ type confirmation struct {
 func (r *retainer) confirm(d deletion) *confirmation {
 	c := r.core
 	asked := &confirmation{deletion: d, limits: c.stream.Settings.limits()}
-	finish := func(current limits, err error) {
+	finish := func(current Settings, err error) {
 		asked.answered = true
-		asked.current = current
+		asked.current = current.limits()
 		if err != nil {
 			asked.err = fmt.Errorf("%w: %w", ErrUnconfirmed, err)
 		}
 	}
 	r.confirmEpoch(func(err error) {
-		askMetadata := c.node.config.CurrentSettings
-		if err != nil || askMetadata == nil {
-			finish(asked.limits, err)
+		if err != nil {
+			finish(Settings{}, err)
 			return
 		}
-		askMetadata(c.stream.Incarnation, func(s Settings, err error) {
-			c.inbox.call(func(closed error) {
-				if closed == nil {
-					finish(s.limits(), err)
-				}
-			})
-		})
+		c.currentSettings(finish)
 	})
 	return asked
+}
+
+// currentSettings answers, inside a turn, with the settings that a quorum of the metadata has. Without metadata, it answers
+// at once with the replica's own.
+func (c *core) currentSettings(answer func(Settings, error)) {
+	ask := c.node.config.CurrentSettings
+	if ask == nil {
+		answer(c.stream.Settings, nil)
+		return
+	}
+	ask(c.stream.Incarnation, func(s Settings, err error) {
+		c.inbox.do(func() { answer(s, err) })
+	})
 }
 
 // settle does step 3 if the answer has come. It reports whether it has carried the deletion out.

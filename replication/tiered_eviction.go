@@ -26,9 +26,9 @@ func (r *Replica) Cached() (c retention.Cached, ok bool) {
 // Evict makes a leader drop the retention units that begin below an offset, as soon as the bucket has them. It
 // ends the newest unit if that is one of them. Evict does not wait, and does nothing without a local limit.
 func (r *Replica) Evict(below chunk.Offset) {
-	r.inbox.call(func(err error) {
+	r.inbox.do(func() {
 		c := &r.core
-		if err != nil || !c.healthy() || !c.leads() || !c.stream.Settings.boundsLocally() {
+		if !c.healthy() || !c.leads() || !c.stream.Settings.boundsLocally() {
 			return
 		}
 		r.retention.evictBelow = max(r.retention.evictBelow, min(below, c.run.log.Next()))

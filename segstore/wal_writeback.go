@@ -193,8 +193,7 @@ func (w *writeBack) syncFolder() error {
 	return vfs.IgnoreMissing(err)
 }
 
-// open returns nil for a missing file.
-// A missing file or folder is no error here, because the stream's log reports it.
+// open returns nil for a missing file or folder, because the stream's log reports that.
 func (w *writeBack) open(name string, flag int) (f vfs.File, size int64, err error) {
 	if f, err = w.store.fs.OpenFile(path.Join(w.dir, name), os.O_RDWR|flag, segfile.FilePerm); err != nil {
 		return nil, 0, vfs.IgnoreMissing(err)
