@@ -12,7 +12,7 @@ import (
 )
 
 // The election coordinator and the metadata control replicas through these methods. A method
-// named Begin… never blocks and answers through a callback. Its twin without the prefix
+// named Begin… never blocks and answers through a callback. Most have a twin without the prefix, which
 // waits for the answer, and returns the context's error if the context ends first.
 
 // FenceRequest asks a stream's replica to promise an epoch: to refuse all lower ones from
@@ -110,21 +110,11 @@ func (n *Node) BeginConfigure(stream chunk.Incarnation, c protocol.Configuration
 	n.begin(stream, &protocol.Input{Kind: protocol.InConfig, Config: &c}, done)
 }
 
-// Configure calls BeginConfigure and waits.
-func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protocol.Configuration) error {
-	return AwaitDone(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
-}
-
 // BeginRegistered offers a replica its registration and the stream's epoch. A registration
 // numbers the replica's entry in the metadata, and rises after it has lost data. The replica
 // ignores one that it may have had before (D1).
 func (n *Node) BeginRegistered(stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration, done func(error)) {
 	n.begin(stream, &protocol.Input{Kind: protocol.InRegistered, Epoch: epoch, Registration: as}, done)
-}
-
-// Registered calls BeginRegistered and waits.
-func (n *Node) Registered(ctx context.Context, stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) error {
-	return AwaitDone(ctx, func(done func(error)) { n.BeginRegistered(stream, epoch, as, done) })
 }
 
 // BeginHandover makes the leader hold new batches and commit its whole log. It answers nil

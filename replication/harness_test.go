@@ -290,3 +290,13 @@ func (c *collector) ids() []uint64 {
 	defer c.mu.Unlock()
 	return append([]uint64(nil), c.confirmed...)
 }
+
+// Configure calls BeginConfigure and waits.
+func (n *Node) Configure(ctx context.Context, stream chunk.Incarnation, c protocol.Configuration) error {
+	return AwaitDone(ctx, func(done func(error)) { n.BeginConfigure(stream, c, done) })
+}
+
+// Registered calls BeginRegistered and waits.
+func (n *Node) Registered(ctx context.Context, stream chunk.Incarnation, epoch chunk.Epoch, as protocol.Registration) error {
+	return AwaitDone(ctx, func(done func(error)) { n.BeginRegistered(stream, epoch, as, done) })
+}
