@@ -10,8 +10,10 @@ import (
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
+func unindexedStores() *stores { return &stores{index: func(string) {}} }
+
 func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
-	var s stores
+	s := unindexedStores()
 	now := time.Unix(1000, 0)
 	put := func(reference string, offset uint64) string {
 		t.Helper()
@@ -64,7 +66,7 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 }
 
 func TestStores_collapseToTheLastValue(t *testing.T) {
-	var s stores
+	s := unindexedStores()
 	s.lead(1, predecessors{})
 	now := time.Unix(1000, 0)
 	for i := range 100 {
@@ -93,7 +95,7 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 }
 
 func TestStores_keepNoStringOfTheCaller(t *testing.T) {
-	var s stores
+	s := unindexedStores()
 	s.lead(1, predecessors{})
 	frame := []byte("abc")
 	if _, _, err := s.put(Origin{}, unsafeString(frame), 1, 0); err != nil {
@@ -106,7 +108,7 @@ func TestStores_keepNoStringOfTheCaller(t *testing.T) {
 }
 
 func TestStores_allocateNothingForKnownReferences(t *testing.T) {
-	var s stores
+	s := unindexedStores()
 	s.lead(1, predecessors{})
 	offset := uint64(0)
 	if allocs := testing.AllocsPerRun(1000, func() {
@@ -169,7 +171,7 @@ func TestStores_countAtOnce(t *testing.T) {
 // A store that was sent to one epoch's leader is refused in later epochs, even by the same
 // replica. Its client may have stored a newer value since.
 func TestStores_ofAnotherEpoch(t *testing.T) {
-	var s stores
+	s := unindexedStores()
 	s.lead(5, predecessors{})
 	if _, _, err := s.put(Origin{Epoch: 5}, "r", 50, 0); err != nil {
 		t.Fatal(err)
