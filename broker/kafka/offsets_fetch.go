@@ -97,8 +97,8 @@ func askedGroups(q *kmsg.OffsetFetchRequest) (groups []askedGroup) {
 type offsetFetch struct {
 	leaders  *leaders
 	catchUp  func() error
-	search   func() *route.OffsetSearch // see searchOffsets
-	deadline time.Time                  // for the start of another group
+	finder   func() offsetFinder
+	deadline time.Time // for the start of another group
 
 	// bytes counts the metadata, and the entries of all but the first group that has asked for all topics. The answer keeps
 	// what fits the room.
@@ -109,7 +109,7 @@ type offsetFetch struct {
 
 func (h *handlers) newOffsetFetch(room int) *offsetFetch {
 	return &offsetFetch{
-		leaders: &leaders{client: h.client}, catchUp: sync.OnceValue(h.client.CatchUp), search: sync.OnceValue(h.searchOffsets),
+		leaders: &leaders{client: h.client}, catchUp: sync.OnceValue(h.client.CatchUp), finder: sync.OnceValue(h.newOffsetFinder),
 		deadline: time.Now().Add(h.client.Config().RequestTimeout), room: int64(room),
 	}
 }
@@ -123,7 +123,7 @@ func (h *handlers) fetchOffsets(g askedGroup, f *offsetFetch) fetchedGroup {
 	h.fenced.noteOffsetFetch(g.Group)
 	all := g.Topics == nil
 	if all {
-		g.Topics = h.partitionsToAsk(f.search(), g.Group)
+		g.Topics = h.partitionsToAsk(f.finder(), g.Group)
 	}
 	before := f.bytes.Load()
 	a := h.askLeadersForOffsets(g, f)

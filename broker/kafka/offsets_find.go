@@ -12,32 +12,35 @@ import (
 // Kafka keeps a group's offsets in one place, but here each partition has its own. This file finds the partitions in
 // which a group has some, at a cost that depends neither on the other partitions nor on the other groups.
 
-// searchOffsets returns nil if this node can't catch up with the metadata.
-func (h *handlers) searchOffsets() *route.OffsetSearch {
+// offsetFinder returns the streams in which a group may have an offset.
+type offsetFinder func(group string) []*catalog.Stream
+
+// newOffsetFinder uses the nodes' indexes. If this node can't catch up with the metadata, it names all streams instead.
+func (h *handlers) newOffsetFinder() offsetFinder {
 	if h.client.CatchUpWithoutWrite() != nil {
-		return nil
+		return h.allStreams
 	}
-	return h.searchOffsetsIn(h.client.Directory().View())
+	return h.searchOffsetsIn(h.client.Directory().View()).Candidates
 }
 
-// candidates returns the readable streams in which a group may have an offset. Without a search, those are all.
-func (h *handlers) candidates(search *route.OffsetSearch, group string) (streams []*catalog.Stream) {
-	switch {
-	case checkGroupID(group) != nil:
-	case search == nil:
-		streams = slices.Collect(h.client.Directory().View().StreamsOf(h.client.VHost()))
-	default:
-		streams = search.Candidates(group)
+func (h *handlers) allStreams(string) []*catalog.Stream {
+	return slices.Collect(h.client.Directory().View().StreamsOf(h.client.VHost()))
+}
+
+// candidates returns the readable streams in which a group may have an offset.
+func (h *handlers) candidates(find offsetFinder, group string) []*catalog.Stream {
+	if checkGroupID(group) != nil {
+		return nil
 	}
-	return slices.DeleteFunc(streams, func(s *catalog.Stream) bool {
+	return slices.DeleteFunc(find(group), func(s *catalog.Stream) bool {
 		return s.VHost != h.client.VHost() || !h.client.May(catalog.Read, s.Name) // the client has not named it, so it is no refusal to log
 	})
 }
 
 // partitionsToAsk returns what an OffsetFetch for all topics stands for.
-func (h *handlers) partitionsToAsk(search *route.OffsetSearch, group string) (list []kmsg.OffsetFetchRequestGroupTopic) {
+func (h *handlers) partitionsToAsk(find offsetFinder, group string) (list []kmsg.OffsetFetchRequestGroupTopic) {
 	var places []topicPartition
-	for _, stream := range h.candidates(search, group) {
+	for _, stream := range h.candidates(find, group) {
 		places = append(places, h.topics.placesOf(stream.Name)...)
 	}
 	slices.SortFunc(places, topicPartition.compare)
@@ -61,7 +64,7 @@ type stoppedGroups struct {
 // has lists all groups if a node's index has failed, because each group would then have to ask all its streams.
 func (s stoppedGroups) has(group string) (bool, error) {
 	if !s.search.Doubts() {
-		candidates := s.h.candidates(s.search, group)
+		candidates := s.h.candidates(s.search.Candidates, group)
 		if !s.search.Doubts() {
 			return s.h.hasOffset(group, candidates)
 		}
