@@ -103,7 +103,7 @@ func (r *reader) waitingFor() (counter uint64, what string) {
 
 // wait blocks until the reader finishes or fails.
 func (r *reader) wait(ctx context.Context, failed <-chan error) error {
-	pause := r.firstPause()
+	pause, hurries := r.firstPause()
 	tick := time.NewTicker(pause)
 	defer tick.Stop()
 	caughtUp := false // once it is, a silence is only a quiet stream
@@ -132,7 +132,7 @@ func (r *reader) wait(ctx context.Context, failed <-chan error) error {
 				}
 				r.store()
 			}
-			pause = r.nextPause(pause)
+			pause, hurries = r.nextPause(pause, hurries)
 			tick.Reset(pause) // those calls may have waited
 		}
 	}

@@ -19,20 +19,21 @@ const (
 	endPauseMin, endPauseMax = 2 * time.Millisecond, 64 * time.Millisecond
 )
 
-func (r *reader) firstPause() time.Duration {
+// firstPause also reports whether the reader asks sooner.
+func (r *reader) firstPause() (_ time.Duration, hurries bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.sparse && r.due > 0 {
-		return endPauseMin
+		return endPauseMin, true
 	}
-	return silenceEvery
+	return silenceEvery, false
 }
 
-func (r *reader) nextPause(last time.Duration) time.Duration {
-	if last == silenceEvery || r.lacksReadTo {
-		return silenceEvery
+func (r *reader) nextPause(last time.Duration, hurried bool) (_ time.Duration, hurries bool) {
+	if !hurried || r.lacksReadTo {
+		return silenceEvery, false
 	}
-	return min(2*last, endPauseMax)
+	return min(2*last, endPauseMax), true
 }
 
 // wasSilent reports whether nothing was delivered since the last call. It waits for a delivery in
