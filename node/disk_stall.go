@@ -15,7 +15,7 @@ import (
 	"github.com/millrace/millrace/segstore/vfs"
 )
 
-// A disk that hangs blocks whatever touches it: the replicas' turns, fences, raft's main loop. So a node can't
+// A disk that hangs blocks whatever touches it: the replicas' event loops, fences, raft's main loop. So a node can't
 // hand anything over then. It withdraws instead: it closes its clients' connections and cuts its
 // links, and the other nodes do what they do for a dead one. Gossip continues. It tells the others
 // why, and tells this node when they need it back.

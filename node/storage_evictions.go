@@ -30,7 +30,7 @@ func (s *storage) establishedEvicted(stream chunk.Incarnation, v tracking.Victim
 	})
 }
 
-// evictionRecorder writes evictions to the audit log one after the other, because a replica's turn can't wait for the metadata.
+// evictionRecorder writes evictions to the audit log one after the other, because a replica's event loop can't wait for the metadata.
 type evictionRecorder struct {
 	mu      sync.Mutex
 	waiting []catalog.AuditEntry // the first one is being written

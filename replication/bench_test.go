@@ -280,7 +280,7 @@ func BenchmarkStoreOffset(b *testing.B) {
 	work.Wait()
 	b.StopTimer()
 	st := f.replica.Stats()
-	b.ReportMetric(float64(st.Turns)/float64(b.N), "turns/op")
+	b.ReportMetric(float64(st.Iterations)/float64(b.N), "iterations/op")
 }
 
 // BenchmarkManyStreams publishes a message to each of 1,000 streams in turn and

@@ -301,7 +301,7 @@ func TestCluster_sequenceAsksAMajority(t *testing.T) {
 	c.link("n3", false)
 	answered := make(chan error, 1)
 	l.replica.Sequence("p", func(_ uint64, _ bool, err error) { answered <- err })
-	l.wantRecords("a") // a round through the turn
+	l.wantRecords("a") // a round through the iteration
 	select {
 	case err := <-answered:
 		t.Fatalf("answered alone: %v", err)
@@ -458,7 +458,7 @@ func TestCluster_readingEndsTheEpoch(t *testing.T) {
 	c.agree(l, "n2", "n3")
 	until(t, "the leader has both acks of the barrier", func() bool {
 		acks := 0
-		l.turn(func() {
+		l.inIteration(func() {
 			leader, _ := l.replica.core.run.protocol.Leading()
 			for _, peer := range leader.Peers() {
 				if peer.Acked() == 1 {
@@ -479,7 +479,7 @@ func TestCluster_readingEndsTheEpoch(t *testing.T) {
 		until(t, "it is durable", func() bool { return l.replica.Stats().Log.Durable.LSN == chunk.LSN(i+2) })
 	}
 	readings := make(chan int, 1)
-	l.replica.inbox.post(event{kind: eventCall, done: func(error) { // in a turn
+	l.replica.inbox.post(event{kind: eventCall, done: func(error) { // in an iteration
 		leader, _ := l.replica.core.run.protocol.Leading()
 		for _, peer := range leader.Peers() {
 			ack := protocol.Message{Kind: protocol.MsgAck, Epoch: 1, Session: peer.Session(), LSN: 2}

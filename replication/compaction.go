@@ -9,7 +9,7 @@ import (
 )
 
 // compaction drives one of the store's Compactors. The copying runs on a timer's goroutine, in
-// parallel with the replicas. Only planning and installing run inside a turn, one pass of a
+// parallel with the replicas. Only planning and installing run inside an iteration of a
 // replica's event loop. There is no timer while no log needs compaction.
 type compaction struct {
 	node      *Node
@@ -39,7 +39,7 @@ func newCompaction(n *Node, bytesPerSecond int64, create func(segstore.Compactor
 	return c
 }
 
-// enterLog runs f inside a turn of the replica that owns the log.
+// enterLog runs f inside an iteration of the replica that owns the log.
 func (n *Node) enterLog(l *segstore.Log, f func()) bool {
 	r, ok := n.Replica(l.Incarnation())
 	return ok && r.inbox.do(f) // f does nothing if the log was closed meanwhile

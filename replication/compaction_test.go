@@ -22,7 +22,7 @@ func busyTracking(f *fixture) {
 
 // A node compacts sealed segments while the replicas run, and the stored offsets survive a
 // restart.
-func TestCompaction_inTurns(t *testing.T) {
+func TestCompaction_inIterations(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "/data", busyTracking)
 	f.lead(1)
 	p := f.declare("p")

@@ -81,7 +81,7 @@ func workload(t *testing.T, random *rand.Rand, seed uint64, frames, crashes int)
 	var stored []storedAt
 	sent, changes := 0, 0
 	next := random.IntN(30)
-	var mu sync.Mutex // the disk is changed by turns and by syncs
+	var mu sync.Mutex // the disk is changed by iterations and by syncs
 	m.Observe(func(op vfstest.Op, name string) {
 		mu.Lock()
 		defer mu.Unlock()

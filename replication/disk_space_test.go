@@ -219,7 +219,7 @@ func TestDisk_aNodeOnAFullDiskCloses(t *testing.T) {
 	})
 }
 
-// Many replicas have their turn before the disk is measured again.
+// Many replicas run an iteration before the disk is measured again.
 func TestDisk_everyReplicaRetains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newSmallDisk(t)
@@ -233,12 +233,12 @@ func TestDisk_everyReplicaRetains(t *testing.T) {
 		}
 		d.wait()
 		before := map[string]uint64{}
-		d.node.EachReplica(func(r *Replica) { before[r.Incarnation().String()] = r.Stats().Turns })
+		d.node.EachReplica(func(r *Replica) { before[r.Incarnation().String()] = r.Stats().Iterations })
 		d.leave(1<<20 + 100<<10)
 		d.wait()
 		d.node.EachReplica(func(r *Replica) {
-			if r.Stats().Turns == before[r.Incarnation().String()] {
-				t.Errorf("replica %s had no turn while the disk is low", r.Incarnation())
+			if r.Stats().Iterations == before[r.Incarnation().String()] {
+				t.Errorf("replica %s had no iteration while the disk is low", r.Incarnation())
 			}
 		})
 	})

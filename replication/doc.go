@@ -5,17 +5,17 @@
 // promised epochs and confirms batches. A stream with replication factor 1 takes the same path as
 // one with three, because it is its own quorum.
 //
-//	Publish ─▶ inbox ─▶ turn: assemble chunk ─▶ log.Append ─▶ log.Sync
-//	                      ▲                                       │ (Syncer)
-//	                      └──────── inbox ◀───── durable tail ◀───┘
+//	Publish ─▶ inbox ─▶ iteration: assemble chunk ─▶ log.Append ─▶ log.Sync
+//	                      ▲                                            │ (Syncer)
+//	                      └──────── inbox ◀───── durable tail ◀────────┘
 //	                      │
 //	                      └─▶ protocol.Step ─▶ commit ─▶ Sink, watchers
 //
-// A replica changes only in a turn: one pass over the work in its inbox. A pool of
-// workers runs the turns, one at a time for each replica. An idle replica has no
-// goroutine, timer or buffer.
+// A replica changes only in an iteration of its event loop: one pass over the work
+// in its inbox. A pool of workers runs the iterations, one at a time for each replica.
+// An idle replica has no goroutine, timer or buffer.
 //
-// Read Replica.Turn first. It calls these parts, each of which has its own state:
+// Read Replica.Iterate first. It calls these parts, each of which has its own state:
 //
 //	core       steps the protocol and writes the log, for all other parts
 //	retainer   deletes old messages
@@ -29,7 +29,7 @@
 //
 // A file's name begins with its subject. In reading order:
 //
-//   - node, replica, errors: the replicas of a node, and the turns of one.
+//   - node, replica, errors: the replicas of a node, and the event loop of one.
 //   - publish, publisher: from a batch to its confirm, and de-duplication.
 //   - offsets: stored offsets.
 //   - transport, followers, election: the other replicas, and the change of a leader.

@@ -146,7 +146,7 @@ func TestMinority(t *testing.T) {
 
 // A batch that was refused without a majority must not count as a duplicate when it is
 // resent. Later batches are therefore refused too, even if the majority returns between two
-// turns (B7, F2).
+// iterations (B7, F2).
 func TestMinority_refusedIsNotOvertaken(t *testing.T) {
 	c := newCluster(t, func(f *fixture) { f.config.Limits.UncommittedBytes = 1 << 20 })
 	leader := c.lead(1, "n1", "n2", "n3")

@@ -131,7 +131,7 @@ func TestHostile_leadersChunks(t *testing.T) {
 			Stream: streamUnderTest, Head: forged.Head, Data: forged.Data, Held: forged,
 			Message: protocol.Message{Kind: protocol.MsgChunk, Epoch: 2, Session: session},
 		})
-		n3.turn(func() {}) // links are heard before it
+		n3.inIteration(func() {}) // links are heard before it
 		if after := n3.replica.Stats(); after.Log.Tail != before.Log.Tail || after.Role != RoleFollowing {
 			t.Fatalf("%s: the tail went from %v to %v; the replica is %v", r.name, before.Log.Tail, after.Log.Tail, after.Role)
 		}
@@ -147,8 +147,8 @@ func TestHostile_leadersChunks(t *testing.T) {
 	}
 }
 
-// turn runs something in a turn of the replica.
-func (f *fixture) turn(what func()) {
+// inIteration runs something in an iteration of the replica.
+func (f *fixture) inIteration(what func()) {
 	f.t.Helper()
 	done := make(chan struct{})
 	f.replica.inbox.post(event{kind: eventCall, done: func(error) { what(); close(done) }})

@@ -29,10 +29,10 @@ type Config struct {
 	Store *segstore.Store
 	// Transport reaches the other nodes. It may be nil on a single node.
 	Transport Transport
-	// Workers is the number of goroutines that run turns. A turn is one pass of a replica's
-	// event loop. The default is GOMAXPROCS.
+	// Workers is the number of goroutines that run the iterations of the replicas' event loops.
+	// The default is GOMAXPROCS.
 	Workers int
-	// Scheduler runs the turns in place of Workers.
+	// Scheduler runs the iterations in place of Workers.
 	Scheduler Scheduler
 	// Clock defaults to the system clock.
 	Clock Clock
@@ -286,7 +286,7 @@ func (n *Node) Close(ctx context.Context) error {
 	return err
 }
 
-// Stopped is closed after Close, once no turn, compaction or write of the clock corrections is running.
+// Stopped is closed after Close, once no iteration, compaction or write of the clock corrections is running.
 // The Store must stay open until then.
 func (n *Node) Stopped() <-chan struct{} { return n.stopped }
 

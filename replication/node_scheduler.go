@@ -6,21 +6,21 @@ import (
 	"github.com/millrace/millrace/internal/ring"
 )
 
-// Scheduler decides when replicas have their turns. A turn is one pass over the work in a
-// replica's inbox. The default uses Config.Workers goroutines. The simulator has its own, on
+// Scheduler decides when a replica runs an iteration, which is one pass over the work in its
+// inbox. The default uses Config.Workers goroutines. The simulator has its own, on
 // a single goroutine.
 type Scheduler interface {
-	// Ready announces that a replica has work. The Scheduler must then call Turn, one call
+	// Ready announces that a replica has work. The Scheduler must then call Iterate, one call
 	// at a time, until it returns false. The replica is not announced again before that.
-	// Ready itself must not call Turn.
+	// Ready itself must not call Iterate.
 	Ready(r *Replica)
-	// Close runs the remaining turns and waits for them.
+	// Close runs the remaining iterations and waits for them.
 	Close()
 }
 
 // runQueue holds the replicas that have events and hands each to one worker at
 // a time. It is first in, first out, so that a busy stream goes behind the
-// others after each turn.
+// others after each iteration.
 type runQueue struct {
 	mu      sync.Mutex // guards the fields below
 	ready   sync.Cond
@@ -31,7 +31,7 @@ type runQueue struct {
 
 // runner is the part of a Replica that the queue uses.
 type runner interface {
-	Turn() (again bool)
+	Iterate() (again bool)
 }
 
 func newRunQueue(workers int) *runQueue {
@@ -69,7 +69,7 @@ func (q *runQueue) pop() runner {
 
 func (q *runQueue) work() {
 	for r := q.pop(); r != nil; r = q.pop() {
-		if r.Turn() {
+		if r.Iterate() {
 			q.push(r)
 		}
 	}

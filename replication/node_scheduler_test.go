@@ -7,19 +7,19 @@ import (
 
 // countingRunner checks that it is at one worker at a time.
 type countingRunner struct {
-	t       *testing.T
-	inside  atomic.Int32
-	left    atomic.Int32
-	done    chan struct{}
-	perTurn func()
+	t            *testing.T
+	inside       atomic.Int32
+	left         atomic.Int32
+	done         chan struct{}
+	perIteration func()
 }
 
-func (r *countingRunner) Turn() bool {
+func (r *countingRunner) Iterate() bool {
 	if r.inside.Add(1) != 1 {
-		r.t.Error("two turns of one replica at once")
+		r.t.Error("two iterations of one replica at once")
 	}
-	if r.perTurn != nil {
-		r.perTurn()
+	if r.perIteration != nil {
+		r.perIteration()
 	}
 	more := r.left.Add(-1) > 0
 	if !more {
@@ -47,17 +47,17 @@ func TestRunQueue_runsEachReplicaUntilItIsDone(t *testing.T) {
 func TestRunQueue_busyReplicaGoesBehindTheOthers(t *testing.T) {
 	q := newRunQueue(1)
 	var order []string
-	a := &countingRunner{t: t, done: make(chan struct{}), perTurn: func() { order = append(order, "a") }}
-	b := &countingRunner{t: t, done: make(chan struct{}), perTurn: func() { order = append(order, "b") }}
+	a := &countingRunner{t: t, done: make(chan struct{}), perIteration: func() { order = append(order, "a") }}
+	b := &countingRunner{t: t, done: make(chan struct{}), perIteration: func() { order = append(order, "b") }}
 	a.left.Store(3)
 	b.left.Store(1)
-	gate := &countingRunner{t: t, done: make(chan struct{}), perTurn: func() { q.push(a); q.push(b) }}
+	gate := &countingRunner{t: t, done: make(chan struct{}), perIteration: func() { q.push(a); q.push(b) }}
 	gate.left.Store(1)
 	q.push(gate)
 	<-a.done
 	<-b.done
 	q.Close()
 	if got := len(order); got != 4 || order[1] != "b" {
-		t.Fatalf("turns %q", order)
+		t.Fatalf("iterations %q", order)
 	}
 }

@@ -208,7 +208,7 @@ func (c *offsetCommits) write() {
 // waits reports whether commits are taken and not written.
 func (c *offsetCommits) waits() bool { return len(c.waiting) > 0 }
 
-// isDue reports whether the offset commits should be written now. If not, a later turn is certain.
+// isDue reports whether the offset commits should be written now. If not, a later iteration is certain.
 func (c *offsetCommits) isDue(syncIsOvertaken bool) bool {
 	if wait := c.lastWrite + offsetCommitsSlowlyEvery - c.core.monotonic; wait > 0 && c.core.node.disk.slowsOffsetCommits() {
 		c.core.wakeAt(c.core.now.Add(time.Duration(wait) * time.Millisecond))

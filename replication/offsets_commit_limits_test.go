@@ -19,7 +19,7 @@ func atTheCap(t *testing.T) polledFixture {
 	return f
 }
 
-// awaitStores lets a turn take the clients' stores, in virtual time.
+// awaitStores lets an iteration take the clients' stores, in virtual time.
 func awaitStores() { time.Sleep(2 * storesEvery) }
 
 // A commit overtakes pending offsets, so the name of one of those can be the oldest.

@@ -97,7 +97,7 @@ func TestOffsetCommit_ofTheSameValueAsksAMajority(t *testing.T) {
 	c.link("n1", false)
 	c.lead(2, "n2", "n3").commit("g", 90, "")
 	done := l.beginOffsetCommit("g", 10, "")
-	l.wantOffsetCommit("g", 10, "") // a round through the turn
+	l.wantOffsetCommit("g", 10, "") // a round through the iteration
 	c.link("n1", true)
 	if err := <-done; err == nil {
 		t.Fatal("a deposed leader has confirmed a commit")
@@ -253,12 +253,12 @@ func TestOffsetCommit_thatWaitsIsNotChargedToThePacer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, release := newHangingFixture(t, func(f *fixture) { f.commit("g", 1, "") })
 		var before, after int64
-		f.turn(func() { _, before = f.replica.pacing.pacer.Share() })
+		f.inIteration(func() { _, before = f.replica.pacing.pacer.Share() })
 		done := f.beginOffsetCommit("g", 2, "")
 		time.Sleep(time.Second) // virtual
 		release()
 		f.must(<-done)
-		if f.turn(func() { _, after = f.replica.pacing.pacer.Share() }); after != before {
+		if f.inIteration(func() { _, after = f.replica.pacing.pacer.Share() }); after != before {
 			t.Errorf("the pacer was charged %d bytes", after-before)
 		}
 	})

@@ -11,7 +11,7 @@ import (
 )
 
 // editor lets operators read and change stored offsets and publishers' sequences. It runs in the leader's
-// turn, which orders the changes among those of clients. It answers a change when the chunk that carries
+// event loop, which orders the changes among those of clients. It answers a change when the chunk that carries
 // it is committed.
 type editor struct {
 	core       *core
@@ -43,7 +43,7 @@ type TrackedSequence struct {
 }
 
 // BeginTracked answers with all stored offsets and sequences. It leaves sorting to the
-// caller, to keep the turn short. Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed.
+// caller, to keep the iteration short. Errors: ErrNotLeader, ErrTrackingUnknown, ErrClosed.
 func (r *Replica) BeginTracked(answer func(*Tracked, error)) {
 	r.callAfterStores(nil, func(err error) {
 		if err != nil {
@@ -125,7 +125,7 @@ func (e *editor) list() *Tracked {
 	return list
 }
 
-// accepts reports whether the turn may change the stream's tracking.
+// accepts reports whether the iteration may change the stream's tracking.
 func (e *editor) accepts() bool {
 	return e.pacing.accepts() && !e.core.ending()
 }
@@ -163,7 +163,7 @@ func (c TrackingChange) check() error {
 // changes no value.
 func (c TrackingChange) outranksHeld() bool { return !c.Publisher && !c.New && c.Before == 0 }
 
-// BeginChangeTracking applies all changes in one turn, writes them at once, and answers
+// BeginChangeTracking applies all changes in one iteration, writes them at once, and answers
 // when they are committed. The answer lists the references that changed. It omits those
 // that had nothing to forget or did not meet Before or New.
 //

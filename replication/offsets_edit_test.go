@@ -310,7 +310,7 @@ func TestChangeTracking_crashes(t *testing.T) {
 				want map[string][]int
 			}
 			var crashes []crash
-			var mu sync.Mutex // turns and syncs change the disk
+			var mu sync.Mutex // iterations and syncs change the disk
 			note := func(ref string, may ...int) {
 				mu.Lock()
 				defer mu.Unlock()
@@ -381,7 +381,7 @@ func TestChangeTracking_crashes(t *testing.T) {
 }
 
 // The window that is shown falls again on a stream where nothing happens, and
-// there are no turns.
+// there are no iterations.
 func TestStats_windowOfAnIdleStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data")
@@ -396,10 +396,10 @@ func TestStats_windowOfAnIdleStream(t *testing.T) {
 			t.Fatalf("with tracking alone the window is %d ms", got)
 		}
 		time.Sleep(2 * time.Minute)
-		turns := f.replica.Stats().Turns
+		iterations := f.replica.Stats().Iterations
 		time.Sleep(11 * time.Minute)
-		if st := f.replica.Stats(); st.WindowMilliseconds != 5000 || st.Turns != turns {
-			t.Errorf("idle it is %d ms, after %d turns", st.WindowMilliseconds, st.Turns-turns)
+		if st := f.replica.Stats(); st.WindowMilliseconds != 5000 || st.Iterations != iterations {
+			t.Errorf("idle it is %d ms, after %d iterations", st.WindowMilliseconds, st.Iterations-iterations)
 		}
 	})
 }
@@ -431,7 +431,7 @@ func TestEvictions_areTold(t *testing.T) {
 			f.publish(f.declare(fmt.Sprint("p", i)), message{id: 1, body: "m"})
 		}
 		time.Sleep(2 * evictionsEvery)
-		f.wantChanged(nil) // a turn
+		f.wantChanged(nil) // an iteration
 		synctest.Wait()
 		close(told)
 		var last tracking.Stats

@@ -23,7 +23,7 @@ func (p *pacing) observeExpiry() []tracking.StoredOffset {
 	return all
 }
 
-// observeStart calls observeExpiry if the stream's start has moved. With tiered storage, that happens outside of turns.
+// observeStart calls observeExpiry if the stream's start has moved. With tiered storage, that happens outside of iterations.
 func (p *pacing) observeStart() {
 	if c := p.core; p.accepts() && c.first(c.run.log) != p.expiry.First() {
 		p.observeExpiry()

@@ -12,7 +12,7 @@ import (
 
 func unindexedStores() *stores { return &stores{index: func(string) {}} }
 
-func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
+func TestStores_wakeIterationsNoOftenerThanNeeded(t *testing.T) {
 	s := unindexedStores()
 	now := time.Unix(1000, 0)
 	put := func(reference string, offset uint64) string {
@@ -36,11 +36,11 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 		reference string
 		offset    uint64
 		after     time.Duration
-		take      bool // a turn comes before the store
+		take      bool // an iteration comes before the store
 		want      string
 	}{
 		{"a", 5, 0, false, "now"}, // unknown: it may go back
-		{"a", 6, 0, false, "no"},  // a turn comes anyway
+		{"a", 6, 0, false, "no"},  // an iteration comes anyway
 		{"a", 7, 0, true, "later"},
 		{"a", 8, time.Millisecond, false, "no"},
 		{"a", 3, 0, false, "now"}, // back
@@ -53,11 +53,11 @@ func TestStores_wakeTurnsNoOftenerThanNeeded(t *testing.T) {
 		}
 		now = now.Add(c.after)
 		if c.take && c.after > 0 {
-			// the turn was before the pause
+			// the iteration was before the pause
 			s.taken = now.Add(-c.after)
 		}
 		if got := put(c.reference, c.offset); got != c.want {
-			t.Fatalf("step %d: turn %s, want %s", i, got, c.want)
+			t.Fatalf("step %d: iteration %s, want %s", i, got, c.want)
 		}
 	}
 	if offset, ok := s.lookup("a"); !ok || offset != 9 {
@@ -131,7 +131,7 @@ func TestStores_clockSetBack(t *testing.T) {
 		if err := f.replica.StoreOffset("reader", 7); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(50 * time.Millisecond) // until a turn has taken it over
+		time.Sleep(50 * time.Millisecond) // until an iteration has taken it over
 		window := f.replica.Stats().WindowMilliseconds
 		time.Sleep(time.Duration(window) * time.Millisecond)
 		synctest.Wait()
@@ -142,7 +142,7 @@ func TestStores_clockSetBack(t *testing.T) {
 }
 
 // TestStores_countAtOnce: a stored offset counts as pending from the store on,
-// not only once a turn has taken it over.
+// not only once an iteration has taken it over.
 func TestStores_countAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data")
@@ -159,10 +159,10 @@ func TestStores_countAtOnce(t *testing.T) {
 			if n := f.replica.Stats().PendingOffsets; n == 0 && i > 0 { // the first may be written already
 				t.Errorf("offset %d was stored and waits, none is counted", 2+i)
 			}
-			time.Sleep(2 * storesEvery) // a turn takes it over
+			time.Sleep(2 * storesEvery) // an iteration takes it over
 			synctest.Wait()
 			if n := f.replica.Stats().PendingOffsets; n != min(int(i), 1) { // the first is written at once
-				t.Errorf("%d are counted behind the turn, after %d", n, 2+i)
+				t.Errorf("%d are counted behind the iteration, after %d", n, 2+i)
 			}
 		}
 	})

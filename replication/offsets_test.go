@@ -97,7 +97,7 @@ func TestOffsets_rideWithUserChunks(t *testing.T) {
 	})
 }
 
-// An offset that QueryOffset has returned is in the election report, even if no turn had
+// An offset that QueryOffset has returned is in the election report, even if no iteration had
 // taken it yet.
 func TestOffsets_answeredBeforeAFence(t *testing.T) {
 	for range 20 {

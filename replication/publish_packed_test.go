@@ -102,7 +102,7 @@ func (f *fixture) sendPieces(p *Publisher, sequence, pieces int) sentBatch {
 // storeOnlyPieces leaves the log as a leader does that fails after the first pieces of a batch of three.
 func (f *fixture) storeOnlyPieces(p *Publisher, sequence, stored int) {
 	b := batchInPieces(p, sequence, 3).Batch
-	f.turn(func() {
+	f.inIteration(func() {
 		a := &f.replica.assembly
 		pieces, _ := piecesOf(nil, b)
 		b.Whole = a.admitKafka(b, p.reference)
@@ -208,7 +208,7 @@ func TestPacked_sharesChunksByWeight(t *testing.T) {
 	p := f.declare("")
 	release := f.hangSyncs()
 	f.sendPacked(p, 0, 1) // the following batches gather during its sync
-	f.turn(func() {})
+	f.inIteration(func() {})
 	const third = chunk.DataLengthTarget / 3
 	filtered := packedBatch(p, 0, 1, third)
 	filtered.Filters = [][]byte{[]byte("eu"), []byte("us")}
@@ -221,7 +221,7 @@ func TestPacked_sharesChunksByWeight(t *testing.T) {
 	} {
 		f.replica.Publish(b)
 	}
-	f.turn(func() {})
+	f.inIteration(func() {})
 	release()
 	last.want(t, 7, nil)
 	headers, filters := f.storedChunks()

@@ -230,7 +230,7 @@ func (ps *publishers) closed(p *Publisher) {
 }
 
 // forget drops a reference without sessions; the log remembers it. Only the
-// turn calls it, when all of the reference's batches are in the log.
+// event loop calls it, when all of the reference's batches are in the log.
 func (ps *publishers) forget(ref *sequenceState) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()

@@ -42,8 +42,8 @@ func TestClaim_survivesAPowerLoss(t *testing.T) {
 	f.wantOwner(tracking.OtherClient, 0, tracking.OtherClient)
 	f.wantOwner(8, 7, tracking.OtherClient)
 
-	f.turn(func() { f.replica.configure(Settings{Mirror: true}) })
-	f.turn(func() { f.replica.configure(Settings{}) })
+	f.inIteration(func() { f.replica.configure(Settings{Mirror: true}) })
+	f.inIteration(func() { f.replica.configure(Settings{}) })
 	f.wantOwner(9, 0, 9) // it has begun on the other site
 }
 

@@ -102,7 +102,7 @@ func TestKafkaBatches_resentWhileTheChunkIsOpen(t *testing.T) {
 	p := f.declare(kafkaName(1))
 	release := f.hangSyncs()
 	sent := []sentBatch{f.send(p, 0, 3, "m"), f.send(p, 3, 2, "m"), f.send(p, 3, 2, "m")}
-	f.turn(func() {})
+	f.inIteration(func() {})
 	if ids := sent[2].sink.ids(); len(ids) > 0 {
 		t.Error("the duplicate is confirmed before its original is synced")
 	}
@@ -167,7 +167,7 @@ func TestKafkaBatches_aDeposedLeaderReportsNoGap(t *testing.T) {
 	next := c.lead(2, "n2", "n3")
 	next.send(next.declare(kafkaName(1)), 10, 10, "m").want(t, 10, nil)
 	late := old.send(p, 20, 10, "m")
-	old.turn(func() {})
+	old.inIteration(func() {})
 	c.link("n1", true)
 	late.want(t, unknownBase, ErrNotLeader)
 }
@@ -192,7 +192,7 @@ func TestKafkaBatches_aStuckLeaderFailsARefusedOne(t *testing.T) {
 	c.link("n2", false)
 	c.link("n3", false)
 	gap := l.send(p, 30, 10, "m")
-	l.turn(func() {})
+	l.inIteration(func() {})
 	l.node.GiveUp([]chunk.Incarnation{streamUnderTest})
 	gap.want(t, unknownBase, ErrStuck)
 	c.link("n2", true)

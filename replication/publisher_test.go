@@ -94,7 +94,7 @@ func TestPublishers_forgetKeepsWhatIsInUse(t *testing.T) {
 	}
 }
 
-// gateSink keeps a turn waiting in its answer until the gate opens.
+// gateSink keeps an iteration waiting in its answer until the gate opens.
 type gateSink struct {
 	*collector
 	entered, open chan struct{}
@@ -106,7 +106,7 @@ func (s gateSink) Confirmed(b *Batch) {
 	s.collector.Confirmed(b)
 }
 
-// A batch that comes in the turn in which the replica closes is answered once.
+// A batch that comes in the iteration in which the replica closes is answered once.
 func TestPublish_besideTheClose(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "/data")
 	f.lead(1)

@@ -141,7 +141,7 @@ func answersAlone(p *protocol.Replica) bool {
 }
 
 // ConfirmsAlone reports whether the replica leads, knows all commits, and is its own majority. Sequence would then
-// confirm it without a round of checks (rule F3 in replication/PROTOCOL.md), so the caller need not wait for that turn.
+// confirm it without a round of checks (rule F3 in replication/PROTOCOL.md), so the caller need not wait for that iteration.
 func (r *Replica) ConfirmsAlone() bool { return r.epochs.alone.Load() }
 
 // storeIfChanged avoids dirtying a cache line that other cores read. Most steps change

@@ -7,19 +7,19 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// inbox holds a replica's work until its next turn, one pass of its event loop. Any
+// inbox holds a replica's work until the next iteration of its event loop. Any
 // goroutine may post to it.
 type inbox struct {
 	ready func() // gives the replica to the Scheduler
 
 	mu        sync.Mutex // guards the fields below
-	scheduled bool       // the replica is in the run queue or in a turn
-	closed    bool       // no further turn will run
-	woken     bool       // a turn is wanted even without work
+	scheduled bool       // the replica is in the run queue or in an iteration
+	closed    bool       // no further iteration will run
+	woken     bool       // an iteration is wanted even without work
 	work      work
 }
 
-// work is the input of one turn.
+// work is the input of one iteration.
 type work struct {
 	batches  []*Batch
 	events   []event
@@ -56,7 +56,7 @@ const (
 	eventSequence                      // a client asks for a publisher's sequence
 	eventOffset                        // a client asks for a stored offset
 	eventOffsetCommit                  // a client stores an offset, and waits
-	eventCall                          // call done inside the turn
+	eventCall                          // call done inside the iteration
 	eventSettings                      // the stream's settings have changed
 	eventRetain                        // apply retention
 	eventDamage                        // a segment was found to be damaged
@@ -80,7 +80,7 @@ func (e *event) refuse(err error) {
 	}
 }
 
-// post adds an event and schedules a turn. It returns false if the inbox is closed.
+// post adds an event and schedules an iteration. It returns false if the inbox is closed.
 func (in *inbox) post(e event) bool { return add(in, &in.work.events, e) }
 
 // postBatch is post for a batch.
@@ -106,10 +106,10 @@ func (in *inbox) ask(e event) {
 	}
 }
 
-// call runs f(nil) inside a turn, or f(ErrClosed) if the replica closes first.
+// call runs f(nil) inside an iteration, or f(ErrClosed) if the replica closes first.
 func (in *inbox) call(f func(error)) { in.ask(event{kind: eventCall, done: f}) }
 
-// do runs f inside a turn, unless the replica closes first. It returns false if the inbox is closed already.
+// do runs f inside an iteration, unless the replica closes first. It returns false if the inbox is closed already.
 func (in *inbox) do(f func()) bool {
 	return in.post(event{kind: eventCall, done: func(closed error) {
 		if closed == nil {
@@ -118,7 +118,7 @@ func (in *inbox) do(f func()) bool {
 	}})
 }
 
-// wake schedules a turn without work.
+// wake schedules an iteration without work.
 func (in *inbox) wake() {
 	in.mu.Lock()
 	in.woken = true
@@ -145,7 +145,7 @@ func (in *inbox) swap(w *work) {
 	in.woken = false
 }
 
-// leave ends a turn and reports whether another one is needed.
+// leave ends an iteration and reports whether another one is needed.
 func (in *inbox) leave() (more bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -153,8 +153,8 @@ func (in *inbox) leave() (more bool) {
 	return in.scheduled
 }
 
-// open lets posted events schedule turns. A new inbox is marked as already scheduled, so that no
-// turn runs while the replica is still being opened.
+// open lets posted events schedule iterations. A new inbox is marked as already scheduled, so that no
+// iteration runs while the replica is still being opened.
 func (in *inbox) open() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -167,7 +167,7 @@ func (in *inbox) isClosed() bool {
 	return in.closed
 }
 
-// close refuses further work and returns the work that no turn has taken.
+// close refuses further work and returns the work that no iteration has taken.
 func (in *inbox) close() work {
 	in.mu.Lock()
 	defer in.mu.Unlock()

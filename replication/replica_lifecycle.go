@@ -354,9 +354,9 @@ func (l *lifecycle) idleAt() time.Time {
 
 func (l *lifecycle) committed() { l.lastCommit = l.core.now }
 
-// scheduleNextTurn updates the statistics and sets the timer to the earliest deadline.
+// scheduleNextIteration updates the statistics and sets the timer to the earliest deadline.
 // An idle replica has no timer.
-func (l *lifecycle) scheduleNextTurn() {
+func (l *lifecycle) scheduleNextIteration() {
 	c := l.core
 	r := l.replica
 	if c.run == nil {

@@ -187,7 +187,7 @@ func TestPublish_collectsWhileASyncIsInFlight(t *testing.T) {
 	hang := faulty.Add(vfstest.Rule{Ops: vfstest.OpSync, Path: "*.seg", Times: 1, Fault: vfstest.Fault{Hang: release}})
 	sink := newCollector()
 	var want []string
-	for i := range uint64(100) { // 600 KB, by turns that each see a few of them
+	for i := range uint64(100) { // 600 KB, by iterations that each see a few of them
 		messages := numbered(1+10*i, 10, 600)
 		f.replica.Publish(batchOf(p, sink, messages...))
 		want = append(want, bodies(messages)...)
@@ -262,7 +262,7 @@ func TestSequence_countsWhatIsStillBeingBuilt(t *testing.T) {
 }
 
 // A replica that waits for a deadline does not spin.
-func TestTurns_comeOnlyForAReason(t *testing.T) {
+func TestIterations_comeOnlyForAReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, vfstest.NewMem(), "/data", func(f *fixture) { f.config.RetainEvery = time.Hour })
 		f.lead(1)
@@ -271,15 +271,15 @@ func TestTurns_comeOnlyForAReason(t *testing.T) {
 			f.must(f.replica.StoreOffset(fmt.Sprint("a reference with a long name ", i), 1))
 		}
 		synctest.Wait()
-		before := f.replica.Stats().Turns
+		before := f.replica.Stats().Iterations
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
 		st := f.replica.Stats()
 		if st.PendingOffsets != 2000 {
 			t.Fatalf("%d offsets wait to be written, the test needs them to", st.PendingOffsets)
 		}
-		if n := st.Turns - before; n > 10 {
-			t.Fatalf("%d turns in 4 s of waiting", n)
+		if n := st.Iterations - before; n > 10 {
+			t.Fatalf("%d iterations in 4 s of waiting", n)
 		}
 		time.Sleep(4 * time.Second)
 		synctest.Wait()
@@ -313,10 +313,10 @@ func TestIdle_ownsNothing(t *testing.T) {
 		if tail := f.replica.log.Load().Tail().LSN; state.Mark != tail || state.Commit != tail {
 			t.Fatalf("the journal has mark %d and commit %d, the tail is %d", state.Mark, state.Commit, tail)
 		}
-		turns := f.replica.Stats()
+		iterations := f.replica.Stats()
 		time.Sleep(time.Hour)
 		synctest.Wait()
-		if got := f.replica.Stats(); got.Syncs != turns.Syncs {
+		if got := f.replica.Stats(); got.Syncs != iterations.Syncs {
 			t.Fatal("an idle replica syncs")
 		}
 	})

@@ -23,7 +23,7 @@ type retainer struct {
 	expired atomic.Uint64                  // Progress.Expired; any goroutine may read this
 	past    atomic.Pointer[retention.Past] // the messages that only tiered storage has, as of the last check
 
-	due         bool      // check the limits at the end of this turn
+	due         bool      // check the limits at the end of this iteration
 	rollCheck   bool      // check whether age or damage calls for a new segment
 	leaderStart chunk.LSN // the log start that the protocol asks for, or 0
 	snapshot    chunk.LSN // the end of the newest snapshot, until it is committed
@@ -43,7 +43,7 @@ type retainer struct {
 	unitBegan chunk.Timestamp     // when the newest retention unit began, or 0 if unknown
 }
 
-// request makes this turn check the limits and the age of the open segment.
+// request makes this iteration check the limits and the age of the open segment.
 func (r *retainer) request() {
 	r.due = true
 	r.rollCheck = true
@@ -56,7 +56,7 @@ func (r *retainer) takeRollCheck() (wanted bool) {
 	return wanted
 }
 
-// follow makes this turn move the log start towards the leader's.
+// follow makes this iteration move the log start towards the leader's.
 func (r *retainer) follow(start chunk.LSN) { r.leaderStart = start }
 
 // rolled records that the log now ends with the snapshot of a new segment.
@@ -76,7 +76,7 @@ func (r *retainer) committed(lsn chunk.LSN) {
 	}
 }
 
-// apply deletes what is due and answers this turn's queries. It reports whether it has checked the limits.
+// apply deletes what is due and answers this iteration's queries. It reports whether it has checked the limits.
 func (r *retainer) apply() (checked bool) {
 	c := r.core
 	queries := r.queries

@@ -75,7 +75,7 @@ func (r *retainer) confirm(d deletion) *confirmation {
 	return asked
 }
 
-// currentSettings answers, inside a turn, with the settings that a quorum of the metadata has. Without metadata, it answers
+// currentSettings answers, inside an iteration, with the settings that a quorum of the metadata has. Without metadata, it answers
 // at once with the replica's own.
 func (c *core) currentSettings(answer func(Settings, error)) {
 	ask := c.node.config.CurrentSettings

@@ -48,7 +48,7 @@ type RetentionReport struct {
 	hold            retention.Hold
 }
 
-// retentionQuery is a query that waits for the end of the turn, the current pass of the
+// retentionQuery is a query that waits for the end of the current iteration of the
 // replica's event loop.
 type retentionQuery struct {
 	query  RetentionQuery
@@ -78,7 +78,7 @@ func (r *Replica) Retention(q RetentionQuery, answer func(*RetentionReport, erro
 	})
 }
 
-// endsUnit reports whether an eviction or a query of this turn asks for a new unit, and the newest one has messages.
+// endsUnit reports whether an eviction or a query of this iteration asks for a new unit, and the newest one has messages.
 func (r *retainer) endsUnit() bool {
 	if _, ended := r.evictionEnd(); ended && !slices.ContainsFunc(r.queries, func(q retentionQuery) bool { return q.query.EndUnit }) {
 		return false
@@ -91,7 +91,7 @@ func (r *retainer) endsUnit() bool {
 	return false
 }
 
-// describe reports on the log as it is before this turn deletes anything.
+// describe reports on the log as it is before this iteration deletes anything.
 func (r *retainer) describe(q RetentionQuery) *RetentionReport {
 	c := r.core
 	s := r.core.stream.Settings

@@ -89,7 +89,7 @@ func TestRetention_whateverTheClocksSay(t *testing.T) {
 }
 
 // A leader stamps chunks with the time that most clocks show.
-func TestTurn_stampsByMostClocks(t *testing.T) {
+func TestIterate_stampsByMostClocks(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		others []time.Duration

@@ -64,8 +64,8 @@ func TestSlowDisk_starvesNeitherMessagesNorCommits(t *testing.T) {
 	c.agree(l, "n2", "n3")
 }
 
-// Close may give up on a turn that hangs. Stopped then tells when the store may be closed.
-func TestClose_whileATurnHangs(t *testing.T) {
+// Close may give up on an iteration that hangs. Stopped then tells when the store may be closed.
+func TestClose_whileAnIterationHangs(t *testing.T) {
 	var times vfs.Watch
 	disk := vfstest.NewFaulty(vfstest.NewMem())
 	f := newFixture(t, times.FS(disk), "data")
@@ -85,7 +85,7 @@ func TestClose_whileATurnHangs(t *testing.T) {
 	}
 	select {
 	case <-f.node.Stopped():
-		t.Error("the node counts as stopped during a turn")
+		t.Error("the node counts as stopped during an iteration")
 	default:
 	}
 	release()

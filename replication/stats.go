@@ -39,23 +39,23 @@ type Stats struct {
 	Err   error       // why the replica last stopped, or what went wrong since
 	Runs  uint64
 
-	Commit    chunk.LSN
-	Next      chunk.Offset // the offset after the last committed record
-	Messages  uint64       // committed records that the log or tiered storage holds
-	Gaps      chunk.Holes  // offset ranges that are skipped because a lost copy may have used them
-	Published uint64       // entries that were stored
-	Bytes     uint64       // data bytes of those entries
-	Confirmed uint64       // entries confirmed, including duplicates
-	Duplicate uint64       // entries that were stored already
-	Refused   uint64       // entries refused for lack of a majority or of memory
-	Chunks    uint64       // user chunks
-	Controls  uint64       // chunks without messages
-	Rolls     uint64
-	Syncs     uint64
-	Turns     uint64
-	Stores    uint64 // offsets stored by clients
-	Retained  uint64 // times that the log start was moved
-	Scans     uint64 // times that NoteScans moved a consumer
+	Commit     chunk.LSN
+	Next       chunk.Offset // the offset after the last committed record
+	Messages   uint64       // committed records that the log or tiered storage holds
+	Gaps       chunk.Holes  // offset ranges that are skipped because a lost copy may have used them
+	Published  uint64       // entries that were stored
+	Bytes      uint64       // data bytes of those entries
+	Confirmed  uint64       // entries confirmed, including duplicates
+	Duplicate  uint64       // entries that were stored already
+	Refused    uint64       // entries refused for lack of a majority or of memory
+	Chunks     uint64       // user chunks
+	Controls   uint64       // chunks without messages
+	Rolls      uint64
+	Syncs      uint64
+	Iterations uint64
+	Stores     uint64 // offsets stored by clients
+	Retained   uint64 // times that the log start was moved
+	Scans      uint64 // times that NoteScans moved a consumer
 
 	StaleEvicted        uint64 // stored offsets that this replica evicted after their grace period
 	PublishersForgotten uint64 // by ForgetIdlePublishers
@@ -93,9 +93,9 @@ type Follower struct {
 // counters are the source of Stats. The replica's event loop and client sessions update
 // them.
 type counters struct {
-	published, bytes, confirmed, duplicates, refused                 atomic.Uint64
-	chunks, controls, rolls, syncs, turns, runs, malformed, retained atomic.Uint64
-	scans, staleEvicted, publishersForgotten                         atomic.Uint64
+	published, bytes, confirmed, duplicates, refused                      atomic.Uint64
+	chunks, controls, rolls, syncs, iterations, runs, malformed, retained atomic.Uint64
+	scans, staleEvicted, publishersForgotten                              atomic.Uint64
 
 	start atomic.Pointer[foundStart]
 
@@ -196,7 +196,7 @@ func (r *Replica) Stats() Stats {
 	st := Stats{
 		Runs: c.runs.Load(), Published: c.published.Load(), Bytes: c.bytes.Load(), Confirmed: c.confirmed.Load(),
 		Duplicate: c.duplicates.Load(), Refused: c.refused.Load(), Chunks: c.chunks.Load(), Controls: c.controls.Load(),
-		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Turns: c.turns.Load(), QueuedBytes: r.assembly.queued.Load(), Publishers: r.publishers.count(),
+		Rolls: c.rolls.Load(), Syncs: c.syncs.Load(), Iterations: c.iterations.Load(), QueuedBytes: r.assembly.queued.Load(), Publishers: r.publishers.count(),
 		Stores: r.stores.stored(), Retained: c.retained.Load(), Scans: c.scans.Load(), StaleEvicted: c.staleEvicted.Load(),
 		PublishersForgotten: c.publishersForgotten.Load(),
 	}

@@ -12,7 +12,7 @@ import (
 )
 
 // copyTo fills an empty log with what a leader's log still has from an LSN on,
-// as a link and a follower's turn do.
+// as a link and a follower's iteration do.
 func (k *tracker) copyTo(to *fixture, from chunk.LSN) (gaps int) {
 	k.t.Helper()
 	r := k.log.AttachLSN(from)

@@ -183,15 +183,15 @@ func fillOther(k *tracker, l *Log) {
 	l.SetCommit(l.Tail().LSN)
 }
 
-// Turns come later and elsewhere, as in a node; closed logs never give one.
-func TestCompactor_turnsOfLogs(t *testing.T) {
+// Iterations come later and elsewhere, as in a node; closed logs never give one.
+func TestCompactor_iterationsOfLogs(t *testing.T) {
 	k := newTracker(t)
 	k.mixed()
-	var turns []func()
+	var iterations []func()
 	refuse := false
 	c := k.store.NewCompactor(CompactorOptions{Enter: func(_ *Log, f func()) bool {
 		if !refuse {
-			turns = append(turns, f)
+			iterations = append(iterations, f)
 		}
 		return !refuse
 	}})
@@ -209,27 +209,27 @@ func TestCompactor_turnsOfLogs(t *testing.T) {
 	refuse = false
 	k.store.candidates.add(candidate{log: k.log})
 	step()
-	if len(turns) != 1 {
-		t.Fatalf("%d turns are asked for", len(turns))
+	if len(iterations) != 1 {
+		t.Fatalf("%d iterations are asked for", len(iterations))
 	}
-	turns[0]()
-	step() // plans, copies, asks for the turn to install
-	if len(turns) != 2 || k.log.Compaction.Stats().Drops != 0 {
-		t.Fatalf("%d turns, compacted %+v", len(turns), k.log.Compaction.Stats())
+	iterations[0]()
+	step() // plans, copies, asks for the iteration to install
+	if len(iterations) != 2 || k.log.Compaction.Stats().Drops != 0 {
+		t.Fatalf("%d iterations, compacted %+v", len(iterations), k.log.Compaction.Stats())
 	}
-	turns[1]()
+	iterations[1]()
 	if k.log.Compaction.Stats().Drops != 1 {
 		t.Fatalf("compacted %+v", k.log.Compaction.Stats())
 	}
 	step()
-	turns[2]()
-	step() // the next piece waits for its turn, which never comes
+	iterations[2]()
+	step() // the next piece waits for its iteration, which never comes
 	must(t, k.log.Close())
 	step()
 	if wait := c.Step(now); wait != CompactorIdle {
 		t.Errorf("after the log was closed: wait %s", wait)
 	}
-	for _, late := range turns[3:] {
+	for _, late := range iterations[3:] {
 		late()
 	}
 	k.openLog()

@@ -70,18 +70,18 @@ func (g *Integrity) committedOffset(commit chunk.LSN) chunk.Offset {
 	return lay.segments[max(lay.holding(commit+1), 0)].base
 }
 
-// resume turns to the last run that waits, or to the segment that is in its way.
+// resume switches to the last run that waits, or to the segment that is in its way.
 func (r *Repair) resume() error {
 	run := r.waiting[len(r.waiting)-1]
 	if other, found := run.conflict(r.segments.summaries()); found {
-		return r.turnTo(other, other)
+		return r.switchTo(other, other)
 	}
 	r.waiting = r.waiting[:len(r.waiting)-1]
-	return r.turnTo(run.first, run.last)
+	return r.switchTo(run.first, run.last)
 }
 
-// turnTo drops what is fetched, and prepares to fetch the segments that hold two LSNs and those between them.
-func (r *Repair) turnTo(first, last chunk.LSN) error {
+// switchTo drops what is fetched, and prepares to fetch the segments that hold two LSNs and those between them.
+func (r *Repair) switchTo(first, last chunk.LSN) error {
 	r.abandon()
 	r.stepsLeft--
 	lay := r.segments.layout.Load()

@@ -31,8 +31,8 @@ func (p *paced) store(ref string, offset chunk.Offset) Outcome {
 	return p.pacer.Store(p.state, []byte(ref), offset, p.now, p.now)
 }
 
-// turn does what a leader's turn does; userBytes > 0 writes a user chunk.
-func (p *paced) turn(userBytes int64) Decision {
+// iterate does what a leader's iteration does; userBytes > 0 writes a user chunk.
+func (p *paced) iterate(userBytes int64) Decision {
 	p.t.Helper()
 	d := p.pacer.Decide(p.now, userBytes > 0)
 	forced := p.pacer.forced || p.pending.Len() > 0 && p.now >= p.pacer.since+chunk.Timestamp(p.pacer.Window())
@@ -76,102 +76,102 @@ func TestPacer_rules(t *testing.T) {
 		do   func(p *paced) Decision
 		want Decision // Until relative to the start
 	}{
-		{"nothing pending", func(p *paced) Decision { return p.turn(0) }, Decision{Wait, Never}},
-		{"nothing pending, user chunk", func(p *paced) Decision { return p.turn(100) }, Decision{Wait, Never}},
+		{"nothing pending", func(p *paced) Decision { return p.iterate(0) }, Decision{Wait, Never}},
+		{"nothing pending, user chunk", func(p *paced) Decision { return p.iterate(100) }, Decision{Wait, Never}},
 		{"no tokens: until the floor covers a delta", func(p *paced) Decision {
 			p.store("a", 1) // 6 bytes and a head of 96
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, 100}},
-		{"the floor covers it", func(p *paced) Decision { p.store("a", 1); p.now += 100; return p.turn(0) }, Decision{Action: WriteDelta, Until: 100}},
-		{"a trailer is cheaper", func(p *paced) Decision { p.store("a", 1); p.now += 6; return p.turn(1000) }, Decision{Ride, 6}},
+		{"the floor covers it", func(p *paced) Decision { p.store("a", 1); p.now += 100; return p.iterate(0) }, Decision{Action: WriteDelta, Until: 100}},
+		{"a trailer is cheaper", func(p *paced) Decision { p.store("a", 1); p.now += 6; return p.iterate(1000) }, Decision{Ride, 6}},
 		{"user bytes pay", func(p *paced) Decision {
-			p.turn(5100)
+			p.iterate(5100)
 			p.store("a", 1)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{WriteDelta, 0}},
 		{"within the minimum interval", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 1)
-			p.turn(0)
+			p.iterate(0)
 			p.store("a", 2)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, 250}},
 		{"after it", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 1)
-			p.turn(0)
+			p.iterate(0)
 			p.store("a", 2)
 			p.now += 250
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{WriteDelta, 250}},
 		{"the minimum interval holds for trailers", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 1)
-			p.turn(0)
+			p.iterate(0)
 			p.store("a", 2)
 			p.now += 249
-			return p.turn(1000)
+			return p.iterate(1000)
 		}, Decision{Wait, 250}},
 		{"too big for the floor: at the deadline", func(p *paced) Decision {
 			big(p)
 			p.pacer.milliTokens = -4 << 20 * 1000
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, 5000}},
 		{"at the deadline without tokens", func(p *paced) Decision {
 			big(p)
 			p.pacer.milliTokens = -4 << 20 * 1000
 			p.now += 5000
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{WriteDelta, 5000}},
 		{"the deadline is the oldest store's", func(p *paced) Decision {
 			big(p)
 			p.pacer.milliTokens = -4 << 20 * 1000
 			p.now += 4999
 			p.store("consumer-0", 2)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, 5000}},
 		{"a move back goes at once", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 5)
-			p.turn(0)
+			p.iterate(0)
 			p.store("a", 4)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{WriteDelta, 0}},
 		{"an equal value writes nothing", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 5)
-			p.turn(0)
+			p.iterate(0)
 			p.now += 100_000
 			p.store("a", 5)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, Never}},
-		{"flush", func(p *paced) Decision { p.store("a", 5); p.pacer.Flush(); return p.turn(0) }, Decision{WriteDelta, 0}},
+		{"flush", func(p *paced) Decision { p.store("a", 5); p.pacer.Flush(); return p.iterate(0) }, Decision{WriteDelta, 0}},
 		{"flush of nothing does not stick", func(p *paced) Decision {
 			p.pacer.Flush()
-			p.turn(0)
+			p.iterate(0)
 			p.store("a", 5)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, 100}},
 		{"a deletion goes at once", func(p *paced) Decision {
-			p.turn(1 << 20)
+			p.iterate(1 << 20)
 			p.store("a", 5)
-			p.turn(0)
+			p.iterate(0)
 			p.pacer.Forget(p.state, []byte("a"), p.now, p.now)
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{WriteDelta, 0}},
 		{"a snapshot carries everything", func(p *paced) Decision {
 			p.store("a", 5)
 			p.snapshot(0, 0)
 			p.pacer.Carried(p.now)
 			p.now += 10_000
-			return p.turn(0)
+			return p.iterate(0)
 		}, Decision{Wait, Never}},
 		{"a clock that goes back stands still", func(p *paced) Decision {
 			p.store("a", 1)
 			p.now += 90
-			p.turn(0)
+			p.iterate(0)
 			p.now -= 1000
-			d := p.turn(0)
+			d := p.iterate(0)
 			p.now += 1000 - 90
 			return d
 		}, Decision{Wait, 100}},
@@ -215,7 +215,7 @@ func TestPacer_budget(t *testing.T) {
 				user = int64(r.Intn(rate + 1))
 			}
 			window := p.pacer.Window()
-			if p.turn(user).Action != Wait {
+			if p.iterate(user).Action != Wait {
 				waiting = -1
 			} else if waiting >= 0 && int64(p.now-waiting) > window {
 				t.Fatalf("seed %d: an update waits for %d ms, the window is %d", seed, p.now-waiting, window)
@@ -255,7 +255,7 @@ func TestPacer_windowFollowsTheShare(t *testing.T) {
 			for _, name := range names {
 				p.store(name, offset)
 			}
-			p.turn(user)
+			p.iterate(user)
 		}
 		return p.written - before
 	}
@@ -293,14 +293,14 @@ func TestPacer_debtIsPaid(t *testing.T) {
 	for i := range 50 {
 		p.now += 10
 		p.store("a", chunk.Offset(1000-i))
-		p.turn(0)
+		p.iterate(0)
 	}
 	if p.pacer.Tokens() > -3000 {
 		t.Fatalf("tokens %d", p.pacer.Tokens())
 	}
 	p.now += 250
 	p.store("a", 2000)
-	if d := p.turn(0); d.Action != Wait {
+	if d := p.iterate(0); d.Action != Wait {
 		t.Fatalf("got %v in debt", d.Action)
 	}
 }
@@ -312,7 +312,7 @@ func TestPacer_smallIntervals(t *testing.T) {
 		for i := range 50 {
 			p.store(fmt.Sprint("consumer-", i), chunk.Offset(p.now))
 		}
-		p.turn(0)
+		p.iterate(0)
 	}
 	if n := len(p.writes); n < 5 || n > 70 {
 		t.Fatalf("%d writes in 3 s", n)
@@ -349,7 +349,7 @@ func TestOutlook_isTheWindowToCome(t *testing.T) {
 	for i := range 600 { // a minute of tracking and next to no messages
 		p.now += 100
 		p.store("a", chunk.Offset(i))
-		p.turn(int64(i % 2))
+		p.iterate(int64(i % 2))
 	}
 	o := p.pacer.Outlook()
 	if got := o.Window(p.now); got != 20_000 || got != p.pacer.Window() {

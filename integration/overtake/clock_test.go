@@ -132,7 +132,7 @@ func (s *scheduler) pop() *replication.Replica {
 // drain has every turn that is due.
 func (s *scheduler) drain() {
 	for r := s.pop(); r != nil; r = s.pop() {
-		if r.Turn() {
+		if r.Iterate() {
 			s.Ready(r)
 		}
 	}

@@ -134,7 +134,7 @@ func (s *stream) catchUp(leader *stream) {
 	for until := s.elapsed() + time.Minute; s.elapsed() < until; {
 		if r := s.turns.pop(); r == nil {
 			s.clock.fire(s.clock.Now().Add(time.Millisecond))
-		} else if r.Turn() {
+		} else if r.Iterate() {
 			s.turns.Ready(r)
 		}
 		s.sampled()

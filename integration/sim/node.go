@@ -109,7 +109,7 @@ func (n *node) turn() {
 	r := n.ready[0]
 	n.ready = slices.Delete(n.ready, 0, 1)
 	n.w.stats.Turns++
-	if r.Turn() {
+	if r.Iterate() {
 		n.ready = append(n.ready, r)
 	}
 	if n.dead {

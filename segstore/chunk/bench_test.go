@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// BenchmarkBuild makes chunks of 100 runs of 100 messages of 100 B: what a turn
+// BenchmarkBuild makes chunks of 100 runs of 100 messages of 100 B: what an iteration
 // does for 100 Publish frames. Nothing may be allocated.
 func BenchmarkBuild(b *testing.B) {
 	run := bytes.Repeat(AppendSimple(nil, make([]byte, 100)), 100)

@@ -26,7 +26,7 @@ func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
 	var open, syncing, unsent int // batches
 	var syncEnd, timer time.Duration
 	for now := from; now < from+10*time.Second; now += 10 * microsecond {
-		turn := now == timer
+		iteration := now == timer
 		if now%f.every == 0 {
 			unsent = f.burst
 		}
@@ -34,14 +34,14 @@ func runFlow(s *Spacer, from time.Duration, f flow) (r flowResult) {
 			s.Arrived(now, open+syncing > 0)
 			unsent--
 			open++
-			turn = true
+			iteration = true
 		}
 		if now == syncEnd {
 			syncing = 0
-			turn = true
+			iteration = true
 		}
 		switch {
-		case !turn || open == 0 || syncing > 0:
+		case !iteration || open == 0 || syncing > 0:
 		case s.Wait(now) > 0:
 			timer = now + time.Millisecond
 		default:

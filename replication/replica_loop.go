@@ -8,12 +8,12 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// Turn is one pass of the replica's event loop. It processes everything that has arrived
-// since the last turn, and reports whether more arrived meanwhile. The Scheduler never runs
-// two turns of one replica at once.
+// Iterate runs one iteration of the replica's event loop. It processes everything that has arrived
+// since the last iteration, and reports whether more arrived meanwhile. The Scheduler never runs
+// two iterations of one replica at once.
 //
 // The order of the steps batches messages. While a sync is in flight
-// (0.5 to 5 ms), new messages collect in the open chunk, and the turn appends that chunk
+// (0.5 to 5 ms), new messages collect in the open chunk, and the iteration appends that chunk
 // as soon as the sync ends. An idle stream therefore confirms a message after one sync,
 // and a busy stream pays one sync for thousands of messages. On a faster disk,
 // vfs.Spacer keeps the syncs of a steady flow 0.5 ms apart.
@@ -22,15 +22,15 @@ import (
 //
 //   - A log has at most one sync in flight. The next sync covers chunks that are
 //     appended meanwhile. A confirm follows from a finished sync, never from an append.
-//   - Only a turn steps the protocol, and performing an output never steps it again.
+//   - Only an iteration steps the protocol, and performing an output never steps it again.
 //     The protocol therefore sees one input at a time.
 //
 // A goroutine for each stream would be simpler. But 10,000 streams would need 10,000 stacks
 // and as many separate syncs, and sync results, timers and election requests would compete
 // for one lock. Here a publisher takes only the inbox lock, for one append to a slice.
-func (r *Replica) Turn() (again bool) {
+func (r *Replica) Iterate() (again bool) {
 	r.inbox.swap(&r.work)
-	r.counters.turns.Add(1)
+	r.counters.iterations.Add(1)
 	r.core.readClock()
 	r.assembly.checkPeerDisks()
 
@@ -46,7 +46,7 @@ func (r *Replica) Turn() (again bool) {
 	}
 	if r.core.closing {
 		r.assembly.takeBatches(nil) // refuses the batches that a full disk held back
-		r.stores.turnGate(gateEnded)
+		r.stores.setGate(gateEnded)
 	}
 	r.core.tick()
 	r.pacing.takeStores()
@@ -72,7 +72,7 @@ func (r *Replica) Turn() (again bool) {
 		r.cleaning.check()
 	}
 	r.lifecycle.checkClosing()
-	r.lifecycle.scheduleNextTurn()
+	r.lifecycle.scheduleNextIteration()
 	return r.inbox.leave()
 }
 
@@ -119,7 +119,7 @@ func (r *Replica) handle(e *event) {
 }
 
 // appendDue appends the leader's messages, stored offsets and snapshots that should
-// not wait for a later turn.
+// not wait for a later iteration.
 func (r *Replica) appendDue() {
 	c := &r.core
 	if !c.leads() {
@@ -157,7 +157,7 @@ func (r *Replica) appendDue() {
 }
 
 // perform carries out one output of the protocol. It never steps the protocol: work
-// that needs another step is recorded here and done later in the turn.
+// that needs another step is recorded here and done later in the iteration.
 func (r *Replica) perform(out *protocol.Output, p payload) {
 	c := &r.core
 	switch out.Kind {
@@ -190,7 +190,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		r.requests.answer(out.ID)
 	case protocol.OutFlush:
 		r.flushWanted = true
-		r.stores.turnGate(gatePaused)
+		r.stores.setGate(gatePaused)
 	case protocol.OutLogStart:
 		r.retention.follow(out.LSN)
 	case protocol.OutPropose:
@@ -218,7 +218,7 @@ func (r *Replica) perform(out *protocol.Output, p payload) {
 		r.requests.handedOver(out, nil)
 	case protocol.OutTransferFailed:
 		r.requests.handedOver(out, ErrHandover)
-		r.stores.turnGate(gateOpen)
+		r.stores.setGate(gateOpen)
 		r.inbox.wake() // for the batches that the handover held back
 	default:
 		panic(fmt.Sprintf("replication: unknown output %v", out.Kind))
