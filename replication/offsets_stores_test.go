@@ -17,7 +17,7 @@ func TestStores_wakeIterationsNoOftenerThanNeeded(t *testing.T) {
 	now := time.Unix(1000, 0)
 	put := func(reference string, offset uint64) string {
 		t.Helper()
-		due, ask, err := s.put(Origin{}, reference, chunkOffset(offset), 0)
+		due, ask, err := s.put(Forwarder{}, reference, chunkOffset(offset), 0)
 		switch {
 		case err != nil:
 			t.Fatal(err)
@@ -28,7 +28,7 @@ func TestStores_wakeIterationsNoOftenerThanNeeded(t *testing.T) {
 		}
 		return "now"
 	}
-	if _, _, err := s.put(Origin{}, "a", 1, 0); !errors.Is(err, ErrNotLeader) {
+	if _, _, err := s.put(Forwarder{}, "a", 1, 0); !errors.Is(err, ErrNotLeader) {
 		t.Fatalf("on a follower: %v", err)
 	}
 	s.lead(1, predecessors{})
@@ -70,7 +70,7 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 	s.lead(1, predecessors{})
 	now := time.Unix(1000, 0)
 	for i := range 100 {
-		if _, _, err := s.put(Origin{}, []string{"a", "b"}[i%2], chunkOffset(uint64(i)), 0); err != nil {
+		if _, _, err := s.put(Forwarder{}, []string{"a", "b"}[i%2], chunkOffset(uint64(i)), 0); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -82,7 +82,7 @@ func TestStores_collapseToTheLastValue(t *testing.T) {
 	if got := s.take(nil, now, 100, nil); len(got) != 0 {
 		t.Fatalf("took %v again", got)
 	}
-	if _, _, err := s.put(Origin{}, "b", 100, 0); err != nil {
+	if _, _, err := s.put(Forwarder{}, "b", 100, 0); err != nil {
 		t.Fatal(err)
 	}
 	s.forget()
@@ -98,7 +98,7 @@ func TestStores_keepNoStringOfTheCaller(t *testing.T) {
 	s := unindexedStores()
 	s.lead(1, predecessors{})
 	frame := []byte("abc")
-	if _, _, err := s.put(Origin{}, unsafeString(frame), 1, 0); err != nil {
+	if _, _, err := s.put(Forwarder{}, unsafeString(frame), 1, 0); err != nil {
 		t.Fatal(err)
 	}
 	frame[0] = 'x'
@@ -113,7 +113,7 @@ func TestStores_allocateNothingForKnownReferences(t *testing.T) {
 	offset := uint64(0)
 	if allocs := testing.AllocsPerRun(1000, func() {
 		offset++
-		_, _, _ = s.put(Origin{}, "a", chunkOffset(offset), 0)
+		_, _, _ = s.put(Forwarder{}, "a", chunkOffset(offset), 0)
 	}); allocs != 0 {
 		t.Fatalf("%v allocations a store", allocs)
 	}
@@ -173,11 +173,11 @@ func TestStores_countAtOnce(t *testing.T) {
 func TestStores_ofAnotherEpoch(t *testing.T) {
 	s := unindexedStores()
 	s.lead(5, predecessors{})
-	if _, _, err := s.put(Origin{Epoch: 5}, "r", 50, 0); err != nil {
+	if _, _, err := s.put(Forwarder{Epoch: 5}, "r", 50, 0); err != nil {
 		t.Fatal(err)
 	}
 	for _, epoch := range []chunk.Epoch{3, 6} {
-		if _, _, err := s.put(Origin{Epoch: epoch}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
+		if _, _, err := s.put(Forwarder{Epoch: epoch}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
 			t.Errorf("meant for epoch %d, in epoch 5: %v", epoch, err)
 		}
 	}
@@ -185,7 +185,7 @@ func TestStores_ofAnotherEpoch(t *testing.T) {
 		t.Errorf("the offset is %d", offset)
 	}
 	s.stepDown()
-	if _, _, err := s.put(Origin{}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
+	if _, _, err := s.put(Forwarder{}, "r", 500, 0); !errors.Is(err, ErrNotLeader) {
 		t.Errorf("before it leads: %v", err)
 	}
 }

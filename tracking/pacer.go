@@ -92,7 +92,7 @@ type Decision struct {
 // cover them and IntervalMin has passed, or at the latest when the oldest has waited for Window.
 // Flush, or a store that moves an offset back, forces a write and may run up a debt.
 //
-// Every "now" must come from a monotonic clock, with any origin. If a wall clock were set back by
+// Every "now" must come from a monotonic clock, which may start anywhere. If a wall clock were set back by
 // hours, a store would wait that much longer than Window. The timestamps of stores come from a
 // different clock.
 //

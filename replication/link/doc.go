@@ -24,6 +24,6 @@
 //   - Up comes before a bundle's first Deliver, and Down after its last.
 //   - Send and Ask never block. A stream whose queue overflows loses its frames, and
 //     resumes after StreamUp.
-//   - Memory for a large frame grows with the bytes received, not with its claimed length.
+//   - Memory for a large frame grows with the bytes received, not with its announced length.
 //   - An idle stream sends nothing and uses no memory here.
 package link

@@ -16,7 +16,7 @@ var (
 	ErrVersion = errors.New("link: no common version of the link")
 	// ErrCluster: the other side belongs to another cluster.
 	ErrCluster = errors.New("link: another cluster")
-	// ErrNode: the other side is not the node that was meant, or claims to be
+	// ErrNode: the other side is not the node that was meant, or says that it is
 	// one that its certificate does not name.
 	ErrNode = errors.New("link: another node")
 	// ErrUnproven: the other side did not prove that it knows the secret.

@@ -107,7 +107,7 @@ func (l *local) tailOf(n chunk.LSN) chunk.Tail {
 	return chunk.Tail{Epoch: l.table.At(n), LSN: n}
 }
 
-// reach returns the highest LSN that acks and reports may claim (A3, B3).
+// reach returns the highest LSN that acks and reports may name (A3, B3).
 func (l *local) reach() chunk.LSN {
 	return l.durable
 }

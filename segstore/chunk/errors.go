@@ -6,7 +6,7 @@ import "errors"
 // torn tail from damage and damage from a newer program's file. Decode, Verify
 // and the iterators wrap exactly one of them.
 var (
-	// ErrShort: fewer bytes than the chunk, or the part asked for, claims.
+	// ErrShort: fewer bytes than the chunk, or the part asked for, needs.
 	ErrShort = errors.New("chunk: cut short")
 	// ErrMagic: the bytes do not start like a chunk.
 	ErrMagic = errors.New("chunk: bad magic")
@@ -24,6 +24,6 @@ var (
 	// ErrMalformed: the CRCs hold but the fields contradict each other. Only a
 	// faulty writer produces that.
 	ErrMalformed = errors.New("chunk: contradictory fields")
-	// ErrEntries: the data section is not the entries and records it claims.
+	// ErrEntries: the data section is not the entries and records that the header states.
 	ErrEntries = errors.New("chunk: entries do not match the header")
 )
