@@ -45,7 +45,7 @@ func TestPublishPacked(t *testing.T) {
 		with(func(b *replication.Batch) { b.Data = chunk.AppendSimple(nil, b.Data) }),
 		with(func(b *replication.Batch) { b.Filters = make([][]byte, packedRecordsMax+1) }),
 		with(func(b *replication.Batch) { b.Data = chunk.AppendSimple(b.Data, []byte("m")) }),
-		with(func(b *replication.Batch) { // entries that claim too many records
+		with(func(b *replication.Batch) { // entries that state too many records
 			b.Data = bytes.Repeat(packedtest.Entry(chunk.CompressionZstd, make([]packedtest.Record, 30_000)...), packedRecordsMax/30_000+1)
 		}),
 	}

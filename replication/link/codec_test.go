@@ -255,7 +255,7 @@ func TestCodec_tooLargeToSend(t *testing.T) {
 }
 
 // TestCodec_allocation: what comes in costs at most twice its size and 4 KiB,
-// whatever it claims.
+// whatever it announces.
 func TestCodec_allocation(t *testing.T) {
 	compacted := encoded(t, samples()["chunk-gap"])[lengthBytes:]
 	rows := map[string][]byte{"as it is": compacted, "message of text": bytes.Repeat([]byte("{"), 5000)}

@@ -55,7 +55,7 @@ func TestRead_badFrames(t *testing.T) {
 		a := w.host(t, "a", withSecret(1), nil)
 		a.links.Connect("b")
 		a.waitEvent("up b", 1)
-		claim := encoded(t, &Frame{Stream: 1, Head: make([]byte, chunk.HeadLengthMin), Data: make([]byte, 1<<20), Message: protocol.Message{Kind: protocol.MsgChunk}})
+		announced := encoded(t, &Frame{Stream: 1, Head: make([]byte, chunk.HeadLengthMin), Data: make([]byte, 1<<20), Message: protocol.Message{Kind: protocol.MsgChunk}})
 		huge := encoded(t, &Frame{Stream: 1, Head: make([]byte, chunk.HeadLengthMax), Data: make([]byte, chunk.DataLengthMax), Message: protocol.Message{Kind: protocol.MsgChunk}})
 		b.mu.Lock()
 		b.keep = true
@@ -86,7 +86,7 @@ func TestRead_badFrames(t *testing.T) {
 			{"response to nothing", appendControl(nil, &control{kind: kindResponse, id: 7}), true, ErrFrame},
 			{"more requests than allowed", append(append(append(append(request(1), request(2)...), request(3)...), request(4)...), request(5)...), true, ErrCredit},
 			{"a request twice", append(request(1), request(1)...), true, ErrCredit},
-			{"chunks beyond the credit", append(append(append([]byte{}, claim...), make([]byte, chunk.HeadLengthMin+1<<20)...), claim...), false, ErrCredit},
+			{"chunks beyond the credit", append(append(append([]byte{}, announced...), make([]byte, chunk.HeadLengthMin+1<<20)...), announced...), false, ErrCredit},
 			{"a huge chunk that does not come", huge, false, io.EOF},
 		}
 		var before, after runtime.MemStats
@@ -114,7 +114,7 @@ func TestRead_badFrames(t *testing.T) {
 		}
 		runtime.ReadMemStats(&after)
 		if grown := after.TotalAlloc - before.TotalAlloc; grown > 32<<20 {
-			t.Errorf("%d bytes allocated for claims", grown)
+			t.Errorf("%d bytes allocated for announced lengths", grown)
 		}
 		if hasEvent(a, "down b") {
 			t.Error("another node's link went down")
