@@ -233,16 +233,16 @@ func (r *Replica) Stats() Stats {
 	return st
 }
 
-// Version differs whenever a stream's ends or stored offsets may have changed.
-type Version struct {
+// ChangeToken differs whenever a stream's ends or stored offsets may have changed.
+type ChangeToken struct {
 	Commit         chunk.LSN
 	First, GapsEnd chunk.Offset
 	Stores, Scans  uint64
 }
 
-// Version costs far less than Stats, so it suits a frequent look at all streams.
-func (r *Replica) Version() Version {
-	v := Version{GapsEnd: r.gaps.Load().End(), Stores: r.stores.stored(), Scans: r.counters.scans.Load()}
+// ChangeToken costs far less than Stats, so it suits a frequent look at all streams.
+func (r *Replica) ChangeToken() ChangeToken {
+	v := ChangeToken{GapsEnd: r.gaps.Load().End(), Stores: r.stores.stored(), Scans: r.counters.scans.Load()}
 	v.Commit, _ = r.committed.get()
 	if log := r.log.Load(); log != nil {
 		v.First = r.core.first(log)

@@ -31,9 +31,9 @@ type Meter struct {
 
 type meteredStream struct {
 	measurement
-	answer  chan *replication.Tracked // nil unless a request is pending; carries nil for a refusal
-	version replication.Version       // at the last request; zero if the next sample must ask again
-	due     uint64                    // the first round in which a sample may look at the stream again
+	answer chan *replication.Tracked // nil unless a request is pending; carries nil for a refusal
+	token  replication.ChangeToken   // at the last request; zero if the next sample must ask again
+	due    uint64                    // the first round in which a sample may look at the stream again
 }
 
 // Measure runs a full round.
@@ -76,7 +76,7 @@ func (m *Meter) begin(streams []Stream) []*meteredStream {
 			m.streams[stream.ID] = s
 		}
 		if !maps.Equal(s.Subscribed, stream.Subscribed) || !slices.Equal(s.Expected, stream.Expected) || s.Copying != stream.Copying || s.Start != stream.Start {
-			s.version = replication.Version{}
+			s.token = replication.ChangeToken{}
 		}
 		s.Stream = stream
 		s.round = m.round
@@ -113,11 +113,11 @@ func (s *meteredStream) request(evenUnchanged bool) bool {
 	if s.answer != nil && len(s.answer) == 0 {
 		return false
 	}
-	current := s.Replica.Version()
-	if current == s.version && !s.Overdue && !evenUnchanged {
+	current := s.Replica.ChangeToken()
+	if current == s.token && !s.Overdue && !evenUnchanged {
 		return false
 	}
-	s.version = current
+	s.token = current
 	stats := s.Replica.Stats()
 	s.extent = extentOf(&stats)
 	if stats.Tracking.Offsets+stats.PendingOffsets+len(s.Subscribed)+len(s.Expected) == 0 {
@@ -143,7 +143,7 @@ func (s *meteredStream) await(late <-chan struct{}) []lookup {
 			return s.update(s.positions(tracked), tracked.Time)
 		}
 		s.Result = Result{}
-		s.version = replication.Version{}
+		s.token = replication.ChangeToken{}
 	case <-late:
 		s.Overdue = true
 	}

@@ -31,9 +31,9 @@ type fakeLog struct {
 	readTakes        time.Duration
 }
 
-func (l *fakeLog) Version() replication.Version {
+func (l *fakeLog) ChangeToken() replication.ChangeToken {
 	s := l.Stats()
-	return replication.Version{Commit: s.Commit, First: s.First, GapsEnd: s.Gaps.End(), Stores: s.Stores, Scans: s.Scans}
+	return replication.ChangeToken{Commit: s.Commit, First: s.First, GapsEnd: s.Gaps.End(), Stores: s.Stores, Scans: s.Scans}
 }
 
 func (l *fakeLog) Stats() replication.Stats {

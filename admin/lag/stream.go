@@ -12,7 +12,7 @@ import (
 
 // Replica is the part of a replication.Replica that this package uses.
 type Replica interface {
-	Version() replication.Version
+	ChangeToken() replication.ChangeToken
 	Stats() replication.Stats
 	BeginTracked(answer func(*replication.Tracked, error))
 	AwaitTimestampAt(context.Context, chunk.Offset) (at chunk.Timestamp, until chunk.Offset, ok bool, err error)
