@@ -30,7 +30,7 @@ func inCompactCluster(t *testing.T, test func(c *cluster, leader *fixture)) {
 		c := newCluster(t, func(f *fixture) {
 			f.config.RetainEvery = 500 * time.Millisecond
 			f.stream.Settings.Log.MaxAge = 4 * time.Second
-			f.stream.Settings.Log.Cleaning = plan.Cleaning{On: true, UnitMillis: 1000, TombstoneMillis: 2000}
+			f.stream.Settings.Log.Cleaning = plan.CleanerConfig{On: true, UnitMillis: 1000, TombstoneMillis: 2000}
 		})
 		test(c, c.lead(1, "n1", "n2", "n3"))
 	})

@@ -52,7 +52,7 @@ func (l *lifecycle) startRun() error {
 	if c.history != nil {
 		log.SetHistory(c.history)
 	}
-	u := &run{log: log, protocol: p, cleaned: log.Cleaned().Horizon > 0}
+	u := &run{log: log, protocol: p, mayBeThinned: log.Cleaned().Horizon > 0}
 	u.synced = func(tail chunk.Tail, err error) {
 		c.inbox.post(event{kind: eventSynced, run: u, id: u.syncID, tail: tail, err: err})
 	}

@@ -22,12 +22,12 @@ func (r *Replica) Readiness() Readiness { return r.committed.readiness() }
 // readiness judges the run as it is now.
 func (c *core) readiness() Readiness {
 	p := c.run.protocol
-	c.run.cleaned = c.run.cleaned || c.stream.Settings.Log.Cleaning.On
+	c.run.mayBeThinned = c.run.mayBeThinned || c.stream.Settings.Log.Cleaning.On
 	c.refilling = c.refilling && !p.CaughtUp()
 	switch _, next := p.Commit(); {
 	case c.refilling:
 		return Incomplete
-	case !c.run.cleaned, p.CaughtUp(): // after a recovery, even the leader's log may end before its horizon
+	case !c.run.mayBeThinned, p.CaughtUp(): // after a recovery, even the leader's log may end before its horizon
 		return Ready
 	case !c.run.log.Cleaned().Consistent(next):
 		return Incomplete

@@ -280,7 +280,7 @@ func (r *retainer) policyNow(s *Settings) (retention.Policy, chunk.Timestamp) {
 
 func (r *retainer) policy(s *Settings) retention.Policy {
 	age := s.RetainAge.Milliseconds()
-	policy := retention.Policy{BytesMax: s.RetainBytes, AtLeast: s.RetainAtLeast, Cleaned: s.Log.Cleaning.On, AgeMax: age, Aged: r.sightings.Older(int64(r.core.monotonic), age), Trim: s.Trim, Floor: s.Floor}
+	policy := retention.Policy{BytesMax: s.RetainBytes, AtLeast: s.RetainAtLeast, CountsOnlyCleaned: s.Log.Cleaning.On, AgeMax: age, Aged: r.sightings.Older(int64(r.core.monotonic), age), Trim: s.Trim, Floor: s.Floor}
 	if s.Mirror {
 		policy.Source = &retention.Source{First: r.sourceFirst, BytesCap: s.BytesCap, AgeCap: s.AgeCap}
 	}

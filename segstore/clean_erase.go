@@ -31,7 +31,7 @@ func removedOf(c chunk.Cleaned) removed {
 }
 
 // check finds out whether an erasure is due. It ends the use of replaced files.
-func (e *eraser) check(list *segmentList, config *plan.Cleaning, now chunk.Timestamp) {
+func (e *eraser) check(list *segmentList, config *plan.CleanerConfig, now chunk.Timestamp) {
 	e.due = false
 	e.unfinished = false
 	if !config.Erases() {

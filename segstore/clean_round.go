@@ -23,7 +23,7 @@ const TableBytesDefault = 128 << 20
 // of its segments, and retention may still delete them. Both leave the messages' numbers valid. A merge or a repair would
 // not, so merges leave these segments alone, and a repair ends the round.
 type round struct {
-	config  plan.Cleaning
+	config  plan.CleanerConfig
 	horizon chunk.Offset
 	changes uint64 // Cleaner.changes at its start
 	// segments are the round's as it found them, and first has the number of each one's first message, and then the total.
@@ -36,7 +36,7 @@ type round struct {
 	skipped bool        // one of them did not fit on the disk
 }
 
-func newRound(config plan.Cleaning, segments []manifest.Summary, changes uint64) *round {
+func newRound(config plan.CleanerConfig, segments []manifest.Summary, changes uint64) *round {
 	r := &round{config: config, horizon: segments[len(segments)-1].NextOffset, changes: changes, segments: slices.Clone(segments), first: []uint64{0}}
 	for i := range segments {
 		r.first = append(r.first, r.first[i]+segments[i].Records)

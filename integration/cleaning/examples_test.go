@@ -93,21 +93,21 @@ func TestRound_keepsAllTombstonesAfterManyRoutingKeys(t *testing.T) {
 
 func TestRound_isDue(t *testing.T) {
 	for name, c := range map[string]struct {
-		change func(*plan.Cleaning)
+		change func(*plan.CleanerConfig)
 		after  chunk.Timestamp
 		ran    bool
 		cause  plan.Wait
 	}{
-		"below the dirty ratio":     {func(c *plan.Cleaning) { c.DirtyRatio = 0.9 }, 0, false, ""},
-		"above it":                  {func(c *plan.Cleaning) { c.DirtyRatio = 0.1 }, 0, true, ""},
-		"before half of the lag":    {func(c *plan.Cleaning) { c.DirtyRatio = 0.9; c.LagMaxMillis = 1000 }, 499, false, ""},
-		"at half of the lag":        {func(c *plan.Cleaning) { c.DirtyRatio = 0.9; c.LagMaxMillis = 1000 }, 500, true, ""},
-		"within the minimum lag":    {func(c *plan.Cleaning) { c.LagMinMillis = 1000 }, 999, false, ""},
-		"after it":                  {func(c *plan.Cleaning) { c.LagMinMillis = 1000 }, 1000, true, ""},
-		"paused":                    {func(c *plan.Cleaning) { c.Paused = true }, 0, false, plan.WaitPaused},
-		"before the bucket has it":  {func(c *plan.Cleaning) { c.HorizonMax = new(chunk.Offset(3)) }, 0, false, plan.WaitCopy},
-		"below the earlier horizon": {func(c *plan.Cleaning) { c.HorizonMax = new(chunk.Offset(0)) }, 0, false, plan.WaitCopy},
-		"no longer a compact topic": {func(c *plan.Cleaning) { c.On = false }, 0, false, ""},
+		"below the dirty ratio":     {func(c *plan.CleanerConfig) { c.DirtyRatio = 0.9 }, 0, false, ""},
+		"above it":                  {func(c *plan.CleanerConfig) { c.DirtyRatio = 0.1 }, 0, true, ""},
+		"before half of the lag":    {func(c *plan.CleanerConfig) { c.DirtyRatio = 0.9; c.LagMaxMillis = 1000 }, 499, false, ""},
+		"at half of the lag":        {func(c *plan.CleanerConfig) { c.DirtyRatio = 0.9; c.LagMaxMillis = 1000 }, 500, true, ""},
+		"within the minimum lag":    {func(c *plan.CleanerConfig) { c.LagMinMillis = 1000 }, 999, false, ""},
+		"after it":                  {func(c *plan.CleanerConfig) { c.LagMinMillis = 1000 }, 1000, true, ""},
+		"paused":                    {func(c *plan.CleanerConfig) { c.Paused = true }, 0, false, plan.WaitPaused},
+		"before the bucket has it":  {func(c *plan.CleanerConfig) { c.HorizonMax = new(chunk.Offset(3)) }, 0, false, plan.WaitCopy},
+		"below the earlier horizon": {func(c *plan.CleanerConfig) { c.HorizonMax = new(chunk.Offset(0)) }, 0, false, plan.WaitCopy},
+		"no longer a compact topic": {func(c *plan.CleanerConfig) { c.On = false }, 0, false, ""},
 	} {
 		r := newRig(t)
 		r.publish("a=1 b=1 c=1")
@@ -128,11 +128,11 @@ func TestRound_isDue(t *testing.T) {
 
 // A round that has begun must not go on by outdated configs.
 func TestRound_stopsWhenTheConfigsKeepMore(t *testing.T) {
-	for name, change := range map[string]func(*plan.Cleaning){
-		"off":        func(c *plan.Cleaning) { c.On = false },
-		"paused":     func(c *plan.Cleaning) { c.Paused = true },
-		"a lag":      func(c *plan.Cleaning) { c.LagMinMillis = tombstoneMillis },
-		"a new copy": func(c *plan.Cleaning) { c.HorizonMax = new(chunk.Offset(0)) },
+	for name, change := range map[string]func(*plan.CleanerConfig){
+		"off":        func(c *plan.CleanerConfig) { c.On = false },
+		"paused":     func(c *plan.CleanerConfig) { c.Paused = true },
+		"a lag":      func(c *plan.CleanerConfig) { c.LagMinMillis = tombstoneMillis },
+		"a new copy": func(c *plan.CleanerConfig) { c.HorizonMax = new(chunk.Offset(0)) },
 	} {
 		for ticks := 0; ; ticks++ {
 			r := newRig(t)
@@ -167,7 +167,7 @@ func TestRound_onAFullDisk(t *testing.T) {
 	r.round()
 	r.publish("a b=1 b=2")
 	r.endUnit()
-	r.configure(func(c *plan.Cleaning) { c.DirtyRatio = 1 })
+	r.configure(func(c *plan.CleanerConfig) { c.DirtyRatio = 1 })
 	r.lowDisk = true
 	r.disk.Limit(1 << 30)
 	free, _ := r.disk.FreeSpace("data")
@@ -184,7 +184,7 @@ func TestRound_onAFullDisk(t *testing.T) {
 		t.Errorf("the cause is %q", cause)
 	}
 	r.disk.Limit(used + 10<<20)
-	r.configure(func(c *plan.Cleaning) { c.DirtyRatio = 0 })
+	r.configure(func(c *plan.CleanerConfig) { c.DirtyRatio = 0 })
 	r.expire()
 	r.want("0 4")
 }
@@ -216,11 +216,11 @@ func TestRetention_aBusyKeyPushesOutNoQuietOne(t *testing.T) {
 		r.publish(strings.Repeat("busy=1 ", 100))
 	}
 	r.endUnit()
-	policy := retention.Policy{BytesMax: 500, AtLeast: true, Cleaned: true}
+	policy := retention.Policy{BytesMax: 500, AtLeast: true, CountsOnlyCleaned: true}
 	if moved, _ := r.log.Retention.Apply(policy, r.now); moved {
 		t.Fatal("dirty units count towards the limit")
 	}
-	if policy.Cleaned = false; r.log.Retention.Due(policy, r.now) == 0 {
+	if policy.CountsOnlyCleaned = false; r.log.Retention.Due(policy, r.now) == 0 {
 		t.Fatal("the limit is too high for this test")
 	}
 }
@@ -235,7 +235,7 @@ func TestErasure(t *testing.T) {
 		t.Fatalf("before the round, the value is only in %v", found)
 	}
 	r.round()
-	r.configure(func(c *plan.Cleaning) { c.LagMaxMillis = 60_000 }) // after the round, as a user who wants to erase may do
+	r.configure(func(c *plan.CleanerConfig) { c.LagMaxMillis = 60_000 }) // after the round, as a user who wants to erase may do
 	r.round()
 	if r.round(); r.log.Cleaner.Backlog().Deadline == 0 || r.log.Cleaner.Backlog().Cause != string(plan.WaitErasure) {
 		t.Errorf("while the write-ahead log has the value, the backlog is %+v", r.log.Cleaner.Backlog())
@@ -252,7 +252,7 @@ func TestErasure(t *testing.T) {
 // A consumer's connection sends a large chunk straight from its file, which it keeps open meanwhile.
 func TestErasure_endsASlowDelivery(t *testing.T) {
 	r := newRig(t)
-	r.configure(func(c *plan.Cleaning) { c.LagMaxMillis = 60_000 })
+	r.configure(func(c *plan.CleanerConfig) { c.LagMaxMillis = 60_000 })
 	for range 3 {
 		r.publishPlain(packedtest.Record{Key: []byte("a"), Value: bytes.Repeat([]byte("secret"), 1<<18)})
 	}
@@ -285,7 +285,7 @@ func TestErasure_afterAWrongClock(t *testing.T) {
 	r.publish("a=1 b=1 c=1")
 	r.endUnit()
 	r.round()
-	r.configure(func(c *plan.Cleaning) { c.DirtyRatio = 1; c.LagMaxMillis = 60_000 })
+	r.configure(func(c *plan.CleanerConfig) { c.DirtyRatio = 1; c.LagMaxMillis = 60_000 })
 	r.publish("a=2")
 	r.endUnit()
 	r.now = now

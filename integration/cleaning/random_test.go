@@ -114,7 +114,7 @@ func TestRandom(t *testing.T) {
 func (h *history) wantOnlyLastMessages() {
 	h.publish("last=1")
 	h.endUnit()
-	h.configure(func(c *plan.Cleaning) { c.DirtyRatio = 0 })
+	h.configure(func(c *plan.CleanerConfig) { c.DirtyRatio = 0 })
 	for range 2 {
 		for h.tick(); h.log.Cleaner.Backlog().DueSince != 0; h.tick() {
 			if cause := h.log.Cleaner.Backlog().Cause; cause != "" {

@@ -45,7 +45,7 @@ type rig struct {
 
 func newRig(t testing.TB) *rig {
 	r := &rig{t: t, disk: vfstest.NewMem(), now: 1_700_000_000_000}
-	r.config.Cleaning = plan.Cleaning{On: true, UnitMillis: 1000, LagMaxMillis: math.MaxInt64, TombstoneMillis: tombstoneMillis}
+	r.config.Cleaning = plan.CleanerConfig{On: true, UnitMillis: 1000, LagMaxMillis: math.MaxInt64, TombstoneMillis: tombstoneMillis}
 	r.openStore()
 	r.must(r.store.Journal().Raise(journal.Format9))
 	r.must(r.store.Create("/table", incarnation))
@@ -90,7 +90,7 @@ func (r *rig) on(disk *vfstest.Mem) *rig {
 	return &after
 }
 
-func (r *rig) configure(change func(*plan.Cleaning)) {
+func (r *rig) configure(change func(*plan.CleanerConfig)) {
 	change(&r.config.Cleaning)
 	r.log.Configure(r.config)
 }

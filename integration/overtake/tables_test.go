@@ -32,7 +32,7 @@ func TestOvertake_commitsDuringRounds(t *testing.T) {
 			t.Parallel()
 			const groups, metadataBytes = 10, 2000
 			settings := replication.Settings{RetainBytes: row.retainBytes, RetainAtLeast: true, Log: segstore.Config{
-				SegmentBytes: 100_000, Cleaning: plan.Cleaning{On: true, UnitMillis: 7 * 86_400_000, TombstoneMillis: row.tombstoneMillis, DirtyRatio: 0.1},
+				SegmentBytes: 100_000, Cleaning: plan.CleanerConfig{On: true, UnitMillis: 7 * 86_400_000, TombstoneMillis: row.tombstoneMillis, DirtyRatio: 0.1},
 			}}
 			flooded := newWorld(t, 0).addReplicated("table", settings, groups)
 			quiet := newWorld(t, 0).add("table", settings, 0)

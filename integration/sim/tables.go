@@ -46,7 +46,7 @@ func (w *World) drawTables() {
 	o.retainEvery = 100 * time.Millisecond
 	o.compactRate = w.between(200_000, 20_000_000)
 	o.tombstonePatience = time.Duration(w.between(50, 400)) * time.Millisecond
-	o.settings.Log.Cleaning = plan.Cleaning{
+	o.settings.Log.Cleaning = plan.CleanerConfig{
 		On: true, UnitMillis: w.between(200, 1000), TombstoneMillis: w.between(100, 700), DirtyRatio: []float64{0.01, 0.3, 0.6}[w.rng.IntN(3)],
 	}
 	if w.chance(600) {

@@ -13,12 +13,12 @@ func TestCleaning(t *testing.T) {
 		t.Fatal(err)
 	}
 	s := &catalog.Stream{Kafka: configs}
-	if c := cleaning(s); c != (plan.Cleaning{}) {
+	if c := cleaning(s); c != (plan.CleanerConfig{}) {
 		t.Errorf("a topic that keeps all records gets %+v", c)
 	}
 	s.Cleaning = true
 	const week = 7 * 24 * 3600 * 1000
-	if c := cleaning(s); c != (plan.Cleaning{On: true, UnitMillis: week, LagMaxMillis: 60000, TombstoneMillis: week, DirtyRatio: 0.5}) {
+	if c := cleaning(s); c != (plan.CleanerConfig{On: true, UnitMillis: week, LagMaxMillis: 60000, TombstoneMillis: week, DirtyRatio: 0.5}) {
 		t.Errorf("a cleaned topic gets %+v", c)
 	}
 	s.Origin.ID = "a backup"

@@ -62,7 +62,7 @@ type RollInput struct {
 	Now       chunk.Timestamp
 	// MaxAge is the stream's age limit in milliseconds; 0 = none.
 	MaxAge int64
-	// CleanAge is Cleaning.UnitAge. FollowsUnit says that the active segment begins a unit, and another unit precedes it.
+	// CleanAge is CleanerConfig.UnitAge. FollowsUnit says that the active segment begins a unit, and another unit precedes it.
 	CleanAge    int64
 	FollowsUnit bool
 	// ControlBytes are those of deltas and barriers in the active segment, UserBytes those of its user chunks.

@@ -12,9 +12,9 @@ type Policy struct {
 	BytesMax int64
 	// AtLeast turns BytesMax from a ceiling into a floor, as on Kafka: a unit goes only if the newer ones alone reach it.
 	AtLeast bool
-	// Cleaned makes a floor count only the units that a cleaner has finished. A busy key's old values would otherwise push out a
-	// quiet key's only one.
-	Cleaned bool
+	// CountsOnlyCleaned makes a floor count only the units that a cleaner has finished. A busy key's old values would
+	// otherwise push out a quiet key's only one.
+	CountsOnlyCleaned bool
 	// AgeMax, in milliseconds, bounds the age of the last user chunk of what is
 	// kept.
 	AgeMax int64
@@ -174,7 +174,7 @@ func withinLimits(in *RetainInput, starts []int) (keep int, why Decision) {
 			return keep, TooOld
 		}
 		waits := in.Policy.oversized(older) && bytes < in.Policy.BytesMax
-		if in.Policy.AtLeast && in.Policy.Cleaned {
+		if in.Policy.AtLeast && in.Policy.CountsOnlyCleaned {
 			waits = !in.Policy.reachesFloor(cleaned.extendTo(starts[keep]))
 		} else if in.Policy.AtLeast {
 			waits = !in.Policy.reachesFloor(bytes, heads)
