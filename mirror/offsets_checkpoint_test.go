@@ -24,15 +24,15 @@ type checkpointLog struct {
 
 func (l *checkpointLog) restart(second int) {
 	end := l.end
-	end.Checkpoint = maps.Clone(end.Checkpoint)
+	end.RewindPoint = maps.Clone(end.RewindPoint)
 	l.checkpoint = loadCheckpoint(&end, atSecond(second))
 }
 
 func (l *checkpointLog) write() {
 	for _, c := range l.takeChanges(l.limit) {
-		l.end.Checkpoint[c.Reference] = c.Offset
+		l.end.RewindPoint[c.Reference] = c.Offset
 		if c.Forget {
-			delete(l.end.Checkpoint, c.Reference)
+			delete(l.end.RewindPoint, c.Reference)
 		}
 	}
 }
@@ -49,7 +49,7 @@ func (l *checkpointLog) pass(second int, partial bool) {
 }
 
 func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T) {
-	l := &checkpointLog{end: replication.MirrorEnd{Checkpoint: storedOffsets{}}, limit: 4}
+	l := &checkpointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
 	l.restart(0)
 	for _, step := range []struct {
 		name string
@@ -86,7 +86,7 @@ func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T
 // Metadata can mark records as finished whose results another mirror still lacks.
 func TestCheckpoint_clearsMetadataThatIsNewerThanItself(t *testing.T) {
 	for _, offset := range []chunk.Offset{10, tracking.AtStart} {
-		l := &checkpointLog{end: replication.MirrorEnd{Checkpoint: storedOffsets{}}, limit: 4}
+		l := &checkpointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
 		commit := func(metadata string, second int) {
 			l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset, Metadata: metadata}}, atSecond(second))
 			l.write()

@@ -23,8 +23,8 @@ type RestorePoint struct {
 	// Epoch is the one that the replica leads, and Digest the running digest at Next. BeginCopy sets neither.
 	Epoch  chunk.Epoch
 	Digest chunk.Digest
-	// Checkpoint is that of MirrorEnd. It is nil unless the replica leads a mirror.
-	Checkpoint map[string]chunk.Offset
+	// RewindPoint is that of MirrorEnd. It is nil unless the replica leads a mirror.
+	RewindPoint map[string]chunk.Offset
 	Tracked
 }
 
@@ -51,7 +51,7 @@ func (r *Replica) BeginRestorePoint(answer func(*RestorePoint, error)) {
 		}
 		point.addPast(r.core.pastOf(log, point.Gaps))
 		if r.core.stream.Settings.Mirror {
-			point.Checkpoint = r.pacing.checkpoint()
+			point.RewindPoint = r.pacing.rewindPoint()
 		}
 		r.requests.awaitTail(func(err error) { answer(point, err) })
 	})

@@ -17,13 +17,13 @@ import (
 // store it, and lists leave it out.
 const positionReference = "\x00mirror"
 
-// checkpointPrefix starts the references that hold a mirror's checkpoint. They are hidden like the position.
-const checkpointPrefix = positionReference + "/"
+// rewindPointPrefix starts the references that hold a mirror's rewind point. They are hidden like the position.
+const rewindPointPrefix = positionReference + "/"
 
-// reservedForMirror reports whether a reference holds a mirror's position or a part of its checkpoint.
+// reservedForMirror reports whether a reference holds a mirror's position or a part of its rewind point.
 func reservedForMirror[T string | []byte](reference T) bool {
-	n := len(checkpointPrefix)
-	return string(reference) == positionReference || len(reference) >= n && string(reference[:n]) == checkpointPrefix
+	n := len(rewindPointPrefix)
+	return string(reference) == positionReference || len(reference) >= n && string(reference[:n]) == rewindPointPrefix
 }
 
 // mirrorTrailerMax leaves space for an offset gap.
@@ -40,9 +40,9 @@ type MirrorEnd struct {
 	Offsets   []tracking.StoredOffset
 	Starts    []tracking.StoredOffset // see Tracked
 	Sequences []TrackedSequence
-	// Checkpoint holds the entries of MirrorBatch.Checkpoint.
-	Checkpoint map[string]chunk.Offset
-	Cleaned    chunk.Cleaned
+	// RewindPoint holds the entries of MirrorBatch.RewindPoint.
+	RewindPoint map[string]chunk.Offset
+	Cleaned     chunk.Cleaned
 }
 
 // MirrorBatch continues a mirror. Its parts are applied in the order of the fields.
@@ -50,9 +50,9 @@ type MirrorBatch struct {
 	// Epoch and Next say where the caller believes the log to end.
 	Epoch chunk.Epoch
 	Next  chunk.Offset
-	// Checkpoint changes offsets that only the caller sees, and that a promotion deletes. A batch that has
+	// RewindPoint changes offsets that only the caller sees, and that a promotion deletes. A batch that has
 	// nothing else needs no Next.
-	Checkpoint []TrackingChange
+	RewindPoint []TrackingChange
 	// Offsets and Position may refer only to committed messages, because pending offsets can
 	// survive an election that drops the uncommitted chunks (F5). A Position of 0 changes nothing.
 	Offsets  []TrackingChange
@@ -85,16 +85,16 @@ func (r *Replica) BeginMirrorEnd(answer func(*MirrorEnd, error)) {
 		log := r.core.run.log
 		end := &MirrorEnd{
 			Next: log.Next(), Timestamp: log.LastTimestamp(), Position: position, Cleaned: log.Cleaned(),
-			Offsets: tracked.Offsets, Starts: tracked.Starts, Sequences: tracked.Sequences, Checkpoint: r.pacing.checkpoint(),
+			Offsets: tracked.Offsets, Starts: tracked.Starts, Sequences: tracked.Sequences, RewindPoint: r.pacing.rewindPoint(),
 		}
 		r.requests.awaitTail(func(err error) { answer(end, err) })
 	})
 }
 
-func (p *pacing) checkpoint() map[string]chunk.Offset {
+func (p *pacing) rewindPoint() map[string]chunk.Offset {
 	entries := map[string]chunk.Offset{}
 	for _, r := range p.pending.StoredOffsets(p.core.run.log.Tracking()) {
-		if key, ok := strings.CutPrefix(r.Name, checkpointPrefix); ok {
+		if key, ok := strings.CutPrefix(r.Name, rewindPointPrefix); ok {
 			entries[key] = r.Offset
 		}
 	}
@@ -149,8 +149,8 @@ func (r *Replica) BeginMirror(batch *MirrorBatch, done func(error)) {
 
 // changes returns all that the batch changes in the stored offsets.
 func (b *MirrorBatch) changes() (all []TrackingChange) {
-	for _, entry := range b.Checkpoint {
-		entry.Reference = checkpointPrefix + entry.Reference
+	for _, entry := range b.RewindPoint {
+		entry.Reference = rewindPointPrefix + entry.Reference
 		all = append(all, entry)
 	}
 	for _, c := range b.Offsets {
@@ -166,8 +166,8 @@ func (b *MirrorBatch) changes() (all []TrackingChange) {
 
 func (b *MirrorBatch) writes() bool { return len(b.Chunks)+len(b.Sequences) > 0 }
 
-func (b *MirrorBatch) onlyCheckpoint() bool {
-	return len(b.Checkpoint) > 0 && !b.writes() && len(b.Offsets)+len(b.Times) == 0 && b.Position == 0
+func (b *MirrorBatch) onlyRewindPoint() bool {
+	return len(b.RewindPoint) > 0 && !b.writes() && len(b.Offsets)+len(b.Times) == 0 && b.Position == 0
 }
 
 func (b *MirrorBatch) check() error {
@@ -187,8 +187,8 @@ func (b *MirrorBatch) check() error {
 			return err
 		}
 	}
-	for _, o := range b.Checkpoint {
-		if err := checkReference(checkpointPrefix + o.Reference); err != nil {
+	for _, o := range b.RewindPoint {
+		if err := checkReference(rewindPointPrefix + o.Reference); err != nil {
 			return err
 		}
 	}
@@ -238,7 +238,7 @@ func (m copier) apply(batch *MirrorBatch) error {
 		return ErrNotLeader
 	case !c.stream.Settings.Mirror:
 		return fmt.Errorf("%w: the stream is not a mirror", ErrMirrorBatch)
-	case batch.onlyCheckpoint():
+	case batch.onlyRewindPoint():
 	case c.run.log.Next() != batch.Next || !m.assembly.idle():
 		return fmt.Errorf("%w: the log does not end at %d", ErrMirrorBatch, batch.Next)
 	case batch.writes():
@@ -331,7 +331,7 @@ func (m copier) correct(sequences []tracking.SequenceUpdate) bool {
 
 // promoted removes a mirror's traces from the tracking. It runs when a mirror becomes an ordinary stream. The
 // mirror's stored offsets have the times of copied messages. They are written again with the present time, so
-// that they don't look abandoned to this leader or a later one. The checkpoint and the position go last,
+// that they don't look abandoned to this leader or a later one. The rewind point and the position go last,
 // because they tell that this is still to do.
 func (p *pacing) promoted() {
 	if !p.accepts() {
@@ -351,7 +351,7 @@ func (p *pacing) promoted() {
 		}
 	}
 	for _, r := range p.pending.StoredOffsets(state) {
-		if strings.HasPrefix(r.Name, checkpointPrefix) {
+		if strings.HasPrefix(r.Name, rewindPointPrefix) {
 			p.pacer.Forget(state, []byte(r.Name), c.stamp, c.monotonic)
 		}
 	}
@@ -364,7 +364,7 @@ func (p *pacing) finishPromotion() {
 	if p.core.run == nil || p.core.stream.Settings.Mirror {
 		return
 	}
-	if _, has, _ := p.lookup(positionReference); has || len(p.checkpoint()) > 0 {
+	if _, has, _ := p.lookup(positionReference); has || len(p.rewindPoint()) > 0 {
 		p.promoted()
 	}
 }

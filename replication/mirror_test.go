@@ -135,7 +135,7 @@ func TestMirror_takesChunksFromOneSideOnly(t *testing.T) {
 	f.wantRecords("m", "own")
 }
 
-// After a power loss, the sequences are those of the messages, the position has its offsets, and those have their checkpoint.
+// After a power loss, the sequences are those of the messages, the position has its offsets, and those have their rewind point.
 func TestMirror_survivesCrashes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		type crash struct {
@@ -163,7 +163,7 @@ func TestMirror_survivesCrashes(t *testing.T) {
 			mu.Unlock()
 			next := chunk.Offset(2 * n)
 			f.must(f.mirror(MirrorBatch{Epoch: 1, Next: next, Position: next, Offsets: []TrackingChange{{Reference: "c", Offset: next - 1}},
-				Checkpoint: []TrackingChange{{Reference: "k", Offset: next}}}))
+				RewindPoint: []TrackingChange{{Reference: "k", Offset: next}}}))
 			if n%2 == 0 {
 				f.mirrorEnd()
 			}
@@ -179,7 +179,7 @@ func TestMirror_survivesCrashes(t *testing.T) {
 			stored, _, err := g.replica.QueryOffset("c")
 			g.must(err)
 			if n := uint64(end.Next / 2); n < c.committed || sequences["p"] != n || sequences["corrected"] > n || uint64(end.Timestamp) != n ||
-				end.Position > end.Next || stored != max(end.Position, 1)-1 || end.Checkpoint["k"] < stored {
+				end.Position > end.Next || stored != max(end.Position, 1)-1 || end.RewindPoint["k"] < stored {
 				t.Errorf("crash %d after %d messages leaves %+v and the offset %d", i, c.committed, end, stored)
 			}
 			g.stop()
@@ -212,18 +212,18 @@ func TestMirror_promotionOutlastsTheLeader(t *testing.T) {
 	}
 }
 
-func TestMirror_hidesItsCheckpointAndDropsItWhenPromoted(t *testing.T) {
+func TestMirror_hidesItsRewindPointAndDropsItWhenPromoted(t *testing.T) {
 	f := newMirror(t, vfstest.NewMem())
-	f.must(f.mirror(MirrorBatch{Epoch: 1, Checkpoint: []TrackingChange{{Reference: "k", Offset: 7}}}))
-	f.must(f.replica.StoreOffset(checkpointPrefix+"k", 99))
-	if end := f.mirrorEnd(); end.Checkpoint["k"] != 7 || len(end.Offsets) != 0 {
+	f.must(f.mirror(MirrorBatch{Epoch: 1, RewindPoint: []TrackingChange{{Reference: "k", Offset: 7}}}))
+	f.must(f.replica.StoreOffset(rewindPointPrefix+"k", 99))
+	if end := f.mirrorEnd(); end.RewindPoint["k"] != 7 || len(end.Offsets) != 0 {
 		t.Fatalf("the mirror has %+v", end)
 	}
-	if err := f.mirror(MirrorBatch{Epoch: 1, Checkpoint: []TrackingChange{{Reference: string(make([]byte, 256))}}}); !errors.Is(err, ErrMirrorBatch) {
+	if err := f.mirror(MirrorBatch{Epoch: 1, RewindPoint: []TrackingChange{{Reference: string(make([]byte, 256))}}}); !errors.Is(err, ErrMirrorBatch) {
 		t.Errorf("a key that is too long gets %v", err)
 	}
 	f.replica.SetSettings(Settings{})
-	if end := f.mirrorEnd(); len(end.Checkpoint)+len(end.Offsets) != 0 {
+	if end := f.mirrorEnd(); len(end.RewindPoint)+len(end.Offsets) != 0 {
 		t.Errorf("the promoted stream has %+v", end)
 	}
 }
