@@ -18,13 +18,13 @@ import (
 // A round of the cleaner may remove a value because of a message from after a backup's cutoff. The backup would then have
 // neither. So the command pauses the cleaners of all replicas before it takes the cutoff, until it has copied the stream.
 //
-// The pause only saves work. It is a lease in each node's memory, which a restart loses, so the command checks what it
+// The pause only saves work. It is only in each node's memory, which a restart loses, so the command checks what it
 // gets, and begins again if a round has run.
 
 const (
-	// PauseRenewal is how often a command repeats its Pause. The pause ends pauseLease after the last time.
+	// PauseRenewal is how often a command repeats its Pause. The pause ends pauseLasts after the last time.
 	PauseRenewal = 5 * time.Second
-	pauseLease   = 30 * time.Second
+	pauseLasts   = 30 * time.Second
 	// pauseTimeout bounds the wait for a node, which may be down.
 	pauseTimeout = 3 * time.Second
 
@@ -65,7 +65,7 @@ func (s *service) pauseHere(r *admin.Request) (any, error) {
 	if err := r.ReadLenientJSON(&body, pauseBodyBytesMax); err != nil {
 		return nil, err
 	}
-	held := new(lease)
+	held := new(heldPause)
 	var pausing sync.WaitGroup
 	held.resumes = make([]func(), len(body.Streams))
 	for i, stream := range body.Streams {
@@ -82,41 +82,41 @@ func (s *service) pauseHere(r *admin.Request) (any, error) {
 	return nil, nil
 }
 
-// pauses holds a node's leases by their IDs.
+// pauses holds the pauses that are in force on a node.
 type pauses struct {
-	mu     sync.Mutex
-	leases map[string]*lease
+	mu   sync.Mutex
+	byID map[string]*heldPause
 }
 
-type lease struct {
+type heldPause struct {
 	resumes []func() // some may be nil
 	expiry  *time.Timer
 }
 
-// replace ends the earlier lease of an ID only when the new one is in force, so no round begins between them.
-func (p *pauses) replace(id string, held *lease) {
+// replace ends the earlier pause of an ID only when the new one is in force, so no round begins between them.
+func (p *pauses) replace(id string, held *heldPause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.end(id)
-	if p.leases == nil {
-		p.leases = map[string]*lease{}
+	if p.byID == nil {
+		p.byID = map[string]*heldPause{}
 	}
-	p.leases[id] = held
-	held.expiry = time.AfterFunc(pauseLease, func() {
+	p.byID[id] = held
+	held.expiry = time.AfterFunc(pauseLasts, func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		if p.leases[id] == held {
+		if p.byID[id] == held {
 			p.end(id)
 		}
 	})
 }
 
 func (p *pauses) end(id string) {
-	held := p.leases[id]
+	held := p.byID[id]
 	if held == nil {
 		return
 	}
-	delete(p.leases, id)
+	delete(p.byID, id)
 	held.expiry.Stop()
 	for _, resume := range held.resumes {
 		if resume != nil {

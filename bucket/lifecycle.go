@@ -97,7 +97,7 @@ func (w *lifecycleWatch) survey(ctx context.Context, view *catalog.State) (found
 }
 
 // expiry combines the last survey with a recent upload. A survey overrules an upload only after two
-// intervals, because a claim may be replaced before the survey asks about it.
+// intervals, because a lease may be replaced before the survey asks about it.
 func (w *lifecycleWatch) expiry() objects.Expiry {
 	if w.store == nil {
 		return objects.Expiry{}

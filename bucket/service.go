@@ -121,7 +121,7 @@ func (s *Service) Run(ctx context.Context) {
 	group.Go(func() { s.lifecycle.run(ctx) })
 	group.Go(func() { s.recoverOffsets(ctx) })
 	if isFolder := s.store != nil && s.store.Location.Bucket == ""; isFolder && s.parts.Config.Clustered() {
-		group.Go(func() { s.sharing.run(ctx, s.parts.Config.Bucket.Interval/2, s.saving.FindClaim) })
+		group.Go(func() { s.sharing.run(ctx, s.parts.Config.Bucket.Interval/2, s.saving.FindLease) })
 	}
 	s.saving.Run(ctx)
 	group.Wait()
@@ -133,8 +133,8 @@ func (s *Service) Run(ctx context.Context) {
 // SaveLast saves what has changed before the node stops. The stop goes on if that fails.
 func (s *Service) SaveLast(ctx context.Context) { s.saving.SaveLast(ctx) }
 
-// Claimed reports whether the cluster holds a fresh claim, its lease on the folder; see saving.Service.Claimed.
-func (s *Service) Claimed() bool { return s.saving.Claimed() }
+// HoldsLease reports whether the cluster holds a fresh lease on the folder; see saving.Service.HoldsLease.
+func (s *Service) HoldsLease() bool { return s.saving.HoldsLease() }
 
 func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 	m := &archive.Manifest{Version: archive.Version3, Streams: []archive.Entry{}}
@@ -205,7 +205,7 @@ func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
 			continue
 		}
 		group.Go(func() {
-			lags, _ := admin.Post[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the claim keeps its older values
+			lags, _ := admin.Post[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the lease keeps its older values
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, lags...)

@@ -22,8 +22,8 @@ func TestManifest_marksHaltedStream(t *testing.T) {
 	do(&catalog.PutNode{ID: "n1", Disk: "disk", Version: catalog.ReleaseOf(catalog.Version)})
 	do(&catalog.RaiseVersion{To: catalog.Version})
 	do(&catalog.StartBucket{URL: "s3://bucket", Cluster: layout.ClusterName(1)})
-	do(&catalog.RecordClaim{Ref: state.Bucket().Ref(), Claim: catalog.Claim{Serial: 1, Random: 1}})
-	do(&catalog.HoldClaim{Ref: state.Bucket().Ref(), IntervalMillis: 1000})
+	do(&catalog.RecordLease{Ref: state.Bucket().Ref(), Lease: catalog.Lease{Serial: 1, Random: 1}})
+	do(&catalog.HoldLease{Ref: state.Bucket().Ref(), IntervalMillis: 1000})
 	do(&catalog.CreateStreams{Streams: []catalog.NewStream{{VHost: "/", Name: "orders", Incarnation: 1, Replicas: []protocol.NodeID{"n1"}}}})
 	for _, halt := range []string{"", "the logs differ"} {
 		s, _ := state.Incarnation(1)
@@ -37,7 +37,7 @@ func TestManifest_marksHaltedStream(t *testing.T) {
 func TestStatus_isNotSavedDirectlyAfterAnExpiry(t *testing.T) {
 	point := catalog.SavedRestorePoint{Epoch: 1, Next: 30, Remainder: catalog.Totals{Messages: 30}, Sum: 1}
 	s := &catalog.Stream{Stored: catalog.Stored{Since: 1, First: 20, Next: 20, RestorePoint: point}}
-	if got := statusOf(&catalog.Bucket{Held: catalog.Claim{Serial: 1}}, s, uploadState{}, true); got.State != Saving {
+	if got := statusOf(&catalog.Bucket{Held: catalog.Lease{Serial: 1}}, s, uploadState{}, true); got.State != Saving {
 		t.Errorf("the status is %+v", got)
 	}
 }

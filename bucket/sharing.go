@@ -12,10 +12,10 @@ import (
 // while that node leads, but it then has the only copy of the tiered messages.
 type sharingWatch struct{ failure atomic.Pointer[error] }
 
-// run reports the second failure in a row, because a network file system may show a new claim late.
-func (w *sharingWatch) run(ctx context.Context, every time.Duration, findClaim func(context.Context) error) {
+// run reports the second failure in a row, because a network file system may show a new lease late.
+func (w *sharingWatch) run(ctx context.Context, every time.Duration, findLease func(context.Context) error) {
 	for failedBefore := false; wait.Sleep(ctx, every); {
-		err := findClaim(ctx)
+		err := findLease(ctx)
 		if err == nil || failedBefore {
 			w.failure.Store(&err)
 		}

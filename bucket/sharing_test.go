@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestSharingWatch_reportsAClaimThatStaysMissing(t *testing.T) {
+func TestSharingWatch_reportsALeaseThatStaysMissing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var w sharingWatch
 		results := make(chan error)

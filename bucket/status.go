@@ -38,7 +38,7 @@ const (
 	Saved    State = "saved"    // the bucket has everything
 	Saving   State = "saving"   // changes wait for their turn
 	Late     State = "late"     // they have waited for too long
-	Halted   State = "halted"   // a conflict or a missing claim has stopped uploads
+	Halted   State = "halted"   // a conflict or a missing lease has stopped uploads
 	Damaged  State = "damaged"  // objects are missing or corrupt; uploads go on
 	Excluded State = "excluded" // by bucket.streams
 	Unknown  State = "unknown"  // its leader does not answer

@@ -30,9 +30,9 @@ func (n *Node) openBucket(context.Context) (err error) {
 			}
 			return cluster.ErrUnavailable
 		},
-		Claimed: func() bool {
+		HoldsLease: func() bool {
 			b := n.startup.bucket.Load()
-			return b != nil && b.Claimed()
+			return b != nil && b.HoldsLease()
 		},
 		Expiring: func(s *catalog.Stream) bool {
 			b := n.startup.bucket.Load()

@@ -97,8 +97,8 @@ func (n *apiNode) await(call, body, want string) {
 	}
 }
 
-// awaitClaim waits until the node saves to its bucket. A stream that is created earlier has an election at that moment.
-func (n *apiNode) awaitClaim() {
+// awaitLease waits until the node saves to its bucket. A stream that is created earlier has an election at that moment.
+func (n *apiNode) awaitLease() {
 	n.t.Helper()
 	for late, tick := time.After(30*time.Second), time.Tick(20*time.Millisecond); !n.cluster.View().Bucket().Started(); {
 		select {
@@ -186,7 +186,7 @@ func dryRunsOf(s sample) []sample {
 func TestDryRun_changesNothingOnAnyRoute(t *testing.T) {
 	source := startAPINode(t, func(*config.Config) {})
 	n := startAPINode(t, func(c *config.Config) { c.Bucket.URL = "file://" + t.TempDir() })
-	n.awaitClaim()
+	n.awaitLease()
 	from := strings.NewReplacer("FROM", "http://"+source.Addresses().HTTP)
 	prepareSamples(n, source, from)
 

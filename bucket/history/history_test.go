@@ -475,7 +475,7 @@ func TestSaved_firm(t *testing.T) {
 	t.Parallel()
 	for name, doubt := range map[string]func(*catalog.Stream, *Config){
 		"":           func(*catalog.Stream, *Config) {},
-		"no claim":   func(_ *catalog.Stream, c *Config) { c.Claimed = func() bool { return false } },
+		"no claim":   func(_ *catalog.Stream, c *Config) { c.HoldsLease = func() bool { return false } },
 		"halted":     func(s *catalog.Stream, _ *Config) { s.Stored.Halt = "why" },
 		"recovered":  func(s *catalog.Stream, _ *Config) { s.Recovered = 2 },
 		"no catalog": func(_ *catalog.Stream, c *Config) { c.Bucket = func() *catalog.Bucket { return nil } },

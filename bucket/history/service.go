@@ -44,9 +44,9 @@ type Config struct {
 	Bucket func() *catalog.Bucket
 	// CatchUp returns once Stream and Bucket know all that a majority knows.
 	CatchUp func(context.Context) error
-	// Claimed reports whether the cluster has recently renewed its claim, the object in Store that
+	// HoldsLease reports whether the cluster has recently renewed its lease, the object in Store that
 	// shows that it owns its folder.
-	Claimed func() bool
+	HoldsLease func() bool
 	// Expiring, if set, reports whether the bucket may soon delete a stream's objects by a rule of its own.
 	Expiring func(*catalog.Stream) bool
 	Warn     func(message string, args ...any)
@@ -217,7 +217,7 @@ func (h *Stream) Saved() (_ retention.Saved, ok bool) {
 	saved := retention.Saved{First: markOf(stored.First, 0, stored.Dropped), Next: markOf(stored.Next, 0, stored.Totals)}
 	saved.RestBytes = stored.Held().Minus(stored.Size()).Bytes
 	saved.LacksBelow = stored.Damage().Next
-	saved.Firm = b != nil && partsAreCertain(s, b) && h.service.config.Claimed()
+	saved.Firm = b != nil && partsAreCertain(s, b) && h.service.config.HoldsLease()
 	if expiring := h.service.config.Expiring; expiring != nil && expiring(s) {
 		saved.Firm = false
 	}

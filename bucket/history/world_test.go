@@ -68,7 +68,7 @@ func newWorld(t *testing.T, memoryBytes int64) *world {
 	w := &world{T: t}
 	w.store = &objects.Checked{Store: w}
 	w.service = New(t.Context(), Config{
-		Store: w.store, MemoryBytes: memoryBytes, Claimed: func() bool { return true },
+		Store: w.store, MemoryBytes: memoryBytes, HoldsLease: func() bool { return true },
 		Stream: func(chunk.Incarnation) *catalog.Stream { return w.known.Load() },
 		Bucket: func() *catalog.Bucket { return &catalog.Bucket{Cluster: cluster} },
 		CatchUp: func(context.Context) error {

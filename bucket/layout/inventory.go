@@ -11,7 +11,7 @@ import (
 
 // Inventory is a parsed list of keys. Every slice is in the order of the keys.
 type Inventory struct {
-	Claims    []catalog.Claim
+	Leases    []catalog.Lease
 	Manifests []Manifest
 	Times     []TimeNote
 	// Flawed lists the manifests that can't be read, and Foreign the keys that Millrace does not write.
@@ -90,9 +90,9 @@ func (v *Inventory) Add(key string, size int64) {
 			v.leftUpTo = max(v.leftUpTo, serial)
 			return
 		}
-	case ClaimsPrefix:
-		if c, ok := ParseClaim(key); ok {
-			v.Claims = append(v.Claims, c)
+	case LeasesPrefix:
+		if c, ok := ParseLease(key); ok {
+			v.Leases = append(v.Leases, c)
 			return
 		}
 	}

@@ -1,6 +1,6 @@
 // Package layout names the objects in a bucket, and decides from their keys alone.
 //
-// It is pure: it makes no request and reads no clock. JudgeClaims says whether a cluster may use its folder,
+// It is pure: it makes no request and reads no clock. JudgeLeases says whether a cluster may use its folder,
 // Assess what is missing, Sweep what may be deleted, and PlanResume how a stream continues after a conflict or
 // damage. Package saving carries these decisions out. ../FORMAT.md describes the keys and argues the rules.
 //
@@ -20,7 +20,7 @@ import (
 // The prefixes of the kinds of keys. A list shows all restore points before the parts that they need.
 const (
 	AsidePrefix         = "aside/"
-	ClaimsPrefix        = "claims/"
+	LeasesPrefix        = "claims/"
 	RestorePointsPrefix = "cuts/" // "cut" is the stored name of a restore point
 	LeftPrefix          = "left/"
 	ManifestsPrefix     = "manifests/"
@@ -133,12 +133,12 @@ func (m Manifest) Key() string {
 	return fmt.Sprintf("%s%015d-%015d-%s", ManifestsPrefix, m.ClockMillis, m.Time, m.text())
 }
 
-// ClaimKey returns the key of a claim: the object that a cluster keeps replacing to show that it owns its folder.
-func ClaimKey(c catalog.Claim) string {
-	return fmt.Sprintf("%s%020d-%016x", ClaimsPrefix, c.Serial, c.Random)
+// LeaseKey returns the key of a lease: the object that a cluster keeps replacing to show that it owns its folder.
+func LeaseKey(c catalog.Lease) string {
+	return fmt.Sprintf("%s%020d-%016x", LeasesPrefix, c.Serial, c.Random)
 }
 
-// LeftKey returns the key of a mark, which says that a take-over has left the folder. It holds until a claim has a higher serial.
+// LeftKey returns the key of a mark, which says that a take-over has left the folder. It holds until a lease has a higher serial.
 func LeftKey(serial uint64) string { return fmt.Sprintf("%s%020d", LeftPrefix, serial) }
 
 // Each parser takes only a key that it would write the same way, and whose numbers make sense.
@@ -177,11 +177,11 @@ func ParseManifest(key string) (Manifest, bool) {
 	return m, m.Key() == key
 }
 
-// ParseClaim reverses ClaimKey.
-func ParseClaim(key string) (catalog.Claim, bool) {
-	f := fieldsOf(strings.TrimPrefix(key, ClaimsPrefix))
-	c := catalog.Claim{Serial: f.count(), Random: f.hex()}
-	return c, c.Random != 0 && ClaimKey(c) == key
+// ParseLease reverses LeaseKey.
+func ParseLease(key string) (catalog.Lease, bool) {
+	f := fieldsOf(strings.TrimPrefix(key, LeasesPrefix))
+	c := catalog.Lease{Serial: f.count(), Random: f.hex()}
+	return c, c.Random != 0 && LeaseKey(c) == key
 }
 
 // ParseLeft reverses LeftKey.

@@ -16,21 +16,21 @@ const (
 	partKey         = "parts/00000000000000ab/00000000000000000200-00000000000000000100-001772366400000-00000000000000009000-00000000000000000200-00000000000000d1-00000000000000000003-0000004800-0000c0de"
 	restorePointKey = "cuts/00000000000000ab-00000000000000000003-000000000060000-001772366400000-00000000000000000050-00000000000000000200-00000000000000000207-00000000000000d2-0000000700-0000c0de"
 	manifestKey     = "manifests/000000000060000-001772366400000-0000000900-0000c0de"
-	claimKey        = "claims/00000000000000000007-00000000000000ff"
+	leaseKey        = "claims/00000000000000000007-00000000000000ff"
 )
 
 func TestKeys_golden(t *testing.T) {
 	const at = 1772366400000
 	var v Inventory
-	for key, size := range map[string]int64{partKey: 4800, restorePointKey: 700, manifestKey: 900, claimKey: 3} {
+	for key, size := range map[string]int64{partKey: 4800, restorePointKey: 700, manifestKey: 900, leaseKey: 3} {
 		v.Add(key, size)
 	}
-	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Claims}
+	got := []any{v.Of(0xab).Parts, v.Of(0xab).RestorePoints, v.Manifests, v.Leases}
 	want := []any{
 		[]Part{{0xab, 200, 100, at, catalog.Totals{Bytes: 9000, Messages: 200}, 0xd1, 3, Seal{4800, 0xc0de}, catalog.Generation{}}},
 		[]RestorePoint{{0xab, 3, 60000, at, 50, 200, 207, 0xd2, Seal{700, 0xc0de}, catalog.Generation{}, 0}},
 		[]Manifest{{60000, at, Seal{900, 0xc0de}}},
-		[]catalog.Claim{{Serial: 7, Random: 0xff}},
+		[]catalog.Lease{{Serial: 7, Random: 0xff}},
 	}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("got %v, want %v", got, want)
@@ -40,7 +40,7 @@ func TestKeys_golden(t *testing.T) {
 	}
 }
 
-// A mark holds until a later claim, and a malformed one never does.
+// A mark holds until a later lease, and a malformed one never does.
 func TestInventory_left(t *testing.T) {
 	const mark = "left/00000000000000000007"
 	if LeftKey(7) != mark {
@@ -51,11 +51,11 @@ func TestInventory_left(t *testing.T) {
 		left    bool
 		foreign int
 	}{
-		{keys: []string{claimKey}},
+		{keys: []string{leaseKey}},
 		{keys: []string{mark}, left: true},
-		{keys: []string{claimKey, mark}, left: true},
-		{keys: []string{claimKey, LeftKey(6)}},
-		{keys: []string{claimKey, LeftKey(6), LeftKey(8)}, left: true},
+		{keys: []string{leaseKey, mark}, left: true},
+		{keys: []string{leaseKey, LeftKey(6)}},
+		{keys: []string{leaseKey, LeftKey(6), LeftKey(8)}, left: true},
 		{keys: []string{"left/", "left/7", LeftKey(0), mark + "-1", mark + "/x", "left/18446744073709551615"}, foreign: 6},
 	} {
 		var v Inventory
@@ -70,10 +70,10 @@ func TestInventory_left(t *testing.T) {
 
 func TestKeys_foreign(t *testing.T) {
 	for _, key := range []string{
-		"", "parts", "parts/", partKey + "-0", partKey + " ", partKey[:len(partKey)-1], "/" + partKey, strings.ToUpper(claimKey),
+		"", "parts", "parts/", partKey + "-0", partKey + " ", partKey[:len(partKey)-1], "/" + partKey, strings.ToUpper(leaseKey),
 		strings.Replace(partKey, "0100", "0200", 1), strings.Replace(partKey, "ab/", "ab-", 1), strings.Replace(partKey, "/000000000000000002", "/+00000000000000002", 1),
 		strings.Replace(restorePointKey, "0207", "0199", 1), strings.Replace(restorePointKey, "0003-", "0000-", 1), strings.Replace(restorePointKey, "-00000000000000000003", "-18446744073709551615", 1),
-		strings.Replace(manifestKey, "c0de", "C0DE", 1), strings.Replace(claimKey, "ff", "00", 1),
+		strings.Replace(manifestKey, "c0de", "C0DE", 1), strings.Replace(leaseKey, "ff", "00", 1),
 	} {
 		var v Inventory
 		v.Add(key, 1)
@@ -85,7 +85,7 @@ func TestKeys_foreign(t *testing.T) {
 
 // FuzzKeys checks that every key is either understood exactly, or named.
 func FuzzKeys(f *testing.F) {
-	for _, key := range []string{partKey, restorePointKey, manifestKey, claimKey, laterPartKey, laterRestorePointKey} {
+	for _, key := range []string{partKey, restorePointKey, manifestKey, leaseKey, laterPartKey, laterRestorePointKey} {
 		f.Add(key, int64(700))
 	}
 	f.Fuzz(func(t *testing.T, key string, size int64) {
@@ -102,8 +102,8 @@ func FuzzKeys(f *testing.F) {
 		for _, m := range v.Manifests {
 			keys = append(keys, m.Key())
 		}
-		for _, c := range v.Claims {
-			keys = append(keys, ClaimKey(c))
+		for _, c := range v.Leases {
+			keys = append(keys, LeaseKey(c))
 		}
 		if !slices.Equal(keys, []string{key}) && !strings.HasPrefix(key, AsidePrefix) {
 			t.Errorf("%q became %q", key, keys)
@@ -141,25 +141,25 @@ func TestCover(t *testing.T) {
 	}
 }
 
-func TestJudgeClaims(t *testing.T) {
-	type claims = []catalog.Claim
-	claim := func(serial, random uint64) catalog.Claim { return catalog.Claim{Serial: serial, Random: random} }
-	held, pending := claim(5, 1), claim(6, 1)
+func TestJudgeLeases(t *testing.T) {
+	type leases = []catalog.Lease
+	lease := func(serial, random uint64) catalog.Lease { return catalog.Lease{Serial: serial, Random: random} }
+	held, pending := lease(5, 1), lease(6, 1)
 	for _, row := range []struct {
-		held   catalog.Claim
-		listed claims
+		held   catalog.Lease
+		listed leases
 		want   string
 	}{
-		{held, claims{held}, ""},
-		{held, claims{claim(4, 9), held, pending}, ""},
-		{held, claims{claim(5, 9), held}, "another cluster has written"},
-		{held, claims{held, claim(6, 9)}, "another cluster has written"},
-		{held, claims{pending}, "is missing"},
+		{held, leases{held}, ""},
+		{held, leases{lease(4, 9), held, pending}, ""},
+		{held, leases{lease(5, 9), held}, "another cluster has written"},
+		{held, leases{held, lease(6, 9)}, "another cluster has written"},
+		{held, leases{pending}, "is missing"},
 		{held, nil, "is missing"},
-		{claim(5, 0), claims{claim(4, 9)}, ""},
-		{claim(5, 0), claims{claim(5, 9)}, "another cluster has written"},
+		{lease(5, 0), leases{lease(4, 9)}, ""},
+		{lease(5, 0), leases{lease(5, 9)}, "another cluster has written"},
 	} {
-		got := JudgeClaims(&catalog.Bucket{Held: row.held, Pending: claims{pending}}, row.listed)
+		got := JudgeLeases(&catalog.Bucket{Held: row.held, Pending: leases{pending}}, row.listed)
 		if !strings.Contains(got, row.want) || (got == "") != (row.want == "") {
 			t.Errorf("holding %v, with %v: %q", row.held, row.listed, got)
 		}
@@ -188,17 +188,17 @@ func TestSweep(t *testing.T) {
 		return &catalog.StoreStreams{Streams: []catalog.StoreStep{s}}
 	}
 	ref := func(version uint64) catalog.BucketRef { return catalog.BucketRef{Cluster: "c", Version: version} }
-	claim := catalog.Claim{Serial: 2, Random: 1}
+	lease := catalog.Lease{Serial: 2, Random: 1}
 	state := do(catalog.New(), &catalog.CreateVHost{Name: "/"}, &catalog.PutNode{ID: "n1", Disk: "d"}, &catalog.PutNode{ID: "n2", Disk: "d"},
 		&catalog.StartBucket{URL: "u", Cluster: "c"}, &catalog.HaltBucket{Ref: ref(0), Why: "to set the clock"}, &catalog.ResumeBucket{Ref: ref(1), URL: "u", ClockMillis: 999},
-		&catalog.RecordClaim{Ref: ref(2), Claim: claim}, &catalog.HoldClaim{Ref: ref(3), IntervalMillis: 10},
+		&catalog.RecordLease{Ref: ref(2), Lease: lease}, &catalog.HoldLease{Ref: ref(3), IntervalMillis: 10},
 		&catalog.ReportBucket{Cluster: "c", Member: catalog.BucketMember{Node: "n1", KeepMillis: 100}}, create("s", 1),
 		step(catalog.StoreStep{Parts: catalog.NewParts{Next: 30}, First: 20, RestorePoint: catalog.SavedRestorePoint{Epoch: 1, ClockMillis: 871}}))
 	point := func(stream chunk.Incarnation, epoch chunk.Epoch, clock int64, first chunk.Offset) string {
 		return RestorePoint{Stream: stream, Epoch: epoch, ClockMillis: clock, First: first, From: 30, Next: 30}.Key()
 	}
 	keys := map[string]string{
-		"claim": ClaimKey(claim), "manifest": Manifest{ClockMillis: 1}.Key(), "last manifest": Manifest{ClockMillis: 870}.Key(),
+		"claim": LeaseKey(lease), "manifest": Manifest{ClockMillis: 1}.Key(), "last manifest": Manifest{ClockMillis: 870}.Key(),
 		"restore point": point(1, 1, 5, 0), "second restore point": point(1, 1, 870, 10), "last restore point": point(1, 1, 871, 20),
 		"part": part(0, 10).Key(), "second part": part(10, 20).Key(), "last part": part(20, 30).Key(), "orphan": point(2, 1, 869, 0),
 	}
@@ -241,7 +241,7 @@ func TestSweep(t *testing.T) {
 		{name: "a member keeps longer", after: []catalog.Body{&catalog.ReportBucket{Cluster: "c", Member: catalog.BucketMember{Node: "n2", KeepMillis: 101}}}},
 		{name: "the cluster is halted", after: []catalog.Body{&catalog.HaltBucket{Ref: ref(4), Why: "why"}}},
 		{name: "the claim is missing", lacks: "claim"},
-		{name: "a rival has a claim", adds: ClaimKey(catalog.Claim{Serial: 3, Random: 1})},
+		{name: "a rival has a claim", adds: LeaseKey(catalog.Lease{Serial: 3, Random: 1})},
 	} {
 		names, listed := map[string]string{row.adds: "added"}, []string{row.adds}
 		for name, key := range keys {

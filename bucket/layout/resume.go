@@ -238,7 +238,7 @@ func (v *Inventory) ManifestAt(clockMillis int64) (last Manifest, found bool) {
 func Strangers(v *Inventory, view *catalog.State, named map[chunk.Incarnation]bool, url string) (streams []chunk.Incarnation, manifests []string, _ *catalog.ResumeBucket) {
 	b := view.Bucket()
 	resume := &catalog.ResumeBucket{Ref: b.Ref(), URL: url}
-	for _, c := range v.Claims {
+	for _, c := range v.Leases {
 		resume.Serial = max(resume.Serial, c.Serial)
 	}
 	for _, m := range v.Manifests {

@@ -113,8 +113,8 @@ func (s *Survey) sound() bool {
 	if !before.Started() || !after.Started() || before.Cluster != after.Cluster || before.URL != after.URL {
 		return false
 	}
-	claimed := func(b *catalog.Bucket) bool { return b.Held.Random != 0 && JudgeClaims(b, s.Inventory.Claims) == "" }
-	return before.WhyNotSaving() == "" && after.Halt == "" && s.After.BucketKeepMillis() > 0 && (claimed(before) || claimed(after))
+	holdsLease := func(b *catalog.Bucket) bool { return b.Held.Random != 0 && JudgeLeases(b, s.Inventory.Leases) == "" }
+	return before.WhyNotSaving() == "" && after.Halt == "" && s.After.BucketKeepMillis() > 0 && (holdsLease(before) || holdsLease(after))
 }
 
 // old reports whether an object was written at least bucket.keep_deleted before the list began. Its

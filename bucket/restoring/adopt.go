@@ -191,7 +191,7 @@ func (a *Adoption) Scan(ctx context.Context, visit func(*archive.Chunk) error) (
 
 // highestEpoch includes the objects that are unreadable, have vanished or were moved aside, because they may return.
 func (st *State) highestEpoch(stream chunk.Incarnation) chunk.Epoch {
-	highest := st.claim.Streams[stream].Epoch
+	highest := st.lease.Streams[stream].Epoch
 	for _, l := range st.listing.withGivenUp() {
 		for _, o := range slices.Concat(l.parts(stream), l.restorePoints(stream)) {
 			highest = max(highest, o.epoch)
@@ -200,10 +200,10 @@ func (st *State) highestEpoch(stream chunk.Incarnation) chunk.Epoch {
 	return highest
 }
 
-// HighestClock returns the highest clock of all keys, including those that only the claim still names.
+// HighestClock returns the highest clock of all keys, including those that only the lease still names.
 func (st *State) HighestClock() int64 {
-	highest := st.claim.Manifest.ClockMillis
-	for _, stated := range st.claim.Streams {
+	highest := st.lease.Manifest.ClockMillis
+	for _, stated := range st.lease.Streams {
 		highest = max(highest, stated.ClockMillis)
 	}
 	for _, l := range st.listing.withGivenUp() {

@@ -96,11 +96,11 @@ func TestAdopt(t *testing.T) {
 // Readers go on skipping what the old cluster's operator has accepted as lost.
 func TestAdopt_keepsAnAcceptedLoss(t *testing.T) {
 	t.Parallel()
-	f := write(t, "manifest 0 orders=1; part 0 2; part 4 6; cut 80 0 6 8; claim 90 90")
+	f := write(t, "manifest 0 orders=1; part 0 2; part 4 6; cut 80 0 6 8; lease 90 90")
 	state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: everything})
 	f.must(err)
 	lost := chunk.Holes{{From: 2, To: 4}}
-	state.claim.Lost = map[chunk.Incarnation]chunk.Holes{1: lost}
+	state.lease.Lost = map[chunk.Incarnation]chunk.Holes{1: lost}
 	p, err := state.Plan(t.Context(), state.Streams[0])
 	f.must(err)
 	a, err := state.Adopt(t.Context(), p)

@@ -9,7 +9,7 @@ import (
 )
 
 // A manifest misses what happens within one interval. Two other records say which streams were alive:
-// a claim names all that existed at its time, and a stream writes a restore point when it is undeleted.
+// a lease names all that existed at its time, and a stream writes a restore point when it is undeleted.
 
 // addAlive adds the streams that were created after the manifest, unless they were deleted again.
 func (st *State) addAlive(ctx context.Context, newcomers []Stream) error {
@@ -37,10 +37,10 @@ func (st *State) addAlive(ctx context.Context, newcomers []Stream) error {
 	return err
 }
 
-// isDead reports whether the claim shows that a stream was deleted by the wanted time.
+// isDead reports whether the lease shows that a stream was deleted by the wanted time.
 func (st *State) isDead(s Stream) bool {
-	_, alive := st.claim.Streams[s.Incarnation]
-	return !alive && s.Saved < st.claim.Time && st.claim.Time <= st.query.Until && st.begun(s.Incarnation) == nil
+	_, alive := st.lease.Streams[s.Incarnation]
+	return !alive && s.Saved < st.lease.Time && st.lease.Time <= st.query.Until && st.begun(s.Incarnation) == nil
 }
 
 // isBack reports whether a stream was saved again after another one had taken its name.

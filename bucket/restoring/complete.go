@@ -17,66 +17,66 @@ import (
 )
 
 // This file finds out up to which time a folder is complete. A cluster that has halted its uploads writes
-// nothing, so its folder looks like that of a dead one. In both cases the last claim says what the folder
-// had. A claim is the object that a cluster rewrites in every interval to show that it owns the folder.
+// nothing, so its folder looks like that of a dead one. In both cases the last lease says what the folder
+// had. A lease is the object that a cluster rewrites in every interval to show that it owns the folder.
 
-// claimAttempts bounds the retries when a running cluster replaces its claim between our list and our read.
-const claimAttempts = 3
+// leaseAttempts bounds the retries when a running cluster replaces its lease between our list and our read.
+const leaseAttempts = 3
 
-// readClaim returns the newest claim's statement. Call it before listing other objects. An earlier list could lack
+// readLease returns the newest lease's statement. Call it before listing other objects. An earlier list could lack
 // objects that the statement names, and they would seem to have vanished. Errors: *Damage, ErrStore.
-func (s *Source) readClaim(ctx context.Context) (statement *saving.Statement, _ error) {
-	for range claimAttempts {
-		l, err := s.list(ctx, layout.ClaimsPrefix)
+func (s *Source) readLease(ctx context.Context) (statement *saving.Statement, _ error) {
+	for range leaseAttempts {
+		l, err := s.list(ctx, layout.LeasesPrefix)
 		if err != nil {
 			return nil, err
 		}
-		if len(l.own.Claims) == 0 {
+		if len(l.own.Leases) == 0 {
 			continue
 		}
-		newest := l.own.Claims[len(l.own.Claims)-1]
+		newest := l.own.Leases[len(l.own.Leases)-1]
 		err = s.retry(ctx, func() (err error) {
-			statement, err = saving.ReadClaim(ctx, s.folder, newest)
+			statement, err = saving.ReadLease(ctx, s.folder, newest)
 			return err
 		})
-		blank := err == nil && statement.Streams == nil // a take-over has found no claim to repeat
+		blank := err == nil && statement.Streams == nil // a take-over has found no lease to repeat
 		if blank || errors.Is(err, saving.ErrDamaged) {
-			return nil, &Damage{Key: layout.ClaimKey(newest), Why: "is damaged"}
+			return nil, &Damage{Key: layout.LeaseKey(newest), Why: "is damaged"}
 		}
 		if !errors.Is(err, objects.ErrNotFound) {
 			return statement, err
 		}
 	}
-	return nil, &Damage{Key: layout.ClaimsPrefix, Why: "is empty"}
+	return nil, &Damage{Key: layout.LeasesPrefix, Why: "is empty"}
 }
 
-func (st *State) loadClaim(ctx context.Context) error {
-	st.claim = new(saving.Statement)
+func (st *State) loadLease(ctx context.Context) error {
+	st.lease = new(saving.Statement)
 	if st.source.Aside {
 		return nil
 	}
-	statement, err := st.source.readClaim(ctx)
+	statement, err := st.source.readLease(ctx)
 	if d, damaged := errors.AsType[*Damage](err); damaged {
-		st.Unclaimed = fmt.Errorf("%w, so the cluster may have halted, and the newest objects may be missing", d)
+		st.NoLease = fmt.Errorf("%w, so the cluster may have halted, and the newest objects may be missing", d)
 		return nil
 	}
-	st.claim = cmp.Or(statement, st.claim)
+	st.lease = cmp.Or(statement, st.lease)
 	return err
 }
 
-// endedOutages returns the outages after which a new cluster has written more than the lost one's claim. Until then,
-// that claim still tells how far each stream is complete.
+// endedOutages returns the outages after which a new cluster has written more than the lost one's lease. Until then,
+// that lease still tells how far each stream is complete.
 func (st *State) endedOutages() []catalog.Outage {
-	if len(st.claim.Outages) == 0 {
+	if len(st.lease.Outages) == 0 {
 		return nil
 	}
 	last := st.lastUpload()
-	return slices.DeleteFunc(slices.Clone(st.claim.Outages), func(o catalog.Outage) bool { return last <= o.To })
+	return slices.DeleteFunc(slices.Clone(st.lease.Outages), func(o catalog.Outage) bool { return last <= o.To })
 }
 
-// lastUpload returns the time of the newest claim, manifest or restore point.
+// lastUpload returns the time of the newest lease, manifest or restore point.
 func (st *State) lastUpload() chunk.Timestamp {
-	last := st.claim.Time
+	last := st.lease.Time
 	for _, m := range st.listing.own.Manifests {
 		last = max(last, m.Time)
 	}
@@ -108,9 +108,9 @@ func (st *State) beforeOutage(complete chunk.Timestamp) chunk.Timestamp {
 }
 
 // judgeManifests sets st.Complete, the time up to which the saved definitions are known to be complete. It returns a
-// Damage if the claim names a manifest newer than last, and the restore may need that vanished manifest.
+// Damage if the lease names a manifest newer than last, and the restore may need that vanished manifest.
 func (st *State) judgeManifests(last layout.Manifest) error {
-	stated := st.claim.Manifest
+	stated := st.lease.Manifest
 	st.Complete = st.beforeOutage(last.Time)
 	if cmp.Or(cmp.Compare(last.ClockMillis, stated.ClockMillis), cmp.Compare(last.Time, stated.Time)) >= 0 {
 		st.Complete = st.beforeOutage(max(last.Time, stated.Complete))
@@ -120,10 +120,10 @@ func (st *State) judgeManifests(last layout.Manifest) error {
 	return nil
 }
 
-// judge compares a stream's last restore point with the claim. It records in p up to which time the stream is
-// complete, whether it was deleted, and whether a restore point that the claim names has vanished.
-func (p *Plan) judge(claim *saving.Statement) {
-	stated, live := claim.Streams[p.Stream]
+// judge compares a stream's last restore point with the lease. It records in p up to which time the stream is
+// complete, whether it was deleted, and whether a restore point that the lease names has vanished.
+func (p *Plan) judge(lease *saving.Statement) {
+	stated, live := lease.Streams[p.Stream]
 	var last layout.RestorePoint
 	if len(p.restorePoints) > 0 {
 		last = *p.restorePoints[len(p.restorePoints)-1].restorePoint
@@ -137,7 +137,7 @@ func (p *Plan) judge(claim *saving.Statement) {
 		p.vanished = &stated
 	case live:
 		p.Complete = max(last.Time, stated.Complete)
-	case len(p.restorePoints) > 0 && p.restorePoints[0].time < claim.Time:
+	case len(p.restorePoints) > 0 && p.restorePoints[0].time < lease.Time:
 		p.Deleted = true
 	}
 }

@@ -37,10 +37,10 @@ import (
 //	aside, main                 where the following objects lie
 //	skips FROM TO               of the following restore points
 //	epoch EPOCH                 of the following objects; at first 1
-//	generation NUMBER HORIZON   of the following objects and claims; at first 0
+//	generation NUMBER HORIZON   of the following objects and leases; at first 0
 //	log FIRST                   a new log begins at that offset, with LSN 1
-//	claim TIME COMPLETE         names the last manifest and the last restore points so far
-//	outage FROM TO              is stated by the following claims
+//	lease TIME COMPLETE         names the last manifest and the last restore points so far
+//	outage FROM TO              is stated by the following leases
 //	mirror OFFSET COMPLETE      the checkpoint of "reader" in the following restore points
 //	late MILLIS                 is added to the timestamps of the following messages
 //
@@ -113,8 +113,8 @@ func (f *folder) add(script string) {
 			f.horizon = offset(1)
 		case "log":
 			f.logFirst = offset(0)
-		case "claim":
-			f.claim(chunk.Timestamp(n[0]), chunk.Timestamp(n[1]))
+		case "lease":
+			f.lease(chunk.Timestamp(n[0]), chunk.Timestamp(n[1]))
 		case "outage":
 			f.outages = append(f.outages, catalog.Outage{From: chunk.Timestamp(n[0]), To: chunk.Timestamp(n[1])})
 		case "mirror":
@@ -188,7 +188,7 @@ func (f *folder) manifest(at int, streams []string) {
 	f.put(layout.Manifest{ClockMillis: int64(at), Time: chunk.Timestamp(at), Seal: seal}.Key(), data)
 }
 
-func (f *folder) claim(at, complete chunk.Timestamp) {
+func (f *folder) lease(at, complete chunk.Timestamp) {
 	v, err := saving.List(f.t.Context(), f)
 	f.must(err)
 	m := v.Manifests[len(v.Manifests)-1]
@@ -197,7 +197,7 @@ func (f *folder) claim(at, complete chunk.Timestamp) {
 	if c, ok := v.Of(f.stream).LastRestorePoint(); ok {
 		s.Streams[f.stream] = saving.UploadStatus{Epoch: c.Epoch, ClockMillis: c.ClockMillis, Time: c.Time, Next: c.Next, Complete: complete, Generation: c.Generation}
 	}
-	f.put(layout.ClaimKey(catalog.Claim{Serial: uint64(at), Random: 1}), s.Encode())
+	f.put(layout.LeaseKey(catalog.Lease{Serial: uint64(at), Random: 1}), s.Encode())
 }
 
 var everything = Bounds{Until: archive.Forever, Before: NoEnd}
@@ -362,15 +362,15 @@ func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
 		prefix string
 		want   string
 	}{
-		{name: "the stream is idle", folder: "claim 90 88", want: "definitions 90, stream 88"},
-		{name: "its uploads fail", folder: "claim 60 58; claim 90 58", want: "definitions 90, stream 58"},
-		{name: "objects are newer than the claim", folder: "claim 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
-		{name: "it was deleted", folder: "stream 2 other; claim 90 88", want: "stream 50 deleted"},
-		{name: "its last restore point has vanished", folder: "claim 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last restore point has vanished"},
-		{name: "an earlier time does not need that", folder: "claim 90 88", until: 25, harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 ."},
-		{name: "the last manifest has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
-		{name: "the claim has vanished", folder: "claim 90 88", harm: lose, prefix: layout.ClaimsPrefix, want: "definitions 40, stream 50 claims/ is empty"},
-		{name: "the claim is damaged", folder: "claim 90 88", harm: flip, prefix: layout.ClaimsPrefix, want: "0000000000000001 is damaged"},
+		{name: "the stream is idle", folder: "lease 90 88", want: "definitions 90, stream 88"},
+		{name: "its uploads fail", folder: "lease 60 58; lease 90 58", want: "definitions 90, stream 58"},
+		{name: "objects are newer than the lease", folder: "lease 60 58; manifest 61 orders=1; cut 70 0 0 6", want: "definitions 61, stream 70"},
+		{name: "it was deleted", folder: "stream 2 other; lease 90 88", want: "stream 50 deleted"},
+		{name: "its last restore point has vanished", folder: "lease 90 88", harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 its last restore point has vanished"},
+		{name: "an earlier time does not need that", folder: "lease 90 88", until: 25, harm: lose, prefix: layout.RestorePointsPrefix, want: "stream 25 ."},
+		{name: "the last manifest has vanished", folder: "lease 90 88", harm: lose, prefix: layout.ManifestsPrefix, want: "manifests/ lacks the definitions"},
+		{name: "the lease has vanished", folder: "lease 90 88", harm: lose, prefix: layout.LeasesPrefix, want: "definitions 40, stream 50 claims/ is empty"},
+		{name: "the lease is damaged", folder: "lease 90 88", harm: flip, prefix: layout.LeasesPrefix, want: "0000000000000001 is damaged"},
 	} {
 		f := write(t, saved+row.folder)
 		if keys := f.Keys(row.prefix); row.harm != nil {
@@ -385,8 +385,8 @@ func TestPlan_knowsHowFarTheBucketIsComplete(t *testing.T) {
 			if p.Deleted {
 				got += "deleted"
 			}
-			if state.Unclaimed != nil {
-				got += state.Unclaimed.Error()
+			if state.NoLease != nil {
+				got += state.NoLease.Error()
 			}
 		}
 		if !strings.Contains(got+".", row.want) {
@@ -529,11 +529,11 @@ func TestState(t *testing.T) {
 		{"a later restore has brought old messages", "manifest 0; part 0 4; cut 90 0 4 4", 50, ""},
 		{"a namesake came during an outage", "manifest 0 orders=1; cut 5 0 0 1; stream 2 orders; created 10; cut 60 0 0 1", 50, "orders=2 deleted orders=1"},
 		{"it replaces its namesake", replaced, archive.Forever, "orders=2 deleted orders=1"},
-		{"a claim knows that the namesake is gone", replaced + "; stream 1 orders; claim 60 60", archive.Forever, "orders=1 deleted orders=2"},
+		{"a lease knows that the namesake is gone", replaced + "; stream 1 orders; lease 60 60", archive.Forever, "orders=1 deleted orders=2"},
 		{"the original was undeleted", replaced + "; stream 1 orders; cut 55 0 0 1", archive.Forever, "orders=1 deleted orders=2"},
 		{"after a manifest without it", replaced + "; manifest 52; stream 1 orders; epoch 2; cut 55 0 0 1", archive.Forever, "orders=1 deleted orders=2"},
 		{"under another name", replaced + "; stream 1 old; cut 55 0 0 1", archive.Forever, "orders=2 old=1"},
-		{"before the undelete", replaced + "; stream 1 orders; cut 55 0 0 1; claim 60 60", 52, "orders=2 deleted orders=1"},
+		{"before the undelete", replaced + "; stream 1 orders; cut 55 0 0 1; lease 60 60", 52, "orders=2 deleted orders=1"},
 		{"a manifest says so", replaced + "; manifest 60 orders=2", archive.Forever, "orders=2 deleted orders=1"},
 		{"before that", replaced + "; manifest 60 orders=2", 40, "orders=1"},
 		{"a stream lived between two claims", "manifest 0 b=2; cut 5 0 0 1; stream 2 b; cut 900000 0 0 1", archive.Forever, "b=2 deleted orders=1"},
@@ -599,10 +599,10 @@ func TestPlan_doubtsATimeThatWasGivenUp(t *testing.T) {
 	}
 }
 
-// If all restore points have vanished, the claim tells which generation is whole.
-func TestScan_generationOfTheClaim(t *testing.T) {
+// If all restore points have vanished, the lease tells which generation is whole.
+func TestScan_generationOfTheLease(t *testing.T) {
 	t.Parallel()
-	f := write(t, "manifest 0 orders=1; part 0 4; generation 1 4; part 0 6; cut 70 0 6 6; claim 80 80; generation 2 8; part 0 9")
+	f := write(t, "manifest 0 orders=1; part 0 4; generation 1 4; part 0 6; cut 70 0 6 6; lease 80 80; generation 2 8; part 0 9")
 	f.must(f.Delete(t.Context(), f.Keys(layout.RestorePointsPrefix)[0]))
 	if got := restored(t.Context(), &Source{folder: f}, Query{Bounds: everything}); got != "0-6 idle=77 writer=6" {
 		t.Errorf("got %s", got)

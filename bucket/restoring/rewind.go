@@ -37,11 +37,11 @@ const overdueIntervals = 3
 // Align considers all streams of the state, because the others may be restored by another run. The ignored ones count
 // as Behind. Errors: ErrStore.
 func (st *State) Align(ctx context.Context, ignored ...chunk.Incarnation) (Alignment, error) {
-	if st.source.Aside || st.Unclaimed != nil { // without a claim, an idle stream looks like one that has lost changes
+	if st.source.Aside || st.NoLease != nil { // without a lease, an idle stream looks like one that has lost changes
 		return Alignment{Time: archive.Forever, Behind: st.Streams}, nil
 	}
 	a := Alignment{Time: st.Complete}
-	due := min(st.Complete-chunk.Timestamp(overdueIntervals*st.claim.IntervalMillis), st.query.Until)
+	due := min(st.Complete-chunk.Timestamp(overdueIntervals*st.lease.IntervalMillis), st.query.Until)
 	for _, stream := range st.Streams {
 		switch p, err := st.Plan(ctx, stream); {
 		case err != nil && !errors.Is(err, ErrRestorePointGone):

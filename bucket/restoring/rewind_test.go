@@ -23,17 +23,17 @@ func TestAlign(t *testing.T) {
 		behind    int
 		overtaken int
 	}{
-		"invoices lags":              {folder: both + orders + "cut 60 0 0 5; claim 20 20; manifest 110 orders=1 invoices=2", offset: 4},
-		"that offset is damaged":     {folder: both + orders + "cut 60 0 0 5; claim 110 60", damaged: true, offset: 2},
-		"invoices is idle":           {folder: both + orders + "cut 10 0 0 1; claim 110 110", offset: 9},
-		"a stream may be unknown":    {folder: both + orders + "cut 120 0 0 9; claim 40 40", offset: 2},
-		"the consumer is newer":      {folder: both + orders + "cut 10 0 0 1; claim 110 20", offset: tracking.AtStart},
-		"and retention has advanced": {folder: both + "cut 100 6 6 10; stream 2 invoices; cut 10 0 0 1; claim 110 20", offset: 5, overtaken: 1},
-		"they were deleted before":   {folder: both + "cut 20 0 0 3; cut 30 6 6 7; cut 100 6 6 10; stream 2 invoices; cut 60 0 0 5; claim 110 60", offset: 6},
-		"its messages are deleted":   {folder: both + "cut 30 0 0 3; cut 100 6 6 10; stream 2 invoices; cut 60 0 0 5; claim 110 60", offset: 5, overtaken: 1},
-		"invoices is halted":         {folder: "manifest 0 orders=1 invoices=2!why; " + orders + "cut 10 0 0 1; claim 110 10", offset: 9, behind: 1},
-		"invoices has no object":     {folder: both + orders + "claim 110 0", offset: 9, behind: 1},
-		"no claim":                   {folder: both + orders + "cut 10 0 0 1", offset: 9, behind: 2},
+		"invoices lags":              {folder: both + orders + "cut 60 0 0 5; lease 20 20; manifest 110 orders=1 invoices=2", offset: 4},
+		"that offset is damaged":     {folder: both + orders + "cut 60 0 0 5; lease 110 60", damaged: true, offset: 2},
+		"invoices is idle":           {folder: both + orders + "cut 10 0 0 1; lease 110 110", offset: 9},
+		"a stream may be unknown":    {folder: both + orders + "cut 120 0 0 9; lease 40 40", offset: 2},
+		"the consumer is newer":      {folder: both + orders + "cut 10 0 0 1; lease 110 20", offset: tracking.AtStart},
+		"and retention has advanced": {folder: both + "cut 100 6 6 10; stream 2 invoices; cut 10 0 0 1; lease 110 20", offset: 5, overtaken: 1},
+		"they were deleted before":   {folder: both + "cut 20 0 0 3; cut 30 6 6 7; cut 100 6 6 10; stream 2 invoices; cut 60 0 0 5; lease 110 60", offset: 6},
+		"its messages are deleted":   {folder: both + "cut 30 0 0 3; cut 100 6 6 10; stream 2 invoices; cut 60 0 0 5; lease 110 60", offset: 5, overtaken: 1},
+		"invoices is halted":         {folder: "manifest 0 orders=1 invoices=2!why; " + orders + "cut 10 0 0 1; lease 110 10", offset: 9, behind: 1},
+		"invoices has no object":     {folder: both + orders + "lease 110 0", offset: 9, behind: 1},
+		"no lease":                   {folder: both + orders + "cut 10 0 0 1", offset: 9, behind: 2},
 	} {
 		f := write(t, row.folder)
 		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: everything})
@@ -61,9 +61,9 @@ func TestAlign(t *testing.T) {
 func TestAlign_mirrorsAndOutages(t *testing.T) {
 	t.Parallel()
 	const (
-		invoices = "stream 2 invoices; cut 60 0 0 5; claim 110 60"
+		invoices = "stream 2 invoices; cut 60 0 0 5; lease 110 60"
 		lost     = "cut 50 0 0 5; cut 100 0 0 10; outage 60 200; "
-		replaced = lost + "epoch 2; cut 300 0 0 12; stream 2 invoices; cut 60 0 0 5; cut 300 0 0 6; claim 400 400"
+		replaced = lost + "epoch 2; cut 300 0 0 12; stream 2 invoices; cut 60 0 0 5; cut 300 0 0 6; lease 400 400"
 	)
 	for name, row := range map[string]struct {
 		folder string
@@ -77,7 +77,7 @@ func TestAlign_mirrorsAndOutages(t *testing.T) {
 		"inside it":                    {replaced, 150, "4 false 60"},
 		"before a new restore point":   {replaced, 250, "4 false 250"},
 		"after one":                    {replaced, 350, "11 false 350"},
-		"a second loss before a claim": {lost + invoices + "; epoch 2; cut 300 0 0 5", 500, "4 false 60"},
+		"a second loss before a lease": {lost + invoices + "; epoch 2; cut 300 0 0 5", 500, "4 false 60"},
 	} {
 		f := write(t, "manifest 0 orders=1 invoices=2; "+row.folder)
 		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(row.until)})
@@ -102,10 +102,10 @@ func TestAlign_namesOnlyOverdueStreams(t *testing.T) {
 		complete, until chunk.Timestamp
 		named           int
 	}{{95, archive.Forever, 0}, {95, 100, 0}, {60, archive.Forever, 1}, {60, 65, 1}, {60, 55, 0}} {
-		f := write(t, fmt.Sprintf("manifest 0 orders=1; cut 50 0 0 5; claim 110 %d", row.complete))
+		f := write(t, fmt.Sprintf("manifest 0 orders=1; cut 50 0 0 5; lease 110 %d", row.complete))
 		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(row.until)})
 		f.must(err)
-		state.claim.IntervalMillis = 10
+		state.lease.IntervalMillis = 10
 		aligned, err := state.Align(t.Context())
 		f.must(err)
 		if len(aligned.Lagging) != row.named || aligned.Time != row.complete {

@@ -2,7 +2,7 @@
 //
 // Find returns the clusters' folders, and Choose picks among them. Source.State says which streams a folder
 // had at a time, and gives each a Plan. Plan.Scan reads a stream as if it were one file of a backup. listing.go and
-// plan.go decide from the keys alone, and complete.go from the last claim, in which the cluster
+// plan.go decide from the keys alone, and complete.go from the last lease, in which the cluster
 // states what it had uploaded. adopt.go prepares a take-over, which leaves the parts where they are.
 // rewind.go moves stored offsets back to a time up to which every stream is complete.
 // ../FORMAT.md describes the keys.
@@ -138,7 +138,7 @@ func (s *Source) glance(ctx context.Context) error {
 	if m, ok := layout.ParseManifest(manifest); ok {
 		s.Began = max(m.Time-chunk.Timestamp(m.ClockMillis), 1)
 	}
-	marks, err := s.list(ctx, layout.LeftPrefix, layout.ClaimsPrefix)
+	marks, err := s.list(ctx, layout.LeftPrefix, layout.LeasesPrefix)
 	if err != nil {
 		return err
 	}

@@ -50,8 +50,8 @@ type State struct {
 	Complete chunk.Timestamp
 	// Outage is set if Bounds.Until lies between the loss of a cluster and its take-over.
 	Outage *catalog.Outage
-	// Unclaimed is set if the folder has no claim, the object in which a cluster states what it has uploaded.
-	Unclaimed error
+	// NoLease is set if the folder has no lease, the object in which a cluster states what it has uploaded.
+	NoLease error
 	// Definitions has a queue for each of Streams. Other queues were not saved.
 	Definitions *definitions.File
 	Streams     []Stream
@@ -67,7 +67,7 @@ type State struct {
 
 	source  *Source
 	listing *Listing
-	claim   *saving.Statement
+	lease   *saving.Statement
 	query   Query
 	outages []catalog.Outage
 	// existed has the streams of the oldest manifest by name, with 0 for an unsaved one. It is nil if that can't be read.
@@ -114,7 +114,7 @@ func (s *Source) State(ctx context.Context, q Query) (*State, error) {
 
 // KeptUntil returns the time before which the folder's cluster deletes nothing of this state.
 func (st *State) KeptUntil() (_ chunk.Timestamp, known bool) {
-	return min(st.query.Until, st.claim.Time) + chunk.Timestamp(st.claim.KeepMillis), st.claim.KeepMillis > 0
+	return min(st.query.Until, st.lease.Time) + chunk.Timestamp(st.lease.KeepMillis), st.lease.KeepMillis > 0
 }
 
 // Outline is a cheaper form of State, for a caller that reads few streams. It lists only the manifests, so it misses
@@ -134,7 +134,7 @@ func (s *Source) Outline(ctx context.Context, q Query) (*State, error) {
 
 func (s *Source) newState(ctx context.Context, q Query, prefixes ...string) (_ *State, err error) {
 	st := &State{Definitions: new(definitions.File), Complete: archive.Forever, source: s, query: q}
-	if err := st.loadClaim(ctx); err != nil {
+	if err := st.loadLease(ctx); err != nil {
 		return nil, err
 	}
 	if st.listing, err = s.list(ctx, prefixes...); err != nil {
@@ -335,17 +335,17 @@ func (st *State) Plan(ctx context.Context, stream Stream) (_ *Plan, err error) {
 	}
 	oldest, existed := st.existed[[2]string{stream.VHost, stream.Name}]
 	isNew := st.existed != nil && (!existed || oldest != 0 && oldest != i)
-	p := l.plan(i, st.query.Bounds, isNew, st.claim.Streams[i].Generation, st.begun(i))
+	p := l.plan(i, st.query.Bounds, isNew, st.lease.Streams[i].Generation, st.begun(i))
 	switch {
 	case p == nil:
 		return nil, ErrRestorePointGone
 	case p.chosen < 0 && len(p.parts(l)) == 0:
 		return nil, nil
 	}
-	p.accept(st.claim.Lost[i], l)
+	p.accept(st.lease.Lost[i], l)
 	p.source = st.source
 	p.Halt = stream.Halt
-	p.judge(st.claim)
+	p.judge(st.lease)
 	p.outages = st.outages
 	p.Complete = st.beforeOutage(p.Complete)
 	p.findGivenUp(l.givenUp.Of(i))

@@ -11,7 +11,7 @@ import (
 // Summary says what a restore or a take-over of a folder would bring back.
 type Summary struct {
 	URL string `json:"url"`
-	// LastUpload includes the claim, which a running cluster renews in every interval.
+	// LastUpload includes the lease, which a running cluster renews in every interval.
 	LastUpload chunk.Timestamp `json:"last_upload_ms"`
 	// Complete is the time up to which the folder has every change, except of streams with MayLack. It is 0 if unknown.
 	Complete chunk.Timestamp `json:"complete_ms"`
@@ -45,7 +45,7 @@ func (s *Source) Summarize(ctx context.Context) (*Summary, error) {
 	if err != nil {
 		return nil, err
 	}
-	sum := &Summary{URL: s.String(), LastUpload: st.lastUpload(), Bytes: st.listing.bytes, Mirrors: st.claim.Mirrors, Streams: []StreamSummary{}}
+	sum := &Summary{URL: s.String(), LastUpload: st.lastUpload(), Bytes: st.listing.bytes, Mirrors: st.lease.Mirrors, Streams: []StreamSummary{}}
 	sum.Left = st.listing.own.Left()
 	if aligned.Time != archive.Forever {
 		sum.Complete = aligned.Time

@@ -141,7 +141,7 @@ func TestHalt(t *testing.T) {
 			c.nodes = c.nodes[:1]
 		}},
 		{"missing claim", "is missing", func(c *site) {
-			for _, key := range c.bucket.Keys(layout.ClaimsPrefix) {
+			for _, key := range c.bucket.Keys(layout.LeasesPrefix) {
 				_ = c.bucket.Delete(c.t.Context(), key)
 			}
 		}},

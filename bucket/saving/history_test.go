@@ -46,7 +46,7 @@ func init() {
 	saving.Restore = restore
 	saving.NewHistory = func(ctx context.Context, c *saving.Config, s *saving.Service, known func(chunk.Incarnation) *catalog.Stream) func(chunk.Incarnation, chunk.Epoch) saving.History {
 		service := history.New(ctx, history.Config{
-			Store: c.Store, MemoryBytes: 1 << 20, Stream: known, CatchUp: c.Metadata.Current, Claimed: s.Claimed, Warn: c.Logger.Warn,
+			Store: c.Store, MemoryBytes: 1 << 20, Stream: known, CatchUp: c.Metadata.Current, HoldsLease: s.HoldsLease, Warn: c.Logger.Warn,
 			Bucket: func() *catalog.Bucket { return c.Metadata.View().Bucket() },
 		})
 		return func(i chunk.Incarnation, promised chunk.Epoch) saving.History { return service.Of(i, promised) }

@@ -43,7 +43,7 @@ const (
 // queue decides when each stream that this node leads is saved. Its goroutine owns all jobs.
 type queue struct {
 	config  *Config
-	lease   *lease
+	gate    *gate
 	buffers chan struct{}
 	flushes chan flush
 	report  atomic.Pointer[Report]
@@ -73,7 +73,7 @@ type job struct {
 	saved        mark      // what the bucket has
 	unsavedSince time.Time // since when the job's mark differs from saved, or zero
 	// completeAt is when the bucket last lacked nothing of the stream, or zero if that was before
-	// this job. The cluster's claim, its lease object in the bucket, passes this time on to a restore,
+	// this job. The cluster's lease passes this time on to a restore,
 	// which trusts it. So it may be earlier than the truth, but never later.
 	completeAt     time.Time
 	restorePointAt time.Time // when the round began that last uploaded a restore point
@@ -131,15 +131,15 @@ type finishedRound struct {
 	waiters  []chan<- error
 }
 
-func newQueue(c *Config, l *lease) *queue {
+func newQueue(c *Config, g *gate) *queue {
 	return &queue{
-		config: c, lease: l, buffers: make(chan struct{}, max(1, min(c.Buffers, BuffersMax))), flushes: make(chan flush),
+		config: c, gate: g, buffers: make(chan struct{}, max(1, min(c.Buffers, BuffersMax))), flushes: make(chan flush),
 		jobs: map[chunk.Incarnation]*job{}, ended: make(chan finishedRound, roundsMax),
 	}
 }
 
 // Flush saves some streams now, as far as this node leads them. It fails at once if saving is halted, or if
-// the cluster has not recently renewed its claim (its lease on the folder). Errors: ErrStarting, and others.
+// the cluster has not recently renewed its lease. Errors: ErrStarting, and others.
 func (s *Service) Flush(ctx context.Context, streams []chunk.Incarnation) (err error) {
 	done := make(chan error, len(streams))
 	for _, i := range streams {
@@ -187,7 +187,7 @@ func (q *queue) scan(ctx context.Context) {
 	if view.Bucket() == nil && len(q.jobs) == 0 {
 		return
 	}
-	_, barred := q.lease.fresh()
+	_, barred := q.gate.fresh()
 	q.due = q.due[:0]
 	var expiries []expiry
 	report := new(Report)
@@ -225,7 +225,7 @@ func (q *queue) scan(ctx context.Context) {
 		j.seen = false
 	}
 	slices.SortStableFunc(q.due, func(a, b *job) int { return a.restorePointAt.Compare(b.restorePointAt) })
-	// A claim may take three intervals, and each stream before this one up to two uploads.
+	// A lease may take three intervals, and each stream before this one up to two uploads.
 	report.UnsavedMax = 5*q.config.Interval + time.Duration(2*float64(len(report.Unsaved))/q.config.UploadsPerSecond*float64(time.Second))
 	q.report.Store(report)
 	if len(expiries) > 0 && q.expiring.CompareAndSwap(false, true) {
@@ -332,11 +332,11 @@ func (j *job) obstacle(barred error) error {
 
 // expires reports whether the stream's first offset in the catalog should rise now, which deletes messages. A trim or
 // a new limit may be a mistake. So if one would delete unsaved messages, expires first gives a round up to
-// SaveTimeout to upload them. That time does not run while the process waits for its first claim.
+// SaveTimeout to upload them. That time does not run while the process waits for its first lease.
 func (j *job) expires(now time.Time, barred error) bool {
 	stored := &j.stream.Stored
 	unsaved := j.progress.Expired > max(stored.First, stored.RestorePoint.Next) && j.terms != stored.RestorePoint.Terms
-	if !unsaved || barred != nil && !errors.Is(barred, errNoClaim) || stored.Halt != "" {
+	if !unsaved || barred != nil && !errors.Is(barred, errNoLease) || stored.Halt != "" {
 		j.doomed = time.Time{}
 		return j.progress.Expired > stored.First
 	}
@@ -421,13 +421,13 @@ func (q *queue) flush(f flush) {
 	if s, exists := q.config.Metadata.View().Incarnation(f.stream); exists {
 		j = q.refresh(s, time.Now())
 	}
-	_, barred := q.lease.fresh()
+	_, barred := q.gate.fresh()
 	switch {
 	case j == nil || !j.dirty():
 		f.done <- nil
 	case barred != nil && !errors.Is(barred, ErrStarting) || j.stream.Stored.Halt != "":
 		f.done <- j.obstacle(barred)
-	default: // even without a claim, a round finds out that a stream has not changed since the start
+	default: // even without a lease, a round finds out that a stream has not changed since the start
 		j.hurry()
 		j.waiters = append(j.waiters, f.done)
 		q.due = slices.Insert(q.due, 0, j)
@@ -460,7 +460,7 @@ func (q *queue) dispatch(ctx context.Context) {
 
 func (q *queue) start(ctx context.Context, j *job, p plan, now time.Time) {
 	r := &round{
-		config: q.config, lease: q.lease, buffers: q.buffers, epochState: j.epochState,
+		config: q.config, gate: q.gate, buffers: q.buffers, epochState: j.epochState,
 		partsMax: p.partsMax, withRestorePoint: p.withRestorePoint, partsUntil: j.partsUntil(), renews: p.renews,
 	}
 	e := finishedRound{job: j, round: r, began: now, mark: j.mark(), bytes: j.progress.Bytes, budgeted: p.budgeted, optional: p.optional}

@@ -28,7 +28,7 @@ const (
 // round saves one stream once.
 type round struct {
 	config  *Config
-	lease   *lease
+	gate    *gate
 	buffers chan struct{}
 	*epochState
 	// partsMax full parts are uploaded. Without withRestorePoint, the remainder waits.
@@ -163,7 +163,7 @@ func (r *round) begin(ctx context.Context) error {
 	case stored.First < stored.Next:
 		return r.halt(ctx, fmt.Sprintf("neither the bucket's parts nor the leader's log have %s", layout.Range{First: stored.Next, Next: point.First}))
 	}
-	step, err := startOf(ctx, r.config, r.lease, stream, point.First)
+	step, err := startOf(ctx, r.config, r.gate, stream, point.First)
 	switch {
 	case err != nil:
 		return err
@@ -180,16 +180,16 @@ func (s *Service) StartOf(ctx context.Context, stream *catalog.Stream, logFirst 
 	if now, exists := s.config.Metadata.View().Incarnation(stream.Incarnation); !exists || now.Stored != stream.Stored {
 		return catalog.StoreStep{}, nil // that change may have moved the log's start
 	}
-	return startOf(ctx, s.config, s.lease, stream, logFirst)
+	return startOf(ctx, s.config, s.gate, stream, logFirst)
 }
 
-func startOf(ctx context.Context, c *Config, l *lease, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
+func startOf(ctx context.Context, c *Config, writes *gate, stream *catalog.Stream, logFirst chunk.Offset) (catalog.StoreStep, error) {
 	i := stream.Incarnation
 	g := stream.Stored.Generation
 	step := catalog.StoreStep{Stream: i, Epoch: stream.Epoch, Generation: g}
-	b, err := l.fresh()
+	b, err := writes.fresh()
 	if err == nil {
-		b, err = l.permit(ctx, b.Cluster)
+		b, err = writes.permit(ctx, b.Cluster)
 	}
 	if err != nil {
 		return step, err
@@ -230,7 +230,7 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 // compare checks the log against the bucket before a leader's first upload, and halts the uploads if they differ. A
 // log from an old copy of the data directory may have reused offsets under which the bucket holds other messages.
 func (r *round) compare(ctx context.Context) error {
-	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil || r.matchesLog {
+	if _, err := r.gate.permit(ctx, r.bucket.Cluster); err != nil || r.matchesLog {
 		return err
 	}
 	var later layout.Inventory
@@ -366,7 +366,7 @@ func (r *round) needsParts(partsEnd chunk.Offset) bool {
 }
 
 func (r *round) put(ctx context.Context, key string, data []byte) error {
-	if _, err := r.lease.permit(ctx, r.bucket.Cluster); err != nil {
+	if _, err := r.gate.permit(ctx, r.bucket.Cluster); err != nil {
 		return err
 	}
 	return r.config.folder(r.bucket).Put(ctx, key, data)
@@ -392,7 +392,7 @@ func (r *round) putRestorePoint(ctx context.Context, remainder *file, horizon ch
 	if err != nil {
 		return err
 	}
-	b, err := r.lease.permit(ctx, r.bucket.Cluster)
+	b, err := r.gate.permit(ctx, r.bucket.Cluster)
 	if err != nil {
 		return err
 	}

@@ -54,9 +54,9 @@ func (c *site) locked(change func()) {
 	change()
 }
 
-// data returns the keys of all but the claims.
+// data returns the keys of all but the leases.
 func (c *site) data() []string {
-	return slices.DeleteFunc(c.bucket.Keys(""), func(key string) bool { return strings.Contains(key, layout.ClaimsPrefix) })
+	return slices.DeleteFunc(c.bucket.Keys(""), func(key string) bool { return strings.Contains(key, layout.LeasesPrefix) })
 }
 
 func (c *site) wantFinding(text string) {
@@ -286,7 +286,7 @@ func TestNewLimit_savesAfterFailedRounds(t *testing.T) {
 	})
 }
 
-func TestNewLimit_waitsForFirstClaim(t *testing.T) {
+func TestNewLimit_waitsForFirstLease(t *testing.T) {
 	for _, down := range []bool{false, true} {
 		t.Run(fmt.Sprint("down=", down), func(t *testing.T) {
 			slowScene(t, func(t *testing.T, c *site, m *model) {
@@ -294,7 +294,7 @@ func TestNewLimit_waitsForFirstClaim(t *testing.T) {
 				c.locked(func() { c.down = down })
 				c.start()
 				c.lowerLimit(m)
-				c.pass(firstClaimWaitMax + SaveTimeout + 3*time.Second)
+				c.pass(firstLeaseWaitMax + SaveTimeout + 3*time.Second)
 				c.wantLimited(!down)
 			})
 		})
@@ -312,8 +312,8 @@ func TestFlush_afterFailedRounds(t *testing.T) {
 	})
 }
 
-// A node that waits for its first claim can still tell a stream that is saved from one that is not.
-func TestFlush_beforeTheFirstClaim(t *testing.T) {
+// A node that waits for its first lease can still tell a stream that is saved from one that is not.
+func TestFlush_beforeTheFirstLease(t *testing.T) {
 	slowScene(t, func(t *testing.T, c *site, m *model) {
 		flush := func() error { return c.nodes[1].service.Flush(t.Context(), []chunk.Incarnation{1}) }
 		c.nodes[1].service.SaveLast(t.Context())
@@ -327,18 +327,18 @@ func TestFlush_beforeTheFirstClaim(t *testing.T) {
 		if err := flush(); !errors.Is(err, ErrStarting) {
 			t.Errorf("after a change: %v", err)
 		}
-		c.pass(firstClaimWaitMax)
+		c.pass(firstLeaseWaitMax)
 		if err := flush(); err != nil || c.stored(1).RestorePoint.Next != 42 {
 			t.Errorf("after the first claim: %v, %+v", err, c.stored(1))
 		}
 	})
 }
 
-func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
+func TestLease_saysHowFarTheBucketIsComplete(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, m *model) {
 		want := func(when string, stream, definitions chunk.Timestamp) {
 			t.Helper()
-			s, err := ReadClaim(t.Context(), c.folder(), c.view().Bucket().Held)
+			s, err := ReadLease(t.Context(), c.folder(), c.view().Bucket().Held)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -371,7 +371,7 @@ func TestClaim_saysHowFarTheBucketIsComplete(t *testing.T) {
 
 // A dead node has led both the metadata and an idle stream. If its successor forgot how far that stream is complete, a
 // restore would rewind all consumers to the stream's last message.
-func TestClaim_keepsWhatADeadLeaderHasStated(t *testing.T) {
+func TestLease_keepsWhatADeadLeaderHasStated(t *testing.T) {
 	for _, dies := range []string{"between two claims", "before it holds its claim"} {
 		t.Run(dies, func(t *testing.T) {
 			scene(t, 0, func(t *testing.T, c *site, _ *model) {
@@ -402,19 +402,19 @@ func TestClaim_keepsWhatADeadLeaderHasStated(t *testing.T) {
 	}
 }
 
-func TestFindClaim_blamesOnlyAWrongStore(t *testing.T) {
+func TestFindLease_blamesOnlyAWrongStore(t *testing.T) {
 	scene(t, 0, func(t *testing.T, c *site, _ *model) {
 		n := c.nodes[1]
 		c.locked(func() { n.frozen = c.state })
 		c.pass(2 * c.settings.Interval)
-		if err := n.service.FindClaim(t.Context()); !errors.Is(err, errFault) {
+		if err := n.service.FindLease(t.Context()); !errors.Is(err, errFault) {
 			t.Errorf("without the metadata: %v", err)
 		}
 		c.locked(func() { n.frozen = nil })
-		for _, key := range c.bucket.Keys(layout.ClaimsPrefix) {
+		for _, key := range c.bucket.Keys(layout.LeasesPrefix) {
 			_ = c.bucket.Delete(t.Context(), key)
 		}
-		if err := n.service.FindClaim(t.Context()); err == nil || !strings.Contains(err.Error(), "the same store") {
+		if err := n.service.FindLease(t.Context()); err == nil || !strings.Contains(err.Error(), "the same store") {
 			t.Errorf("without the claim: %v", err)
 		}
 	})

@@ -2,8 +2,8 @@
 // of continuous backup and tiered storage.
 //
 // Every node runs one Service. It uploads the streams that the node leads (queue.go decides when,
-// round.go does it, and generation.go uploads a cleaned log again). On the metadata's leader it also renews the claim, which is the cluster's lease
-// on its folder (claim_renew.go, statement.go), writes manifests of the definitions, and sweeps
+// round.go does it, and generation.go uploads a cleaned log again). On the metadata's leader it also renews the cluster's lease
+// on its folder (lease_renew.go, statement.go), writes manifests of the definitions, and sweeps
 // expired objects away (upkeep.go). resume.go ends a halt, which stops uploads when the bucket
 // contradicts the cluster. Package layout makes the decisions.
 //
@@ -14,7 +14,7 @@
 //
 //   - The catalog records a part or a restore point only after the store has acknowledged it (for S3, see objects.Proving).
 //   - A restore point is written only after the parts that it needs.
-//   - Nothing is written or deleted without a fresh claim (lease.go), except by a resume, which only moves, and for the mark of a take-over.
+//   - Nothing is written or deleted without a fresh lease (gate.go), except by a resume, which only moves, and for the mark of a take-over.
 //   - Only the sweep deletes data, and only what retention, a trim, a deletion or a new generation has released.
 //   - A thinned chunk is uploaded only for a new generation, which has every key before it gets a restore point.
 //   - Missing or corrupt objects are recorded (damage.go), and stop no upload.
@@ -131,7 +131,7 @@ type Config struct {
 	Manifest func(*catalog.State) (*archive.Manifest, error)
 	// Lags returns how far each stream's uploads are behind, from all nodes that answer before ctx ends.
 	Lags func(ctx context.Context) []Lag
-	// Now returns the cluster's time. It only labels manifests and claims.
+	// Now returns the cluster's time. It only labels manifests and leases.
 	Now    func() chunk.Timestamp
 	Logger Logger
 }
@@ -176,9 +176,9 @@ func (c *Config) folder(b *catalog.Bucket) objects.Store { return objects.Within
 // Service is one node's share of saving.
 type Service struct {
 	config  *Config
-	lease   *lease
+	gate    *gate
 	queue   *queue
-	claimer *claimer
+	renewer *renewer
 	upkeep  *upkeep
 	// ticksOff counts for how long the catalog has had no bucket.
 	ticksOff atomic.Int64
@@ -187,9 +187,9 @@ type Service struct {
 // New returns a Service that does nothing until Run.
 func New(c Config) *Service {
 	c.PartBytes = cmp.Or(c.PartBytes, PartBytes)
-	l := newLease(&c)
-	u := newUpkeep(&c, l)
-	return &Service{config: &c, lease: l, queue: newQueue(&c, l), claimer: newClaimer(&c, l, u), upkeep: u}
+	g := newGate(&c)
+	u := newUpkeep(&c, g)
+	return &Service{config: &c, gate: g, queue: newQueue(&c, g), renewer: newRenewer(&c, g, u), upkeep: u}
 }
 
 // Run works until ctx ends.
@@ -199,7 +199,7 @@ func (s *Service) Run(ctx context.Context) {
 	group.Go(func() { s.queue.run(ctx) })
 	group.Go(func() { s.report(ctx) })
 	if s.config.Store != nil {
-		group.Go(func() { s.claimer.run(ctx) })
+		group.Go(func() { s.renewer.run(ctx) })
 		group.Go(func() { s.upkeep.writeManifests(ctx) })
 		group.Go(func() { s.upkeep.sweeps(ctx) })
 	}
@@ -208,7 +208,7 @@ func (s *Service) Run(ctx context.Context) {
 // StopTimeout is how long a stop waits for the bucket. Streams that the node still leads take no messages meanwhile.
 const StopTimeout = 5 * time.Second
 
-// SaveLast saves the streams that this node leads, and the definitions if it holds the claim. Call it before Run ends.
+// SaveLast saves the streams that this node leads, and the definitions if it holds the lease. Call it before Run ends.
 func (s *Service) SaveLast(ctx context.Context) {
 	if s.config.Store == nil {
 		return
@@ -228,9 +228,9 @@ func (s *Service) SaveLast(ctx context.Context) {
 	}
 }
 
-// Claimed reports whether the cluster has a fresh claim at this node's URL, and is not halted. It never waits.
-func (s *Service) Claimed() bool {
-	_, err := s.lease.fresh()
+// HoldsLease reports whether the cluster has a fresh lease at this node's URL, and is not halted. It never waits.
+func (s *Service) HoldsLease() bool {
+	_, err := s.gate.fresh()
 	return err == nil
 }
 
@@ -259,7 +259,7 @@ type Report struct {
 	SavedBytes uint64
 	// UnsavedMax is the longest time for which a stream should be unsaved.
 	UnsavedMax time.Duration
-	// Upkeep is the present failure of the claim, the manifests, the sweep or a new generation, if any.
+	// Upkeep is the present failure of the lease, the manifests, the sweep or a new generation, if any.
 	Upkeep error
 
 	lags []Lag
@@ -280,14 +280,14 @@ func (s *Service) Report() Report {
 	}
 	switch b, interval := s.config.Metadata.View().Bucket(), s.config.Interval; {
 	case s.config.Store == nil:
-	case b == nil && errors.Is(s.claimer.failure.lasting(0), errNested):
-		r.Upkeep = s.claimer.failure.lasting(0)
+	case b == nil && errors.Is(s.renewer.failure.lasting(0), errNested):
+		r.Upkeep = s.renewer.failure.lasting(0)
 	case s.ticksOff.Load() > startTicks:
 		r.Upkeep = errors.New("uploads have not begun; all nodes need bucket.url")
 	case b != nil && s.config.leads() && !b.Started():
-		r.Upkeep = s.claimer.failure.lasting(0)
+		r.Upkeep = s.renewer.failure.lasting(0)
 	case b != nil && s.config.leads() && b.Halt == "":
-		r.Upkeep = cmp.Or(s.claimer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0), r.Upkeep)
+		r.Upkeep = cmp.Or(s.renewer.failure.lasting(interval), s.upkeep.manifestFailure.lasting(2*interval), s.upkeep.sweepFailure.lasting(0), r.Upkeep)
 	}
 	return r
 }

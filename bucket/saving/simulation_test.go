@@ -355,7 +355,7 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	}
 	point, isRestorePoint := layout.ParseRestorePoint(key)
 	part, isPart := layout.ParsePart(key)
-	claim, isClaim := layout.ParseClaim(key)
+	lease, isLease := layout.ParseLease(key)
 	_, aside := s.bucket.Bytes(c.state.Bucket().Cluster + "/" + layout.AsidePrefix + key)
 	switch {
 	case kind == objects.Put && isRestorePoint:
@@ -363,8 +363,8 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 		if contents, err := ReadRestorePoint(s.t.Context(), c.folderLocked(), point, nil); err != nil || contents.Sequences[0].Sequence != uint64(point.Next) {
 			s.t.Errorf("invariant 5: %s has the sequences %v: %v", key, contents, err)
 		}
-	case kind == objects.Put && isClaim:
-		s.checkClaim(claim)
+	case kind == objects.Put && isLease:
+		s.checkLease(lease)
 	case kind != objects.Delete || aside:
 	case isRestorePoint:
 		s.checkDeletedRestorePoint(point)
@@ -373,9 +373,9 @@ func (s *simulation) checkChange(c *site, kind objects.Kind, key string, issued 
 	}
 }
 
-// checkClaim compares what a claim says with the logs.
-func (s *simulation) checkClaim(claim catalog.Claim) {
-	statement, err := ReadClaim(s.t.Context(), s.owner.folderLocked(), claim)
+// checkLease compares what a lease says with the logs.
+func (s *simulation) checkLease(lease catalog.Lease) {
+	statement, err := ReadLease(s.t.Context(), s.owner.folderLocked(), lease)
 	if err != nil {
 		s.t.Errorf("invariant 6: %v", err)
 		return
@@ -493,7 +493,7 @@ func (s *simulation) checkEnd() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	view, v := s.owner.state, s.inventory()
-	if b := view.Bucket(); b.Halt != "" || len(b.Findings) > 0 || len(v.Manifests) != 1 || len(v.Claims) > 2 || len(v.Streams()) != view.StreamCount() {
+	if b := view.Bucket(); b.Halt != "" || len(b.Findings) > 0 || len(v.Manifests) != 1 || len(v.Leases) > 2 || len(v.Streams()) != view.StreamCount() {
 		s.t.Errorf("the end: %+v with %d streams, and the bucket has\n%s", b, view.StreamCount(), strings.Join(s.bucket.Keys(""), "\n"))
 	}
 	for stream := range view.Streams() {

@@ -17,7 +17,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Statement is the content of a claim, the object that a cluster rewrites in every interval to show
+// Statement is the content of a lease, the object that a cluster rewrites in every interval to show
 // that it owns its folder. It says what the folder had at that moment. Keys can't show that: an
 // idle stream looks like one whose saving has stopped, or whose newest restore point has vanished.
 type Statement struct {
@@ -86,9 +86,9 @@ func decodeStatement(file []byte) (*Statement, error) {
 	return s, json.Unmarshal(text, s)
 }
 
-// ReadClaim reads a claim's statement. Its errors are those of ReadPart.
-func ReadClaim(ctx context.Context, folder objects.Store, c catalog.Claim) (*Statement, error) {
-	body, err := folder.Get(ctx, layout.ClaimKey(c), 0, objects.ToEnd)
+// ReadLease reads a lease's statement. Its errors are those of ReadPart.
+func ReadLease(ctx context.Context, folder objects.Store, c catalog.Lease) (*Statement, error) {
+	body, err := folder.Get(ctx, layout.LeaseKey(c), 0, objects.ToEnd)
 	if err != nil {
 		return nil, err
 	}
@@ -99,7 +99,7 @@ func ReadClaim(ctx context.Context, folder objects.Store, c catalog.Claim) (*Sta
 	}
 	s, err := decodeStatement(file)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, layout.ClaimKey(c), err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrDamaged, layout.LeaseKey(c), err)
 	}
 	return s, nil
 }
@@ -124,9 +124,9 @@ func (s *Service) Lags() (lags []Lag) {
 	return lags
 }
 
-// statement prepares the content of the next claim. If a stream's leader does not report, the time up to which that
-// stream is complete is copied from the newest of the listed claims.
-func (c *claimer) statement(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) (*Statement, error) {
+// statement prepares the content of the next lease. If a stream's leader does not report, the time up to which that
+// stream is complete is copied from the newest of the listed leases.
+func (c *renewer) statement(ctx context.Context, b *catalog.Bucket, listed []catalog.Lease) (*Statement, error) {
 	if b.TakingOver {
 		_, inherited, err := newestStatement(ctx, c.config.folder(b))
 		if err == nil && len(b.Outages) > 0 {
@@ -134,7 +134,7 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket, listed []cat
 		}
 		return inherited, err
 	}
-	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late claim would let a cluster on a copy of our data take over
+	asking, cancel := context.WithTimeout(ctx, c.config.tick()) // a late lease would let a cluster on a copy of our data take over
 	defer cancel()
 	s := &Statement{Node: string(c.config.Metadata.Node()), Time: c.config.Now(), Streams: map[chunk.Incarnation]UploadStatus{}}
 	reported := make(chan []Lag, 1)
@@ -173,16 +173,16 @@ func (c *claimer) statement(ctx context.Context, b *catalog.Bucket, listed []cat
 	return s, nil
 }
 
-// lastStatement returns the statement of the cluster's newest readable claim. That claim is still pending if its writer
-// has died. Without one the result is empty, and the next claim says less.
-func (c *claimer) lastStatement(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) *Statement {
-	for _, claim := range slices.Backward(listed) {
+// lastStatement returns the statement of the cluster's newest readable lease. That lease is still pending if its writer
+// has died. Without one the result is empty, and the next lease says less.
+func (c *renewer) lastStatement(ctx context.Context, b *catalog.Bucket, listed []catalog.Lease) *Statement {
+	for _, lease := range slices.Backward(listed) {
 		switch {
-		case claim != b.Held && !slices.Contains(b.Pending, claim):
-		case claim == c.statedIn:
+		case lease != b.Held && !slices.Contains(b.Pending, lease):
+		case lease == c.statedIn:
 			return c.stated
 		default:
-			if s, err := ReadClaim(ctx, c.config.folder(b), claim); err == nil {
+			if s, err := ReadLease(ctx, c.config.folder(b), lease); err == nil {
 				return s
 			}
 		}

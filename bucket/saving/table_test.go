@@ -34,7 +34,7 @@ type Restored struct {
 	First, Next chunk.Offset
 	// Saved is the time up to which the bucket has all changes.
 	Saved chunk.Timestamp
-	// Whole means that it claims to have every message up to its time.
+	// Whole means that it is meant to have every message up to its time.
 	Whole bool
 }
 

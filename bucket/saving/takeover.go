@@ -17,13 +17,13 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// During a take-over the cluster writes nothing but claims, and those repeat what the lost cluster has
+// During a take-over the cluster writes nothing but leases, and those repeat what the lost cluster has
 // stated. So a repeated run, even on yet another cluster, finds the folder as the first one did.
 
-// Ownership is what a node sees of the claims in a folder.
+// Ownership is what a node sees of the leases in a folder.
 type Ownership struct {
-	// Newest is zero if the folder has no claim.
-	Newest catalog.Claim `json:"newest"`
+	// Newest is zero if the folder has no lease.
+	Newest catalog.Lease `json:"newest"`
 	// QuietMillis is how long Newest must stay the same until no node of its cluster may write.
 	QuietMillis int64 `json:"quiet_ms"`
 	// Outages are those that Newest states. Complete is the earliest of its times of that name.
@@ -57,28 +57,28 @@ func (s *Service) OwnershipOf(ctx context.Context, url, cluster string) (o Owner
 	return o, fmt.Errorf("%w: it finds no manifest at %s", ErrNotHere, url)
 }
 
-// interval returns the bucket.interval of the cluster that wrote a claim. Release 0.4 did not state it, so
-// it is then the mean time between that cluster's claims, and at least a given one.
-func (s *Statement) interval(c catalog.Claim, least time.Duration) time.Duration {
+// interval returns the bucket.interval of the cluster that wrote a lease. Release 0.4 did not state it, so
+// it is then the mean time between that cluster's leases, and at least a given one.
+func (s *Statement) interval(c catalog.Lease, least time.Duration) time.Duration {
 	switch {
 	case s.IntervalMillis > 0:
 		return millis(s.IntervalMillis)
 	case s.Manifest.Time == 0 || c.Serial < 2:
 		return least
 	}
-	claimedFor := s.Manifest.ClockMillis + int64(s.Time-s.Manifest.Time)
-	return max(least, millis(claimedFor/int64(c.Serial-1)))
+	heldFor := s.Manifest.ClockMillis + int64(s.Time-s.Manifest.Time)
+	return max(least, millis(heldFor/int64(c.Serial-1)))
 }
 
-// newestStatement returns an empty statement if the folder has no claim, or a corrupt one.
-func newestStatement(ctx context.Context, folder objects.Store) (newest catalog.Claim, s *Statement, err error) {
+// newestStatement returns an empty statement if the folder has no lease, or a corrupt one.
+func newestStatement(ctx context.Context, folder objects.Store) (newest catalog.Lease, s *Statement, err error) {
 	for range findAttempts {
-		var listed []catalog.Claim
-		if listed, err = listClaims(ctx, folder); err != nil || len(listed) == 0 {
+		var listed []catalog.Lease
+		if listed, err = listLeases(ctx, folder); err != nil || len(listed) == 0 {
 			return newest, new(Statement), err
 		}
 		newest = listed[len(listed)-1]
-		s, err = ReadClaim(ctx, folder, newest)
+		s, err = ReadLease(ctx, folder, newest)
 		if errors.Is(err, ErrDamaged) {
 			return newest, new(Statement), nil
 		}
@@ -96,10 +96,10 @@ func replacedError(at chunk.Timestamp) error {
 	return fmt.Errorf("%w at %s by one that has taken over its bucket", ErrReplaced, time.UnixMilli(int64(at)).UTC().Format(time.RFC3339))
 }
 
-// replacedAt returns when another cluster took the folder over, or 0. A clone's claim states the same outages as
-// this cluster's, and a successor's claim has one more. A predecessor that has taken the folder back has one fewer,
-// and a later claim than this cluster's. That claim's time then stands for the takeover's.
-func (c *Config) replacedAt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) (chunk.Timestamp, error) {
+// replacedAt returns when another cluster took the folder over, or 0. A clone's lease states the same outages as
+// this cluster's, and a successor's lease has one more. A predecessor that has taken the folder back has one fewer,
+// and a later lease than this cluster's. That lease's time then stands for the takeover's.
+func (c *Config) replacedAt(ctx context.Context, b *catalog.Bucket, listed []catalog.Lease) (chunk.Timestamp, error) {
 	if _, rival := layout.Rival(b, listed); !rival || b.TakingOver || b.Replaced != 0 {
 		return b.Replaced, nil
 	}
@@ -111,7 +111,7 @@ func (c *Config) replacedAt(ctx context.Context, b *catalog.Bucket, listed []cat
 		return o.To, nil
 	}
 	if _, lacksOne := outageBeyond(b.Outages, statement.Outages); lacksOne && newest.Serial > b.Newest().Serial {
-		return statement.Time, nil // 0 if the claim is corrupt
+		return statement.Time, nil // 0 if the lease is corrupt
 	}
 	return 0, nil
 }
@@ -151,23 +151,23 @@ const leftMark = "A take-over has left this folder. Millrace reads it only if th
 // cluster's. b may be nil. Errors: those of the store.
 //
 // The mark and the change of the catalog can't be one step, and afterwards nothing remembers the folder. So the mark
-// comes first, and lapses by itself if the cluster goes on to renew its claim there. It allows for one more claim, which
+// comes first, and lapses by itself if the cluster goes on to renew its lease there. It allows for one more lease, which
 // may be on its way.
 func (s *Service) MarkLeft(ctx context.Context, b *catalog.Bucket) error {
 	if b == nil || b.TakingOver || b.URL != s.config.URL {
 		return nil
 	}
 	folder := s.config.folder(b)
-	claims, err := listClaims(ctx, folder)
-	if err != nil || len(claims) == 0 {
+	leases, err := listLeases(ctx, folder)
+	if err != nil || len(leases) == 0 {
 		return err
 	}
-	newest := claims[len(claims)-1]
+	newest := leases[len(leases)-1]
 	return folder.Put(ctx, layout.LeftKey(newest.Serial+1), []byte(leftMark))
 }
 
-// ClaimNow renews the claim without waiting for the interval, if this node leads the metadata.
-func (s *Service) ClaimNow() { wait.Signal(s.claimer.wake) }
+// RenewNow renews the lease without waiting for the interval, if this node leads the metadata.
+func (s *Service) RenewNow() { wait.Signal(s.renewer.wake) }
 
 // FinishTakeOver moves aside some parts that lie beyond the adopted streams' histories, and lets saving go on.
 // Errors: a *catalog.Refusal, catalog.ErrBadArgument, those of the store.
@@ -188,6 +188,6 @@ func (s *Service) FinishTakeOver(ctx context.Context, finish *catalog.FinishTake
 	if err := moveAside(ctx, s.config.folder(view.Bucket()), leftovers...); err != nil {
 		return err
 	}
-	defer s.ClaimNow() // a manifest follows it
+	defer s.RenewNow() // a manifest follows it
 	return s.config.do(ctx, finish)
 }

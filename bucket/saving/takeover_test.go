@@ -14,7 +14,7 @@ func TestStatement_interval(t *testing.T) {
 		time.Minute: {Time: 1_240_000, Manifest: UploadStatus{Time: 1_000_000, ClockMillis: 360_000}},
 		time.Second: {},
 	} {
-		if got := s.interval(catalog.Claim{Serial: 11}, time.Second); got != want {
+		if got := s.interval(catalog.Lease{Serial: 11}, time.Second); got != want {
 			t.Errorf("%+v gives %v, want %v", s, got, want)
 		}
 	}

@@ -29,7 +29,7 @@ func (a *auditor) audit(body Body) bool {
 	case *GrantEpochs, *AssignLeaders, *RegisterReplicas, *ClearReplicas, *ChangeVoters, *SettleVoters, *RemoveReplicas,
 		*PutNode, *RemoveNode, *GiveUpNodes, *MarkOutdated, *RaiseVersion, *SetGossipKey, *LoseCopies, *ExamineDeleted,
 		*JoinGroup, *LeaveGroups, *StoppedMember, *ReachMembers, *ChangeGroups, *MarkItems, *RecordBaselines, *FollowSource, *RenameStream,
-		*StartBucket, *RecordClaim, *HoldClaim, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
+		*StartBucket, *RecordLease, *HoldLease, *HaltBucket, *ReportBucket, *NoteSweep, *SaveStreams, *StoreStreams,
 		*NoteBucketDamage, *LiftBucketHalt, *PauseSweep, *JoinKafkaGroup, *AssignKafkaMember, *LeaveKafkaGroup,
 		*ChangeKafkaMembers, *JoinLedGroup, *EndLedJoins, *AssignLedGroup, *CleanMirrors:
 		// These commands are the cluster's own, even if a user's request leads to one.

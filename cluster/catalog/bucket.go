@@ -10,7 +10,7 @@ import (
 )
 
 // Bucket says where the cluster saves its streams for backup and tiered storage, and whether it may
-// write there. It may write while it holds a fresh claim: an object that it writes at intervals, to
+// write there. It may write while it holds a fresh lease: an object that it writes at intervals, to
 // detect a second cluster in the same folder. bucket/FORMAT.md has the details.
 type Bucket struct {
 	URL string `json:"url"`
@@ -18,18 +18,18 @@ type Bucket struct {
 	Cluster string `json:"cluster"`
 	// Version counts the changes of Held, Pending and Halt.
 	Version uint64 `json:"version,omitempty"`
-	// Held is the newest claim that was written and found without a rival, another cluster's
-	// claim.
-	Held Claim `json:"held,omitzero"`
-	// Pending are later claims, oldest first. Each may or may not be in the bucket.
-	Pending []Claim `json:"pending,omitempty"`
+	// Held is the newest lease that was written and found without a rival, another cluster's
+	// lease.
+	Held Lease `json:"held,omitzero"`
+	// Pending are later leases, oldest first. Each may or may not be in the bucket.
+	Pending []Lease `json:"pending,omitempty"`
 	// Halt says why nothing is written or deleted, or is empty.
 	Halt string `json:"halt,omitempty"`
-	// Temporary means that the halt ends when the held claim is found again.
+	// Temporary means that the halt ends when the held lease is found again.
 	Temporary bool `json:"temporary,omitempty" since:"6"`
 	// SweepAfterMillis is the clock up to which a restore has paused the sweep.
 	SweepAfterMillis int64 `json:"sweep-after-ms,omitempty" since:"6"`
-	// TakingOver means that the cluster is adopting the folder's streams, and writes only claims there.
+	// TakingOver means that the cluster is adopting the folder's streams, and writes only leases there.
 	TakingOver bool `json:"taking-over,omitempty" since:"6"`
 	// Outages has one entry for each take-over of the folder, oldest first.
 	Outages []Outage `json:"outages,omitempty" since:"7"`
@@ -37,7 +37,7 @@ type Bucket struct {
 	Replaced chunk.Timestamp `json:"replaced,omitempty" since:"7"`
 	// Fenced means that the cluster has learned of that under Release011 or later, and refuses publishers.
 	Fenced bool `json:"fenced,omitempty" since:"11"`
-	// ClockMillis is the time for which the cluster has held claims. It never goes back.
+	// ClockMillis is the time for which the cluster has held leases. It never goes back.
 	ClockMillis int64 `json:"clock-ms,omitempty"`
 	// IntervalMillis and Streams are settings of the node that wrote Held.
 	IntervalMillis int64  `json:"interval-ms,omitempty"`
@@ -51,10 +51,12 @@ type Bucket struct {
 	pattern *regexp.Regexp // Streams, compiled
 }
 
-// Claim is an object by which a cluster shows that it uses its folder.
-type Claim struct {
+// Lease is an object by which a cluster shows that it uses its folder.
+//
+// Stored keys, JSON names and the texts that users see call it a claim, and must keep that word.
+type Lease struct {
 	Serial uint64 `json:"serial"`
-	// Random is 0 in a claim that was never written: the one with which a cluster starts or resumes.
+	// Random is 0 in a lease that was never written: the one with which a cluster starts or resumes.
 	Random uint64 `json:"random,omitempty"`
 }
 
@@ -74,28 +76,28 @@ type SweepFinding struct {
 const (
 	// FindingsMax bounds what a sweep records. `bucket verify` lists the rest.
 	FindingsMax = 20
-	// pendingMax bounds the remembered claims whose upload was never confirmed. If a forgotten
-	// claim reaches the bucket after all, it looks like another cluster's, and this cluster stops
+	// pendingMax bounds the remembered leases whose upload was never confirmed. If a forgotten
+	// lease reaches the bucket after all, it looks like another cluster's, and this cluster stops
 	// writing there.
 	pendingMax = 64
-	// freshIntervals is how long a claim permits writes. Two claims in a row may fail.
+	// freshIntervals is how long a lease permits writes. Two leases in a row may fail.
 	freshIntervals = 3
 )
 
 // Bucket returns nil unless the cluster saves its streams.
 func (s *State) Bucket() *Bucket { return s.bucket }
 
-// FreshMillis returns how long a claim permits writes.
+// FreshMillis returns how long a lease permits writes.
 func (b *Bucket) FreshMillis() int64 { return freshIntervals * b.IntervalMillis }
 
-// Started reports whether the cluster has ever held a claim. No stream is saved before that.
+// Started reports whether the cluster has ever held a lease. No stream is saved before that.
 func (b *Bucket) Started() bool { return b != nil && b.Held.Serial > 0 }
 
 // Selects reports whether a stream of this name should be saved.
 func (b *Bucket) Selects(name string) bool { return b.Started() && b.pattern.MatchString(name) }
 
-// Newest returns the last claim that was recorded.
-func (b *Bucket) Newest() Claim {
+// Newest returns the last lease that was recorded.
+func (b *Bucket) Newest() Lease {
 	if len(b.Pending) > 0 {
 		return b.Pending[len(b.Pending)-1]
 	}
@@ -128,7 +130,7 @@ func (b *Bucket) compile() (err error) {
 	return err
 }
 
-// BucketRef names the state of the claims on which a command builds.
+// BucketRef names the state of the leases on which a command builds.
 type BucketRef struct {
 	Cluster string `json:"cluster"`
 	Version uint64 `json:"version"`
@@ -155,8 +157,8 @@ func (e *edit) changeBucket(cluster string, change func(*Bucket) *Refusal) []Out
 	return singleResult(nil)
 }
 
-// changeClaims is changeBucket for a command that has looked at the claims.
-func (e *edit) changeClaims(ref BucketRef, halted bool, change func(*Bucket) *Refusal) []Outcome {
+// changeLeases is changeBucket for a command that has looked at the leases.
+func (e *edit) changeLeases(ref BucketRef, halted bool, change func(*Bucket) *Refusal) []Outcome {
 	return e.changeBucket(ref.Cluster, func(b *Bucket) *Refusal {
 		if b.Version != ref.Version || halted != (b.Halt != "") {
 			return refuse(ErrStaleVersion, "the claim of the bucket has changed meanwhile")
@@ -166,7 +168,7 @@ func (e *edit) changeClaims(ref BucketRef, halted bool, change func(*Bucket) *Re
 	})
 }
 
-// StartBucket turns saving on. It may correct a URL at which no claim was ever held.
+// StartBucket turns saving on. It may correct a URL at which no lease was ever held.
 type StartBucket struct {
 	URL     string `json:"url"`
 	Cluster string `json:"cluster"`
@@ -218,37 +220,37 @@ func (c *StopBucket) apply(e *edit) []Outcome {
 	return singleResult(nil)
 }
 
-// RecordClaim notes a claim before it is written.
-type RecordClaim struct {
+// RecordLease notes a lease before it is written.
+type RecordLease struct {
 	Ref   BucketRef `json:"ref"`
-	Claim Claim     `json:"claim"`
+	Lease Lease     `json:"claim"`
 }
 
-func (*RecordClaim) kind() string { return "bucket.record" }
+func (*RecordLease) kind() string { return "bucket.record" }
 
-func (c *RecordClaim) apply(e *edit) []Outcome {
-	return e.changeClaims(c.Ref, false, func(b *Bucket) *Refusal {
-		if c.Claim.Serial != b.Newest().Serial+1 || c.Claim.Random == 0 {
-			return refuse(ErrBadArgument, "claim %d can't follow claim %d", c.Claim.Serial, b.Newest().Serial)
+func (c *RecordLease) apply(e *edit) []Outcome {
+	return e.changeLeases(c.Ref, false, func(b *Bucket) *Refusal {
+		if c.Lease.Serial != b.Newest().Serial+1 || c.Lease.Random == 0 {
+			return refuse(ErrBadArgument, "claim %d can't follow claim %d", c.Lease.Serial, b.Newest().Serial)
 		}
-		b.Pending = append(slices.Clone(b.Pending[max(0, len(b.Pending)+1-pendingMax):]), c.Claim)
+		b.Pending = append(slices.Clone(b.Pending[max(0, len(b.Pending)+1-pendingMax):]), c.Lease)
 		return nil
 	})
 }
 
-// HoldClaim says that the newest claim is in the bucket, and has no rival.
-type HoldClaim struct {
+// HoldLease says that the newest lease is in the bucket, and has no rival.
+type HoldLease struct {
 	Ref BucketRef `json:"ref"`
-	// ElapsedMillis have passed since the previous claim, by a monotonic clock.
+	// ElapsedMillis have passed since the previous lease, by a monotonic clock.
 	ElapsedMillis  int64  `json:"elapsed-ms"`
 	IntervalMillis int64  `json:"interval-ms"`
 	Streams        string `json:"streams,omitempty"`
 }
 
-func (*HoldClaim) kind() string { return "bucket.hold" }
+func (*HoldLease) kind() string { return "bucket.hold" }
 
-func (c *HoldClaim) apply(e *edit) []Outcome {
-	return e.changeClaims(c.Ref, false, func(b *Bucket) *Refusal {
+func (c *HoldLease) apply(e *edit) []Outcome {
+	return e.changeLeases(c.Ref, false, func(b *Bucket) *Refusal {
 		// An outage does not count, so that it takes nothing from the time to undo a deletion.
 		b.ClockMillis += max(1, min(c.ElapsedMillis, b.FreshMillis()))
 		b.IntervalMillis = c.IntervalMillis
@@ -275,7 +277,7 @@ func (*HaltBucket) kind() string { return "bucket.halt" }
 
 func (c *HaltBucket) apply(e *edit) []Outcome {
 	supersedes := c.Replaced != 0 && e.bucket != nil && e.bucket.Halt != ""
-	return e.changeClaims(c.Ref, supersedes, func(b *Bucket) *Refusal {
+	return e.changeLeases(c.Ref, supersedes, func(b *Bucket) *Refusal {
 		b.Halt = c.Why
 		b.Replaced = c.Replaced
 		b.Fenced = c.Replaced != 0 && e.Agreed() >= Release011
@@ -298,7 +300,7 @@ func (e *edit) haltAfterRecovery(node protocol.NodeID) {
 	}
 }
 
-// LiftBucketHalt ends a temporary halt, because the held claim is back and has no rival.
+// LiftBucketHalt ends a temporary halt, because the held lease is back and has no rival.
 type LiftBucketHalt struct {
 	Ref BucketRef `json:"ref"`
 }
@@ -306,7 +308,7 @@ type LiftBucketHalt struct {
 func (*LiftBucketHalt) kind() string { return "bucket.lift" }
 
 func (c *LiftBucketHalt) apply(e *edit) []Outcome {
-	return e.changeClaims(c.Ref, true, func(b *Bucket) *Refusal {
+	return e.changeLeases(c.Ref, true, func(b *Bucket) *Refusal {
 		if !b.Temporary {
 			return refuse(ErrUnsafe, "only a resume ends this halt")
 		}
@@ -343,9 +345,9 @@ type ResumeBucket struct {
 func (*ResumeBucket) kind() string { return "bucket.resume" }
 
 func (c *ResumeBucket) apply(e *edit) []Outcome {
-	return e.changeClaims(c.Ref, true, func(b *Bucket) *Refusal {
+	return e.changeLeases(c.Ref, true, func(b *Bucket) *Refusal {
 		b.URL = c.URL
-		b.Held = Claim{Serial: max(c.Serial, b.Newest().Serial) + 1}
+		b.Held = Lease{Serial: max(c.Serial, b.Newest().Serial) + 1}
 		b.Pending = nil
 		b.Halt = ""
 		b.Temporary = false

@@ -11,8 +11,8 @@ func savedTopic(t *testing.T, configs KafkaConfigs) (*world, []chunk.Incarnation
 	w, streams := kafkaTopicWorld(t, configs)
 	upgradeTo011(w)
 	w.ok(&StartBucket{"u", "c"})
-	w.ok(&RecordClaim{BucketRef{"c", 0}, Claim{1, 1}})
-	w.ok(&HoldClaim{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
+	w.ok(&RecordLease{BucketRef{"c", 0}, Lease{1, 1}})
+	w.ok(&HoldLease{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
 	w.ok(&SaveStreams{"c", streams})
 	step := func(x StoreStep) Body {
 		x.Stream = streams[0]

@@ -10,10 +10,10 @@ func TestStored(t *testing.T) {
 	w := newWorld(t, "n1")
 	old := w.led("old", "n1")
 	w.ok(&StartBucket{"u", "c"})
-	w.ok(&RecordClaim{BucketRef{"c", 0}, Claim{1, 1}})
-	w.refused(&HoldClaim{Ref: BucketRef{"c", 0}, IntervalMillis: 1}, ErrStaleVersion)
-	w.refused(&HoldClaim{Ref: BucketRef{"c", 1}, IntervalMillis: 1, Streams: "("}, ErrBadArgument)
-	w.ok(&HoldClaim{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
+	w.ok(&RecordLease{BucketRef{"c", 0}, Lease{1, 1}})
+	w.refused(&HoldLease{Ref: BucketRef{"c", 0}, IntervalMillis: 1}, ErrStaleVersion)
+	w.refused(&HoldLease{Ref: BucketRef{"c", 1}, IntervalMillis: 1, Streams: "("}, ErrBadArgument)
+	w.ok(&HoldLease{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
 	w.refused(&StartBucket{"v", "d"}, ErrUnsafe)
 	w.ok(&SaveStreams{"c", []chunk.Incarnation{old.Incarnation}})
 	w.shape("old", "e2 v1 n1")
@@ -49,8 +49,8 @@ func TestStored(t *testing.T) {
 func TestStored_staysPacked(t *testing.T) {
 	w := newWorld(t, "n1")
 	w.ok(&StartBucket{"u", "c"})
-	w.ok(&RecordClaim{BucketRef{"c", 0}, Claim{1, 1}})
-	w.ok(&HoldClaim{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
+	w.ok(&RecordLease{BucketRef{"c", 0}, Lease{1, 1}})
+	w.ok(&HoldLease{Ref: BucketRef{"c", 1}, IntervalMillis: 1})
 	i := w.led("orders", "n1").Incarnation
 	mark := &StoreStreams{[]StoreStep{{Stream: i, Epoch: 1, Packed: true}}}
 	for _, body := range []Body{mark, &CreateStreams{Streams: []NewStream{{Stored: Stored{Packed: true}}}}} {

@@ -12,7 +12,7 @@ import (
 //
 // Example: a cluster is lost at 12:00, its folder is complete up to 11:59, and a new cluster takes over at 12:30.
 //
-//  1. BeginTakeOver records the folder, and the Outage from 11:59 to 12:30. The new cluster's claim gets a higher serial
+//  1. BeginTakeOver records the folder, and the Outage from 11:59 to 12:30. The new cluster's lease gets a higher serial
 //     than the old one's, so the old cluster halts its uploads if it returns.
 //  2. Each stream is created through adopt. If orders has parts up to offset 900 and a restore point up to 950, the
 //     parts stay in the bucket, and only the newest messages are copied to the disks.
@@ -88,9 +88,9 @@ func (s *State) canTakeOver(folder string, besideStreams bool) error {
 type BeginTakeOver struct {
 	URL     string `json:"url"`
 	Cluster string `json:"cluster"`
-	// Serial is the highest one of the folder's claims.
+	// Serial is the highest one of the folder's leases.
 	Serial uint64 `json:"serial"`
-	// Outages are those of the folder's last claim, and the one that this take-over ends.
+	// Outages are those of the folder's last lease, and the one that this take-over ends.
 	Outages []Outage `json:"outages,omitempty" since:"7"`
 }
 
@@ -113,7 +113,7 @@ func (c *BeginTakeOver) apply(e *edit) []Outcome {
 	default:
 		(&StopBucket{Cluster: b.Cluster}).apply(e)
 	}
-	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Claim{Serial: c.Serial + 1}, TakingOver: true, Outages: boundOutages(c.Outages), pattern: regexp.MustCompile("")}
+	e.bucket = &Bucket{URL: c.URL, Cluster: c.Cluster, Held: Lease{Serial: c.Serial + 1}, TakingOver: true, Outages: boundOutages(c.Outages), pattern: regexp.MustCompile("")}
 	return singleResult(nil)
 }
 

@@ -21,12 +21,12 @@ func TestTakeOver(t *testing.T) {
 	begin, finish := &BeginTakeOver{URL: "u", Cluster: "lost", Serial: 40}, &FinishTakeOver{Cluster: "lost", Streams: 1, ClockMillis: 900}
 	stream := adoptedStream()
 	adopt := &CreateStreams{Streams: []NewStream{stream}}
-	claim := func(serial uint64) {
-		w.ok(&RecordClaim{Ref: w.state.Bucket().Ref(), Claim: Claim{Serial: serial, Random: 1}})
-		w.ok(&HoldClaim{Ref: w.state.Bucket().Ref(), IntervalMillis: 1})
+	lease := func(serial uint64) {
+		w.ok(&RecordLease{Ref: w.state.Bucket().Ref(), Lease: Lease{Serial: serial, Random: 1}})
+		w.ok(&HoldLease{Ref: w.state.Bucket().Ref(), IntervalMillis: 1})
 	}
 	w.ok(&StartBucket{URL: "u", Cluster: "own"})
-	claim(1)
+	lease(1)
 	w.refused(adopt, ErrUnsafe)
 	early := w.led("early", "n1")
 	w.refused(begin, ErrUnsafe)
@@ -34,8 +34,8 @@ func TestTakeOver(t *testing.T) {
 
 	w.ok(begin)
 	w.refused(&BeginTakeOver{URL: "u", Cluster: "other"}, ErrUnsafe)
-	w.refused(adopt, ErrUnsafe) // no claim yet
-	claim(42)
+	w.refused(adopt, ErrUnsafe) // no lease yet
+	lease(42)
 	w.ok(begin)
 	w.refused(finish, ErrUnsafe)
 	gapped := stream
@@ -52,7 +52,7 @@ func TestTakeOver(t *testing.T) {
 	w.ok(&HaltBucket{Ref: w.state.Bucket().Ref(), Why: "a rival"})
 	w.refused(finish, ErrUnsafe)
 	w.ok(begin)
-	claim(44)
+	lease(44)
 	w.ok(finish)
 	if b := w.state.Bucket(); b.TakingOver || b.ClockMillis != 901 {
 		t.Errorf("the bucket is %+v", b)

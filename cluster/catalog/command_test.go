@@ -163,8 +163,8 @@ func story() []Body {
 		&StopBucket{"c0"},
 		&StartBucket{"s3://b/p", "c1"},
 		&ReportBucket{"c1", BucketMember{"n1", "s3://b/p", 9000}},
-		&RecordClaim{BucketRef{"c1", 0}, Claim{1, 77}},
-		&HoldClaim{BucketRef{"c1", 1}, 5, 1000, "^rest"},
+		&RecordLease{BucketRef{"c1", 0}, Lease{1, 77}},
+		&HoldLease{BucketRef{"c1", 1}, 5, 1000, "^rest"},
 		&SaveStreams{"c1", []chunk.Incarnation{0xbac}},
 		&StoreStreams{[]StoreStep{{
 			0xbac, 4, NewParts{7, 20, 0xd, Totals{900, 13}}, SavedRestorePoint{4, 1, 5, 21, 20, Totals{60, 1}, 3, 4}, 9, Totals{100, 2}, "why", true,

@@ -54,7 +54,7 @@ func TestPages_searchAndCauses(t *testing.T) {
 		"--bucket-local-max-bytes", "512KiB", "--retention-interval", "1s")
 	conn := dial(t, c.Nodes[0], "shop")
 	harness.Must(t, conn.Create(t.Context(), "archive", nil))
-	// A stream that is older than the bucket's first claim has an election, which would drop the publisher.
+	// A stream that is older than the bucket's first lease has an election, which would drop the publisher.
 	rig.Eventually(t, "the stream is saved", func() bool { return strings.Contains(c.Nodes[0].Run(t, "bucket", "status").Out, " saved ") })
 	publish(t, conn, "archive", "", numbered(5)...)
 	for range 12 {

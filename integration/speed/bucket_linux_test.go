@@ -90,8 +90,8 @@ func awaitSaved(t *testing.T, n *harness.Node) {
 	})
 }
 
-// awaitClaim waits until a new stream is saved from its start, and so keeps its first leader.
-func awaitClaim(t *testing.T, n *harness.Node) {
+// awaitLease waits until a new stream is saved from its start, and so keeps its first leader.
+func awaitLease(t *testing.T, n *harness.Node) {
 	rig.Eventually(t, "the first manifest", func() bool {
 		puts, _ := n.Metric("/metrics", `millrace_bucket_requests_total{kind="put"}`)
 		return puts >= 2
@@ -105,7 +105,7 @@ func (b *bucketBench) chill() {
 }
 
 func (b *bucketBench) measurePublishing() {
-	awaitClaim(b.t, b.saving)
+	awaitLease(b.t, b.saving)
 	cpu := map[*harness.Node][]float64{}
 	publishing := func(n *harness.Node) func() float64 {
 		s := brokerOf(b.t, []*harness.Node{n}).newStream("old")
@@ -268,7 +268,7 @@ func (b *bucketBench) measureLocalReading() {
 func heapFor(t *testing.T, gb int) (heap float64) {
 	t.Run(fmt.Sprint(gb, "GB"), func(t *testing.T) {
 		n := harness.Start(t, append([]string{"--bucket-url", "file://" + t.TempDir()}, smallDisk...)...)
-		awaitClaim(t, n)
+		awaitLease(t, n)
 		s := brokerOf(t, []*harness.Node{n}).newStream("old")
 		for range gb {
 			check(t, s.conn.SetDeadline(time.Now().Add(5*time.Minute)))

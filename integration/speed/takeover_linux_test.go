@@ -29,8 +29,8 @@ const (
 	savedBytes   = 256 << 10
 	// laterParts follow the last restore point, as when a busy cluster is lost.
 	laterParts = 2
-	// claimInterval is that of both clusters, so a take-over waits three times as long for quiet claims.
-	claimInterval = 200 * time.Millisecond
+	// leaseInterval is that of both clusters, so a take-over waits three times as long for quiet leases.
+	leaseInterval = 200 * time.Millisecond
 )
 
 // TestTakeOver prints how a take-over's time and downloads grow with the history. A miss does not fail the test.
@@ -51,17 +51,17 @@ func TestTakeOver(t *testing.T) {
 	printRatio(t, "its downloads, in percent of the history", []float64{downloaded / float64(*takeOverGB) / 1e7}, "≤", 2, fmt.Sprintf("%.0f MB", downloaded/1e6))
 }
 
-// measureTakeOver returns the command's time without the wait for quiet claims, and what it and the node have read.
+// measureTakeOver returns the command's time without the wait for quiet leases, and what it and the node have read.
 func measureTakeOver(t *testing.T, gb int) (seconds, downloaded float64) {
 	root := t.TempDir()
-	flags := []string{"--bucket-url", "file://" + root, "--bucket-interval", claimInterval.String()}
+	flags := []string{"--bucket-url", "file://" + root, "--bucket-interval", leaseInterval.String()}
 	messages := loseCluster(t, root, harness.Start(t, flags...)).grow(gb * 1e9 / (partMessages * savedBytes))
 	n := harness.Start(t, flags...)
 	defer n.Stop()
-	awaitClaim(t, n)
+	awaitLease(t, n)
 	before, began := bytesRead(t), time.Now()
 	n.Run(t, "restore", "file://"+root, "--take-over", "--yes").Want(0, "took over 1 stream")
-	seconds = (time.Since(began) - 3*claimInterval).Seconds()
+	seconds = (time.Since(began) - 3*leaseInterval).Seconds()
 	byCommand := bytesRead(t) - before
 
 	n.Publish(t, "old", []byte("new"))
@@ -92,7 +92,7 @@ type lostFolder struct {
 
 func loseCluster(t *testing.T, root string, n *harness.Node) *lostFolder {
 	defer n.Stop()
-	awaitClaim(t, n)
+	awaitLease(t, n)
 	n.Run(t, "stream", "create", "old").Want(0)
 	rig.Eventually(t, "a restore point", func() bool { return strings.Contains(n.Run(t, "bucket", "status", "-o", "json").Out, `"saved"`) })
 	f := &lostFolder{t: t, path: filepath.Join(root, rig.GetJSON[bucket.Status](t, n, bucket.Path).Folder), time: chunk.Timestamp(time.Now().UnixMilli())}

@@ -75,7 +75,7 @@ func TestDisaster_leaderlessStreamRewindsOthers(t *testing.T) {
 	s.Publish("orders", 50)
 	s.storeOffset("orders", 4)
 	dead.Kill()
-	s.awaitClaims(1)
+	s.awaitLeases(1)
 	s.awaitSaved("orders")
 	s.run(0, "tracking set orders billing 49 --yes")
 	rig.Eventually(t, "a claim after the new offset's restore point", func() bool {
@@ -83,7 +83,7 @@ func TestDisaster_leaderlessStreamRewindsOthers(t *testing.T) {
 		saved, err := saving.ReadRestorePoint(t.Context(), s.folder(), point, nil)
 		return err == nil && saved.Offsets[0].Offset == 49
 	})
-	s.awaitClaims(3)
+	s.awaitLeases(3)
 	for _, n := range c.Others(dead) {
 		n.Kill()
 	}
@@ -247,7 +247,7 @@ func TestDisaster_resumeLooksAside(t *testing.T) {
 	foreign.Digest++
 	harness.Must(t, s.folder().Delete(t.Context(), part.Key()))
 	s.run(8, "bucket resume --yes")
-	s.awaitClaims(1)
+	s.awaitLeases(1)
 	harness.Must(t, s.folder().Put(t.Context(), layout.AsidePrefix+foreign.Key(), data))
 	s.run(8, "bucket resume --yes")
 	s.run(0, "bucket resume --yes --accept-loss")

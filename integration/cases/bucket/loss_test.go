@@ -19,15 +19,15 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// awaitComplete waits for a claim that says that the bucket lacks nothing up to a time, and that names a stream.
+// awaitComplete waits for a lease that says that the bucket lacks nothing up to a time, and that names a stream.
 func (s *saver) awaitComplete(stream chunk.Incarnation, at int64) {
 	s.T.Helper()
 	rig.Eventually(s.T, "a claim that covers the time", func() bool {
 		v, err := saving.List(s.T.Context(), s.folder())
-		if err != nil || len(v.Claims) == 0 {
+		if err != nil || len(v.Leases) == 0 {
 			return false
 		}
-		c, err := saving.ReadClaim(s.T.Context(), s.folder(), v.Claims[len(v.Claims)-1])
+		c, err := saving.ReadLease(s.T.Context(), s.folder(), v.Leases[len(v.Leases)-1])
 		if err != nil {
 			return false
 		}

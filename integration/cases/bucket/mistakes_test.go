@@ -25,17 +25,17 @@ import (
 
 var keepBriefly = append([]string{"--bucket-keep-deleted", "1s"}, smallDisk...)
 
-// awaitClaims waits for some intervals. With keepBriefly, eight let the sweep delete all that has expired by now.
-func (s *saver) awaitClaims(count int) {
+// awaitLeases waits for some intervals. With keepBriefly, eight let the sweep delete all that has expired by now.
+func (s *saver) awaitLeases(count int) {
 	s.T.Helper()
 	folder, seen := s.folder(), uint64(0)
 	for range count + 1 {
 		rig.Eventually(s.T, "another claim", func() bool {
 			v, err := saving.List(s.T.Context(), folder)
-			if err != nil || len(v.Claims) == 0 || v.Claims[0].Serial <= seen {
+			if err != nil || len(v.Leases) == 0 || v.Leases[0].Serial <= seen {
 				return false
 			}
-			seen = v.Claims[0].Serial
+			seen = v.Leases[0].Serial
 			return true
 		})
 	}
@@ -60,7 +60,7 @@ func TestMistake_resumeAtTheWrongPlace(t *testing.T) {
 	s.wantWhole(s.Node, "orders", int(s.awaitSaved("orders").LostOffsets))
 	moveTo(config.URL)
 	s.run(0, "bucket resume --yes", "loses nothing")
-	s.awaitClaims(8)
+	s.awaitLeases(8)
 	s.wantWhole(s.Node, "orders", 0)
 	s.run(0, "bucket verify --read")
 }
@@ -94,7 +94,7 @@ func TestMistake_archivedParts(t *testing.T) {
 	s.run(8, "bucket verify --read", "is archived")
 	s.run(0, "bucket resume --yes --read")
 	server.Intercept(thawed)
-	s.awaitClaims(8)
+	s.awaitLeases(8)
 	s.wantWhole(s.Node, "orders", 0)
 }
 
@@ -245,15 +245,15 @@ func TestMistake_slowRestoreIntoItself(t *testing.T) {
 	}
 	await(reached)
 	s.run(0, "stream delete orders --now --yes")
-	s.awaitClaims(13) // longer than one pause of the sweep
+	s.awaitLeases(13) // longer than one pause of the sweep
 	close(release)
 	await(sending)
 	restore.Signal(syscall.SIGKILL)
 	s.run(8, "status", "nothing is deleted there")
-	s.awaitClaims(13)
+	s.awaitLeases(13)
 	s.restore(server.Config, "", flags+" --dry-run").Want(0, "only sure to last until 2")
 	s.restore(server.Config, "", flags).WantData("R3", fmt.Sprint(s.Next["orders"], " messages"))
-	s.awaitClaims(10)
+	s.awaitLeases(10)
 	rig.Eventually(t, "the sweep", func() bool { return len(s.objectsOf(orders).Parts) == 0 })
 }
 

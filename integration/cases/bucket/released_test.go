@@ -97,7 +97,7 @@ func openReleased(t *testing.T, release *harness.Release) {
 	n, store, folders := prepareReleased(t)
 	runTar(t, folders, "-xzf", releasedArchive(release), "--no-same-owner")
 	restored := saverOf(t, harness.Start(t, harness.WithKafka), store)
-	// The recorded offset may be newer than the last claim. Only a restore of the stream alone keeps it then.
+	// The recorded offset may be newer than the last lease. Only a restore of the stream alone keeps it then.
 	var plan struct {
 		Streams []struct{ Incarnation string }
 	}
@@ -127,7 +127,7 @@ func openReleased(t *testing.T, release *harness.Release) {
 	upgraded.fill("orders", 1)
 	upgraded.run(0, "bucket verify --read")
 
-	// The first claim after a resume does not say how far the bucket is complete, so a restore would rewind "billing".
+	// The first lease after a resume does not say how far the bucket is complete, so a restore would rewind "billing".
 	upgraded.awaitComplete(upgraded.incarnation("orders"), instant(t))
 	restored.restore(store, "", "--only orders --as continued").Want(0)
 	restored.want("continued", 0, upgraded.Next["orders"], releasedOffset)

@@ -120,7 +120,7 @@ func (s *saver) awaitSaved(stream string) (found bucket.StreamStatus) {
 	return found
 }
 
-// create makes a stream once the cluster holds a claim. Before that, saving would begin with a new epoch.
+// create makes a stream once the cluster holds a lease. Before that, saving would begin with a new epoch.
 func (s *saver) create(stream string, pairs ...string) chunk.Incarnation {
 	s.T.Helper()
 	rig.Eventually(s.T, "the first manifest", func() bool {

@@ -113,7 +113,7 @@ func TestSaving_beforeTrimAndDeletion(t *testing.T) {
 		t.Errorf("V1: after a stop, the last saved message is %.20q", got)
 	}
 
-	// The node now waits for its first claim.
+	// The node now waits for its first lease.
 	s.Restart(func() {})
 	s.Read("trimmed", rig.FromFirst)
 	s.Read("idle", rig.FromFirst)

@@ -96,7 +96,7 @@ func TestTakeOver_crashAfterTheMark(t *testing.T) {
 		s.Node.Kill()
 		server.Intercept(nil)
 	})
-	s.awaitClaims(3)
+	s.awaitLeases(3)
 	s.create("refunds")
 	s.Publish("refunds", 1)
 	s.awaitSaved("refunds")

@@ -41,7 +41,7 @@ func TestReplaced_byTheClusterThatItHadReplaced(t *testing.T) {
 		return old.Node.Run(t, "bucket", "resume", "--accept", "take-over,loss", "--yes").Code == 0
 	})
 	old.create("later")
-	old.fill("later", 1) // it waits for an upload, which needs a fresh claim
+	old.fill("later", 1) // it waits for an upload, which needs a fresh lease
 	successor.Restart(func() {})
 	rig.AwaitProblem(t, successor.Node, "cluster_replaced")
 	successor.Node.StartCommand(t, strings.NewReader("lost\n"), "publish", "orders").Finish().Want(4, "has taken over")
@@ -57,7 +57,7 @@ func TestReplaced_notByADrill(t *testing.T) {
 	test := saverOf(t, harness.Start(t), server.Config)
 	test.restore(server.Config, "", "--take-over --dry-run").Want(0)
 	test.restore(server.Config, "", "").Want(0)
-	production.fill("orders", 1) // it waits for an upload, which needs a fresh claim
+	production.fill("orders", 1) // it waits for an upload, which needs a fresh lease
 	production.Publish("orders", 1)
 	production.run(0, "status")
 }

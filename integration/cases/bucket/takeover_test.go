@@ -115,14 +115,14 @@ func TestTakeOver_interrupted(t *testing.T) {
 
 	s := startSaver(t, config, "--bucket-keep-deleted", "1s", "--bucket-interval", "200ms")
 	data := func() []string {
-		return slices.DeleteFunc(s.keys(name[1:]), func(key string) bool { return strings.Contains(key, layout.ClaimsPrefix) })
+		return slices.DeleteFunc(s.keys(name[1:]), func(key string) bool { return strings.Contains(key, layout.LeasesPrefix) })
 	}
 	before, command := data(), reading(config, "restore", "", takeOver+" --no-gap")
 	s.killAt("begin", command)
 	s.run(8, "bucket status", "take-over has not finished")
 	s.run(7, "bucket resume --yes", "take-over has not finished")
 	s.restore(config, "", "").Want(7, "take-over has not finished")
-	s.awaitClaims(12)
+	s.awaitLeases(12)
 	s.killAt("chunks", command)
 	s.Restart(s.Node.Kill)
 	s.run(7, "stream delete orders --yes", "take-over has not finished")
@@ -130,7 +130,7 @@ func TestTakeOver_interrupted(t *testing.T) {
 	needed := bucket.FinishTakeOver{Leftovers: []string{parts[0].Key()}}
 	needed.Cluster = name[1:]
 	s.Node.Request("POST", bucket.FinishTakeOverPath, needed).Want(t, http.StatusBadRequest)
-	s.awaitClaims(2)
+	s.awaitLeases(2)
 	if after := data(); !slices.Equal(after, before) {
 		t.Errorf("an unfinished take-over has changed the folder from\n%q to\n%q", before, after)
 	}
@@ -163,7 +163,7 @@ func TestTakeOver_bucketsOfAllReleases(t *testing.T) {
 		}
 		s.restore(store, "", takeOver+" --no-gap --shorten-retention").Want(0, took)
 		rig.WantData(t, s.Node, "V13", "tracking list orders", "billing")
-		s.storeOffset("orders", releasedOffset) // the recorded one may be newer than the last claim, and is then rewound
+		s.storeOffset("orders", releasedOffset) // the recorded one may be newer than the last lease, and is then rewound
 		s.wantReleased(release)
 		s.fill("orders", 1)
 		s.run(0, "bucket verify --read")

@@ -56,7 +56,7 @@ func (s *session) pauseCleaners(ctx context.Context, streams ...backup.Stream) *
 		for wait.Sleep(renewing, backup.PauseRenewal) {
 			send(renewing, p.left())
 		}
-		send(ctx, nil) // after an interrupt, the lease ends by itself
+		send(ctx, nil) // after an interrupt, the pause ends by itself
 	})
 	p.stop = func() {
 		cancel()

@@ -193,7 +193,7 @@ func (r *segmentReader) tornIfZero(otherwise error) error {
 	return errTorn
 }
 
-// tornIfLast judges a chunk that claims more bytes than the file has. No checksum covers that length.
+// tornIfLast judges a chunk whose header announces more bytes than the file has. No checksum covers that length.
 // If the header of the following chunk is there, the length is damaged, and dropping the rest would
 // lose messages.
 func (r *segmentReader) tornIfLast(head []byte) error {

@@ -352,8 +352,8 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 		r.note("this run does without an object: %v", d)
 		r.report.incomplete = true
 	}
-	if state.Unclaimed != nil {
-		r.note("%v", state.Unclaimed)
+	if state.NoLease != nil {
+		r.note("%v", state.NoLease)
 		r.report.incomplete = true
 	}
 	for _, foreign := range state.Foreign[:min(len(state.Foreign), notesMax)] {

@@ -15,38 +15,38 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 )
 
-// claimer renews the cluster's claim while this node leads the metadata.
+// renewer renews the cluster's lease while this node leads the metadata.
 //
 // A cluster that runs on a copy of the data directories, a clone, has the same folder in the bucket
 // as the original. If both wrote there, each could delete objects that the other needs. So a cluster
-// writes only while it keeps replacing its claim: an object with a rising serial number and a random
-// token, which acts as a lease on the folder. The catalog's record of the bucket names the held claim.
-// A listed claim that the record does not know, and whose number is not lower, is a rival's. The
+// writes only while it keeps replacing its lease: an object with a rising serial number and a random
+// token. The catalog's record of the bucket names the held lease.
+// A listed lease that the record does not know, and whose number is not lower, is a rival's. The
 // cluster then halts, which means that no node writes to the bucket or deletes there.
 //
-// The claimer lists the claims, records a new one in the catalog, writes it, lists them again, holds
+// The renewer lists the leases, records a new one in the catalog, writes it, lists them again, holds
 // it, and deletes the older ones. Of two clusters that do so at once, at least one sees the other's
-// claim. So the store needs no conditional write.
-type claimer struct {
+// lease. So the store needs no conditional write.
+type renewer struct {
 	config  *Config
-	lease   *lease
+	gate    *gate
 	upkeep  *upkeep
 	wake    chan struct{}
 	failure failure
 	rivals  rivalWatch
 
-	started time.Time     // when this process began to watch the claim
-	drawn   catalog.Claim // the last claim that this process has recorded
-	// stated is the content of the last claim that this process has held.
+	started time.Time     // when this process began to watch the lease
+	drawn   catalog.Lease // the last lease that this process has recorded
+	// stated is the content of the last lease that this process has held.
 	stated   *Statement
-	statedIn catalog.Claim
+	statedIn catalog.Lease
 }
 
-func newClaimer(c *Config, l *lease, u *upkeep) *claimer {
-	return &claimer{config: c, lease: l, upkeep: u, wake: make(chan struct{}, 1)}
+func newRenewer(c *Config, g *gate, u *upkeep) *renewer {
+	return &renewer{config: c, gate: g, upkeep: u, wake: make(chan struct{}, 1)}
 }
 
-func (c *claimer) run(ctx context.Context) {
+func (c *renewer) run(ctx context.Context) {
 	for {
 		if _, err := c.config.current(ctx); err == nil {
 			break
@@ -55,7 +55,7 @@ func (c *claimer) run(ctx context.Context) {
 			return
 		}
 	}
-	c.lease.watch()
+	c.gate.watch()
 	c.started = time.Now()
 	var due time.Time
 	for tick := time.Tick(c.config.tick()); ; {
@@ -77,26 +77,26 @@ func (c *claimer) run(ctx context.Context) {
 	}
 }
 
-// renew renews the cluster's claim, unless one of these checks says otherwise. Their order matters:
+// renew renews the cluster's lease, unless one of these checks says otherwise. Their order matters:
 //
-//  1. The record is read before the list, and from a majority. By an older record, a claim of
+//  1. The record is read before the list, and from a majority. By an older record, a lease of
 //     this cluster's previous leader would look like a rival's.
 //  2. The URL is compared before the list, because a list of another store says nothing about the
 //     folder.
 //  3. A take-over, in which a new cluster has adopted the folder after a disaster, is looked for even
 //     during a halt. It supersedes any other reason, so the operator learns that this cluster was
 //     replaced. It also precedes check 5, which would take the successor for a clone.
-//  4. A halted cluster writes no claim. It still lists them, because a temporary halt ends when its
-//     claim is back, and because a resume must know whether a rival is still writing.
-//  5. A rival, or the absence of the held claim, halts the cluster before it writes. A clone that
+//  4. A halted cluster writes no lease. It still lists them, because a temporary halt ends when its
+//     lease is back, and because a resume must know whether a rival is still writing.
+//  5. A rival, or the absence of the held lease, halts the cluster before it writes. A clone that
 //     wrote first could halt the original too.
-//  6. A new process may be a clone that the list does not reveal yet, so it waits (firstClaimDelay).
+//  6. A new process may be a clone that the list does not reveal yet, so it waits (firstLeaseDelay).
 //
 // renew returns the time from its start to the next call. That is 0, and so the next tick, after an
-// attempt to begin or end a halt: the attempt may have failed, and a lifted halt needs a claim soon.
-// After a failure to claim it is a quarter of the interval, because the last claim permits writes for
+// attempt to begin or end a halt: the attempt may have failed, and a lifted halt needs a lease soon.
+// After a failure to renew it is a quarter of the interval, because the last lease permits writes for
 // only three intervals.
-func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
+func (c *renewer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	interval := c.config.Interval
 	b, err := c.record(ctx)
 	if err != nil {
@@ -107,16 +107,16 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	if !halted && !sameStore {
 		return 0, c.halt(ctx, b, nil, fmt.Sprintf("the cluster has uploaded to %s, and bucket.url of %s is %s", b.URL, c.config.Metadata.Node(), c.config.URL))
 	}
-	listed, err := listClaims(ctx, c.config.folder(b))
+	listed, err := listLeases(ctx, c.config.folder(b))
 	if err != nil {
 		return interval / 4, err
 	}
 	c.rivals.see(b, listed)
-	// If the rival's claim can't be read, the cluster halts as for a clone, and the next call looks again.
+	// If the rival's lease can't be read, the cluster halts as for a clone, and the next call looks again.
 	if at, _ := c.config.replacedAt(ctx, b, listed); at != b.Replaced {
 		return 0, c.haltBy(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: replacedError(at).Error(), Replaced: at})
 	}
-	objection := layout.JudgeClaims(b, listed)
+	objection := layout.JudgeLeases(b, listed)
 	if halted {
 		c.upkeep.forget()
 		if b.Temporary && sameStore && objection == "" {
@@ -127,30 +127,30 @@ func (c *claimer) renew(ctx context.Context) (pause time.Duration, _ error) {
 	if objection != "" {
 		return 0, c.halt(ctx, b, listed, objection)
 	}
-	if delay := c.firstClaimDelay(b); delay > 0 {
+	if delay := c.firstLeaseDelay(b); delay > 0 {
 		return delay + c.config.tick()/2, nil // run subtracts half a tick
 	}
-	if listed, err = c.claim(ctx, b, listed); err != nil {
+	if listed, err = c.acquire(ctx, b, listed); err != nil {
 		return interval / 4, err
 	}
 	return interval, c.deleteOlder(ctx, b, listed)
 }
 
-// firstClaimDelay returns how much longer this process must wait before it writes a claim, if that
+// firstLeaseDelay returns how much longer this process must wait before it writes a lease, if that
 // is positive.
 //
-// A clone that starts soon after it was copied finds its held claim still the newest, just as a
-// restarted cluster does. If it claimed at once, the original would be the one that halts. So a
-// process waits for one and a half intervals, in which a running original renews its claim:
+// A clone that starts soon after it was copied finds its held lease still the newest, just as a
+// restarted cluster does. If it wrote a lease at once, the original would be the one that halts. So a
+// process waits for one and a half intervals, in which a running original renews its lease:
 //
 //	original  ── holds 7 ──────────────────── writes 8 ───────────────────────
 //	clone          ╰─ copied ── lists 7, waits ──────────── lists 8, and halts
 //
-// No wait is needed once the process has seen its own cluster renew the claim, as a follower of the
-// metadata does. Nor is it needed if the held claim was never written, which is so when uploads have
+// No wait is needed once the process has seen its own cluster renew the lease, as a follower of the
+// metadata does. Nor is it needed if the held lease was never written, which is so when uploads have
 // just been turned on or resumed.
-func (c *claimer) firstClaimDelay(b *catalog.Bucket) time.Duration {
-	_, renewed := c.lease.look()
+func (c *renewer) firstLeaseDelay(b *catalog.Bucket) time.Duration {
+	_, renewed := c.gate.look()
 	neverWritten := b.Held.Random == 0
 	if !renewed.IsZero() || neverWritten {
 		return 0
@@ -158,12 +158,12 @@ func (c *claimer) firstClaimDelay(b *catalog.Bucket) time.Duration {
 	return millis(b.IntervalMillis)*3/2 - time.Since(c.started)
 }
 
-// deleteOlder deletes the listed claims before the new one. That one must be held by now, because
-// a list that lacks the held claim halts the cluster.
-func (c *claimer) deleteOlder(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim) error {
+// deleteOlder deletes the listed leases before the new one. That one must be held by now, because
+// a list that lacks the held lease halts the cluster.
+func (c *renewer) deleteOlder(ctx context.Context, b *catalog.Bucket, listed []catalog.Lease) error {
 	for _, old := range listed {
 		if old.Serial < c.drawn.Serial {
-			if err := c.config.folder(b).Delete(ctx, layout.ClaimKey(old)); err != nil {
+			if err := c.config.folder(b).Delete(ctx, layout.LeaseKey(old)); err != nil {
 				return err
 			}
 		}
@@ -172,7 +172,7 @@ func (c *claimer) deleteOlder(ctx context.Context, b *catalog.Bucket, listed []c
 }
 
 // record returns the catalog's current record. It turns saving on if there is none.
-func (c *claimer) record(ctx context.Context) (*catalog.Bucket, error) {
+func (c *renewer) record(ctx context.Context) (*catalog.Bucket, error) {
 	view, err := c.config.current(ctx)
 	if b := view.Bucket(); err != nil || b.Started() || b != nil && b.URL == c.config.URL {
 		return b, err
@@ -191,7 +191,7 @@ func (c *claimer) record(ctx context.Context) (*catalog.Bucket, error) {
 
 var errOvertaken = errors.New("another node has changed the claim meanwhile")
 
-func (c *claimer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog.Bucket, error) {
+func (c *renewer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog.Bucket, error) {
 	view, err := c.config.current(ctx)
 	if b := view.Bucket(); err != nil || b != nil && b.Ref() == ref {
 		return b, err
@@ -199,13 +199,13 @@ func (c *claimer) recordAt(ctx context.Context, ref catalog.BucketRef) (*catalog
 	return nil, errOvertaken
 }
 
-// claim writes and holds a new claim. It takes the claims that the bucket has before, and returns those after.
-func (c *claimer) claim(ctx context.Context, b *catalog.Bucket, before []catalog.Claim) (listed []catalog.Claim, err error) {
-	// A pending claim (recorded, but not yet held) of another process is never used, because a copy of
+// acquire writes and holds a new lease. It takes the leases that the bucket has before, and returns those after.
+func (c *renewer) acquire(ctx context.Context, b *catalog.Bucket, before []catalog.Lease) (listed []catalog.Lease, err error) {
+	// A pending lease (recorded, but not yet held) of another process is never used, because a copy of
 	// the cluster may have it too.
 	if len(b.Pending) == 0 || b.Newest() != c.drawn {
-		c.drawn = catalog.Claim{Serial: b.Newest().Serial + 1, Random: random()}
-		if err := c.config.do(ctx, &catalog.RecordClaim{Ref: b.Ref(), Claim: c.drawn}); err != nil {
+		c.drawn = catalog.Lease{Serial: b.Newest().Serial + 1, Random: random()}
+		if err := c.config.do(ctx, &catalog.RecordLease{Ref: b.Ref(), Lease: c.drawn}); err != nil {
 			return nil, err
 		}
 		if b, err = c.recordAt(ctx, catalog.BucketRef{Cluster: b.Cluster, Version: b.Version + 1}); err != nil {
@@ -218,21 +218,21 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket, before []catalog
 	}
 	statement.IntervalMillis = c.config.Interval.Milliseconds()
 	folder := c.config.folder(b)
-	if err := folder.Put(ctx, layout.ClaimKey(c.drawn), statement.Encode()); err != nil {
+	if err := folder.Put(ctx, layout.LeaseKey(c.drawn), statement.Encode()); err != nil {
 		return nil, err
 	}
-	if listed, err = listClaims(ctx, folder); err != nil {
+	if listed, err = listLeases(ctx, folder); err != nil {
 		return nil, err
 	}
-	if why := layout.JudgeClaims(b, listed); why != "" {
+	if why := layout.JudgeLeases(b, listed); why != "" {
 		// If the halt fails, b may be stale, and the supposed rival a new leader of our own cluster.
 		return nil, cmp.Or(c.halt(ctx, b, listed, why), errors.New(why))
 	}
 	if !slices.Contains(listed, c.drawn) {
 		return nil, errors.New("the store does not list the claim that it has just taken")
 	}
-	hold := &catalog.HoldClaim{Ref: b.Ref(), IntervalMillis: c.config.Interval.Milliseconds(), Streams: c.config.Streams}
-	if _, renewed := c.lease.look(); !renewed.IsZero() {
+	hold := &catalog.HoldLease{Ref: b.Ref(), IntervalMillis: c.config.Interval.Milliseconds(), Streams: c.config.Streams}
+	if _, renewed := c.gate.look(); !renewed.IsZero() {
 		hold.ElapsedMillis = time.Since(renewed).Milliseconds()
 	}
 	if err := c.config.do(ctx, hold); err != nil {
@@ -240,24 +240,24 @@ func (c *claimer) claim(ctx context.Context, b *catalog.Bucket, before []catalog
 	}
 	c.stated = statement
 	c.statedIn = c.drawn
-	c.lease.look()
+	c.gate.look()
 	if b.TakingOver {
 		c.upkeep.forget()
 	} else {
-		c.upkeep.claimed(c.drawn)
+		c.upkeep.renewed(c.drawn)
 	}
 	return listed, nil
 }
 
-// halt stops all writes. Without a rival among the listed claims, this node may just look at the wrong place, so
-// the halt lasts only until the held claim is back.
-func (c *claimer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.Claim, why string) error {
+// halt stops all writes. Without a rival among the listed leases, this node may just look at the wrong place, so
+// the halt lasts only until the held lease is back.
+func (c *renewer) halt(ctx context.Context, b *catalog.Bucket, listed []catalog.Lease, why string) error {
 	_, rival := layout.Rival(b, listed)
 	temporary := !rival && b.Held.Random != 0
 	return c.haltBy(ctx, &catalog.HaltBucket{Ref: b.Ref(), Why: why, Temporary: temporary})
 }
 
-func (c *claimer) haltBy(ctx context.Context, halt *catalog.HaltBucket) error {
+func (c *renewer) haltBy(ctx context.Context, halt *catalog.HaltBucket) error {
 	err := c.config.do(ctx, halt)
 	if err == nil {
 		c.config.Logger.Warn("uploads are halted", "reason", halt.Why)
@@ -265,7 +265,7 @@ func (c *claimer) haltBy(ctx context.Context, halt *catalog.HaltBucket) error {
 	return err
 }
 
-func (c *claimer) lift(ctx context.Context, b *catalog.Bucket) error {
+func (c *renewer) lift(ctx context.Context, b *catalog.Bucket) error {
 	err := c.config.do(ctx, &catalog.LiftBucketHalt{Ref: b.Ref()})
 	if err == nil {
 		c.config.Logger.Info("uploads resume, because the cluster's claim is back")
@@ -273,29 +273,29 @@ func (c *claimer) lift(ctx context.Context, b *catalog.Bucket) error {
 	return err
 }
 
-func listClaims(ctx context.Context, folder objects.Store) ([]catalog.Claim, error) {
+func listLeases(ctx context.Context, folder objects.Store) ([]catalog.Lease, error) {
 	var v layout.Inventory
-	err := list(ctx, folder, &v, layout.ClaimsPrefix, "")
-	return v.Claims, err
+	err := list(ctx, folder, &v, layout.LeasesPrefix, "")
+	return v.Leases, err
 }
 
-// rivalWatch watches whether another cluster writes claims while this one is halted.
+// rivalWatch watches whether another cluster writes leases while this one is halted.
 type rivalWatch struct {
 	mu     sync.Mutex
 	ref    catalog.BucketRef
-	claims []catalog.Claim
-	since  time.Time // when the record or the claims last changed
-	active bool      // the claims have changed, although the record has not
+	leases []catalog.Lease
+	since  time.Time // when the record or the leases last changed
+	active bool      // the leases have changed, although the record has not
 }
 
-// see takes a list of claims. It returns how long the claims have been the same, and whether a rival has changed them.
-func (r *rivalWatch) see(b *catalog.Bucket, listed []catalog.Claim) (quiet time.Duration, active bool) {
+// see takes a list of leases. It returns how long the leases have been the same, and whether a rival has changed them.
+func (r *rivalWatch) see(b *catalog.Bucket, listed []catalog.Lease) (quiet time.Duration, active bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.ref != b.Ref() || !slices.Equal(r.claims, listed) {
+	if r.ref != b.Ref() || !slices.Equal(r.leases, listed) {
 		r.active = r.ref == b.Ref()
 		r.ref = b.Ref()
-		r.claims = listed
+		r.leases = listed
 		r.since = time.Now()
 	}
 	return time.Since(r.since), r.active
