@@ -63,7 +63,7 @@ func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, err
 	offsets, sequences := backup.TrackingOf(point, false)
 	return &saving.RestorePoint{
 		Epoch: point.Epoch, Time: point.Time, First: point.LogFirst, Next: point.Next, Digest: point.Digest, Gaps: point.Gaps, Offsets: offsets, Sequences: sequences,
-		Checkpoint: point.RewindPoint,
+		RewindPoint: point.RewindPoint,
 	}, nil
 }
 

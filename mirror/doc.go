@@ -36,6 +36,6 @@
 //  5. A feed shortens the limits of an existing mirror only after the mirror was caught up with that source.
 //  6. A forced promotion keeps a stored offset only if all other mirrors of the source have caught up since
 //     it arrived. Otherwise it rewinds the consumer, or names it.
-//  7. A mirror's start is no newer than the stored offsets of its checkpoint.
+//  7. A mirror's start is no newer than the stored offsets of its rewind point.
 //  8. A mirror's cleaners remove only messages that it had before a reading which showed that its source would remove them too.
 package mirror

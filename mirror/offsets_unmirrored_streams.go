@@ -10,14 +10,14 @@ import (
 )
 
 // A consumer may publish its results to a stream that has no mirror: it is newer than the feed's last reading, or
-// its name is taken. The checkpoints must not pass such a consumer's offsets as safe. So each node that leads
+// its name is taken. The rewind points must not pass such a consumer's offsets as safe. So each node that leads
 // mirrors keeps an inventory of the source's streams. Millrace announces a new stream with each fetch. RabbitMQ
 // does not, so its streams stay unnoticed for up to readEvery.
 
 const (
 	// listEveryMin spares a source whose applications create streams all the time.
 	listEveryMin = 5 * time.Second
-	// mirrorWithin is how long a new stream holds the checkpoints back. It then counts like a mirror that has stopped.
+	// mirrorWithin is how long a new stream holds the rewind points back. It then counts like a mirror that has stopped.
 	mirrorWithin = 3 * readEvery
 )
 

@@ -12,8 +12,8 @@ import (
 
 // A mirror follows DeleteRecords, or else the topics that Kafka Streams keeps small by it would grow without limit. But
 // it must not follow at once. Streams deletes the records that it has committed, and a forced promotion rewinds that
-// commit to the checkpoint, because their results may not have arrived. So the source's start travels with the stored
-// offsets that were read after it, and the mirror takes it when the checkpoint has reached those.
+// commit to the rewind point, because their results may not have arrived. So the source's start travels with the stored
+// offsets that were read after it, and the mirror takes it when the rewind point has reached those.
 //
 // A trim may be a mistake, so it arrives only with a planned switch.
 
@@ -28,7 +28,7 @@ func (w *worker) current() *catalog.Stream {
 // takesStarts reports whether all nodes of this cluster obey the starts of a mirror.
 func (w *worker) takesStarts() bool { return w.parts.Cluster.View().Agreed() >= catalog.Release011 }
 
-// observeStart hands the start of a restore point to the checkpoint. That point's offsets must be stored.
+// observeStart hands the start of a restore point to the rewind point. That point's offsets must be stored.
 func (w *worker) observeStart(ctx context.Context, start catalog.Trim) error {
 	if start.Before == 0 || start == w.current().KafkaStart || !w.takesStarts() {
 		return nil
@@ -38,17 +38,17 @@ func (w *worker) observeStart(ctx context.Context, start catalog.Trim) error {
 		return err
 	}
 	defer release()
-	if err := w.readCheckpoint(ctx); err != nil {
+	if err := w.readRewindPoint(ctx); err != nil {
 		return err
 	}
-	w.checkpoint.observeStart(start, time.Now())
-	w.settled.Store(w.checkpoint.settled())
+	w.rewindPoint.observeStart(start, time.Now())
+	w.settled.Store(w.rewindPoint.settled())
 	return nil
 }
 
-// followCheckpoint gives the mirror the start of its checkpoint, which must be stored. The mirror must be frozen.
-func (w *worker) followCheckpoint(ctx context.Context) {
-	c := w.checkpoint
+// followRewindPoint gives the mirror the start of its rewind point, which must be stored. The mirror must be frozen.
+func (w *worker) followRewindPoint(ctx context.Context) {
+	c := w.rewindPoint
 	if c.safeStart != c.appliedStart && w.raiseStarts(ctx, catalog.Starts{Kafka: c.safeStart}) == nil {
 		c.appliedStart = c.safeStart
 		w.settled.Store(c.settled())

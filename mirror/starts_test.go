@@ -11,8 +11,8 @@ import (
 )
 
 // A start waits for the other mirrors like the offsets that came with it, also if no offset has changed.
-func TestCheckpoint_holdsAStartBack(t *testing.T) {
-	l := &checkpointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
+func TestRewindPoint_holdsAStartBack(t *testing.T) {
+	l := &rewindPointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
 	l.restart(0)
 	observe := func(before chunk.Offset, second int) {
 		l.observeStart(catalog.Trim{Before: before, Newest: 1}, atSecond(second))

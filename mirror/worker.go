@@ -42,9 +42,9 @@ type worker struct {
 	// writing is held while the mirror changes. A promotion, which makes the mirror writable, holds it
 	// to keep the mirror as it is.
 	writing chan struct{}
-	// writing also guards checkpoint, which is nil until it is read from the log.
-	checkpoint *checkpoint
-	settled    atomic.Bool // no watermark can improve the checkpoint
+	// writing also guards rewindPoint, which is nil until it is read from the log.
+	rewindPoint *rewindPoint
+	settled     atomic.Bool // no watermark can improve the rewind point
 
 	// offsets holds the source's values that were stored last. Only a new value overwrites what a
 	// consumer of the mirror has stored. The worker changes it under mu.
@@ -113,7 +113,7 @@ func (w *worker) run(ctx context.Context) {
 			clear(w.offsets) // the replica may have lost its pending offsets
 			w.mu.Unlock()
 			if release, err := w.freeze(ctx); err == nil {
-				w.forgetCheckpoint()
+				w.forgetRewindPoint()
 				release()
 			}
 		}

@@ -138,8 +138,8 @@ func TestLower_keepsOnlyMetadataOfTheEarlierTime(t *testing.T) {
 	}
 }
 
-func TestCheckpoint_dropsTheMetadataOfItsEntries(t *testing.T) {
-	c := Checkpoint{tracking.Digest("moved"): 3, tracking.Digest("stuck"): 5}
+func TestRewindPoint_dropsTheMetadataOfItsEntries(t *testing.T) {
+	c := RewindPoint{tracking.Digest("moved"): 3, tracking.Digest("stuck"): 5}
 	got := c.Rewind([]Offset{
 		{ConsumerName: "moved", Offset: 5, Metadata: "m"}, {ConsumerName: "stuck", Offset: 5, Metadata: "m"}, {ConsumerName: "idle", Offset: 5, Metadata: "m"},
 	}, 0)

@@ -41,7 +41,7 @@ import (
 //	log FIRST                   a new log begins at that offset, with LSN 1
 //	lease TIME COMPLETE         names the last manifest and the last restore points so far
 //	outage FROM TO              is stated by the following leases
-//	mirror OFFSET COMPLETE      the checkpoint of "reader" in the following restore points
+//	mirror OFFSET COMPLETE      the rewind point of "reader" in the following restore points
 //	late MILLIS                 is added to the timestamps of the following messages
 //
 // The message at offset n has the timestamp 10n, and the publishing id n+1 of "writer". Only offset 0
@@ -57,12 +57,12 @@ type folder struct {
 	clock  int64
 	epoch  chunk.Epoch
 
-	created    chunk.Timestamp
-	logFirst   chunk.Offset
-	outages    []catalog.Outage
-	checkpoint archive.Checkpoint
-	generation catalog.Generation
-	horizon    chunk.Offset
+	created     chunk.Timestamp
+	logFirst    chunk.Offset
+	outages     []catalog.Outage
+	rewindPoint archive.RewindPoint
+	generation  catalog.Generation
+	horizon     chunk.Offset
 }
 
 // chunkBytes is what each chunk adds to the running totals.
@@ -118,9 +118,9 @@ func (f *folder) add(script string) {
 		case "outage":
 			f.outages = append(f.outages, catalog.Outage{From: chunk.Timestamp(n[0]), To: chunk.Timestamp(n[1])})
 		case "mirror":
-			f.checkpoint = archive.Checkpoint{tracking.Digest("reader"): offset(0)}
+			f.rewindPoint = archive.RewindPoint{tracking.Digest("reader"): offset(0)}
 			if n[1] == 1 {
-				f.checkpoint[archive.CompleteKey] = 0
+				f.rewindPoint[archive.CompleteKey] = 0
 			}
 		case "late":
 			f.late = n[0]
@@ -160,7 +160,7 @@ func (f *folder) file(first, next chunk.Offset, isRestorePoint bool) ([]byte, la
 	end := &archive.Batch{Description: &archive.Description{VHost: "/", Name: f.name, Time: time.UnixMilli(f.clock), Created: f.created}}
 	if isRestorePoint && next > 0 {
 		end.Description.Gaps = f.skips
-		end.Description.Checkpoint = f.checkpoint
+		end.Description.RewindPoint = f.rewindPoint
 		end.Description.Starts.Kafka = archive.Start{Before: next, Newest: f.timeOf(next - 1)} // the consumer deletes what it has read
 		end.Offsets = []archive.Offset{{ConsumerName: "reader", Offset: next - 1}}
 		end.Sequences = []archive.Sequence{{PublisherName: "idle", Sequence: 77, LSN: 1}, {PublisherName: "writer", Sequence: uint64(next), LSN: chunk.LSN(next - f.logFirst)}}

@@ -13,7 +13,7 @@ import (
 // Each stream has restore points of its own, so one stream's stored offsets may be newer than another's
 // messages. A consumer would then skip work whose results are lost. So a restore takes all messages,
 // but the stored offsets of a time up to which every stream is complete. A mirror goes further back, to its
-// checkpoint of that time, because the cluster itself may have lacked the results.
+// rewind point of that time, because the cluster itself may have lacked the results.
 
 // Alignment says which stored offsets are safe to restore.
 type Alignment struct {
@@ -64,9 +64,9 @@ type Offsets struct {
 	Rewound []Rewind
 	// Overtaken are the consumers that should go back further, to messages that are deleted.
 	Overtaken []string
-	// Earlier means that an earlier restore point has limited them, and Checkpoint that a mirror's checkpoint has.
-	Earlier, Checkpoint bool
-	// MayBeAhead means that the stream was a mirror without a complete checkpoint.
+	// Earlier means that an earlier restore point has limited them, and RewindPoint that a mirror's rewind point has.
+	Earlier, RewindPoint bool
+	// MayBeAhead means that the stream was a mirror without a complete rewind point.
 	MayBeAhead bool
 }
 
@@ -91,10 +91,10 @@ func (p *Plan) limitOffsets(ctx context.Context, chosen *archive.Contents) error
 		return err
 	}
 	earlier := archive.Lower(chosen.Offsets, aligned.Offsets, p.first)
-	limited := aligned.Checkpoint.Rewind(earlier, p.first)
+	limited := aligned.RewindPoint.Rewind(earlier, p.first)
 	p.Offsets = Offsets{
-		Earlier: !slices.Equal(earlier, chosen.Offsets), Checkpoint: !slices.Equal(limited, earlier),
-		MayBeAhead: aligned.Checkpoint != nil && !aligned.Checkpoint.Complete(),
+		Earlier: !slices.Equal(earlier, chosen.Offsets), RewindPoint: !slices.Equal(limited, earlier),
+		MayBeAhead: aligned.RewindPoint != nil && !aligned.RewindPoint.Complete(),
 		Overtaken:  archive.Overtaken(chosen.Offsets, aligned.Offsets, alignedFirst, p.first),
 	}
 	for i, o := range limited {
@@ -102,7 +102,7 @@ func (p *Plan) limitOffsets(ctx context.Context, chosen *archive.Contents) error
 			p.Offsets.Rewound = append(p.Offsets.Rewound, Rewind{o.Consumer(), from, to, uint64(from-to) - chosen.Gaps.Between(to, from)})
 		}
 	}
-	if p.Offsets.Earlier || p.Offsets.Checkpoint {
+	if p.Offsets.Earlier || p.Offsets.RewindPoint {
 		chosen.Starts = aligned.Starts
 	}
 	chosen.Offsets = limited

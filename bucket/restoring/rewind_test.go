@@ -57,7 +57,7 @@ func TestAlign(t *testing.T) {
 	}
 }
 
-// Offsets come neither from beyond a mirror's checkpoint, nor from inside an outage.
+// Offsets come neither from beyond a mirror's rewind point, nor from inside an outage.
 func TestAlign_mirrorsAndOutages(t *testing.T) {
 	t.Parallel()
 	const (
@@ -70,14 +70,14 @@ func TestAlign_mirrorsAndOutages(t *testing.T) {
 		until  chunk.Timestamp
 		want   string // the offset, whether it may be ahead, and up to when the folder is complete
 	}{
-		"the checkpoint of that time":  {"mirror 2 1; cut 50 0 0 5; mirror 8 0; cut 100 0 0 10; " + invoices, 500, "2 false 60"},
-		"an incomplete checkpoint":     {"mirror 2 0; cut 50 0 0 5; mirror 8 1; cut 100 0 0 10; " + invoices, 500, "2 true 60"},
-		"a checkpoint beyond the end":  {"mirror 99 1; cut 50 0 0 5; " + invoices, 500, "4 false 60"},
-		"before an outage":             {replaced, 60, "4 false 60"},
-		"inside it":                    {replaced, 150, "4 false 60"},
-		"before a new restore point":   {replaced, 250, "4 false 250"},
-		"after one":                    {replaced, 350, "11 false 350"},
-		"a second loss before a lease": {lost + invoices + "; epoch 2; cut 300 0 0 5", 500, "4 false 60"},
+		"the rewind point of that time": {"mirror 2 1; cut 50 0 0 5; mirror 8 0; cut 100 0 0 10; " + invoices, 500, "2 false 60"},
+		"an incomplete rewind point":    {"mirror 2 0; cut 50 0 0 5; mirror 8 1; cut 100 0 0 10; " + invoices, 500, "2 true 60"},
+		"a rewind point beyond the end": {"mirror 99 1; cut 50 0 0 5; " + invoices, 500, "4 false 60"},
+		"before an outage":              {replaced, 60, "4 false 60"},
+		"inside it":                     {replaced, 150, "4 false 60"},
+		"before a new restore point":    {replaced, 250, "4 false 250"},
+		"after one":                     {replaced, 350, "11 false 350"},
+		"a second loss before a lease":  {lost + invoices + "; epoch 2; cut 300 0 0 5", 500, "4 false 60"},
 	} {
 		f := write(t, "manifest 0 orders=1 invoices=2; "+row.folder)
 		state, err := (&Source{folder: f}).State(t.Context(), Query{Bounds: until(row.until)})
@@ -89,7 +89,7 @@ func TestAlign_mirrorsAndOutages(t *testing.T) {
 		p.LimitOffsets(aligned.Time)
 		c, err := p.Scan(t.Context(), func(*archive.Chunk) error { return nil })
 		f.must(err)
-		if got := fmt.Sprint(c.Offsets[0].Offset, p.Offsets.MayBeAhead, int64(min(aligned.Time, row.until))); got != row.want || c.Checkpoint != nil {
+		if got := fmt.Sprint(c.Offsets[0].Offset, p.Offsets.MayBeAhead, int64(min(aligned.Time, row.until))); got != row.want || c.RewindPoint != nil {
 			t.Errorf("%s: got %s, want %s", name, got, row.want)
 		}
 	}

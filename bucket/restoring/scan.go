@@ -51,8 +51,8 @@ func (p *Plan) savedState(ctx context.Context) (_ *archive.Contents, err error) 
 		point.Starts = archive.Starts{}
 	}
 	p.Starts = point.Starts
-	p.Mirror = point.Checkpoint != nil
-	point.Checkpoint = nil // the restored stream is an ordinary one
+	p.Mirror = point.RewindPoint != nil
+	point.RewindPoint = nil // the restored stream is an ordinary one
 	return point.Contents, err
 }
 

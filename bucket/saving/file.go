@@ -156,8 +156,8 @@ func sumOf(point *RestorePoint, first chunk.Offset, terms uint64) uint64 {
 	for _, s := range point.Sequences {
 		sum += hash(fmt.Appendf(nil, "s%d %s", s.Sequence, s.PublisherName))
 	}
-	if point.Checkpoint != nil {
-		sum += hash(fmt.Append(nil, point.Checkpoint)) // fmt sorts the keys
+	if point.RewindPoint != nil {
+		sum += hash(fmt.Append(nil, point.RewindPoint)) // fmt sorts the keys
 	}
 	return sum | 1
 }

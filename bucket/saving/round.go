@@ -222,7 +222,7 @@ func takeRestorePoint(ctx context.Context, c *Config, i chunk.Incarnation, log L
 		return nil, nil, nil, errAgain
 	}
 	if s.Mirror.Demoted { // its offsets are its own, and never ahead
-		point.Checkpoint = nil
+		point.RewindPoint = nil
 	}
 	return view, s.WithStarts(before.Starts()), point, nil // a start must not be newer than the stored offsets
 }
@@ -386,7 +386,7 @@ func (r *round) description() *archive.Description {
 func (r *round) putRestorePoint(ctx context.Context, remainder *file, horizon chunk.Offset, saved *catalog.SavedRestorePoint) error {
 	end := archive.Batch{Offsets: r.restorePoint.Offsets, Sequences: r.restorePoint.Sequences, Description: r.description()}
 	end.Description.Gaps = r.restorePoint.Gaps
-	end.Description.Checkpoint = r.restorePoint.Checkpoint
+	end.Description.RewindPoint = r.restorePoint.RewindPoint
 	end.Description.PackedParts = r.packed
 	data, err := finish(remainder.writer, &remainder.buffer, &end)
 	if err != nil {

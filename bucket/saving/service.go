@@ -92,7 +92,7 @@ type RestorePoint struct {
 	Gaps        chunk.Holes
 	Offsets     []archive.Offset
 	Sequences   []archive.Sequence
-	Checkpoint  archive.Checkpoint
+	RewindPoint archive.RewindPoint
 }
 
 // Chunk is a chunk with the log's running digests before and after it.

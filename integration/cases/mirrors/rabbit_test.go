@@ -194,7 +194,7 @@ func TestFromRabbit_forcedAfterASnapshot(t *testing.T) {
 	}
 	site.Run("mirror create old", source.Flags...)
 	site.Run("mirror status old --wait")
-	awaitCheckpoint(site, "old")
+	awaitRewindPoint(site, "old")
 	source.SetDown(true)
 	site.Expect(7, "can't be read", "mirror promote old --stream cut")
 	afterGap := promoteWithGap(site, "old --stream cut --force", 1)

@@ -13,9 +13,9 @@ import (
 	"github.com/millrace/millrace/mirror"
 )
 
-// awaitCheckpoint waits until a forced promotion would leave the offsets of a feed as they are.
-func awaitCheckpoint(s rig.Site, feed string) {
-	rig.Eventually(s.T, "the checkpoint has the newest offsets", func() bool {
+// awaitRewindPoint waits until a forced promotion would leave the offsets of a feed as they are.
+func awaitRewindPoint(s rig.Site, feed string) {
+	rig.Eventually(s.T, "the rewind point has the newest offsets", func() bool {
 		return !strings.Contains(s.Run("mirror promote --force --dry-run", feed), "would be rewound")
 	})
 }
@@ -44,7 +44,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	a.Run("tracking set orders worker 1")
 	b.Run("mirror create dr", way.flag)
 	awaitOffset(b, "worker", 1)
-	awaitCheckpoint(b, "dr")
+	awaitRewindPoint(b, "dr")
 
 	invoices := describe(a, "invoices").Incarnation
 	way.setForStreams(func(r *http.Request) bool { return r.URL.Query().Get("incarnation") != invoices })
@@ -73,7 +73,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfAnotherStream(t *testing.T) {
 	same(t, "R3: the offsets", rig.Tracking(t, b.Connect(), "orders", "worker", "newer"), "worker stored 1")
 }
 
-// A mirror that has stopped holds no checkpoint back. The promotion names the consumers, and its command rewinds them.
+// A mirror that has stopped holds no rewind point back. The promotion names the consumers, and its command rewinds them.
 func TestPromote_namesConsumersThatMayBeAheadOfAStoppedMirror(t *testing.T) {
 	t.Parallel()
 	source, b := harness.StartFakeRabbit(t), rig.Site{T: t, Node: harness.Start(t)}
@@ -87,7 +87,7 @@ func TestPromote_namesConsumersThatMayBeAheadOfAStoppedMirror(t *testing.T) {
 	b.Restart()
 	b.Await("invoices", mirror.Overtaken, 1)
 	awaitOffset(b, "c", 8)
-	awaitCheckpoint(b, "dr")
+	awaitRewindPoint(b, "dr")
 
 	var rows []struct {
 		Ahead []struct{ Reference, Rewind string } `json:"consumers_ahead"`
@@ -111,7 +111,7 @@ func TestPromote_rewindsOffsetsThatAreAheadOfANewStream(t *testing.T) {
 	way := wayTo(a)
 	b.Run("mirror create dr", way.flag)
 	awaitOffset(b, "worker", 0)
-	awaitCheckpoint(b, "dr")
+	awaitRewindPoint(b, "dr")
 
 	way.set(func(r *http.Request) bool { return r.URL.Path != "/api/backup/catalog" })
 	a.Run("stream create invoices")

@@ -155,7 +155,7 @@ func TestRunning_rewindAfterAForcedPromotion(t *testing.T) {
 	b.Await("s", mirror.CaughtUp, 2)
 	b.Run("mirror status dr --wait")
 	rig.Eventually(t, "R3: the offsets are copied", func() bool { return strings.Contains(b.Run("tracking list s"), "command") })
-	awaitCheckpoint(b, "dr")
+	awaitRewindPoint(b, "dr")
 	b.Stop()
 	p := startPrograms(a)
 	p.publish("cd")

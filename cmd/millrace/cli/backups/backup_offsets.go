@@ -20,8 +20,8 @@ type streamOffsets struct {
 	list   []archive.Offset
 	first  chunk.Offset   // of the stream at that time
 	starts archive.Starts // from before list
-	// checkpointed means that list is a mirror's complete checkpoint.
-	checkpointed bool
+	// atRewindPoint means that list is a mirror's complete rewind point.
+	atRewindPoint bool
 }
 
 // readEarlyOffsets passes over a stream that fails, because its export deals with that.
@@ -41,10 +41,10 @@ func (s *session) readEarlyOffsets(ctx context.Context, all *backup.Catalog, ski
 			return about(stream.VHost, stream.Name, err)
 		}
 		if err == nil {
-			checkpoint := point.Description.Checkpoint
+			rewindPoint := point.Description.RewindPoint
 			*early[stream.Incarnation] = streamOffsets{
-				known: true, led: from == nil, list: checkpoint.Rewind(point.Offsets, 0), first: point.Description.First, starts: stream.Starts,
-				checkpointed: checkpoint.Complete(),
+				known: true, led: from == nil, list: rewindPoint.Rewind(point.Offsets, 0), first: point.Description.First, starts: stream.Starts,
+				atRewindPoint: rewindPoint.Complete(),
 			}
 		}
 		return nil
@@ -101,11 +101,11 @@ func (e earlyOffsets) starts(stream *backup.Stream) archive.Starts {
 }
 
 // aligns reports whether a stream's saved offsets are no newer than any saved stream. A mirror needs a complete
-// checkpoint for that, because each mirror has its own lag.
+// rewind point for that, because each mirror has its own lag.
 func (e earlyOffsets) aligns(stream *backup.Stream) bool {
 	early := e[stream.Incarnation]
 	if stream.Mirror {
-		return early != nil && early.checkpointed
+		return early != nil && early.atRewindPoint
 	}
 	return early == nil || early.known
 }

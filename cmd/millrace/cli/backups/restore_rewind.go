@@ -67,7 +67,7 @@ func (names ignoredStreams) in(state *restoring.State) (found []chunk.Incarnatio
 // noteRewinds names the consumers that go back furthest, and the causes.
 func (r *restore) noteRewinds(jobs []*importJob) {
 	var rewound []rewoundConsumer
-	var earlier, checkpoint, mirrors bool
+	var earlier, rewindPoint, mirrors bool
 	for _, j := range jobs {
 		if j.bucket == nil {
 			continue
@@ -76,7 +76,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 			rewound = append(rewound, rewoundConsumer{VHost: j.vhost, Stream: j.name, ConsumerName: c.ConsumerName, From: c.From, To: c.To, Messages: c.Messages})
 		}
 		earlier = earlier || j.bucket.Offsets.Earlier
-		checkpoint = checkpoint || j.bucket.Offsets.Checkpoint
+		rewindPoint = rewindPoint || j.bucket.Offsets.RewindPoint
 		mirrors = mirrors || j.bucket.Mirror
 	}
 	if mirrors {
@@ -90,7 +90,7 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	if more := len(rewound) - notesMax; more > 0 {
 		r.note("%d more go back; -o json lists all", more)
 	}
-	if checkpoint {
+	if rewindPoint {
 		r.note("consumers go back to the last point that all running mirrors had reached")
 	}
 	if earlier {

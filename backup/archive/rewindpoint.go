@@ -7,28 +7,28 @@ import (
 	"github.com/millrace/millrace/tracking"
 )
 
-// Checkpoint holds the stored offsets of a mirror after which the other mirrors of its source have caught up. It has
+// RewindPoint holds the stored offsets of a mirror after which the other mirrors of its source have caught up. It has
 // an entry only for the consumers whose offset or metadata has changed since, under their tracking.Digest. An ordinary
 // stream has a nil one.
 //
 // Forced promotions, restores and take-overs all rewind to it, because a later offset may have overtaken the
 // results that its consumer has published to another stream.
-type Checkpoint map[string]chunk.Offset
+//
+// Its JSON key, a query parameter and the manual call it a checkpoint, and the first two must keep that word.
+type RewindPoint map[string]chunk.Offset
 
-const (
-	// CompleteKey is present in a Checkpoint that leaves no consumer ahead of any mirror.
-	CompleteKey = "complete"
-)
+// CompleteKey is present in a RewindPoint that leaves no consumer ahead of any mirror.
+const CompleteKey = "complete"
 
 // Complete reports whether Rewind leaves no consumer ahead of another mirror.
-func (c Checkpoint) Complete() bool {
+func (c RewindPoint) Complete() bool {
 	_, complete := c[CompleteKey]
 	return complete
 }
 
-// Rewind moves stored offsets back to the checkpoint. No consumer moves forward, or before the stream's first message.
-// The checkpoint holds no metadata, so a consumer with an entry loses its own.
-func (c Checkpoint) Rewind(newest []Offset, first chunk.Offset) []Offset {
+// Rewind moves stored offsets back to the rewind point. No consumer moves forward, or before the stream's first message.
+// The rewind point holds no metadata, so a consumer with an entry loses its own.
+func (c RewindPoint) Rewind(newest []Offset, first chunk.Offset) []Offset {
 	earlier := slices.Clone(newest)
 	for i, o := range earlier {
 		if safe, moved := c[tracking.Digest(o.ConsumerName)]; moved {

@@ -15,24 +15,24 @@ import (
 
 // An application reads orders, publishes invoices, and then stores its offset. Mirrors copy independently, so
 // that offset can arrive before the invoices. If the source is lost in between, the application would resume
-// after orders that have no invoice. So each mirror keeps a checkpoint: the newest stored offsets after which all
+// after orders that have no invoice. So each mirror keeps a rewind point: the newest stored offsets after which all
 // other mirrors have caught up (offsets_watermark.go). A forced promotion rewinds to it, and so does a restore.
 //
-// The checkpoint is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
+// The rewind point is in the mirror's log, so it survives elections and restarts. It has an entry only for the consumer
 // names that have changed since, under their digests. An entry is written before the change that it undoes.
 //
 // A Kafka commit's metadata can mark work as finished, so a change of the metadata alone gets an entry too. An entry
 // holds only the offset, so a rewind clears the metadata.
 
-// checkpoint decides which entries a mirror's log holds. It does no I/O. All its maps are by digest.
-type checkpoint struct {
+// rewindPoint decides which entries a mirror's log holds. It does no I/O. All its maps are by digest.
+type rewindPoint struct {
 	stored   storedOffsets // the entries in the log
-	safe     offsetValues  // the offsets at the checkpoint
+	safe     offsetValues  // the offsets at the rewind point
 	complete bool
-	// candidate is the next checkpoint. It stays fixed until the watermark passes it, because the watermark
+	// candidate is the next rewind point. It stays fixed until the watermark passes it, because the watermark
 	// never passes the latest offsets of a busy consumer.
 	candidate, latest offsetsAt
-	// safeStart is the source's start at the checkpoint, and appliedStart the last one that the mirror has taken; see starts.go.
+	// safeStart is the source's start at the rewind point, and appliedStart the last one that the mirror has taken; see starts.go.
 	safeStart, appliedStart catalog.Trim
 }
 
@@ -48,8 +48,8 @@ func (o offsetsAt) clone() offsetsAt {
 	return o
 }
 
-func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
-	c := &checkpoint{stored: end.RewindPoint, latest: offsetsAt{offsets: offsetValues{}, at: now}}
+func loadRewindPoint(end *replication.MirrorEnd, now time.Time) *rewindPoint {
+	c := &rewindPoint{stored: end.RewindPoint, latest: offsetsAt{offsets: offsetValues{}, at: now}}
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
 		c.latest.offsets[tracking.Digest(o.Name)] = offsetValue{o.Offset, o.Metadata}
 	}
@@ -63,7 +63,7 @@ func loadCheckpoint(end *replication.MirrorEnd, now time.Time) *checkpoint {
 }
 
 // observe takes offsets that have arrived from the source.
-func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time) {
+func (c *rewindPoint) observe(changes []replication.TrackingChange, now time.Time) {
 	for _, change := range changes {
 		key := tracking.Digest(change.Reference)
 		if change.Forget {
@@ -76,23 +76,23 @@ func (c *checkpoint) observe(changes []replication.TrackingChange, now time.Time
 }
 
 // observeStart takes a start that the source had before the latest offsets.
-func (c *checkpoint) observeStart(start catalog.Trim, now time.Time) {
+func (c *rewindPoint) observeStart(start catalog.Trim, now time.Time) {
 	if start != c.latest.start {
 		c.latest.start = start
 		c.latest.at = now
 	}
 }
 
-// settled reports whether no watermark can improve the checkpoint.
-func (c *checkpoint) settled() bool {
+// settled reports whether no watermark can improve the rewind point.
+func (c *rewindPoint) settled() bool {
 	_, marked := c.stored[archive.CompleteKey]
 	onlyMark := marked && len(c.stored) == 1
 	offsetsSettled := len(c.latest.offsets) == 0 || onlyMark
 	return offsetsSettled && c.latest.start == c.appliedStart
 }
 
-// advance moves the checkpoint to the newest offsets that the watermark has passed.
-func (c *checkpoint) advance(w watermark) {
+// advance moves the rewind point to the newest offsets that the watermark has passed.
+func (c *rewindPoint) advance(w watermark) {
 	if c.candidate.offsets == nil || !w.at.Before(c.latest.at) {
 		c.candidate = c.latest.clone()
 	}
@@ -105,8 +105,8 @@ func (c *checkpoint) advance(w watermark) {
 }
 
 // entries returns what the log must hold. They count towards the stream's limit of stored offsets, and must
-// never evict a real one. So a stream with too many consumer names has no checkpoint.
-func (c *checkpoint) entries(offsetsMax int) storedOffsets {
+// never evict a real one. So a stream with too many consumer names has no rewind point.
+func (c *rewindPoint) entries(offsetsMax int) storedOffsets {
 	const reserved = 2 // archive.CompleteKey and the mirror's position
 	entries := storedOffsets{}
 	if n := len(c.latest.offsets); n == 0 || 2*n+reserved > offsetsMax {
@@ -127,7 +127,7 @@ func (c *checkpoint) entries(offsetsMax int) storedOffsets {
 
 // takeChanges returns what to write. A crash may keep only the first changes, so archive.CompleteKey is the first entry
 // to go and the last to come.
-func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.TrackingChange) {
+func (c *rewindPoint) takeChanges(offsetsMax int) (changes []replication.TrackingChange) {
 	entries := c.entries(offsetsMax)
 	_, was := c.stored[archive.CompleteKey]
 	_, is := entries[archive.CompleteKey]
@@ -152,14 +152,14 @@ func (c *checkpoint) takeChanges(offsetsMax int) (changes []replication.Tracking
 	return changes
 }
 
-// planRewind returns the changes that take a mirror back to its checkpoint, and the consumers that may still be
+// planRewind returns the changes that take a mirror back to its rewind point, and the consumers that may still be
 // ahead of another stream. No consumer moves forward, or further back than the stream's first offset.
 func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []replication.TrackingChange, ahead [][]byte) {
 	var newest []archive.Offset
 	for _, o := range slices.Concat(end.Offsets, end.Starts) {
 		newest = append(newest, archive.Offset{ConsumerName: o.Name, Offset: o.Offset, Metadata: o.Metadata})
 	}
-	saved := archive.Checkpoint(end.RewindPoint)
+	saved := archive.RewindPoint(end.RewindPoint)
 	for i, o := range saved.Rewind(newest, first) {
 		if o != newest[i] {
 			changes = append(changes, replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset})
@@ -188,34 +188,34 @@ func overtakenBy(s *catalog.Stream, end *replication.MirrorEnd, changes []replic
 	return offsets.readersBefore(s.Mirror.SteppedTo)
 }
 
-// storeOffsets applies a batch of offsets with its changes to the checkpoint. The mirror must be frozen.
+// storeOffsets applies a batch of offsets with its changes to the rewind point. The mirror must be frozen.
 func (w *worker) storeOffsets(ctx context.Context, batch *replication.MirrorBatch) error {
-	if err := w.readCheckpoint(ctx); err != nil {
+	if err := w.readRewindPoint(ctx); err != nil {
 		return err
 	}
-	w.checkpoint.observe(batch.Offsets, time.Now())
-	batch.RewindPoint = w.checkpoint.takeChanges(w.parts.Config.Tracking.StoredOffsets)
-	w.settled.Store(w.checkpoint.settled())
+	w.rewindPoint.observe(batch.Offsets, time.Now())
+	batch.RewindPoint = w.rewindPoint.takeChanges(w.parts.Config.Tracking.StoredOffsets)
+	w.settled.Store(w.rewindPoint.settled())
 	if len(batch.Offsets)+len(batch.Times)+len(batch.RewindPoint) == 0 && batch.Position == 0 {
 		return nil
 	}
 	err := w.apply(batch, 0).await(ctx)
 	if err != nil {
-		w.forgetCheckpoint()
+		w.forgetRewindPoint()
 	}
 	return err
 }
 
-// forgetCheckpoint discards what the worker knows of the stored checkpoint. It is for a log that may lack the
+// forgetRewindPoint discards what the worker knows of the stored rewind point. It is for a log that may lack the
 // last changes. The mirror must be frozen.
-func (w *worker) forgetCheckpoint() {
-	w.checkpoint = nil
+func (w *worker) forgetRewindPoint() {
+	w.rewindPoint = nil
 	w.settled.Store(false)
 }
 
-// readCheckpoint loads the checkpoint unless the worker has it. The mirror must be frozen.
-func (w *worker) readCheckpoint(ctx context.Context) error {
-	if w.checkpoint != nil {
+// readRewindPoint loads the rewind point unless the worker has it. The mirror must be frozen.
+func (w *worker) readRewindPoint(ctx context.Context) error {
+	if w.rewindPoint != nil {
 		return nil
 	}
 	replica, err := w.replica()
@@ -224,13 +224,13 @@ func (w *worker) readCheckpoint(ctx context.Context) error {
 	}
 	end, err := readEnd(ctx, replica)
 	if err == nil {
-		w.checkpoint = loadCheckpoint(end, time.Now())
+		w.rewindPoint = loadRewindPoint(end, time.Now())
 	}
 	return err
 }
 
-// advanceCheckpoint does nothing if the mirror is busy until ctx ends. An old checkpoint only causes more repeats.
-func (w *worker) advanceCheckpoint(ctx context.Context, mark watermark) {
+// advanceRewindPoint does nothing if the mirror is busy until ctx ends. An old rewind point only causes more repeats.
+func (w *worker) advanceRewindPoint(ctx context.Context, mark watermark) {
 	w.note(func(p *progress) { p.takeWatermark(mark) })
 	if w.settled.Load() {
 		return
@@ -240,12 +240,12 @@ func (w *worker) advanceCheckpoint(ctx context.Context, mark watermark) {
 		return
 	}
 	defer release()
-	if w.readCheckpoint(ctx) != nil {
+	if w.readRewindPoint(ctx) != nil {
 		return
 	}
-	w.checkpoint.advance(mark)
+	w.rewindPoint.advance(mark)
 	if w.storeOffsets(context.WithoutCancel(ctx), &replication.MirrorBatch{Epoch: w.stream.Epoch}) == nil { // or else the next round tries again
-		w.followCheckpoint(ctx)
+		w.followRewindPoint(ctx)
 	}
 }
 

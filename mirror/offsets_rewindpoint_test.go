@@ -15,20 +15,20 @@ import (
 
 func atSecond(n int) time.Time { return time.Unix(int64(n), 0) }
 
-// checkpointLog is a mirror that begins at offset 5, and has the consumer "c".
-type checkpointLog struct {
-	*checkpoint
+// rewindPointLog is a mirror that begins at offset 5, and has the consumer "c".
+type rewindPointLog struct {
+	*rewindPoint
 	end   replication.MirrorEnd
 	limit int
 }
 
-func (l *checkpointLog) restart(second int) {
+func (l *rewindPointLog) restart(second int) {
 	end := l.end
 	end.RewindPoint = maps.Clone(end.RewindPoint)
-	l.checkpoint = loadCheckpoint(&end, atSecond(second))
+	l.rewindPoint = loadRewindPoint(&end, atSecond(second))
 }
 
-func (l *checkpointLog) write() {
+func (l *rewindPointLog) write() {
 	for _, c := range l.takeChanges(l.limit) {
 		l.end.RewindPoint[c.Reference] = c.Offset
 		if c.Forget {
@@ -37,19 +37,19 @@ func (l *checkpointLog) write() {
 	}
 }
 
-func (l *checkpointLog) store(offset chunk.Offset, second int) {
+func (l *rewindPointLog) store(offset chunk.Offset, second int) {
 	l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset}}, atSecond(second))
 	l.write()
 	l.end.Offsets = []tracking.StoredOffset{{Name: "c", Offset: offset}}
 }
 
-func (l *checkpointLog) pass(second int, partial bool) {
+func (l *rewindPointLog) pass(second int, partial bool) {
 	l.advance(watermark{atSecond(second), partial})
 	l.write()
 }
 
-func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T) {
-	l := &checkpointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
+func TestRewindPoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T) {
+	l := &rewindPointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
 	l.restart(0)
 	for _, step := range []struct {
 		name string
@@ -84,9 +84,9 @@ func TestCheckpoint_givesTheLastOffsetsAfterWhichAllMirrorsCaughtUp(t *testing.T
 }
 
 // Metadata can mark records as finished whose results another mirror still lacks.
-func TestCheckpoint_clearsMetadataThatIsNewerThanItself(t *testing.T) {
+func TestRewindPoint_clearsMetadataThatIsNewerThanItself(t *testing.T) {
 	for _, offset := range []chunk.Offset{10, tracking.AtStart} {
-		l := &checkpointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
+		l := &rewindPointLog{end: replication.MirrorEnd{RewindPoint: storedOffsets{}}, limit: 4}
 		commit := func(metadata string, second int) {
 			l.observe([]replication.TrackingChange{{Reference: "c", Offset: offset, Metadata: metadata}}, atSecond(second))
 			l.write()
