@@ -64,7 +64,7 @@ var layers = []layer{
 	{path: "admin", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "broker", "broker/stream", "broker/kafka", "node/config", "node/hosting", "broker/admission/...", "broker/declare", "internal/disks", "internal/fields", "internal/usertext", "internal/wait", "internal/notices", "internal/topicconfig", "internal/shell"},
 		testsMay: []string{"client", "node", "integration/harness"}, libraries: []string{"admin"},
 		reason: "it works on the parts of a running node, and neither starts nor connects them"},
-	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext", "internal/packed"},
+	{path: "backup", may: []string{"wire/...", "tracking", "segstore/...", "replication", "replication/protocol", "cluster/...", "admin/...", "node/hosting", "internal/fields", "internal/usertext", "internal/packed", "internal/topicconfig"},
 		reason: "mirrors, the bucket and the commands share its format, so it knows none of them"},
 	{path: "mirror", may: []string{"wire/...", "client", "tracking", "segstore", "segstore/chunk", "segstore/retention", "replication", "cluster", "cluster/actor", "cluster/catalog", "admin/...", "backup/...", "internal/disks", "internal/topicconfig", "internal/wait", "internal/shell"},
 		testsMay: []string{"cluster/catalog/catalogtest"},

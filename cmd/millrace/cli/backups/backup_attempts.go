@@ -7,7 +7,6 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -66,37 +65,23 @@ func (a *attempts) spoil(stream *backup.Stream, overtaken bool) bool {
 	return a.spoiled
 }
 
-// copyTurns returns the indexes of the streams in the turns in which a backup copies them. Purged and overtaken streams go
-// first. That leaves little time for their deletions, and little to repeat after one.
-func copyTurns(streams []backup.Stream, overtaken map[chunk.Incarnation]bool) (turns [2][]int) {
-	for i := range streams {
-		if streams[i].Purged || overtaken[streams[i].Incarnation] {
-			turns[0] = append(turns[0], i)
-		} else {
-			turns[1] = append(turns[1], i)
-		}
-	}
-	return turns
-}
-
 const laterThanOthers = "its leader later than the other streams, so it may have messages whose predecessors in those are missing"
 
 // checkCutoff says why a leader's file that begins at first does not fit the cutoff, or returns "". The text follows the
 // words "read from". While the backup has attempts left, it asks for another.
-func (s *session) checkCutoff(stream *backup.Stream, newest []archive.Offset, first chunk.Offset) string {
-	if s.cutoff.missed(stream) {
+func (s *session) checkCutoff(stream *backup.Stream, overtaken []string, first chunk.Offset) string {
+	if s.cutoff.Missed(stream) {
 		if s.attempts.spoil(stream, false) {
 			s.noteNow("%q in %q could not be read when the backup began, so the backup begins again", stream.Name, stream.VHost)
 		}
 		return laterThanOthers
 	}
-	consumers := s.early.overtaken(stream, newest, first)
-	if len(consumers) == 0 {
+	if len(overtaken) == 0 {
 		return ""
 	}
 	if s.attempts.spoil(stream, true) {
-		s.noteNow("records of %q in %q that %q has just processed are deleted, so the backup begins again", stream.Name, stream.VHost, consumers[0])
+		s.noteNow("records of %q in %q that %q has just processed are deleted, so the backup begins again", stream.Name, stream.VHost, overtaken[0])
 	}
 	return fmt.Sprintf("its leader without the records before offset %d, which were deleted after %q had processed them during the backup, so their results may be missing",
-		first, consumers[0])
+		first, overtaken[0])
 }

@@ -3,43 +3,62 @@ package backups
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// All streams of a backup end at one moment, the cutoff. No order of copying can replace that: a registry's topic
-// must be no older than the records that use its schemas, Connect's offsets must be no newer than the records that
-// they count, and both are just compact topics.
-//
-//	catalog ─▶ starts and stored offsets ─▶ ends ─▶ the cutoff's time ─▶ catalog ─▶ copy each stream up to the cutoff
-//
-// A message in the backup was sent before the cutoff. So whatever was confirmed before that has an earlier timestamp, and
-// its stream is in the second catalog. Only this depends on the clocks' agreement. The ends are noted in a pass of their
-// own, so that under any clocks the backup has all that a consumer had published when it stored its offset.
-//
-// Mirrors are not cut. Their timestamps are the source's, and each has its own lag.
+// This file reads the stored offsets and the ends of all streams before a backup copies any. plan.Cutoff says why.
+
+// readEarlyOffsets passes over a stream that fails, because its export deals with that.
+func (s *session) readEarlyOffsets(ctx context.Context, all *backup.Catalog, skip []string) (plan.EarlyOffsets, error) {
+	skip = plan.SkippedNames(all, skip)
+	early := plan.EarlyOffsets{}
+	for _, stream := range all.Streams {
+		early[stream.Incarnation] = new(plan.Early)
+	}
+	return early, s.each(ctx, len(all.Streams), func(ctx context.Context, s *session, i int) error {
+		stream := &all.Streams[i]
+		if stream.Restoring || slices.ContainsFunc(skip, plan.KeyOf(stream.VHost, stream.Name).IsCalled) {
+			return nil
+		}
+		point, from, err := s.earlyRestorePoint(ctx, stream)
+		if errors.Is(err, errNoAnswer) {
+			return about(stream.VHost, stream.Name, err)
+		}
+		if err == nil {
+			*early[stream.Incarnation] = plan.EarlyOf(stream, point, from == nil)
+		}
+		return nil
+	})
+}
+
+// earlyRestorePoint asks the leader, or else the surviving copy that it returns too.
+func (s *session) earlyRestorePoint(ctx context.Context, stream *backup.Stream) (point *archive.Batch, from *survivor, err error) {
+	from, err = s.awaitSource(ctx, stream)
+	if err == nil && from == nil {
+		point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
+	} else if err == nil {
+		point, err = s.survivorRestorePoint(ctx, stream, from)
+	}
+	return point, from, err
+}
 
 // cutoffPause lets the millisecond of the cutoff pass. A later message with the same timestamp would be in the
 // backup or not, depending on when its stream is copied.
 const cutoffPause = 2 * time.Millisecond
 
-// backupCutoff is the moment at which a backup ends.
-type backupCutoff struct {
-	time chunk.Timestamp
-	// ends has an entry for each stream of the first catalog. That is nil unless its leader has named its end.
-	ends map[chunk.Incarnation]*archive.Cutoff
-}
-
 // takeCutoff notes the end of each stream whose leader has given its early offsets. The answers carry the cluster's time.
-func (s *session) takeCutoff(ctx context.Context, streams []backup.Stream) (*backupCutoff, error) {
+func (s *session) takeCutoff(ctx context.Context, streams []backup.Stream) (*plan.Cutoff, error) {
 	ends := make([]*archive.Cutoff, len(streams))
 	err := s.each(ctx, len(streams), func(ctx context.Context, s *session, i int) error {
 		stream := &streams[i]
-		if stream.Mirror || !s.early[stream.Incarnation].led {
+		if stream.Mirror || !s.early[stream.Incarnation].Led {
 			return nil
 		}
 		point, from, err := s.earlyRestorePoint(ctx, stream)
@@ -56,43 +75,5 @@ func (s *session) takeCutoff(ctx context.Context, streams []backup.Stream) (*bac
 		return nil, err
 	}
 	wait.Sleep(ctx, cutoffPause)
-	return cutoffAfter(streams, ends), ctx.Err()
-}
-
-// cutoffAfter returns the earliest cutoff that is after all noted ends. Without any, it leaves nothing out.
-func cutoffAfter(streams []backup.Stream, ends []*archive.Cutoff) *backupCutoff {
-	c := &backupCutoff{ends: make(map[chunk.Incarnation]*archive.Cutoff, len(streams))}
-	for i, end := range ends {
-		c.ends[streams[i].Incarnation] = end
-		if end != nil {
-			c.time = max(c.time, end.Time)
-		}
-	}
-	if c.time == 0 {
-		c.time = archive.Forever
-	}
-	return c
-}
-
-// of returns where a stream ends, or nil if it is copied whole. That is so for a mirror, for the export of a
-// single stream, and for a stream that has missed the cutoff, because the time alone could drop confirmed messages.
-func (c *backupCutoff) of(stream *backup.Stream) *archive.Cutoff {
-	if c == nil || stream.Mirror || c.missed(stream) {
-		return nil
-	}
-	cutoff := archive.Cutoff{} // the stream is newer than the backup
-	if end := c.ends[stream.Incarnation]; end != nil {
-		cutoff = *end
-	}
-	cutoff.Time = c.time
-	return &cutoff
-}
-
-// missed reports whether a stream should be cut, but had no leader or was being restored when the ends were noted.
-func (c *backupCutoff) missed(stream *backup.Stream) bool {
-	if c == nil || stream.Mirror {
-		return false
-	}
-	end, existed := c.ends[stream.Incarnation]
-	return existed && end == nil
+	return plan.CutoffAfter(streams, ends), ctx.Err()
 }

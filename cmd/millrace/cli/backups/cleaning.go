@@ -10,11 +10,10 @@ import (
 	"sync"
 
 	"github.com/millrace/millrace/backup"
-	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/shell"
-	"github.com/millrace/millrace/internal/topicconfig"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -94,19 +93,13 @@ func isCleaned(err error) bool {
 	return errors.Is(err, errCleaned) || errors.Is(err, chunk.ErrTombstonePurged)
 }
 
-// erases reports whether a stream has a deadline for replaced values. Its export continues no earlier file, which may
-// hold values that are past it.
-func erases(stream *archive.Description) bool {
-	return stream.Cleaned && topicconfig.CleaningOf(stream.KafkaConfigs).HasDeadline()
-}
-
 // checkKeys refuses a job whose stream may lack keys, unless the operator has accepted that.
 func (j *importJob) checkKeys(s *session, accepted bool) error {
 	if !j.lacksKeys {
 		return nil
 	}
 	what := fmt.Sprintf("%q in %q may lack keys, because compaction has removed values whose replacements come after its end", j.name, j.vhost)
-	noGap := j.savedAs != (key{}) && !j.leavesGap
+	noGap := j.savedAs != (plan.Key{}) && !j.leavesGap
 	switch {
 	case accepted && !noGap:
 		s.note("%s", what)

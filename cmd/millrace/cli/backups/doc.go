@@ -2,8 +2,8 @@
 //
 // stream_export.go and stream_import.go copy one stream. backup.go and restore.go do so for a cluster,
 // and add its definitions. rabbit.go lets an import read the folder of a RabbitMQ stream, and
-// restore_bucket.go lets a restore read a bucket. Package archive has the file format, and package
-// backup the node's side.
+// restore_bucket.go lets a restore read a bucket. Package plan makes the decisions, package archive has
+// the file format, and package backup the node's side.
 //
 // Invariants:
 //   - A file or folder gets its final name only when it is complete and synced.

@@ -8,6 +8,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/cluster/catalog"
 )
 
@@ -16,34 +17,18 @@ import (
 
 // importDefinitions returns the entries that are new, and those that the cluster refuses.
 func (s *session) importDefinitions(ctx context.Context, f *definitions.File, dryRun bool) (created, refused []definitions.Entry, err error) {
-	if f, refused, err = s.withoutWidened(ctx, f); err != nil {
-		return nil, nil, err
+	if len(f.LimitedToGroups()) > 0 {
+		var cluster admin.Cluster
+		if err := s.retry(ctx, "GET", "/api/v1/cluster", nil, &cluster); err != nil {
+			return nil, nil, err
+		}
+		if !cluster.AllKnow(catalog.Release011) {
+			f, refused = plan.WithoutWidened(f)
+		}
 	}
 	var report definitions.Report
 	err = s.retry(ctx, "POST", fmt.Sprint("/api/v1/definitions?dry_run=", dryRun), f, &report)
 	return report.With(definitions.Created), append(refused, report.With(definitions.Skipped)...), err
-}
-
-// withoutWidened leaves out the permissions that a node of release 0.10 would widen, because it ignores their groups patterns.
-func (s *session) withoutWidened(ctx context.Context, f *definitions.File) (_ *definitions.File, refused []definitions.Entry, _ error) {
-	if len(f.LimitedToGroups()) == 0 {
-		return f, nil, nil
-	}
-	var cluster admin.Cluster
-	if err := s.retry(ctx, "GET", "/api/v1/cluster", nil, &cluster); err != nil || cluster.AllKnow(catalog.Release011) {
-		return f, nil, err
-	}
-	rest := *f
-	rest.Permissions = nil
-	for _, p := range f.Permissions {
-		if !p.LimitsGroups() {
-			rest.Permissions = append(rest.Permissions, p)
-			continue
-		}
-		reason := "it limits the user's Kafka groups, which needs release 0.11 on all nodes"
-		refused = append(refused, definitions.Entry{Kind: "permission", VHost: p.VHost, Name: p.User, Outcome: definitions.Skipped, Reason: reason})
-	}
-	return &rest, refused, nil
 }
 
 // apply imports definitions, and records the refused ones.
@@ -64,10 +49,10 @@ func (r *restore) refuse(entries ...definitions.Entry) {
 
 // newQueues returns the definitions of the streams that the restore creates, for a dry run. They have no Kafka configs,
 // because an import refuses those of a newer release, and a restore keeps them.
-func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue {
-	jobs := indexBy(unfinishedJobs(r.jobs), (*importJob).key)
+func (r *restore) newQueues(existing map[plan.Key]*backup.Stream) []definitions.Queue {
+	jobs := plan.IndexBy(unfinishedJobs(r.jobs), (*importJob).key)
 	filled := slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
-		return jobs[key{q.VHost, q.Name}] == nil || existing[key{q.VHost, q.Name}] != nil
+		return jobs[plan.KeyOf(q.VHost, q.Name)] == nil || existing[plan.KeyOf(q.VHost, q.Name)] != nil
 	})
 	queues := append(filled, r.emptyQueues()...)
 	for i := range queues {
@@ -78,25 +63,25 @@ func (r *restore) newQueues(existing map[key]*backup.Stream) []definitions.Queue
 
 // emptyQueues returns the definitions of the new streams that get no messages.
 func (r *restore) emptyQueues() []definitions.Queue {
-	unsaved := indexBy(r.unsaved, (*streamReport).key)
+	unsaved := plan.IndexBy(r.unsaved, (*streamReport).key)
 	return slices.DeleteFunc(slices.Clone(r.definitions.Queues), func(q definitions.Queue) bool {
-		stream := unsaved[key{q.VHost, q.Name}]
+		stream := unsaved[plan.KeyOf(q.VHost, q.Name)]
 		return stream == nil || stream.Outcome != empty
 	})
 }
 
 // tryStreams skips the streams that the cluster would refuse. Its dry run omits the backup's limits on virtual hosts.
 // A virtual host may have had more streams than its limit allowed, and all of them should be restored.
-func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Stream) error {
+func (r *restore) tryStreams(ctx context.Context, existing map[plan.Key]*backup.Stream) error {
 	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: r.newQueues(existing)}, true)
 	r.refuse(refused...)
-	jobs := indexBy(r.jobs, (*importJob).key)
-	unsaved := indexBy(r.unsaved, (*streamReport).key)
+	jobs := plan.IndexBy(r.jobs, (*importJob).key)
+	unsaved := plan.IndexBy(r.unsaved, (*streamReport).key)
 	for _, e := range refused {
-		if job := jobs[key{e.VHost, e.Name}]; job != nil && e.Kind == "stream" {
+		if job := jobs[plan.KeyOf(e.VHost, e.Name)]; job != nil && e.Kind == "stream" {
 			job.skip()
 		}
-		if stream := unsaved[key{e.VHost, e.Name}]; stream != nil && e.Kind == "stream" {
+		if stream := unsaved[plan.KeyOf(e.VHost, e.Name)]; stream != nil && e.Kind == "stream" {
 			stream.Outcome = skipped
 		}
 	}
@@ -105,7 +90,7 @@ func (r *restore) tryStreams(ctx context.Context, existing map[key]*backup.Strea
 
 // tryExchanges returns the exchanges and super streams that are new. It leaves out the super
 // streams of which the cluster would refuse a part.
-func (r *restore) tryExchanges(ctx context.Context, existing map[key]*backup.Stream) ([]definitions.Entry, error) {
+func (r *restore) tryExchanges(ctx context.Context, existing map[plan.Key]*backup.Stream) ([]definitions.Entry, error) {
 	f := r.definitions
 	queues := r.newQueues(existing)
 	try := func(exchanges []definitions.Exchange, bindings []definitions.Binding) (created, refused []definitions.Entry, err error) {
@@ -124,9 +109,8 @@ func (r *restore) tryExchanges(ctx context.Context, existing map[key]*backup.Str
 		if !x.IsSuperStream() {
 			continue
 		}
-		super := key{x.VHost, x.Name}
-		partitions := slices.DeleteFunc(slices.Clone(f.Bindings), func(b definitions.Binding) bool { return key{b.VHost, b.Source} != super || toExchange(b) })
-		if _, refused, err = try([]definitions.Exchange{x}, partitions); err != nil {
+		super := plan.KeyOf(x.VHost, x.Name)
+		if _, refused, err = try([]definitions.Exchange{x}, plan.PartitionBindings(f, super)); err != nil {
 			return nil, err
 		}
 		if len(refused) > 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -52,7 +53,7 @@ type streamReport struct {
 	uncut    bool            // it could not end at the backup's cutoff
 }
 
-func (r *streamReport) key() key { return key{r.VHost, r.Name} }
+func (r *streamReport) key() plan.Key { return plan.KeyOf(r.VHost, r.Name) }
 
 // isNew reports whether this run opens the stream, or would.
 func (r *streamReport) isNew() bool {

@@ -6,60 +6,44 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
+	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
+	"github.com/millrace/millrace/internal/shell"
 )
-
-// lackedStreams returns the streams whose messages a backup lacks, although the cluster had them.
-func lackedStreams(list []archive.Skipped) (names []key) {
-	for _, s := range list {
-		if !s.Super && s.Reason != deletedMeanwhile {
-			names = append(names, key{s.VHost, s.Name})
-		}
-	}
-	return names
-}
 
 // consumersAhead finds the stored offsets that may be newer than another stream's messages after the
 // restore. Call it after all jobs are checked.
-func (r *restore) consumersAhead(ctx context.Context, existing map[key]*backup.Stream) (list []output.ConsumerAhead) {
-	behind := slices.Clone(r.behind)
-	restored := map[key]bool{}
-	for _, job := range r.jobs {
-		restored[job.key()] = job.report.Outcome != skipped
-		lost := job.report.Outcome == skipped && existing[job.key()] == nil
-		incomplete := job.report.Outcome != skipped && job.report.MayLack != ""
-		if lost || incomplete {
-			behind = append(behind, job.savedAs)
-		}
-	}
+func (r *restore) consumersAhead(ctx context.Context, existing map[plan.Key]*backup.Stream) (list []output.ConsumerAhead) {
 	if len(unfinishedJobs(r.jobs))+len(r.emptyQueues()) == 0 {
 		return nil
 	}
-	for _, job := range r.jobs {
-		unaligned := !job.aligned && len(r.saved) > 1
-		mayBeAhead := unaligned || slices.ContainsFunc(behind, func(other key) bool { return other != job.savedAs })
-		if !mayBeAhead || !restored[job.key()] {
-			continue
-		}
+	var streams []plan.Restored
+	restored := map[plan.Key]bool{}
+	for _, j := range r.jobs {
+		restored[j.key()] = j.report.Outcome != skipped
+		streams = append(streams, plan.Restored{
+			SavedAs: j.savedAs, Skipped: j.report.Outcome == skipped, Exists: existing[j.key()] != nil, MayLack: j.report.MayLack != "", Aligned: j.aligned,
+		})
+	}
+	for _, i := range plan.MayBeAhead(streams, r.saved, r.behind) {
+		job := r.jobs[i]
 		for _, name := range job.consumers {
 			list = append(list, output.Ahead(job.vhost, job.name, name, r.Terminal.ConnectionFlags))
 		}
 	}
 	// Streams that have survived are newer than all restored ones.
-	survivors := map[key]bool{}
+	survivors := map[plan.Key]bool{}
 	for name, stream := range existing {
 		if stream != nil && !restored[name] {
 			survivors[name] = true
 		}
 	}
-	if len(survivors) == 0 || r.makesCopies() {
+	if len(survivors) == 0 || r.chosen.MakesCopies() {
 		return list
 	}
-	return append(list, r.ConsumersAhead(ctx, func(vhost, stream string) bool { return survivors[key{vhost, stream}] })...)
+	return append(list, r.ConsumersAhead(ctx, func(vhost, stream string) bool { return survivors[plan.KeyOf(vhost, stream)] })...)
 }
-
-// makesCopies reports whether the streams get other names, and so replace nothing.
-func (r *restore) makesCopies() bool { return r.chosen.as != "" || r.chosen.intoVHost != "" }
 
 // adviseConsumers says what the operator must do so that no consumer skips a message.
 func (r *restore) adviseConsumers() {
@@ -69,15 +53,15 @@ func (r *restore) adviseConsumers() {
 		return
 	}
 	r.noteOvertaken()
-	if r.chosen.as == "" { // a single stream under another name has no program that goes on with it
+	if r.chosen.As == "" { // a single stream under another name has no program that goes on with it
 		r.noteCompactAhead()
 		r.report.skipsWork = len(r.report.Overtaken)+len(r.report.CompactAhead) > 0
 	}
-	if r.makesCopies() {
+	if r.chosen.MakesCopies() {
 		return
 	}
 	r.note("stop running consumers first, unless they use Millrace's Go client or are members of a Kafka group; start consumers before the publishers")
-	if !r.ready.WithoutKafka || slices.ContainsFunc(jobs, func(j *importJob) bool { return j.need.compact }) {
+	if !r.ready.WithoutKafka || slices.ContainsFunc(jobs, func(j *importJob) bool { return j.need.Compact }) {
 		r.note("%s", output.StopStateful)
 		if !r.endsAtOneMoment() {
 			r.note("%s", output.RewindStateful)
@@ -93,4 +77,53 @@ func (r *restore) adviseConsumers() {
 	if len(atStart) > 0 {
 		r.note("%s: %s", output.StartAtFirst, output.ListNames(atStart))
 	}
+}
+
+// Connect's sources and Kafka Streams note in compact topics what they have written to other topics. A restore can
+// rewind stored offsets, but not those notes. A bucket's streams are not cut like a folder's either: the time up to which
+// all are complete can be an hour old, so every application would lose confirmed messages. The restore names the topics instead.
+
+// compactStream is a partition of a compact topic.
+type compactStream struct {
+	VHost  string `json:"vhost"`
+	Stream string `json:"stream"`
+}
+
+// isCompactAhead reports whether the job restores a compact topic with a record whose predecessors in other streams may be
+// missing. A standby's bucket does not say how far its mirrors had copied, so there that may be any record.
+func (j *importJob) isCompactAhead() bool {
+	if j.bucket == nil || !j.need.Compact || j.newest == 0 {
+		return false
+	}
+	return j.bucket.Mirror || j.newest > j.bucket.allComplete
+}
+
+// noteCompactAhead names the compact topics that a bucket has up to a later time than its other streams. It includes
+// those that an interrupted run has finished.
+func (r *restore) noteCompactAhead() {
+	var names []string
+	standby := false
+	r.report.CompactAhead = nil
+	for _, j := range r.jobs {
+		if j.isCompactAhead() {
+			r.report.CompactAhead = append(r.report.CompactAhead, compactStream{VHost: j.vhost, Stream: j.name})
+			names = append(names, output.StreamIn(j.vhost, j.name))
+			standby = standby || j.bucket.Mirror
+		}
+	}
+	if len(names) == 0 {
+		return
+	}
+	r.note("%s", output.CompactAhead(names))
+	if !standby {
+		r.note("with %s and without --take-over, all streams end at one moment, but lose their later messages",
+			shell.Words("--until", "@"+restoring.TimeText(r.jobs[0].bucket.allComplete)))
+	}
+}
+
+// endsAtOneMoment reports whether no restored stream is ahead of another one, except as noteCompactAhead says.
+func (r *restore) endsAtOneMoment() bool {
+	uncut := slices.ContainsFunc(r.entries, func(e archive.Entry) bool { return !e.AtCutoff })
+	return !uncut && len(r.behind) == 0 && !r.report.incomplete && r.chosen.IsEverything() &&
+		!slices.ContainsFunc(r.report.Streams, func(s *streamReport) bool { return s.Outcome == skipped })
 }

@@ -1,6 +1,7 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -137,7 +139,7 @@ func (b *bucketStream) mayLack(c *archive.Contents) string {
 func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFlags) error {
 	bounds := flags.bounds(r.until)
 	switch {
-	case flags.Stream != 0 && !r.chosen.isEverything():
+	case flags.Stream != 0 && !r.chosen.IsEverything():
 		return terminal.Usage("--incarnation selects one stream, so it takes neither --only nor --only-vhost")
 	case bounds.From >= bounds.Before:
 		return terminal.Usage("no offset lies between --from-offset and --before-offset")
@@ -153,7 +155,7 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	if cluster.TakingOver {
 		return terminal.Fail(terminal.Unsafe, "%s", catalog.UnfinishedTakeOver)
 	}
-	flagsChecksum := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.as, r.chosen.intoVHost)) ^ r.ignored.checksum()
+	flagsChecksum := crc32.ChecksumIEEE(fmt.Appendf(nil, "%v %v %q %q", bounds, sources[0].Aside, r.chosen.As, r.chosen.IntoVHost)) ^ r.ignored.checksum()
 	source, err := r.chooseFolder(ctx, url, flags, sources, &cluster, flagsChecksum)
 	if err != nil {
 		return err
@@ -173,8 +175,8 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 		r.noteExpiry(state)
 	}
 	if flags.Stream != 0 {
-		r.chosen.vhost = state.Streams[0].VHost
-		r.chosen.names = []string{state.Streams[0].Name}
+		r.chosen.VHost = state.Streams[0].VHost
+		r.chosen.Names = []string{state.Streams[0].Name}
 	}
 	existing := streamsByName(&cluster)
 	if err := r.loadBucket(ctx, source, state, flagsChecksum, existing); err != nil {
@@ -247,12 +249,12 @@ func (r *restore) chooseFolder(ctx context.Context, url string, flags *bucketFla
 }
 
 // loadBucket selects from a state, and makes a job for each stream that has objects.
-func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, state *restoring.State, flagsChecksum uint32, existing map[key]*backup.Stream) error {
+func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, state *restoring.State, flagsChecksum uint32, existing map[plan.Key]*backup.Stream) error {
 	r.report = clusterReport{Backup: source.String(), Time: state.Time, DryRun: r.dryRun, Streams: []*streamReport{}, verb: "would restore", fromBucket: true}
 	r.definitions = state.Definitions
-	var names []key
+	var names []plan.Key
 	for _, q := range r.definitions.Queues {
-		names = append(names, key{q.VHost, q.Name})
+		names = append(names, plan.KeyOf(q.VHost, q.Name))
 	}
 	targets, err := r.selectDefinitions()
 	r.noteOthers(source, state, targets)
@@ -267,36 +269,36 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 	if err != nil {
 		return remote.BucketProblem(source, err)
 	}
-	r.saved = names
+	r.saved = len(names)
 	r.lagging = alignment.Lagging
-	r.behind = lackedStreams(state.Skipped)
+	r.behind = plan.LackedStreams(state.Skipped)
 	for _, s := range alignment.Behind {
-		r.behind = append(r.behind, key{s.VHost, s.Name})
+		r.behind = append(r.behind, plan.KeyOf(s.VHost, s.Name))
 	}
-	saved := indexBy(state.Streams, func(s restoring.Stream) key { return key{s.VHost, s.Name} })
-	reasons := indexBy(state.Skipped, func(s archive.Skipped) key { return key{s.VHost, s.Name} })
+	saved := plan.IndexBy(state.Streams, func(s restoring.Stream) plan.Key { return plan.KeyOf(s.VHost, s.Name) })
+	reasons := plan.IndexBy(state.Skipped, func(s archive.Skipped) plan.Key { return plan.KeyOf(s.VHost, s.Name) })
 	for _, name := range names {
 		to, selected := targets[name]
 		if !selected {
 			continue
 		}
 		stream, named := saved[name]
-		var plan *restoring.Plan
+		var chosen *restoring.Plan
 		if named {
-			if plan, err = state.Plan(ctx, stream); err != nil {
-				return about(to.vhost, to.name, remote.BucketProblem(source, err))
+			if chosen, err = state.Plan(ctx, stream); err != nil {
+				return about(to.VHost, to.Name, remote.BucketProblem(source, err))
 			}
 		}
-		if plan == nil {
+		if chosen == nil {
 			r.addUnsaved(to, reasons[name].Reason, existing[to])
 			continue
 		}
-		plan.LimitOffsets(alignment.Time)
-		origin := restoring.Origin{Cluster: source.Cluster, FlagsChecksum: flagsChecksum, Stream: plan.Stream, Manifest: state.Manifest, RestorePoint: plan.RestorePointChecksum()}
+		chosen.LimitOffsets(alignment.Time)
+		origin := restoring.Origin{Cluster: source.Cluster, FlagsChecksum: flagsChecksum, Stream: chosen.Stream, Manifest: state.Manifest, RestorePoint: chosen.RestorePointChecksum()}
 		r.jobs = append(r.jobs, &importJob{
-			path: source.String(), vhost: to.vhost, name: to.name, until: r.until,
-			bucket:  &bucketStream{Plan: plan, source: source, origin: origin, allComplete: alignment.Time},
-			savedAs: name, leavesGap: !r.noGap, aligned: !plan.Inexact && len(state.Damaged) == 0,
+			path: source.String(), vhost: to.VHost, name: to.Name, until: r.until,
+			bucket:  &bucketStream{Plan: chosen, source: source, origin: origin, allComplete: alignment.Time},
+			savedAs: name, leavesGap: !r.noGap, aligned: !chosen.Inexact && len(state.Damaged) == 0,
 		})
 	}
 	if len(names) == 0 && source.Aside {
@@ -305,37 +307,31 @@ func (r *restore) loadBucket(ctx context.Context, source *restoring.Source, stat
 	return nil
 }
 
-// addUnsaved deals with a stream of which the bucket has only the definition. One whose restore had
-// not finished is left out, because an empty stream would take its name from a repeat of that restore.
-func (r *restore) addUnsaved(to key, reason string, existing *backup.Stream) {
-	interrupted := existing != nil && existing.Restoring && existing.Origin == unsavedOrigin
-	exists := existing != nil && !interrupted
-	if reason == "" {
-		reason = "the bucket has no object of it"
-	}
-	lacking := archive.Skipped{VHost: to.vhost, Name: to.name, Reason: reason}
+// addUnsaved deals with a stream of which the bucket has only the definition.
+func (r *restore) addUnsaved(to plan.Key, reason string, existing *backup.Stream) {
+	lacking := archive.Skipped{VHost: to.VHost, Name: to.Name, Reason: cmp.Or(reason, "the bucket has no object of it")}
 	outcome := skipped
-	if reason == layout.ReasonRestoring || exists {
-		r.noteLacking(lacking, "is left out")
-	} else {
+	if plan.ReturnsEmpty(existing, reason == layout.ReasonRestoring) {
 		r.noteLacking(lacking, "returns empty")
 		outcome = empty
+	} else {
+		r.noteLacking(lacking, "is left out")
 	}
 	r.report.Skipped = append(r.report.Skipped, lacking)
 	r.report.incomplete = true
-	r.unsaved = append(r.unsaved, &streamReport{VHost: to.vhost, Name: to.name, Outcome: outcome})
+	r.unsaved = append(r.unsaved, &streamReport{VHost: to.VHost, Name: to.Name, Outcome: outcome})
 }
 
 // notesMax bounds the notes about deleted streams and foreign keys, of which there may be thousands.
 const notesMax = 10
 
 // noteOthers names what the folder has beside the streams of that time.
-func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, targets map[key]key) {
+func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, targets map[plan.Key]plan.Key) {
 	others := 0
 	for _, s := range state.Deleted {
-		_, namesake := targets[key{s.VHost, s.Name}]
-		if !namesake && !slices.Contains(r.chosen.names, s.Name) {
-			if !r.chosen.isEverything() {
+		_, namesake := targets[plan.KeyOf(s.VHost, s.Name)]
+		if !namesake && !slices.Contains(r.chosen.Names, s.Name) {
+			if !r.chosen.IsEverything() {
 				continue
 			}
 			others++

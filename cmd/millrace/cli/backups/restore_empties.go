@@ -6,6 +6,7 @@ import (
 
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -65,7 +66,7 @@ func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 	if r.report.Definitions, err = r.checkAdmission(ctx, &cluster); err != nil {
 		return nil, err
 	}
-	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: surplus(r.newQueues(nil), t.empties)}, true)
+	_, refused, err := r.importDefinitions(ctx, &definitions.File{VHosts: r.definitions.VHosts, Queues: plan.Surplus(r.newQueues(nil), t.empties)}, true)
 	if err != nil {
 		return nil, err
 	}
@@ -74,35 +75,13 @@ func (t *takeOver) checkBesideEmpties(ctx context.Context) (*restore, error) {
 		return nil, err
 	}
 	t.note("the take-over deletes the cluster's %s", output.Plural(len(t.empties), "empty stream"))
-	returning := indexBy(r.report.Streams, (*streamReport).key)
+	returning := plan.IndexBy(r.report.Streams, (*streamReport).key)
 	for _, s := range t.empties {
-		if returning[key{s.VHost, s.Name}] == nil {
+		if returning[plan.KeyOf(s.VHost, s.Name)] == nil {
 			t.note("the bucket has no stream %q in %q, so declare that again after the take-over", s.Name, s.VHost)
 		}
 	}
 	return r, nil
-}
-
-// surplus returns as many of the saved streams as the take-over adds to each virtual host, and at most as many as it adds
-// to the cluster. Their names are free. The empty streams stand in for the rest, so a quota that refuses one of these
-// now would also refuse the take-over later. For example, with five saved streams and two empty ones, it returns three.
-func surplus(saved []definitions.Queue, empties []admin.Stream) (list []definitions.Queue) {
-	added := map[string]int{} // by virtual host
-	taken := map[key]bool{}
-	for _, q := range saved {
-		added[q.VHost]++
-	}
-	for _, s := range empties {
-		added[s.VHost]--
-		taken[key{s.VHost, s.Name}] = true
-	}
-	for _, q := range saved {
-		if !taken[key{q.VHost, q.Name}] && added[q.VHost] > 0 && len(list) < len(saved)-len(empties) {
-			added[q.VHost]--
-			list = append(list, q)
-		}
-	}
-	return list
 }
 
 // deleteEmpties deletes the streams that the operator has been told of, if they are still unused.
@@ -111,9 +90,9 @@ func (t *takeOver) deleteEmpties(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	told := indexBy(t.empties, func(s admin.Stream) key { return key{s.VHost, s.Name} })
+	told := plan.IndexBy(t.empties, func(s admin.Stream) plan.Key { return plan.KeyOf(s.VHost, s.Name) })
 	for _, s := range streams {
-		if _, known := told[key{s.VHost, s.Name}]; !known {
+		if _, known := told[plan.KeyOf(s.VHost, s.Name)]; !known {
 			return occupiedBy("%q in %q has been declared meanwhile", s.VHost, s.Name)
 		}
 	}

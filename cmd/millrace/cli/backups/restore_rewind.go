@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/millrace/millrace/backup"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/output"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -52,10 +52,7 @@ func (names ignoredStreams) checksum() uint32 {
 
 func (names ignoredStreams) in(state *restoring.State) (found []chunk.Incarnation, _ error) {
 	for _, name := range names {
-		at := slices.IndexFunc(state.Streams, func(s restoring.Stream) bool {
-			stream := &backup.Stream{VHost: s.VHost, Name: s.Name}
-			return name == shortName(stream) || name == fullName(stream)
-		})
+		at := slices.IndexFunc(state.Streams, func(s restoring.Stream) bool { return plan.KeyOf(s.VHost, s.Name).IsCalled(name) })
 		if at < 0 {
 			return nil, terminal.Fail(terminal.NotFound, "the bucket has no stream %q for --no-rewind-for", name).Suggest("VHOST/NAME    outside the default virtual host")
 		}
@@ -127,7 +124,7 @@ func (r *restore) noteLagging() {
 		r.report.Lagging = append(r.report.Lagging, laggingStream{s.VHost, s.Name, time.UnixMilli(int64(s.Complete)).UTC()})
 		if i < notesMax {
 			r.note("consumers go back because %q in %q is complete only up to %s; if none publishes its results there, add %s",
-				s.Name, s.VHost, restoring.TimeText(s.Complete), shell.Words("--no-rewind-for", shortName(&backup.Stream{VHost: s.VHost, Name: s.Name})))
+				s.Name, s.VHost, restoring.TimeText(s.Complete), shell.Words("--no-rewind-for", plan.KeyOf(s.VHost, s.Name).ShortName()))
 		}
 	}
 	if more := len(r.lagging) - notesMax; more > 0 {

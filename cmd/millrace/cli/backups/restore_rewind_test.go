@@ -7,6 +7,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/restoring"
 	"github.com/millrace/millrace/cmd/millrace/cli/remote"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
@@ -16,9 +17,9 @@ import (
 func TestNoteOvertaken_many(t *testing.T) {
 	var notes strings.Builder
 	r := &restore{session: &session{API: remote.API{Terminal: &terminal.Terminal{Err: &notes}}, notes: new(sync.Mutex)}}
-	plan := &restoring.Plan{Offsets: restoring.Offsets{Overtaken: []string{"tally"}}}
+	saved := &restoring.Plan{Offsets: restoring.Offsets{Overtaken: []string{"tally"}}}
 	for range 48 {
-		r.jobs = append(r.jobs, &importJob{vhost: "/", name: "work", bucket: &bucketStream{Plan: plan}})
+		r.jobs = append(r.jobs, &importJob{vhost: "/", name: "work", bucket: &bucketStream{Plan: saved}})
 	}
 	r.noteOvertaken()
 	if text := notes.String(); strings.Count(text, `"tally"`) != notesMax || !strings.Contains(text, "38 more can't go back") {
@@ -33,9 +34,9 @@ func TestNoteOvertaken_many(t *testing.T) {
 func TestAdviseConsumers_namesTheRewindsOfACopy(t *testing.T) {
 	var notes strings.Builder
 	r := &restore{session: &session{API: remote.API{Terminal: &terminal.Terminal{Err: &notes}}, notes: new(sync.Mutex)}}
-	r.chosen.as = "copy"
-	plan := &restoring.Plan{Offsets: restoring.Offsets{Rewound: []restoring.Rewind{{ConsumerName: "tally", From: 9, To: 2, Messages: 7}}}}
-	r.jobs = []*importJob{{vhost: "/", name: "copy", bucket: &bucketStream{Plan: plan}, report: &streamReport{Outcome: wouldImport}}}
+	r.chosen.As = "copy"
+	saved := &restoring.Plan{Offsets: restoring.Offsets{Rewound: []restoring.Rewind{{ConsumerName: "tally", From: 9, To: 2, Messages: 7}}}}
+	r.jobs = []*importJob{{vhost: "/", name: "copy", bucket: &bucketStream{Plan: saved}, report: &streamReport{Outcome: wouldImport}}}
 	r.adviseConsumers()
 	if text := notes.String(); !strings.Contains(text, `"tally" of "copy" in "/" goes back by 7 messages`) || strings.Contains(text, "stop running consumers") {
 		t.Errorf("the notes are:\n%s", text)
@@ -65,11 +66,11 @@ func TestRestore_exitsWith8IfAProgramMaySkipWork(t *testing.T) {
 	} {
 		var out strings.Builder
 		r := &restore{session: &session{API: remote.API{Terminal: &terminal.Terminal{Out: &out, Err: &out}}, notes: new(sync.Mutex), format: "json"}}
-		r.chosen.as = row.as
+		r.chosen.As = row.as
 		r.jobs = []*importJob{
 			{bucket: &bucketStream{Plan: new(restoring.Plan)}, report: &streamReport{Outcome: wouldImport}},
 			{
-				name: "s", bucket: &bucketStream{Plan: &row.plan, allComplete: 100}, need: streamNeeds{compact: row.compact}, newest: row.newest,
+				name: "s", bucket: &bucketStream{Plan: &row.plan, allComplete: 100}, need: plan.Needs{Compact: row.compact}, newest: row.newest,
 				report: &streamReport{Outcome: cmp.Or(row.outcome, wouldImport)},
 			},
 		}

@@ -57,7 +57,7 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 		return nil, err
 	}
 	w := archive.NewWriter(buffer, point.Description.Version(), 0, point.Description.First)
-	w.EndAt(s.cutoff.of(stream))
+	w.EndAt(s.cutoff.Of(stream))
 	end := point.Description.Next
 	var last chunk.LSN
 	for w.Next() < end {
@@ -89,11 +89,11 @@ func (s *session) exportSurvivor(ctx context.Context, stream *backup.Stream, v *
 			last = c.LSN
 		}
 	}
-	saved := archive.Contents{Offsets: s.early.lower(stream, point.Offsets, point.Description.First)}
+	var saved archive.Contents
+	saved.Offsets, point.Description.Starts, _ = s.early.Save(stream, point.Offsets, point.Description.First)
 	saved.Next = w.Next()
 	saved.RewindOffsets()
 	point.Offsets = saved.Offsets
-	point.Description.Starts = s.early.starts(stream)
 	point.Description.MayLack = v.mayLack(w.Next())
 	return finishExport(w, point, buffer, file)
 }

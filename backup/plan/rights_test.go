@@ -1,4 +1,4 @@
-package backups
+package plan
 
 import (
 	"encoding/json"
@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
+	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/cluster/catalog"
@@ -13,7 +14,7 @@ import (
 )
 
 func TestIsNewCluster(t *testing.T) {
-	origins := map[key]string{{"/", "a"}: "A", {"/", "b"}: "B", {"/", "empty"}: unsavedOrigin}
+	origins := map[Key]string{{"/", "a"}: "A", {"/", "b"}: "B", {"/", "empty"}: UnsavedOrigin}
 	opened := backup.Stream{VHost: "/", Name: "a", Origin: "A"}
 	restoring := backup.Stream{VHost: "/", Name: "b", Origin: "B", Restoring: true}
 	for name, c := range map[string]struct {
@@ -26,12 +27,12 @@ func TestIsNewCluster(t *testing.T) {
 		"with a stream of its own":             {users: 1, streams: []backup.Stream{{VHost: "/", Name: "own"}}},
 		"with a stream of the same name":       {users: 1, streams: []backup.Stream{{VHost: "/", Name: "a"}, restoring}},
 		"interrupted":                          {users: 1, streams: []backup.Stream{opened, restoring}, want: true},
-		"interrupted after an empty stream":    {users: 1, streams: []backup.Stream{{VHost: "/", Name: "empty", Origin: unsavedOrigin}}, want: true},
+		"interrupted after an empty stream":    {users: 1, streams: []backup.Stream{{VHost: "/", Name: "empty", Origin: UnsavedOrigin}}, want: true},
 		"interrupted in another backup":        {users: 1, streams: []backup.Stream{{VHost: "/", Name: "b", Origin: "C", Restoring: true}}},
 		"restored earlier, and lacks a stream": {users: 1, streams: []backup.Stream{opened}},
 	} {
 		cluster := &backup.Catalog{Streams: c.streams, Definitions: &definitions.File{Users: make([]definitions.User, c.users)}}
-		if got := isNewCluster(cluster, origins); got != c.want {
+		if got := IsNewCluster(cluster, origins); got != c.want {
 			t.Errorf("R7: %s: got %v", name, got)
 		}
 	}
@@ -67,11 +68,55 @@ func TestKeepExistingRights_changesNoRight(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		saved := definitions.Export(randomRights(random))
 		cluster := randomRights(random)
-		keepExistingRights(saved, definitions.Export(cluster))
+		KeepExistingRights(saved, definitions.Export(cluster))
 		preferExisting(saved, definitions.Export(cluster))
-		after := definitions.NewPlan(accessOf(saved), cluster, definitions.Options{}).After()
+		after := definitions.NewPlan(AccessOf(saved), cluster, definitions.Options{}).After()
 		if got, want := rightsOf(after), rightsOf(cluster); got != want {
 			t.Fatalf("R7: seed %d: the rights are\n%s\nand were\n%s", seed, got, want)
+		}
+	}
+}
+
+func TestHasDeleted(t *testing.T) {
+	saved := []definitions.User{{Name: "ada"}, {Name: definitions.Guest}}
+	for user, want := range map[string]bool{"ada": true, "eve": false, definitions.Guest: false} {
+		var event admin.Event
+		event.Action = catalog.UserDeletion
+		event.Name = user
+		if got := HasDeleted([]admin.Event{event}, saved); got != want {
+			t.Errorf("R7: %s was deleted: got %v", user, got)
+		}
+	}
+}
+
+func TestMergeAccess(t *testing.T) {
+	saved := admin.Permission{User: "ada", VHost: "/", Read: ".*", Groups: "^own"}
+	withoutGroups := admin.Permission{User: "ada", VHost: "/", Read: ".*"}
+	narrower := admin.Permission{User: "ada", VHost: "/", Read: "^a"}
+	for _, row := range []struct {
+		name           string
+		existing, want admin.Permission
+		addsRights     bool
+		kept           int
+	}{
+		{"the same", saved, saved, true, 0},
+		{"another user's", admin.Permission{User: "eve", VHost: "/"}, saved, true, 0},
+		{"a narrower one stays", narrower, narrower, true, 1},
+		{"a new cluster gets the groups", withoutGroups, saved, true, 0},
+		{"one in use does not", withoutGroups, withoutGroups, false, 1},
+	} {
+		f := &definitions.File{Permissions: []admin.Permission{saved}}
+		kept := MergeAccess(f, &definitions.File{Permissions: []admin.Permission{row.existing}}, row.addsRights)
+		if f.Permissions[0] != row.want || len(kept) != row.kept {
+			t.Errorf("R7: %s: got %+v, kept %v", row.name, f.Permissions, kept)
+		}
+	}
+}
+
+func TestWithoutWidened(t *testing.T) {
+	for p, want := range map[admin.Permission]int{{Write: "^orders$"}: 0, {Write: "^orders$", Groups: "^own"}: 1} {
+		if rest, refused := WithoutWidened(&definitions.File{Permissions: []admin.Permission{p}}); len(refused) != want || len(rest.Permissions) != 1-want {
+			t.Errorf("%+v: refused %v", p, refused)
 		}
 	}
 }
