@@ -2,9 +2,7 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -44,19 +42,10 @@ func (s *service) pause(r *admin.Request) (any, error) {
 	if err := r.ReadLenientJSON(&body, pauseBodyBytesMax); err != nil {
 		return nil, err
 	}
-	text, _ := json.Marshal(body) // it always encodes
 	ctx, cancel := context.WithTimeout(r.Context(), pauseTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	for node := range r.View.Nodes() {
-		if s.Cluster.Up(node.ID) {
-			asking.Go(func() {
-				request := &admin.PeerRequest{Method: http.MethodPost, Target: ownPausePath, User: r.User, Body: text}
-				_, _ = admin.Ask[any](ctx, s.peers, string(node.ID), request) // the next renewal tries again
-			})
-		}
-	}
-	asking.Wait()
+	// The next renewal tries a failed node again.
+	_, _ = AskEach(&s.Parts, Members(r.View), func(node string) (any, error) { return admin.Post[any](ctx, s.peers, node, ownPausePath, r.User, body) })
 	return nil, nil
 }
 

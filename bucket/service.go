@@ -14,6 +14,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -197,22 +198,12 @@ type flushAnswer struct {
 }
 
 // lags asks all running nodes how far the uploads of their streams are behind.
-func (s *Service) lags(ctx context.Context) (all []saving.Lag) {
-	var group sync.WaitGroup
-	var mu sync.Mutex
-	for n := range s.parts.Cluster.View().Nodes() {
-		if !s.parts.Cluster.Up(n.ID) {
-			continue
-		}
-		group.Go(func() {
-			lags, _ := admin.Post[[]saving.Lag](ctx, s.peers, string(n.ID), lagsPath, "", nil) // without an answer the lease keeps its older values
-			mu.Lock()
-			defer mu.Unlock()
-			all = append(all, lags...)
-		})
-	}
-	group.Wait()
-	return all
+func (s *Service) lags(ctx context.Context) []saving.Lag {
+	// Without an answer, the lease keeps its older values.
+	lags, _ := backup.AskEach(&s.parts, backup.Members(s.parts.Cluster.View()), func(node string) ([]saving.Lag, error) {
+		return admin.Post[[]saving.Lag](ctx, s.peers, node, lagsPath, "", nil)
+	})
+	return slices.Concat(lags...)
 }
 
 // Health returns the bucket's part of the node's health. It never waits. It returns nil unless the node or its
