@@ -46,19 +46,9 @@ func (l replicaLog) PauseCleaner(ctx context.Context) (resume func()) {
 }
 
 func (l replicaLog) RestorePoint(ctx context.Context) (*saving.RestorePoint, error) {
-	var point *replication.RestorePoint
-	done := make(chan error, 1)
-	l.replica.BeginRestorePoint(func(c *replication.RestorePoint, err error) {
-		point = c
-		done <- err
-	})
-	select {
-	case err := <-done:
-		if err != nil {
-			return nil, err
-		}
-	case <-ctx.Done():
-		return nil, ctx.Err()
+	point, err := replication.Await(ctx, l.replica.BeginRestorePoint)
+	if err != nil {
+		return nil, err
 	}
 	offsets, sequences := backup.TrackingOf(point, false)
 	return &saving.RestorePoint{

@@ -218,11 +218,7 @@ func (w *worker) readRewindPoint(ctx context.Context) error {
 	if w.rewindPoint != nil {
 		return nil
 	}
-	replica, err := w.replica()
-	if err != nil {
-		return err
-	}
-	end, err := readEnd(ctx, replica)
+	_, end, err := w.readEnd(ctx)
 	if err == nil {
 		w.rewindPoint = loadRewindPoint(end, time.Now())
 	}
@@ -263,7 +259,7 @@ func (w *worker) rewind(ctx context.Context, m *mirrorState, commit bool) error 
 	if err != nil {
 		return err
 	}
-	end, err := readEnd(ctx, replica)
+	end, err := await(ctx, replica.BeginMirrorEnd)
 	if err != nil {
 		return err
 	}

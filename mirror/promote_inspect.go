@@ -114,11 +114,7 @@ func (w *worker) readOwn(ctx context.Context, a *streamAudit) error {
 		return err
 	}
 	defer release()
-	replica, err := w.replica()
-	if err != nil {
-		return err
-	}
-	end, err := readEnd(ctx, replica)
+	replica, end, err := w.readEnd(ctx)
 	if err != nil {
 		return err
 	}

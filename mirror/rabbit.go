@@ -11,6 +11,7 @@ import (
 
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -105,9 +106,7 @@ func (f *fromRabbit) subscribeOn(ctx context.Context) error {
 		if err := f.receive(ctx, due); !errors.Is(err, errOverflow) {
 			return err
 		}
-		select {
-		case <-time.After(rand.N(retryMin)):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, rand.N(retryMin)) {
 			return ctx.Err()
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/client"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -86,10 +87,7 @@ func (s *subscription) put(c receivedChunk, err error) {
 		s.queue = append(s.queue, c)
 		s.count(int64(c.bytes))
 	}
-	select {
-	case s.arrived <- struct{}{}:
-	default:
-	}
+	wait.Signal(s.arrived)
 }
 
 func (s *subscription) end(err error) { s.put(receivedChunk{}, err) }

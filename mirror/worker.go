@@ -14,6 +14,7 @@ import (
 	"github.com/millrace/millrace/admin"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/tracking"
@@ -177,11 +178,7 @@ func (w *worker) replica() (*replication.Replica, error) {
 
 // attempt copies until something fails.
 func (w *worker) attempt(ctx context.Context) error {
-	replica, err := w.replica()
-	if err != nil {
-		return err
-	}
-	t, end, err := readTail(ctx, replica, w.stream)
+	t, end, err := w.readTail(ctx)
 	if err != nil {
 		return err
 	}
@@ -213,11 +210,7 @@ func (w *worker) findNewest(ctx context.Context) {
 		return
 	}
 	for pause := retryMin; w.wait(ctx, pause); pause = min(2*pause, retryMax) {
-		replica, err := w.replica()
-		if err != nil {
-			continue
-		}
-		if t, _, err := readTail(ctx, replica, w.stream); err == nil {
+		if t, _, err := w.readTail(ctx); err == nil {
 			w.note(func(p *progress) { p.newest = latest(p.newest, w.newest(t)) })
 			return
 		}
@@ -374,10 +367,7 @@ func (w *worker) compare(ctx context.Context) error {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, compareTimeout)
 	defer cancel()
-	select {
-	case w.hurry <- struct{}{}:
-	default:
-	}
+	wait.Signal(w.hurry)
 	for tick := time.Tick(20 * time.Millisecond); ; {
 		switch p := w.seen(); {
 		case p.caughtUpAt.After(began):

@@ -28,6 +28,7 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/saving"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -203,9 +204,7 @@ func (s *Source) retry(ctx context.Context, request func() error) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("%w: %w", ErrStore, err)
 		}
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, retryPause) {
 			return ctx.Err()
 		}
 	}
