@@ -51,7 +51,7 @@ func countBefore(ctx context.Context, replica *replication.Replica, end chunk.Of
 		if err := cmp.Or(err, ctx.Err()); err != nil || !ok {
 			return 0, cmp.Or(err, admin.ErrNotLed)
 		}
-		count += overlap(view.Header.BaseOffset, view.Header.Next(), 0, end)
+		count += chunk.Holes{{To: end}}.Between(view.Header.BaseOffset, view.Header.Next())
 		view.Release()
 	}
 	return count, nil
@@ -67,10 +67,10 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 	for _, lost := range stream.Lost {
 		from := max(lost.From, e.First)
 		to := min(lost.To, e.Next)
-		missing += overlap(from, to, e.First, e.Next) - stream.Gaps.Between(from, to)
+		missing += chunk.Holes{lost}.Between(from, to) - stream.Gaps.Between(from, to)
 		err := s.chunks(ctx, stream.Incarnation, from, to, func(chunks []archive.Chunk) error {
 			for i := range chunks {
-				missing -= overlap(chunks[i].BaseOffset, chunks[i].Next(), from, to)
+				missing -= chunk.Holes{{From: from, To: to}}.Between(chunks[i].BaseOffset, chunks[i].Next())
 			}
 			return nil
 		})
@@ -79,11 +79,4 @@ func (s *source) countMissing(ctx context.Context, name string, e *archive.Exten
 		}
 	}
 	return missing, nil
-}
-
-// overlap counts the offsets that two half-open ranges share.
-func overlap(first, next, from, to chunk.Offset) uint64 {
-	begin := max(first, from)
-	end := min(next, to)
-	return uint64(end - min(begin, end))
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 
+	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -55,7 +56,7 @@ func (t *tail) admit(c *chunk.Content) error {
 // lacksKeys reports whether a mirror that ends at next may lack keys. It does not count those that its source lacks too,
 // because an operator has given them up there and left an offset gap.
 func lacksKeys(gaps chunk.Holes, next, horizon chunk.Offset) bool {
-	return max(next, gaps.Reached(next).End()) < horizon
+	return archive.Reach(gaps, next) < horizon
 }
 
 // keys finds a mirror that has stopped in the middle of a compacted range.
