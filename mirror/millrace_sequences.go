@@ -12,12 +12,12 @@ import (
 // A sequence, with the last batches of a Kafka producer, is cheap to write beside its chunk. Correcting it later costs
 // a snapshot. So this type predicts what the mirror holds, and puts a publisher right in the chunk of its last message.
 type copiedSequences struct {
-	aliases map[uint32]string            // of long references, in the source's present segment
+	aliases archive.Aliases              // of long references, in the source's present segment
 	held    map[string]tracking.Sequence // by the mirror after the collected chunks; only Last and Batches are set
 }
 
 func newCopiedSequences(has []replication.TrackedSequence) *copiedSequences {
-	s := &copiedSequences{aliases: map[uint32]string{}, held: map[string]tracking.Sequence{}}
+	s := &copiedSequences{aliases: archive.Aliases{}, held: map[string]tracking.Sequence{}}
 	for _, q := range has {
 		s.held[q.PublisherName] = tracking.Sequence{Last: q.Sequence, Batches: q.Batches}
 	}
@@ -33,11 +33,7 @@ func (s *copiedSequences) of(c *archive.Chunk, final []archive.Sequence, next ch
 	}
 	updates := map[string]tracking.SequenceUpdate{}
 	for _, m := range c.Marks {
-		if m.PublisherName == "" {
-			m.PublisherName = s.aliases[m.Alias]
-		} else if m.Alias != 0 {
-			s.aliases[m.Alias] = m.PublisherName
-		}
+		m.PublisherName = s.aliases.Resolve(m)
 		updates[m.PublisherName] = tracking.SequenceUpdate{Ref: m.PublisherName, Sequence: m.Sequence, Batches: m.Batches}
 	}
 	delete(updates, "")

@@ -2,6 +2,7 @@ package archive
 
 import (
 	"errors"
+	"maps"
 
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -45,7 +46,7 @@ func (k *cutter) keeps(c *Chunk, end chunk.Offset) bool {
 
 // sequences moves those of a later restore point back to the cutoff. As in rewinder, none may be ahead of the file's
 // messages. That is why Cutoff.Sequences count only if the stream still has their messages, which a recovery may have lost.
-func (k *cutter) sequences(newest []Sequence) (list []Sequence) {
+func (k *cutter) sequences(newest []Sequence) []Sequence {
 	if k.dropped == nil {
 		return newest
 	}
@@ -55,17 +56,6 @@ func (k *cutter) sequences(newest []Sequence) (list []Sequence) {
 			noted[s.PublisherName] = s.Sequence
 		}
 	}
-	for _, s := range newest {
-		known := s.LSN < k.dropped.LSN
-		if !known {
-			s.Sequence, known = k.marks.Sequences[s.PublisherName]
-		}
-		if !known {
-			s.Sequence, known = noted[s.PublisherName]
-		}
-		if known {
-			list = append(list, s)
-		}
-	}
-	return list
+	maps.Copy(noted, k.marks.Sequences)
+	return sequencesBefore(newest, k.dropped.LSN, noted)
 }

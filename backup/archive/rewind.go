@@ -67,7 +67,7 @@ type Marks struct {
 	// Sequences holds each publisher's last mark, and under "" one whose alias (a short id for the
 	// publisher's name) is unknown.
 	Sequences map[string]uint64
-	aliases   map[uint32]string
+	aliases   Aliases
 }
 
 // rememberedMax bounds the memory for a stream whose publishers keep changing their references.
@@ -97,7 +97,7 @@ func (r *rewinder) keeps(c *Chunk) bool {
 // Follow takes the next chunk.
 func (s *Marks) Follow(c *Chunk) {
 	if s.aliases == nil {
-		s.aliases = map[uint32]string{}
+		s.aliases = Aliases{}
 		s.Sequences = map[string]uint64{}
 	}
 	if c.MarksLost || len(s.aliases) > rememberedMax {
@@ -107,13 +107,37 @@ func (s *Marks) Follow(c *Chunk) {
 		clear(s.Sequences)
 	}
 	for _, m := range c.Marks {
-		if m.PublisherName == "" {
-			m.PublisherName = s.aliases[m.Alias]
-		} else if m.Alias != 0 {
-			s.aliases[m.Alias] = m.PublisherName
-		}
-		s.Sequences[m.PublisherName] = m.Sequence
+		s.Sequences[s.aliases.Resolve(m)] = m.Sequence
 	}
+}
+
+// Aliases holds the publisher names that marks have defined.
+type Aliases map[uint32]string
+
+// Resolve takes the next mark, and returns its publisher's name, or "" if its alias is unknown.
+func (a Aliases) Resolve(m Mark) string {
+	if m.PublisherName == "" {
+		return a[m.Alias]
+	}
+	if m.Alias != 0 {
+		a[m.Alias] = m.PublisherName
+	}
+	return m.PublisherName
+}
+
+// sequencesBefore moves the newest sequences back to the time before an LSN. A publisher that has published since gets
+// its value in earlier, or else no sequence.
+func sequencesBefore(newest []Sequence, lsn chunk.LSN, earlier map[string]uint64) (list []Sequence) {
+	for _, s := range newest {
+		known := s.LSN < lsn
+		if !known {
+			s.Sequence, known = earlier[s.PublisherName]
+		}
+		if known {
+			list = append(list, s)
+		}
+	}
+	return list
 }
 
 // rewind removes from the contents the later deletions, and what refers to dropped messages.
@@ -125,17 +149,7 @@ func (r *rewinder) rewind(c *Contents) {
 	c.AllKeysFrom = r.keys.allKeysFrom(&c.Description)
 	c.Extent = r.kept.Extent()
 	c.RewindOffsets()
-	var sequences []Sequence
-	for _, s := range c.Sequences {
-		known := s.LSN < r.lowest
-		if !known {
-			s.Sequence, known = r.marks.Sequences[s.PublisherName]
-		}
-		if known {
-			sequences = append(sequences, s)
-		}
-	}
-	c.Sequences = sequences
+	c.Sequences = sequencesBefore(c.Sequences, r.lowest, r.marks.Sequences)
 }
 
 // RewindOffsets moves the stored offsets beyond the stream's end back to its last message, or to the start. Those
