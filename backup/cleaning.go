@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"slices"
 	"sync"
 	"time"
 
@@ -118,14 +117,10 @@ func (p *pauses) end(id string) {
 var errOldReader = errors.New("only release 0.11 or later can copy a compacted topic; " + upgradeCaller)
 
 func checkReads(r *admin.Request, batch *archive.Batch) error {
-	if r.Query("thinned") != "true" && hasThinned(batch) {
+	if r.Query("thinned") != "true" && batch.HasThinned() {
 		return errOldReader
 	}
 	return nil
-}
-
-func hasThinned(batch *archive.Batch) bool {
-	return slices.ContainsFunc(batch.Chunks, func(c archive.Chunk) bool { return c.Thinned() })
 }
 
 // keepTombstones keeps the tombstones that a feed has yet to copy. A feed names itself in ?copier=.

@@ -23,6 +23,7 @@ import (
 	"github.com/millrace/millrace/admin/definitions"
 	"github.com/millrace/millrace/backup"
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/backup/plan"
 	"github.com/millrace/millrace/bucket/history"
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
@@ -153,9 +154,7 @@ func manifestOf(view *catalog.State) (_ *archive.Manifest, err error) {
 		}
 	}
 	file := definitions.Export(view)
-	if len(file.LimitedToGroups()) > 0 {
-		m.Version = archive.Version5
-	}
+	m.Version = max(m.Version, plan.VersionOf(file))
 	m.Definitions, err = json.Marshal(file)
 	return m, err
 }

@@ -164,7 +164,7 @@ func planRewind(end *replication.MirrorEnd, first chunk.Offset) (changes []repli
 		if o != newest[i] {
 			changes = append(changes, replication.TrackingChange{Reference: o.ConsumerName, Offset: o.Offset})
 		}
-		if !saved.Complete() && !o.AtStart() && o.Offset >= first {
+		if !saved.Complete() && o.HasRead(first) {
 			ahead = append(ahead, []byte(o.Consumer()))
 		}
 	}

@@ -219,6 +219,10 @@ func (o Offset) Consumer() string {
 	return name
 }
 
+// HasRead reports whether the consumer has read some messages of a stream that begins at first. Only then can it be
+// ahead of another stream.
+func (o Offset) HasRead(first chunk.Offset) bool { return !o.AtStart() && o.Offset >= first }
+
 // ResumesAt returns the offset that the consumer reads next.
 func (o Offset) ResumesAt() chunk.Offset {
 	if o.AtStart() {

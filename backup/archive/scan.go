@@ -1,6 +1,7 @@
 package archive
 
 import (
+	"hash/crc32"
 	"io"
 	"math"
 
@@ -17,6 +18,11 @@ type Contents struct {
 	// AllKeysFrom is set if compaction has removed values that the stream had at the time of Scan. It is the first later
 	// time for which the file has the value of every key, or Forever if there is none.
 	AllKeysFrom chunk.Timestamp
+}
+
+// SetChecksum is for contents that come from no file. As in a file, the checksum covers all that the stream gets.
+func (c *Contents) SetChecksum() {
+	c.Checksum = crc32.ChecksumIEEE((&Batch{Offsets: c.Offsets, Sequences: c.Sequences, Description: &c.Description}).Encode())
 }
 
 // Forever makes Scan keep all messages.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/millrace/millrace/backup/archive"
+	"github.com/millrace/millrace/bucket/saving"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -161,7 +162,7 @@ func (a *Adoption) countTotals(ctx context.Context, source *Source, parts []piec
 func totalsFrom(chunks []*archive.Chunk, from chunk.Offset) (t catalog.Totals) {
 	for _, c := range chunks {
 		if c.Next() > from {
-			t = t.Plus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())})
+			t = t.Plus(saving.TotalsOf(c))
 		}
 	}
 	return t

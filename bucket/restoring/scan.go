@@ -3,7 +3,6 @@ package restoring
 import (
 	"context"
 	"errors"
-	"hash/crc32"
 	"maps"
 	"slices"
 
@@ -152,8 +151,7 @@ func (s *pass) contents() *archive.Contents {
 	} else if s.Basis == LaterRestorePoint && c.Next < s.state.Next {
 		c.RewindOffsets()
 	}
-	// As in a file, the checksum covers all that the stream gets.
-	c.Checksum = crc32.ChecksumIEEE((&archive.Batch{Offsets: c.Offsets, Sequences: c.Sequences, Description: &c.Description}).Encode())
+	c.SetChecksum()
 	return c
 }
 

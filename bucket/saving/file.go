@@ -50,7 +50,7 @@ func (f *file) add(c *archive.Chunk) error {
 	}
 	f.part.Next = c.Next()
 	f.part.Time = c.Timestamp
-	f.part.Totals = f.part.Totals.Plus(totalsOf(c))
+	f.part.Totals = f.part.Totals.Plus(TotalsOf(c))
 	f.data += uint64(len(c.Data))
 	f.highest = max(f.highest, f.times.Highest(&c.Content))
 	f.packed = f.packed || c.Packed()
@@ -107,7 +107,8 @@ func (c *Config) putPart(f *file, data []byte, put func(key string, data []byte)
 
 func (f *file) empty() bool { return f.part.First == f.part.Next }
 
-func totalsOf(c *archive.Chunk) catalog.Totals {
+// TotalsOf counts a chunk as retention does.
+func TotalsOf(c *archive.Chunk) catalog.Totals {
 	return catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())}
 }
 

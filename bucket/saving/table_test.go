@@ -161,7 +161,7 @@ func (r replica) Cleaning() (log layout.Cleaning) {
 	var cleaned chunk.Cleaned
 	for _, c := range m.logOf(r.id) {
 		cleaned.Add(c.Start(), c.Records, c.Thin)
-		log.Bytes += totalsOf(&c.Chunk).Bytes
+		log.Bytes += TotalsOf(&c.Chunk).Bytes
 	}
 	log.Thinning = layout.ThinningOf(cleaned)
 	log.UnitStart = m.offsetAt(len(m.chunks) / unitChunks * unitChunks)

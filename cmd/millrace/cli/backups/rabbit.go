@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/crc32"
 	"io"
 	"sync/atomic"
 
@@ -138,7 +137,6 @@ func (s *rabbitScan) contents(arguments map[string]string) *archive.Contents {
 	for _, q := range s.totals.Sequences() {
 		c.Sequences = append(c.Sequences, archive.Sequence{PublisherName: q.Reference, Sequence: q.Value})
 	}
-	// As in a file, the checksum covers all that the stream gets.
-	c.Checksum = crc32.ChecksumIEEE((&archive.Batch{Offsets: c.Offsets, Sequences: c.Sequences, Description: &c.Description}).Encode())
+	c.SetChecksum()
 	return c
 }
