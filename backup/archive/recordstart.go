@@ -50,16 +50,11 @@ func (p RecordStart) Chunk(record []byte) (c Chunk, next RecordStart, _ error) {
 		return c, p, p.bad("the record is damaged: its checksum is wrong")
 	}
 	f := fields.NewReader(record[recordHeadBytes:end])
-	switch record[0] {
-	case kindChunk:
-		c = readChunk(&f, false)
-	case kindAfterGap:
-		c = readChunkAfterGap(&f)
-	case kindThinned:
-		c = readThinnedChunk(&f)
-	default:
+	kind := record[0]
+	if kind != kindChunk && kind != kindAfterGap && kind != kindThinned {
 		return c, p, p.bad("the chunks end too early")
 	}
+	c = readChunk(&f, kind)
 	if !f.Done() || c.Check() != nil {
 		return c, p, p.bad("the record is malformed")
 	}

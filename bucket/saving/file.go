@@ -114,7 +114,7 @@ func TotalsOf(c *archive.Chunk) catalog.Totals {
 
 // finish ends a file, and returns its bytes.
 func finish(writer *archive.Writer, buffer *bytes.Buffer, end *archive.Batch) ([]byte, error) {
-	contents, err := writer.FinishPart(end)
+	contents, err := writer.Finish(end)
 	if err != nil {
 		return nil, err
 	}
