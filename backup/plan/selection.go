@@ -67,9 +67,6 @@ func (c Selection) Apply(f *definitions.File) (map[Key]Key, error) {
 		q.Name = cmp.Or(c.As, q.Name)
 		targets[old] = Key{q.VHost, q.Name}
 	}
-	if c.IntoVHost != "" {
-		renameVHost(f, c.IntoVHost)
-	}
 	return targets, nil
 }
 
@@ -108,15 +105,16 @@ func KeepStreams(f *definitions.File, streams map[Key]bool) {
 	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return !toExchange(b) && !streams[Key{b.VHost, b.Destination}] })
 }
 
+// keepVHost keeps one virtual host with its users, and renames it in all but its streams.
 func (c Selection) keepVHost(f *definitions.File) {
-	f.VHosts = slices.DeleteFunc(f.VHosts, func(v definitions.VHost) bool { return v.Name != c.VHost })
 	f.Queues = slices.DeleteFunc(f.Queues, func(q definitions.Queue) bool { return q.VHost != c.VHost })
-	f.Exchanges = slices.DeleteFunc(f.Exchanges, func(x definitions.Exchange) bool { return x.VHost != c.VHost })
-	f.Bindings = slices.DeleteFunc(f.Bindings, func(b definitions.Binding) bool { return b.VHost != c.VHost })
-	f.Parameters = slices.DeleteFunc(f.Parameters, func(p definitions.Parameter) bool { return p.VHost != c.VHost })
-	f.Policies = slices.DeleteFunc(f.Policies, func(p definitions.Policy) bool { return p.VHost != c.VHost })
-	f.Permissions = slices.DeleteFunc(f.Permissions, func(p admin.Permission) bool { return p.VHost != c.VHost })
-	f.TopicPermissions = slices.DeleteFunc(f.TopicPermissions, func(p definitions.TopicPermission) bool { return p.VHost != c.VHost })
+	f.VHosts = moveVHost(c, f.VHosts, func(v *definitions.VHost) *string { return &v.Name })
+	f.Exchanges = moveVHost(c, f.Exchanges, func(x *definitions.Exchange) *string { return &x.VHost })
+	f.Bindings = moveVHost(c, f.Bindings, func(b *definitions.Binding) *string { return &b.VHost })
+	f.Parameters = moveVHost(c, f.Parameters, func(p *definitions.Parameter) *string { return &p.VHost })
+	f.Policies = moveVHost(c, f.Policies, func(p *definitions.Policy) *string { return &p.VHost })
+	f.Permissions = moveVHost(c, f.Permissions, func(p *admin.Permission) *string { return &p.VHost })
+	f.TopicPermissions = moveVHost(c, f.TopicPermissions, func(p *definitions.TopicPermission) *string { return &p.VHost })
 	permitted := map[string]bool{}
 	for _, p := range f.TopicPermissions {
 		permitted[p.User] = true
@@ -127,27 +125,13 @@ func (c Selection) keepVHost(f *definitions.File) {
 	f.Users = slices.DeleteFunc(f.Users, func(u definitions.User) bool { return !permitted[u.Name] })
 }
 
-// renameVHost renames the only virtual host of the definitions, except in their streams.
-func renameVHost(f *definitions.File, name string) {
-	f.VHosts[0].Name = name
-	for i := range f.Exchanges {
-		f.Exchanges[i].VHost = name
+// moveVHost keeps the entries of the selected virtual host, and gives them its new name.
+func moveVHost[T any](c Selection, list []T, vhostOf func(*T) *string) []T {
+	list = slices.DeleteFunc(list, func(entry T) bool { return *vhostOf(&entry) != c.VHost })
+	for i := range list {
+		*vhostOf(&list[i]) = cmp.Or(c.IntoVHost, c.VHost)
 	}
-	for i := range f.Bindings {
-		f.Bindings[i].VHost = name
-	}
-	for i := range f.Parameters {
-		f.Parameters[i].VHost = name
-	}
-	for i := range f.Policies {
-		f.Policies[i].VHost = name
-	}
-	for i := range f.Permissions {
-		f.Permissions[i].VHost = name
-	}
-	for i := range f.TopicPermissions {
-		f.TopicPermissions[i].VHost = name
-	}
+	return list
 }
 
 // Narrow removes from a catalog what is not selected.

@@ -15,7 +15,6 @@ import (
 
 // This file reads the stored offsets and the ends of all streams before a backup copies any. plan.Cutoff says why.
 
-// readEarlyOffsets passes over a stream that fails, because its export deals with that.
 func (s *session) readEarlyOffsets(ctx context.Context, all *backup.Catalog, skip []string) (plan.EarlyOffsets, error) {
 	skip = plan.SkippedNames(all, skip)
 	early := plan.EarlyOffsets{}
@@ -27,26 +26,12 @@ func (s *session) readEarlyOffsets(ctx context.Context, all *backup.Catalog, ski
 		if stream.Restoring || slices.ContainsFunc(skip, plan.KeyOf(stream.VHost, stream.Name).IsCalled) {
 			return nil
 		}
-		point, from, err := s.earlyRestorePoint(ctx, stream)
-		if errors.Is(err, errNoAnswer) {
-			return about(stream.VHost, stream.Name, err)
+		point, led, err := s.earlyRestorePoint(ctx, stream)
+		if point != nil {
+			*early[stream.Incarnation] = plan.EarlyOf(stream, point, led)
 		}
-		if err == nil {
-			*early[stream.Incarnation] = plan.EarlyOf(stream, point, from == nil)
-		}
-		return nil
+		return err
 	})
-}
-
-// earlyRestorePoint asks the leader, or else the surviving copy that it returns too.
-func (s *session) earlyRestorePoint(ctx context.Context, stream *backup.Stream) (point *archive.Batch, from *survivor, err error) {
-	from, err = s.awaitSource(ctx, stream)
-	if err == nil && from == nil {
-		point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
-	} else if err == nil {
-		point, err = s.survivorRestorePoint(ctx, stream, from)
-	}
-	return point, from, err
 }
 
 // cutoffPause lets the millisecond of the cutoff pass. A later message with the same timestamp would be in the
@@ -61,19 +46,34 @@ func (s *session) takeCutoff(ctx context.Context, streams []backup.Stream) (*pla
 		if stream.Mirror || !s.early[stream.Incarnation].Led {
 			return nil
 		}
-		point, from, err := s.earlyRestorePoint(ctx, stream)
-		if errors.Is(err, errNoAnswer) {
-			return about(stream.VHost, stream.Name, err)
-		}
-		if err == nil && from == nil {
+		point, led, err := s.earlyRestorePoint(ctx, stream)
+		if led {
 			d := point.Description
 			ends[i] = &archive.Cutoff{Time: chunk.Timestamp(d.Time.UnixMilli()), Next: d.Next, Sequences: point.Sequences}
 		}
-		return nil
+		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	wait.Sleep(ctx, cutoffPause)
 	return plan.CutoffAfter(streams, ends), ctx.Err()
+}
+
+// earlyRestorePoint asks the leader, or else the best surviving copy. It returns no point for a stream that fails, because
+// its export deals with that, and an error only if the cluster does not answer.
+func (s *session) earlyRestorePoint(ctx context.Context, stream *backup.Stream) (point *archive.Batch, led bool, _ error) {
+	from, err := s.awaitSource(ctx, stream)
+	if err == nil && from == nil {
+		point, err = s.restorePointAt(ctx, pathOf("cut", stream)+"&checkpoint=true")
+	} else if err == nil {
+		point, err = s.survivorRestorePoint(ctx, stream, from)
+	}
+	switch {
+	case errors.Is(err, errNoAnswer):
+		return nil, false, about(stream.VHost, stream.Name, err)
+	case err != nil:
+		return nil, false, nil
+	}
+	return point, from == nil, nil
 }

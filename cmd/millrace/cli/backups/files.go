@@ -12,6 +12,7 @@ import (
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
 	"github.com/millrace/millrace/internal/usertext"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // Backups hold messages and password hashes, so only their owner may read them.
@@ -40,20 +41,11 @@ func openLocked(path string) (*os.File, error) {
 	return file, nil
 }
 
-func syncFolder(path string) error {
-	folder, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	defer folder.Close()
-	return folder.Sync()
-}
-
 func renameDurably(from, to string) error {
 	if err := os.Rename(from, to); err != nil {
 		return err
 	}
-	return syncFolder(filepath.Dir(to))
+	return vfs.OS{}.SyncDir(filepath.Dir(to))
 }
 
 // interruptible lets Ctrl-C end the reading of a large file.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/millrace/millrace/backup/archive"
 	"github.com/millrace/millrace/cmd/millrace/cli/terminal"
+	"github.com/millrace/millrace/segstore/vfs"
 )
 
 // A folder holds any number of backups:
@@ -87,7 +88,7 @@ func (d *unfinishedBackup) commit(m *archive.Manifest) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	if err := errors.Join(m.Write(file), file.Sync(), file.Close(), syncFolder(d.path)); err != nil {
+	if err := errors.Join(m.Write(file), file.Sync(), file.Close(), vfs.OS{}.SyncDir(d.path)); err != nil {
 		return "", err
 	}
 	folder := filepath.Dir(d.path)
@@ -99,7 +100,7 @@ func (d *unfinishedBackup) commit(m *archive.Manifest) (string, error) {
 	if len(earlier) > 0 {
 		number = numberOf(earlier[0])
 	}
-	_ = syncFolder(filepath.Dir(folder)) // the folder may be new, but its parent need not be readable
+	_ = vfs.OS{}.SyncDir(filepath.Dir(folder)) // the folder may be new, but its parent need not be readable
 	path := filepath.Join(folder, fmt.Sprintf("%06d-%s", number+1, m.Time.Format("20060102T150405Z")))
 	return path, renameDurably(d.path, path)
 }

@@ -183,14 +183,7 @@ func (r *segmentReader) skipHeader() error {
 // tornIfZero accepts a rest of zeros. A power loss leaves them if a file's size reached the disk
 // and its data did not.
 func (r *segmentReader) tornIfZero(otherwise error) error {
-	found, err := r.search(1, func(b []byte) bool { return b[0] != 0 })
-	switch {
-	case err != nil:
-		return err
-	case found:
-		return r.damaged(otherwise)
-	}
-	return errTorn
+	return r.tornUnless(1, func(b []byte) bool { return b[0] != 0 }, otherwise)
 }
 
 // tornIfLast judges a chunk whose header announces more bytes than the file has. No checksum covers that length.
@@ -201,36 +194,30 @@ func (r *segmentReader) tornIfLast(head []byte) error {
 	const offsetAt = 24
 	magic := head[0]
 	next := binary.BigEndian.AppendUint64(nil, uint64(h.Next()))
-	found, err := r.search(osiris.HeaderLength, func(b []byte) bool {
+	isNext := func(b []byte) bool {
 		if b[0] != magic || !bytes.HasPrefix(b[offsetAt:], next) {
 			return false
 		}
 		_, err := osiris.StoredLength(b)
 		return err == nil
-	})
-	switch {
-	case err != nil:
-		return err
-	case found:
-		return r.damaged(fmt.Errorf("%w: at offset %d, its length reaches beyond the next chunk", osiris.ErrMalformed, h.BaseOffset))
 	}
-	return errTorn
+	return r.tornUnless(osiris.HeaderLength, isNext, fmt.Errorf("%w: at offset %d, its length reaches beyond the next chunk", osiris.ErrMalformed, h.BaseOffset))
 }
 
-// search reports whether any run of so many bytes in the rest of the file matches.
-func (r *segmentReader) search(length int, matches func([]byte) bool) (bool, error) {
+// tornUnless reports the damage if any run of so many bytes in the rest of the file matches, and errTorn otherwise.
+func (r *segmentReader) tornUnless(length int, matches func([]byte) bool, damage error) error {
 	for {
 		window, err := r.in.Peek(readBytes)
 		for i := 0; i+length <= len(window); i++ {
 			if matches(window[i : i+length]) {
-				return true, nil
+				return r.damaged(damage)
 			}
 		}
 		if errors.Is(err, io.EOF) {
-			return false, nil
+			return errTorn
 		}
 		if err != nil {
-			return false, err
+			return err
 		}
 		_, _ = r.in.Discard(len(window) - length + 1) // these bytes are in the buffer
 	}

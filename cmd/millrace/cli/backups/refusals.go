@@ -79,7 +79,7 @@ func (r *restore) tryStreams(ctx context.Context, existing map[plan.Key]*backup.
 	unsaved := plan.IndexBy(r.unsaved, (*streamReport).key)
 	for _, e := range refused {
 		if job := jobs[plan.KeyOf(e.VHost, e.Name)]; job != nil && e.Kind == "stream" {
-			job.skip()
+			job.skip("")
 		}
 		if stream := unsaved[plan.KeyOf(e.VHost, e.Name)]; stream != nil && e.Kind == "stream" {
 			stream.Outcome = skipped

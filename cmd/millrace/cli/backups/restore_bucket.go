@@ -325,6 +325,16 @@ func (r *restore) addUnsaved(to plan.Key, reason string, existing *backup.Stream
 // notesMax bounds the notes about deleted streams and foreign keys, of which there may be thousands.
 const notesMax = 10
 
+// noteFirst calls note for the first items of a list, and counts the rest in a note of the form more.
+func noteFirst[T any](r *restore, list []T, more string, note func(T)) {
+	for _, item := range list[:min(len(list), notesMax)] {
+		note(item)
+	}
+	if len(list) > notesMax {
+		r.note(more, len(list)-notesMax)
+	}
+}
+
 // noteOthers names what the folder has beside the streams of that time.
 func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, targets map[plan.Key]plan.Key) {
 	others := 0
@@ -352,12 +362,7 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 		r.note("%v", state.NoLease)
 		r.report.incomplete = true
 	}
-	for _, foreign := range state.Foreign[:min(len(state.Foreign), notesMax)] {
-		r.note("%.200q is not an object of Millrace, and is not read", foreign)
-	}
-	if len(state.Foreign) > notesMax {
-		r.note("the folder has %d more such objects", len(state.Foreign)-notesMax)
-	}
+	noteFirst(r, state.Foreign, "the folder has %d more such objects", func(key string) { r.note("%.200q is not an object of Millrace, and is not read", key) })
 	if state.HasAside {
 		r.note("millrace bucket resume has given up some objects; %s lists their streams", shell.Millrace("restore", source.URL+"/aside").With("--dry-run"))
 	}

@@ -81,12 +81,9 @@ func (r *restore) noteRewinds(jobs []*importJob) {
 	}
 	slices.SortStableFunc(rewound, func(a, b rewoundConsumer) int { return cmp.Compare(b.Messages, a.Messages) })
 	r.report.Rewound = rewound
-	for _, c := range rewound[:min(len(rewound), notesMax)] {
+	noteFirst(r, rewound, "%d more go back; -o json lists all", func(c rewoundConsumer) {
 		r.note("%s goes back by %s, to offset %d", output.ConsumerIn(c.VHost, c.Stream, c.ConsumerName), output.Plural(c.Messages, "message"), c.To)
-	}
-	if more := len(rewound) - notesMax; more > 0 {
-		r.note("%d more go back; -o json lists all", more)
-	}
+	})
 	if rewindPoint {
 		r.note("consumers go back to the last point that all running mirrors had reached")
 	}
@@ -107,27 +104,21 @@ func (r *restore) noteOvertaken() {
 		}
 	}
 	r.report.Overtaken = overtaken
-	for _, c := range overtaken[:min(len(overtaken), notesMax)] {
+	noteFirst(r, overtaken, "%d more can't go back far enough; -o json lists all", func(c overtakenConsumer) {
 		r.note("%s can't go back far enough, because the messages that it had just processed are gone; their results may be missing",
 			output.ConsumerIn(c.VHost, c.Stream, c.ConsumerName))
-	}
-	if more := len(overtaken) - notesMax; more > 0 {
-		r.note("%d more can't go back far enough; -o json lists all", more)
-	}
+	})
 }
 
 func (r *restore) noteLagging() {
 	if len(r.lagging) == 0 {
 		r.note("consumers go back to a time at which the whole folder was complete")
 	}
-	for i, s := range r.lagging {
+	for _, s := range r.lagging {
 		r.report.Lagging = append(r.report.Lagging, laggingStream{s.VHost, s.Name, time.UnixMilli(int64(s.Complete)).UTC()})
-		if i < notesMax {
-			r.note("consumers go back because %q in %q is complete only up to %s; if none publishes its results there, add %s",
-				s.Name, s.VHost, restoring.TimeText(s.Complete), shell.Words("--no-rewind-for", plan.KeyOf(s.VHost, s.Name).ShortName()))
-		}
 	}
-	if more := len(r.lagging) - notesMax; more > 0 {
-		r.note("%d more streams lag; -o json lists all", more)
-	}
+	noteFirst(r, r.lagging, "%d more streams lag; -o json lists all", func(s restoring.Lagging) {
+		r.note("consumers go back because %q in %q is complete only up to %s; if none publishes its results there, add %s",
+			s.Name, s.VHost, restoring.TimeText(s.Complete), shell.Words("--no-rewind-for", plan.KeyOf(s.VHost, s.Name).ShortName()))
+	})
 }
