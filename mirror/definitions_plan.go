@@ -150,10 +150,7 @@ func grants(pattern string) bool { return pattern != "" && pattern != "^$" }
 
 // leftBehind names the ordinary streams that were here before the feed, and that the source does not have.
 func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) (list []Definition) {
-	there := map[qualifiedName]bool{}
-	for _, q := range source.Queues {
-		there[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
-	}
+	there := streamsIn(source)
 	for s := range view.Streams() {
 		if !s.Mirrored() && s.Created <= f.Created && !there[qualifiedNameOf(s)] && !view.Released(f, s.VHost, s.Name) && !strings.Contains(s.Name, keptSuffix) {
 			list = append(list, Definition{"stream", s.VHost, s.Name, "the source does not have it, so its messages are only here; export or delete it"})
@@ -165,10 +162,7 @@ func leftBehind(view *catalog.State, f *catalog.Feed, source *definitions.File) 
 // deletable picks the items that the feed deletes, from those that the source no longer has. It adds the
 // exchanges that the source has declared again in another way.
 func deletable(view *catalog.State, f *catalog.Feed, source *definitions.File, gone []catalog.Item) []catalog.Item {
-	streams := map[qualifiedName]bool{}
-	for _, q := range source.Queues {
-		streams[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
-	}
+	streams := streamsIn(source)
 	// stays reports whether a stream keeps its bindings, whatever the source does.
 	stays := func(vhost, name string) bool {
 		s, ok := view.Stream(vhost, name)

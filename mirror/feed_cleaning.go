@@ -50,10 +50,7 @@ func (s *Service) allowCleaning(ctx context.Context, f *catalog.Feed, o *sourceL
 
 // cleaningFor returns no command if all mirrors are idle.
 func cleaningFor(mirrors []*catalog.Stream, o *sourceListing, ends mirrorEnds) (commands []*catalog.CleanMirrors) {
-	listed := map[qualifiedName]*listedStream{}
-	for i := range o.streams {
-		listed[qualifiedNameOf(&o.streams[i].Stream)] = &o.streams[i]
-	}
+	listed := o.byName()
 	for some := range slices.Chunk(mirrors, cleanedAtOnce) {
 		var raised []catalog.CleanMirror
 		for _, mirror := range some {

@@ -1,6 +1,7 @@
 package mirror
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/millrace/millrace/admin/definitions"
@@ -90,12 +91,9 @@ func (p *preview) create(s *listedStream) error {
 // definitions returns what the reading would leave out and delete.
 func (p *preview) definitions(suspicion string) (leftOut, deletions []Definition) {
 	c := p.plan()
-	if suspicion == "" {
-		suspicion = c.suspicion
-	}
 	due := c.deletions
 	reason := "the source does not have it"
-	if why := whyWait(c.deletions, suspicion); why != "" {
+	if why := whyWait(c.deletions, cmp.Or(suspicion, c.suspicion)); why != "" {
 		due = nil
 		reason = "it would wait, because " + why
 	}

@@ -76,8 +76,7 @@ func (v *inventory) beginListing(now time.Time) (finish func(*sourceListing)) {
 			return
 		}
 		streams := map[qualifiedName]inventoryEntry{}
-		for i := range o.streams {
-			name := qualifiedNameOf(&o.streams[i].Stream)
+		for name := range o.byName() {
 			streams[name] = cmp.Or(v.streams[name], added)
 		}
 		v.streams = streams

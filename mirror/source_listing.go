@@ -28,6 +28,14 @@ type sourceListing struct {
 	routing definitions.File
 }
 
+func (o *sourceListing) byName() map[qualifiedName]*listedStream {
+	listed := make(map[qualifiedName]*listedStream, len(o.streams))
+	for i := range o.streams {
+		listed[qualifiedNameOf(&o.streams[i].Stream)] = &o.streams[i]
+	}
+	return listed
+}
+
 // listedStream is a stream of the source.
 type listedStream struct {
 	// Stream has the name, arguments and policies, and this cluster's name of the virtual host. The
@@ -349,4 +357,13 @@ func (o *listedStream) setLimits(want catalog.Retention, policy catalog.Rule) {
 	o.Stream = *o.With(change)
 	o.Policy = policy
 	o.OperatorPolicy = catalog.Rule{} // RabbitMQ has merged it into the policy
+}
+
+// streamsIn tells of each queue of a source whether it is a stream.
+func streamsIn(source *definitions.File) map[qualifiedName]bool {
+	streams := map[qualifiedName]bool{}
+	for _, q := range source.Queues {
+		streams[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
+	}
+	return streams
 }

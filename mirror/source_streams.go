@@ -42,9 +42,6 @@ func (s *Service) streamsOf(ctx context.Context, f *catalog.Feed) func(vhost, na
 	if err != nil {
 		return f.Taker()
 	}
-	streams := map[qualifiedName]bool{}
-	for _, q := range o.all.Definitions.Queues {
-		streams[qualifiedName{q.VHost, q.Name}] = kindOf(&q) == "stream"
-	}
+	streams := streamsIn(o.all.Definitions)
 	return func(vhost, name string) bool { return streams[qualifiedName{f.SourceVHost(vhost), name}] }
 }

@@ -172,10 +172,9 @@ func (p *part) unmirrored(view *catalog.State) (rows []Mirror) {
 
 // reportOf joins the catalog with the nodes' parts. It covers one feed, or all if name is empty.
 func reportOf(view *catalog.State, parts []part, name string) *Report {
-	type key struct{ vhost, stream string }
 	report := &Report{Feeds: []Feed{}, Mirrors: []Mirror{}}
-	led := map[key][]Mirror{}
-	notes := map[key]Mirror{}
+	led := map[qualifiedName][]Mirror{}
+	notes := map[qualifiedName]Mirror{}
 	failures := map[string]string{}
 	found := map[string]lists{}
 	for _, p := range parts {
@@ -183,10 +182,10 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 			found[l.Feed] = l
 		}
 		for _, m := range p.Mirrors {
-			led[key{m.VHost, m.Stream}] = append(led[key{m.VHost, m.Stream}], m)
+			led[qualifiedName{m.VHost, m.Stream}] = append(led[qualifiedName{m.VHost, m.Stream}], m)
 		}
 		for _, note := range p.Notes {
-			notes[key{note.VHost, note.Stream}] = note
+			notes[qualifiedName{note.VHost, note.Stream}] = note
 		}
 		for _, f := range p.Failures {
 			failures[f.Feed] = f.Text
@@ -198,7 +197,7 @@ func reportOf(view *catalog.State, parts []part, name string) *Report {
 			continue
 		}
 		m := describe(s, view.FeedOf(s) != nil)
-		k := key{s.VHost, s.Name}
+		k := qualifiedNameOf(s)
 		// A node whose catalog lags may report a mirror that it no longer leads, or an old state.
 		at := slices.IndexFunc(led[k], func(l Mirror) bool {
 			return l.Leader == m.Leader && l.Feed == m.Feed && (m.State == Unknown || l.State == m.State)
