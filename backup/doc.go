@@ -20,5 +20,5 @@
 // call, and leader.go on the stream's leader. survivor.go finds and reads the best copy of a
 // stream that has no leader. fetch.go and ahead.go save mirrors their round trips. tracking.go lists
 // the stored offsets and sequences of a restore point. packed.go checks packed entries from outside.
-// cleaning.go has what compact topics need.
+// cleaning.go has what compact topics need. Package plan has the decisions of the commands.
 package backup
