@@ -86,9 +86,6 @@ func (p *pauses) replace(id string, held *heldPause) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.end(id)
-	if p.byID == nil {
-		p.byID = map[string]*heldPause{}
-	}
 	p.byID[id] = held
 	held.expiry = time.AfterFunc(pauseLasts, func() {
 		p.mu.Lock()

@@ -93,7 +93,7 @@ func yieldNext(reader *segstore.Reader, commit chunk.LSN, yield func(*saving.Chu
 	}
 	c := saving.Chunk{Before: view.Header.DigestBefore, After: view.Header.DigestAfter()}
 	if err == nil {
-		c.Chunk, err = backup.ChunkOf(&view)
+		c.Chunk, err = backup.ChunkOf(&view, false)
 	}
 	return yield(&c, err) && err == nil
 }

@@ -94,7 +94,7 @@ func (l *load) run() {
 	defer c.mu.Unlock()
 	p.loading = nil
 	if err != nil {
-		l.err = &rangeError{rangeOf(p.Part), err}
+		l.err = &rangeError{p.Range(), err}
 		p.index.quietUntil = time.Now().Add(quietFor)
 	}
 	if errors.Is(err, objects.ErrNotFound) {

@@ -183,7 +183,7 @@ func (c *cache) locate(ctx context.Context, l label, folder objects.Store, o, be
 		}
 		for _, flaw := range page.Flawed {
 			if p, _ := layout.ParsePart(flaw.Key); p.First <= o {
-				return nil, &rangeError{rangeOf(p), fmt.Errorf("%w: %s", errDamaged, flaw)}
+				return nil, &rangeError{p.Range(), fmt.Errorf("%w: %s", errDamaged, flaw)}
 			}
 		}
 		if len(page.Parts) > 0 && (!more || limit == pageKeysMax) {
@@ -228,8 +228,6 @@ func cacheableParts(parts []layout.Part, more bool, o, below chunk.Offset) (kept
 	}
 	return kept
 }
-
-func rangeOf(p layout.Part) layout.Range { return layout.Range{First: p.First, Next: p.Next} }
 
 // indexParts adds parts, and returns the one with an offset, or nil.
 func (c *cache) indexParts(l label, folder objects.Store, parts []layout.Part, o chunk.Offset) *part {

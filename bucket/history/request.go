@@ -255,7 +255,7 @@ func (c *cache) await(ctx context.Context, p *part, w wantedChunk, bytes int64) 
 			return nil, l.err
 		}
 		if ctx.Err() != nil {
-			return nil, &rangeError{rangeOf(p.Part), context.Cause(ctx)}
+			return nil, &rangeError{p.Range(), context.Cause(ctx)}
 		}
 		if p.loading == nil {
 			c.start(p, w, bytes)

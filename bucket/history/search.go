@@ -8,7 +8,6 @@ import (
 	"github.com/millrace/millrace/bucket/layout"
 	"github.com/millrace/millrace/bucket/objects"
 	"github.com/millrace/millrace/bucket/saving"
-	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/retention"
@@ -147,7 +146,7 @@ func (h *Stream) MarkAt(ctx context.Context, o chunk.Offset) (retention.Mark, er
 		if c.Start() < o {
 			at = retention.Mark{Offset: c.Next(), Time: c.Timestamp}
 		} else {
-			totals = totals.Minus(catalog.Totals{Bytes: uint64(chunk.ClientHeaderLength + len(c.Data)), Messages: uint64(c.Messages())})
+			totals = totals.Minus(saving.TotalsOf(c))
 		}
 		return nil
 	})

@@ -196,7 +196,7 @@ func (w *world) expect(r *segstore.Reader, from, to int, pause time.Duration) (i
 		if !ok {
 			return i, errors.Join(err, io.EOF)
 		}
-		got, err := backup.ChunkOf(&v)
+		got, err := backup.ChunkOf(&v, false)
 		if _, bad := chunk.Decode(incarnation, v.Head); bad != nil || err != nil || !sameChunk(&got, &w.chunks[i]) {
 			w.Errorf("got the chunk at offset %d with %+v, want that at %d: %v, %v", got.BaseOffset, got.Marks, w.chunks[i].BaseOffset, err, bad)
 			return i, io.ErrNoProgress

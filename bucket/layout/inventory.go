@@ -2,6 +2,7 @@ package layout
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -118,13 +119,7 @@ func (v *Inventory) Of(stream chunk.Incarnation) *Objects {
 }
 
 // Streams returns the streams that have objects, in order.
-func (v *Inventory) Streams() (streams []chunk.Incarnation) {
-	for i := range v.streams { // order-free: sorted below
-		streams = append(streams, i)
-	}
-	slices.Sort(streams)
-	return streams
-}
+func (v *Inventory) Streams() []chunk.Incarnation { return slices.Sorted(maps.Keys(v.streams)) }
 
 // Strays describes the keys that belong to no stream, and that nothing deletes.
 func (v *Inventory) Strays() (texts []string) {

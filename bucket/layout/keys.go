@@ -65,6 +65,9 @@ func (p Part) Key() string {
 		PartsIn(p.Stream, p.Generation), p.Next, p.First, p.Time, p.Totals.Bytes, p.Totals.Messages, p.Digest, p.Epoch, p.text())
 }
 
+// Range returns the offsets that the part has.
+func (p Part) Range() Range { return Range{p.First, p.Next} }
+
 // PartsOf returns the prefix of a stream's parts, of all generations.
 func PartsOf(stream chunk.Incarnation) string { return PartsPrefix + stream.String() + "/" }
 

@@ -63,7 +63,7 @@ func (o *Objects) Differs(s *catalog.Stream, l *Log) string {
 	}
 	for _, p := range o.Parts {
 		if !l.agrees(s, p.Next, p.Digest) {
-			return fmt.Sprintf("the bucket has %s, which do not fit the leader's log", Range{p.First, p.Next})
+			return fmt.Sprintf("the bucket has %s, which do not fit the leader's log", p.Range())
 		}
 	}
 	return ""

@@ -136,7 +136,7 @@ func (p piece) checked(flaws []layout.Flaw, key func() string) piece {
 
 func partsOf(o *layout.Objects, aside bool, rank int) (pieces []piece) {
 	for _, p := range withFlawed(o.AllParts(), o.Flawed, layout.ParsePart) {
-		one := piece{Range: layout.Range{First: p.First, Next: p.Next}, part: &p, time: p.Time, epoch: p.Epoch, aside: aside, rank: rank}
+		one := piece{Range: p.Range(), part: &p, time: p.Time, epoch: p.Epoch, aside: aside, rank: rank}
 		pieces = append(pieces, one.checked(o.Flawed, p.Key))
 	}
 	return pieces

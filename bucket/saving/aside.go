@@ -38,7 +38,7 @@ func recoverParts(ctx context.Context, folder objects.Store, s *catalog.Stream, 
 		if last := len(ranges) - 1; last >= 0 && p.First <= ranges[last].Next {
 			ranges[last].Next = p.Next
 		} else {
-			ranges = append(ranges, layout.Range{First: p.First, Next: p.Next})
+			ranges = append(ranges, p.Range())
 		}
 	}
 	if dry {

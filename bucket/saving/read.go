@@ -45,7 +45,7 @@ func ListStream(ctx context.Context, folder objects.Store, stream chunk.Incarnat
 // ReadPart checks a whole part against its key. visit may be nil, and gets the chunks before the check has
 // ended. Errors: ErrDamaged, objects.ErrNotFound, those of the store and of visit.
 func ReadPart(ctx context.Context, folder objects.Store, p layout.Part, visit func(*archive.Chunk) error) (*archive.Contents, error) {
-	return readStream(ctx, folder, p.Key(), p.Seal, layout.Range{First: p.First, Next: p.Next}, visit)
+	return readStream(ctx, folder, p.Key(), p.Seal, p.Range(), visit)
 }
 
 // ReadRestorePoint is ReadPart for a restore point.
@@ -115,7 +115,7 @@ func (t *tailReader) explain(key string, err error) error {
 func ReadObject(ctx context.Context, folder objects.Store, key string) (err error) {
 	if p, is := layout.ParsePart(key); is {
 		if _, err = ReadPart(ctx, folder, p, nil); err != nil {
-			err = fmt.Errorf("%s: %w", layout.Range{First: p.First, Next: p.Next}, err)
+			err = fmt.Errorf("%s: %w", p.Range(), err)
 		}
 	} else if c, is := layout.ParseRestorePoint(key); is {
 		_, err = ReadRestorePoint(ctx, folder, c, nil)
