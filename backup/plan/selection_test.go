@@ -111,3 +111,14 @@ func TestSkippedNames(t *testing.T) {
 		}
 	}
 }
+
+func TestSelection_Apply_movesAllDefinitionsWithTheirStreams(t *testing.T) {
+	f := fileOf(t, "shop:a shop:s=a")
+	f.Permissions = []admin.Permission{{VHost: "shop", User: "eve"}}
+	if _, err := (Selection{VHost: "shop", IntoVHost: "x"}).Apply(f); err != nil {
+		t.Fatal(err)
+	}
+	if f.VHosts[0].Name != "x" || f.Permissions[0].VHost != "x" || len(PartitionsOf(f)[Key{"x", "s"}]) != 1 {
+		t.Errorf("got %+v", f)
+	}
+}
