@@ -129,6 +129,15 @@ func (b *Broker) Resuming() (list []Resuming) {
 	return list
 }
 
+// StuckMember is an active member of a group that has a backlog, and has long been without credit. The stream port
+// finds them. The type is here because package node exposes it.
+type StuckMember struct {
+	VHost      string `json:"vhost"`
+	Stream     string `json:"stream"`
+	Group      string `json:"group"`
+	Connection string `json:"connection"`
+}
+
 // GroupFilter says that consumers of one name, in a group or not, have a certain filter, or none.
 type GroupFilter struct {
 	VHost      string `json:"vhost"`

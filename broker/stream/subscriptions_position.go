@@ -74,29 +74,21 @@ func (p *progress) position(untracked bool) *broker.Position {
 	return &at
 }
 
-// StuckMember is an active member of a group that has a backlog, and has long been without credit.
-type StuckMember struct {
-	VHost      string `json:"vhost"`
-	Stream     string `json:"stream"`
-	Group      string `json:"group"`
-	Connection string `json:"connection"`
-}
-
 // stuckAfter is how long such a member must be without credit, as a multiple of Config.ConsumerUpdateTimeout.
 const stuckAfter = 2
 
-// StuckMembers lists them by connection and stream. It never waits for the disk.
-func (p *Port) StuckMembers() (stuck []StuckMember) {
+// StuckMembers lists the members that take no messages, by connection and stream. It never waits for the disk.
+func (p *Port) StuckMembers() (stuck []broker.StuckMember) {
 	for _, m := range p.groups.all() {
 		if m.out.withoutCredit(m.sub) < stuckAfter*p.broker.Config().ConsumerUpdateTimeout {
 			continue
 		}
 		_, next := m.sub.relay.Committed()
 		if at := m.sub.progress.position(false); at != nil && at.ReadTo < next {
-			stuck = append(stuck, StuckMember{VHost: m.group.VHost, Stream: m.group.Stream, Group: m.group.Name, Connection: m.id.Connection})
+			stuck = append(stuck, broker.StuckMember{VHost: m.group.VHost, Stream: m.group.Stream, Group: m.group.Name, Connection: m.id.Connection})
 		}
 	}
-	slices.SortFunc(stuck, func(x, y StuckMember) int {
+	slices.SortFunc(stuck, func(x, y broker.StuckMember) int {
 		return cmp.Or(cmp.Compare(x.Connection, y.Connection), cmp.Compare(x.Stream, y.Stream))
 	})
 	return stuck
