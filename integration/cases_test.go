@@ -9,7 +9,7 @@ import (
 )
 
 // shownBy finds what CASES.md calls a test or a script.
-var shownBy = regexp.MustCompile("`([a-z/]+)\\.(Test\\w+|Fuzz\\w+)`|`([a-z/]+/[a-z_]+\\.txtar)`")
+var shownBy = regexp.MustCompile("`([a-z/]+)\\.(Test\\w+|Fuzz\\w+)`|`([a-z/]+/[a-z_]+\\.txt(?:ar)?)`")
 
 // TestCases_namesExist: every test that CASES.md names is in the tree.
 func TestCases_namesExist(t *testing.T) {

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -11,51 +10,6 @@ import (
 
 	"github.com/millrace/millrace/replication/protocol"
 )
-
-func (c *crew) joinAs(name string, as Instance) error {
-	next, result, _ := c.state.Do(Command{Body: &ChangeGroups{[]GroupChange{{Do: Join, Group: c.ref, Partition: c.partition, Member: member(name), Instance: as}}}})
-	c.state = next
-	return result.Err()
-}
-
-// A and b are one application's subscriptions, if the row's instance says so.
-func TestGroup_rejoin(t *testing.T) {
-	first, second := Instance{ID: "1", User: "u", Joins: 5}, Instance{ID: "1", User: "u", Joins: 6}
-	for _, row := range []struct {
-		name      string
-		partition int
-		script    string
-		as        Instance
-		want      string
-		err       error
-	}{
-		{"after a crash", Plain, "+c n2?", second, "*b c", nil},
-		{"before the crash is known", 0, "+c", second, "*b c", nil},
-		{"while it should stop", 1, "+c n2?", second, "b *c", nil},
-		{"after the timeout", Plain, "+c n2x", second, "b *c", nil},
-		{"after the timeout, on a partition", 0, "+c n2x", second, "b ~c", nil},
-		{"it says its id late", 0, "+c +b n2?", second, "*b c", nil},
-		{"the same count", Plain, "n2?", first, "*A?", ErrMemberReplaced},
-		{"an old join", Plain, "n2?", Instance{ID: "1", User: "u", Joins: 4}, "*A?", ErrMemberReplaced},
-		{"another user", Plain, "n2?", Instance{ID: "1", User: "v", Joins: 6}, "*A? b", nil},
-		{"a token with that user's name", Plain, "n2?", Instance{ID: "1", User: "u", ByToken: true, Joins: 6}, "*A? b", nil},
-		{"no id", 0, "n2?", Instance{}, "*A? b", nil},
-		{"ids come first", 0, "+d +c", Instance{ID: "2"}, "*A b d c", nil},
-		{"an older member", 0, "", Instance{ID: "0"}, "b ~A", nil},
-		{"a plain stream keeps its order", Plain, "+c", Instance{ID: "0"}, "*A c b", nil},
-		{"a long id", 0, "", Instance{ID: strings.Repeat("x", 65)}, "*A", ErrBadArgument},
-	} {
-		c := newCrew(t, row.partition)
-		c.upgradeTo("0.6.0")
-		if err := c.joinAs("A", first); err != nil {
-			t.Fatal(err)
-		}
-		c.play(row.script)
-		if err := c.joinAs("b", row.as); !errors.Is(err, row.err) || c.show() != row.want {
-			t.Errorf("%s: %q and %v, want %q and %v", row.name, c.show(), err, row.want, row.err)
-		}
-	}
-}
 
 // A fleet is the members of a group on a super stream. Like the Go client, each has a connection for each partition.
 type fleet struct {

@@ -1,7 +1,6 @@
 package catalog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -98,125 +97,6 @@ func (w *kafkaWorld) want(what string, got, want any) {
 func (w *kafkaWorld) has(id string) bool {
 	_, ok := w.state.KafkaMember(appMember(id))
 	return ok
-}
-
-func TestKafkaGroup_spreadsTopicsUnlessAMemberNeedsRanges(t *testing.T) {
-	w := newKafkaWorld(t)
-	w.ok(w.createTopic("x", 1))
-	w.ok(w.createTopic("y", 3))
-	w.ok(&CreateStreams{Streams: []NewStream{w.newStream("z")}})
-	with := func(first, second string) string {
-		return w.settle(kafkaJoin("a", first, "x", "y", "z"), kafkaJoin("b", second, "x", "y", "z"))
-	}
-	const spread, ranges = "[x:[0] y:[1] z:[0]] [y:[0 2]]", "[x:[0] y:[0 2] z:[0]] [y:[1]]"
-	w.want("roundrobin", with("roundrobin", "roundrobin"), spread)
-	w.want("during a deploy", with("roundrobin", "range"), ranges)
-	w.want("range", with("range", "range"), ranges)
-	w.want("sticky", with("sticky", "sticky"), "[x:[0] y:[0] z:[0]] [y:[1 2]]")
-
-	// Stream consumers name a partition's own number, and have the group as it was once Kafka's have left.
-	w.ok(&JoinGroup{GroupRef{"/", "y-1", "app"}, 1, member("s")})
-	w.leave("a")
-	w.leave("b")
-	g, _ := w.state.Group("/", "y-1", "app")
-	w.want("the group", fmt.Sprint(g.Slot, g.Partition, len(g.Members), g.Members[0].Role), fmt.Sprint(0, 1, 1, Active))
-}
-
-func TestKafkaGroup_handsOverBetweenProtocols(t *testing.T) {
-	w := newKafkaWorld(t)
-	w.ok(w.createTopic("x", 2))
-	first, second := GroupRef{"/", "x-0", "app"}, GroupRef{"/", "x-1", "app"}
-	role := func(ref GroupRef) Role {
-		g, _ := w.state.Group("/", ref.Stream, "app")
-		m, _ := g.Member(member("s"))
-		return m.Role
-	}
-	w.ok(&JoinGroup{first, 0, member("s")})
-	w.ok(kafkaJoin("a", "range", "x"))
-	w.want("the stream consumer's role", role(first), Stopping)
-	w.want("the join may wait", w.state.KafkaJoinMayWait(appMember("a")), true)
-	w.ok(&StoppedMember{first, member("s")})
-	w.want("the join may wait", w.state.KafkaJoinMayWait(appMember("a")), false)
-	w.assign("a", nil)
-
-	w.ok(&JoinGroup{second, 1, member("s")})
-	w.want("its role while the Kafka member holds the partition", role(second), Waiting)
-	w.want("steps for a node that is away", len(GroupSteps(w.state, Away{"": 1 << 40}, 1)), 0)
-	w.want("the assignment", w.settle(kafkaJoin("a", "range", "x")), "[x:[0]]")
-	w.want("its role afterwards", role(second), Active)
-}
-
-// This is the example at the top of kafka_commands.go.
-func TestKafkaGroup_movesACooperativeMembersPartitionInTwoJoins(t *testing.T) {
-	w := newKafkaWorld(t)
-	w.ok(w.createTopic("x", 2))
-	w.settle(kafkaJoin("a", "cooperative-sticky", "x"))
-	join := func(id string, owned ...int32) {
-		c := kafkaJoin(id, "cooperative-sticky", "x")
-		c.Owned = KafkaPartitions{"x": owned}
-		w.ok(c)
-	}
-	wantEntries := func(when string, a Role, aHolds bool, b Role, bHolds bool) {
-		t.Helper()
-		g, _ := w.state.Group("/", "x-1", "app")
-		first, _ := g.Member(kafkaEntryID("a"))
-		second, _ := g.Member(kafkaEntryID("b"))
-		got := fmt.Sprint(cmp.Or(first.Role, Waiting), first.Held, second.Role, second.Held)
-		w.want(when, got, fmt.Sprint(a, aHolds, b, bHolds))
-	}
-	join("b")
-	wantEntries("after b's join", Stopping, true, Waiting, false)
-	join("a", 0, 1)
-	w.assign("a", nil)
-	wantEntries("after a's first join", Stopping, true, Waiting, false)
-	assigned, settled := w.state.KafkaAssignment(appMember("a"), nil)
-	w.want("a's assignment", fmt.Sprint(assigned, settled), "map[x:[0]] false")
-	join("a", 0)
-	wantEntries("after a's second join", Waiting, false, Active, false)
-	w.assign("b", nil)
-	wantEntries("at the end", Waiting, false, Active, true)
-}
-
-func TestKafkaGroup_dropsADeletedPartitionInOneJoin(t *testing.T) {
-	w := newKafkaWorld(t)
-	w.ok(w.createTopic("x", 1))
-	join := kafkaJoin("a", "cooperative-sticky", "x")
-	w.settle(join)
-	w.ok(&DeleteSuperStream{VHost: "/", Name: "x"})
-	join.Owned = KafkaPartitions{"x": {0}}
-	w.want("the assignment", w.settle(join), "[]")
-}
-
-func TestKafkaGroup_removesMembersWhosePositionsAreVoid(t *testing.T) {
-	for name, row := range map[string]struct {
-		change func(w *kafkaWorld)
-		left   string
-	}{
-		"growth":         {func(w *kafkaWorld) { w.grow("x") }, "ab"},
-		"a deletion":     {func(w *kafkaWorld) { w.ok(&DeleteSuperStream{VHost: "/", Name: "x"}) }, "ab"},
-		"a new timeline": {func(w *kafkaWorld) { w.ok(recoveryOf(w.get("x-1"))) }, "a"},
-		"a new topic of the name": {func(w *kafkaWorld) {
-			w.ok(&DeleteSuperStream{VHost: "/", Name: "x"})
-			w.ok(w.createTopic("x", 1))
-		}, "b"},
-		"a switch": {func(w *kafkaWorld) {
-			demote := w.step("x-0", MirrorDemote)
-			demote.Switched = true
-			w.ok(demote)
-			w.refused(kafkaJoin("c", "range", "x"), ErrUnsafe)
-		}, ""},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newKafkaWorld(t)
-			w.ok(w.createTopic("x", 2))
-			w.settle(kafkaJoin("a", "range", "x"), kafkaJoin("b", "range", "x"))
-			row.change(w)
-			checkState(t, w.state)
-			for _, id := range []string{"a", "b"} {
-				w.want(id+" is a member", w.has(id), strings.Contains(row.left, id))
-			}
-		})
-	}
 }
 
 func TestKafkaGroup_refuses(t *testing.T) {

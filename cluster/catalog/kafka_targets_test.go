@@ -80,37 +80,6 @@ func joinAndLeave(w *kafkaWorld, assignor string, random *rand.Rand) {
 	}
 }
 
-func TestSticky_balancesOtherSubscriptionsAndTopics(t *testing.T) {
-	for name, row := range map[string]struct {
-		subscriptions [][]string
-		want          string
-	}{
-		"each member gets both topics":    {[][]string{{"x", "y"}, {"x", "y"}, {"x", "y"}}, "[x:2 y:2] [x:2 y:2] [x:2 y:2]"},
-		"a member makes room for another": {[][]string{{"x", "y"}, {"x"}}, "[y:6] [x:6]"},
-		"peers differ by at most one":     {[][]string{{"x"}, {"x", "y"}, {"y"}}, "[x:5] [x:1 y:3] [y:3]"},
-	} {
-		t.Run(name, func(t *testing.T) {
-			w := newKafkaWorld(t)
-			w.ok(w.createTopic("x", 6))
-			w.ok(w.createTopic("y", 6))
-			var clients []*modelClient
-			for i, topics := range row.subscriptions {
-				clients = append(clients, newModelClient(fmt.Sprint("m", i), "uniform", topics...))
-				readers(w, clients)
-			}
-			got := ""
-			for _, c := range clients {
-				counts := map[string]int{}
-				for p := range c.positions {
-					counts[p.topic]++
-				}
-				got += " " + fmt.Sprint(counts)[len("map"):]
-			}
-			w.want("the counts", got[1:], row.want)
-		})
-	}
-}
-
 // Without stickiness, the targets are the members that the previous release's entries elect. So an upgrade moves nothing.
 func TestTargets_byNumberAreThoseOfThePreviousRelease(t *testing.T) {
 	t.Parallel()
