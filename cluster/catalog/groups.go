@@ -13,7 +13,7 @@ import (
 const Plain = -1
 
 // Group is the consumers of one stream that share a consumer name, of which one is
-// active at a time.
+// active at a time. The time for which one is active is an activation.
 type Group struct {
 	VHost  string `json:"vhost"`
 	Stream string `json:"stream"`
@@ -37,8 +37,8 @@ type Member struct {
 	MemberID
 	Role  Role  `json:"role"`
 	Reach Reach `json:"reach,omitempty"`
-	// Revoked counts the member's terms as the active consumer that ended without its answer. A node that
-	// catches up skips states, so it may find the member Active both before and after another one's term.
+	// Revoked counts the member's activations that ended without its answer. A node that
+	// catches up skips states, so it may find the member Active both before and after another one's activation.
 	Revoked  uint64   `json:"revoked,omitempty" since:"4"`
 	Instance Instance `json:"instance,omitzero" since:"7"`
 	// Kafka marks the entry of the KafkaMember whose ID is Instance.ID. It has no node, and is always Connected.
@@ -311,7 +311,7 @@ func (c *ActivateGroup) apply(e *edit) []Outcome {
 		case m.Kafka:
 			overruled = append(overruled, m.Instance.ID)
 		default:
-			e.revokeTurn(m)
+			e.revokeActivation(m)
 		}
 	}
 	e.putGroup(g)
@@ -361,14 +361,14 @@ func (e *edit) reach(g *Group, node protocol.NodeID, r Reach) (changed bool) {
 		}
 		m.Reach = r
 		if r == PresumedDown && m.Role != Waiting {
-			e.revokeTurn(m)
+			e.revokeActivation(m)
 		}
 	}
 	return changed
 }
 
-// revokeTurn records that a group goes on without a member's answer.
-func (e *edit) revokeTurn(m *Member) {
+// revokeActivation records that a group goes on without a member's answer.
+func (e *edit) revokeActivation(m *Member) {
 	if m.Role == Stopping {
 		m.Role = Waiting
 	}

@@ -40,14 +40,14 @@ func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	if e.setsTargets() && !g.IsLed() {
 		plan.setTargets(&e.State, g)
 	}
-	for _, wanted := range plan.partitions {
-		e.putKafkaEntries(g, plan, wanted)
+	for _, planned := range plan.partitions {
+		e.putKafkaEntries(g, plan, planned)
 	}
 	if old, ok := e.KafkaGroup(g.VHost, g.Name); ok {
 		for _, topic := range old.Topics() {
 			for _, stream := range before.find(g.VHost, topic).Streams {
 				if plan.byStream[stream] == nil {
-					e.putKafkaEntries(g, plan, &kafkaEntries{stream: stream}) // no Kafka members and no slot; stream consumers stay
+					e.putKafkaEntries(g, plan, &partitionPlan{stream: stream}) // no Kafka members and no slot; stream consumers stay
 				}
 			}
 		}
@@ -59,34 +59,34 @@ func (e *edit) putKafkaGroup(g *KafkaGroup, before, now *kafkaTopics) {
 	}
 }
 
-// putKafkaEntries makes one stream's group match wanted. The entries that stay keep their roles, new
+// putKafkaEntries makes one stream's group match its plan. The entries that stay keep their roles, new
 // ones begin as Waiting, and storeGroup then changes the roles as far as is safe.
-func (e *edit) putKafkaEntries(of *KafkaGroup, plan *kafkaPlan, wanted *kafkaEntries) {
-	g, exists := e.Group(of.VHost, wanted.stream, of.Name)
+func (e *edit) putKafkaEntries(of *KafkaGroup, plan *kafkaPlan, planned *partitionPlan) {
+	g, exists := e.Group(of.VHost, planned.stream, of.Name)
 	if !exists {
-		if _, exists := e.Stream(of.VHost, wanted.stream); !exists { // a deleted stream's groups went with it
+		if _, exists := e.Stream(of.VHost, planned.stream); !exists { // a deleted stream's groups went with it
 			return
 		}
-		g = &Group{VHost: of.VHost, Stream: wanted.stream, Name: of.Name, Partition: wanted.partition}
+		g = &Group{VHost: of.VHost, Stream: planned.stream, Name: of.Name, Partition: planned.partition}
 	}
-	if plan.matches(wanted, g) {
+	if plan.matches(planned, g) {
 		return
 	}
 	g = g.clone()
-	g.Slot = wanted.slot
-	g.Target = wanted.target
-	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return m.Kafka && plan.entryOf(wanted, &m) == noMember })
+	g.Slot = planned.slot
+	g.Target = planned.target
+	g.Members = slices.DeleteFunc(g.Members, func(m Member) bool { return m.Kafka && plan.entryOf(planned, &m) == noMember })
 	present := map[int]bool{}
 	for i := range g.Members {
 		if m := &g.Members[i]; m.Kafka {
-			at := plan.entryOf(wanted, m)
+			at := plan.entryOf(planned, m)
 			present[at] = true
-			m.Held = at == wanted.holder
+			m.Held = at == planned.holder
 		}
 	}
-	for _, at := range wanted.members {
+	for _, at := range planned.members {
 		if id := plan.ids[at]; !present[at] {
-			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true, Held: at == wanted.holder})
+			g.Members = append(g.Members, Member{MemberID: kafkaEntryID(id), Role: Waiting, Instance: Instance{ID: id}, Kafka: true, Held: at == planned.holder})
 		}
 	}
 	g.sortMembers()
@@ -94,16 +94,16 @@ func (e *edit) putKafkaEntries(of *KafkaGroup, plan *kafkaPlan, wanted *kafkaEnt
 }
 
 // entryOf returns the member of an entry that should stay, or noMember.
-func (plan *kafkaPlan) entryOf(wanted *kafkaEntries, entry *Member) int {
+func (plan *kafkaPlan) entryOf(planned *partitionPlan, entry *Member) int {
 	at, known := plan.index[entry.Instance.ID]
-	if _, stays := slices.BinarySearch(wanted.members, at); known && stays {
+	if _, stays := slices.BinarySearch(planned.members, at); known && stays {
 		return at
 	}
 	return noMember
 }
 
 // matches spares most partitions a copy, because a join changes few of them.
-func (plan *kafkaPlan) matches(wanted *kafkaEntries, g *Group) bool {
+func (plan *kafkaPlan) matches(planned *partitionPlan, g *Group) bool {
 	count := 0
 	for i := range g.Members {
 		m := &g.Members[i]
@@ -111,9 +111,9 @@ func (plan *kafkaPlan) matches(wanted *kafkaEntries, g *Group) bool {
 			continue
 		}
 		count++
-		if at := plan.entryOf(wanted, m); at == noMember || m.Held != (at == wanted.holder) {
+		if at := plan.entryOf(planned, m); at == noMember || m.Held != (at == planned.holder) {
 			return false
 		}
 	}
-	return count == len(wanted.members) && g.Slot == wanted.slot && g.Target == wanted.target
+	return count == len(planned.members) && g.Slot == planned.slot && g.Target == planned.target
 }

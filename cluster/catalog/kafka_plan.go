@@ -15,12 +15,12 @@ const noMember = -1
 type kafkaPlan struct {
 	ids        []string // of the members, in their order; a led group has only ledEntryID
 	index      map[string]int
-	partitions []*kafkaEntries // by topic and number, each stream once
-	byStream   map[string]*kafkaEntries
+	partitions []*partitionPlan // by topic and number, each stream once
+	byStream   map[string]*partitionPlan
 }
 
-// kafkaEntries is what the group of one partition should have.
-type kafkaEntries struct {
+// partitionPlan is what the group of one partition should have.
+type partitionPlan struct {
 	stream      string
 	sources     []kafkaSource // in the order of their topics
 	subscribers *subscribers  // of all those
@@ -52,8 +52,8 @@ func (s *subscribers) has(member int) bool {
 }
 
 // sourceFor returns the topic and partition by which a member knows the stream.
-func (wanted *kafkaEntries) sourceFor(member int) (_ kafkaSource, subscribes bool) {
-	for _, source := range wanted.sources {
+func (planned *partitionPlan) sourceFor(member int) (_ kafkaSource, subscribes bool) {
+	for _, source := range planned.sources {
 		if source.subscribers.has(member) {
 			return source, true
 		}
@@ -79,7 +79,7 @@ func (wanted *kafkaEntries) sourceFor(member int) (_ kafkaSource, subscribes boo
 // is also a topic of its own. Such a stream gets the subscribers of both, and its slot from the
 // topic whose name sorts first.
 func newKafkaPlan(g *KafkaGroup, topics *kafkaTopics) *kafkaPlan {
-	plan := &kafkaPlan{index: make(map[string]int, len(g.Members)), byStream: map[string]*kafkaEntries{}}
+	plan := &kafkaPlan{index: make(map[string]int, len(g.Members)), byStream: map[string]*partitionPlan{}}
 	byTopic := plan.listSubscribers(g)
 	hasSlots := len(byTopic) > 1 && !g.IsLed()
 	copartitioned := g.usesAssignor(rangeAssignor)
@@ -91,7 +91,7 @@ func newKafkaPlan(g *KafkaGroup, topics *kafkaTopics) *kafkaPlan {
 				shared.addSource(source)
 				continue
 			}
-			next := &kafkaEntries{stream: stream, partition: Plain, holder: noMember}
+			next := &partitionPlan{stream: stream, partition: Plain, holder: noMember}
 			next.addSource(source)
 			if topic.Super {
 				next.partition = i
@@ -111,16 +111,16 @@ func newKafkaPlan(g *KafkaGroup, topics *kafkaTopics) *kafkaPlan {
 	return plan
 }
 
-func (wanted *kafkaEntries) addSource(source kafkaSource) {
-	wanted.sources = append(wanted.sources, source)
-	if wanted.subscribers == nil {
-		wanted.subscribers = source.subscribers
-	} else if wanted.subscribers != source.subscribers {
-		both := slices.Concat(wanted.subscribers.members, source.subscribers.members)
+func (planned *partitionPlan) addSource(source kafkaSource) {
+	planned.sources = append(planned.sources, source)
+	if planned.subscribers == nil {
+		planned.subscribers = source.subscribers
+	} else if planned.subscribers != source.subscribers {
+		both := slices.Concat(planned.subscribers.members, source.subscribers.members)
 		slices.Sort(both)
-		wanted.subscribers = &subscribers{members: slices.Compact(both)}
+		planned.subscribers = &subscribers{members: slices.Compact(both)}
 	}
-	wanted.members = wanted.subscribers.members
+	planned.members = planned.subscribers.members
 }
 
 func (g *KafkaGroup) usesAssignor(names ...string) bool {
@@ -163,8 +163,8 @@ func (plan *kafkaPlan) listSubscribers(g *KafkaGroup) map[string]*subscribers {
 // markHolders sets the holder of each stream. It skips held partitions that have been deleted.
 func (plan *kafkaPlan) markHolders(g *KafkaGroup, topics *kafkaTopics) {
 	if g.IsLed() {
-		for _, wanted := range plan.partitions {
-			wanted.holder = plan.index[ledEntryID]
+		for _, planned := range plan.partitions {
+			planned.holder = plan.index[ledEntryID]
 		}
 		return
 	}

@@ -109,11 +109,11 @@ func (c *ReconcileKafkaMember) topics(kept KafkaPartitions) []string {
 // It takes none while it must give one up, because a new epoch would restart its rebalance timeout. Nor does it take one
 // that its client lists, for the reason at AssignKafkaMember.Withheld.
 func (c *ReconcileKafkaMember) Gains(m *KafkaMember) KafkaPartitions {
-	wanted := c.Join.Consumer.Topics
-	if !c.Takes || m.Assigned(wanted).Count() < m.Held.Count() {
+	topics := c.Join.Consumer.Topics
+	if !c.Takes || m.Assigned(topics).Count() < m.Held.Count() {
 		return nil
 	}
-	return m.available(wanted, c.Withheld, c.Join.Owned)
+	return m.available(topics, c.Withheld, c.Join.Owned)
 }
 
 // enter refuses with ErrGroupDiffers if the group is led.

@@ -25,9 +25,9 @@ func (e *edit) putKafkaRoles(g *KafkaGroup, plan *kafkaPlan) {
 	for i := range g.Members {
 		g.Members[i].roles = nil
 	}
-	for _, wanted := range plan.partitions {
-		if p, exists := e.Group(g.VHost, wanted.stream, g.Name); exists && !g.IsLed() {
-			plan.copyRoles(p, wanted, g.Members)
+	for _, planned := range plan.partitions {
+		if p, exists := e.Group(g.VHost, planned.stream, g.Name); exists && !g.IsLed() {
+			plan.copyRoles(p, planned, g.Members)
 		}
 	}
 	for i := range g.Members {
@@ -39,7 +39,7 @@ func (e *edit) putKafkaRoles(g *KafkaGroup, plan *kafkaPlan) {
 }
 
 // copyRoles gives the members their roles in one partition.
-func (plan *kafkaPlan) copyRoles(p *Group, wanted *kafkaEntries, members []KafkaMember) {
+func (plan *kafkaPlan) copyRoles(p *Group, planned *partitionPlan, members []KafkaMember) {
 	next := -1
 	if p.awaitsMember() {
 		next = p.elect(-1)
@@ -51,7 +51,7 @@ func (plan *kafkaPlan) copyRoles(p *Group, wanted *kafkaEntries, members []Kafka
 			continue
 		}
 		at, known := plan.index[entry.Instance.ID]
-		if source, subscribes := wanted.sourceFor(at); known && subscribes {
+		if source, subscribes := planned.sourceFor(at); known && subscribes {
 			role := KafkaRole{Topic: source.topic, Partition: source.partition, Role: entry.Role, IsTarget: entry.Role == Active || i == next}
 			members[at].roles = append(members[at].roles, role)
 		}
@@ -62,7 +62,7 @@ func (plan *kafkaPlan) copyRoles(p *Group, wanted *kafkaEntries, members []Kafka
 func (m *KafkaMember) active(topics []string, passes func(topic string, partition int32) bool) KafkaPartitions {
 	partitions := KafkaPartitions{}
 	for _, r := range m.roles {
-		if _, wanted := slices.BinarySearch(topics, r.Topic); wanted && r.Role == Active && passes(r.Topic, r.Partition) {
+		if _, listed := slices.BinarySearch(topics, r.Topic); listed && r.Role == Active && passes(r.Topic, r.Partition) {
 			partitions[r.Topic] = append(partitions[r.Topic], r.Partition)
 		}
 	}

@@ -19,10 +19,10 @@ func stick(plan *kafkaPlan, present []*Group) (targets []int) {
 		loads: make([]int, len(plan.ids)), emptiest: map[*subscribers]int{},
 	}
 	var orphans []int
-	for i, wanted := range plan.partitions {
-		member := plan.subscriberOf(wanted, present[i].Target)
+	for i, planned := range plan.partitions {
+		member := plan.subscriberOf(planned, present[i].Target)
 		if member == noMember {
-			member = wanted.holder
+			member = planned.holder
 		}
 		if member == noMember {
 			orphans = append(orphans, i)
@@ -40,7 +40,7 @@ func stick(plan *kafkaPlan, present []*Group) (targets []int) {
 
 // stickyBalance names partitions and members by their indexes in a plan.
 type stickyBalance struct {
-	partitions []*kafkaEntries
+	partitions []*partitionPlan
 	targets    []int                // by partition
 	loads      []int                // by member: how many partitions have it as their target
 	emptiest   map[*subscribers]int // the results of emptiestOf since the last change

@@ -30,10 +30,10 @@ func (s *State) setsTargets() bool { return s.Agreed() >= Release011 }
 func (plan *kafkaPlan) setTargets(s *State, g *KafkaGroup) {
 	present := make([]*Group, len(plan.partitions))
 	isSticky := g.usesAssignor(stickyAssignors...) && !g.usesAssignor(rangeAssignor)
-	for i, wanted := range plan.partitions {
-		p, exists := s.Group(g.VHost, wanted.stream, g.Name)
+	for i, planned := range plan.partitions {
+		p, exists := s.Group(g.VHost, planned.stream, g.Name)
 		if !exists {
-			p = &Group{Partition: wanted.partition}
+			p = &Group{Partition: planned.partition}
 		}
 		present[i] = p
 		isSticky = isSticky && !slices.ContainsFunc(p.Members, func(m Member) bool { return m.isReachableStreamConsumer() })
@@ -43,8 +43,8 @@ func (plan *kafkaPlan) setTargets(s *State, g *KafkaGroup) {
 			plan.partitions[i].target = kafkaEntryID(plan.ids[member])
 		}
 	} else {
-		for i, wanted := range plan.partitions {
-			wanted.target = plan.targetByNumber(wanted, present[i])
+		for i, planned := range plan.partitions {
+			planned.target = plan.targetByNumber(planned, present[i])
 		}
 	}
 	plan.trimEntries()
@@ -53,18 +53,18 @@ func (plan *kafkaPlan) setTargets(s *State, g *KafkaGroup) {
 func (m *Member) isReachableStreamConsumer() bool { return !m.Kafka && m.Reach == Connected }
 
 // subscriberOf returns the Kafka member that an id names, if it subscribes to the partition, or noMember.
-func (plan *kafkaPlan) subscriberOf(wanted *kafkaEntries, id MemberID) int {
-	if at, known := plan.index[id.Connection]; known && id.Node == "" && wanted.subscribers.has(at) {
+func (plan *kafkaPlan) subscriberOf(planned *partitionPlan, id MemberID) int {
+	if at, known := plan.index[id.Connection]; known && id.Node == "" && planned.subscribers.has(at) {
 		return at
 	}
 	return noMember
 }
 
 // targetByNumber returns what Group.elect would if all subscribers had entries in p.
-func (plan *kafkaPlan) targetByNumber(wanted *kafkaEntries, p *Group) MemberID {
-	number := (&Group{Partition: p.Partition, Slot: wanted.slot}).number()
+func (plan *kafkaPlan) targetByNumber(planned *partitionPlan, p *Group) MemberID {
+	number := (&Group{Partition: p.Partition, Slot: planned.slot}).number()
 	if number == Plain {
-		return plan.activeOrOldest(wanted, p)
+		return plan.activeOrOldest(planned, p)
 	}
 	var streamConsumers []Member
 	for i := range p.Members {
@@ -73,7 +73,7 @@ func (plan *kafkaPlan) targetByNumber(wanted *kafkaEntries, p *Group) MemberID {
 		}
 	}
 	slices.SortStableFunc(streamConsumers, func(a, b Member) int { return cmp.Compare(a.sortKey(), b.sortKey()) })
-	kafka := plan.sortedByID(wanted.subscribers)
+	kafka := plan.sortedByID(planned.subscribers)
 
 	// Find the member at this position as if both sorted lists were merged. Each stream consumer before it lowers the
 	// index into kafka by one.
@@ -99,9 +99,9 @@ func (plan *kafkaPlan) sortedByID(s *subscribers) []int {
 }
 
 // activeOrOldest is the rule for a stream that is no partition.
-func (plan *kafkaPlan) activeOrOldest(wanted *kafkaEntries, p *Group) MemberID {
+func (plan *kafkaPlan) activeOrOldest(planned *partitionPlan, p *Group) MemberID {
 	isFit := func(m Member) bool {
-		return m.isReachableStreamConsumer() || plan.subscriberOf(wanted, m.MemberID) != noMember
+		return m.isReachableStreamConsumer() || plan.subscriberOf(planned, m.MemberID) != noMember
 	}
 	if at := slices.IndexFunc(p.Members, func(m Member) bool { return m.Role == Active && isFit(m) }); at >= 0 {
 		return p.Members[at].MemberID
@@ -109,33 +109,33 @@ func (plan *kafkaPlan) activeOrOldest(wanted *kafkaEntries, p *Group) MemberID {
 	if at := slices.IndexFunc(p.Members, isFit); at >= 0 {
 		return p.Members[at].MemberID
 	}
-	return kafkaEntryID(plan.ids[wanted.subscribers.members[0]])
+	return kafkaEntryID(plan.ids[planned.subscribers.members[0]])
 }
 
 // trimEntries keeps the entries of the holders and targets, and one for each member that is neither.
 func (plan *kafkaPlan) trimEntries() {
 	hasEntry := make([]bool, len(plan.ids))
-	for _, wanted := range plan.partitions {
-		wanted.members = nil
-		for _, at := range []int{wanted.holder, plan.subscriberOf(wanted, wanted.target)} {
+	for _, planned := range plan.partitions {
+		planned.members = nil
+		for _, at := range []int{planned.holder, plan.subscriberOf(planned, planned.target)} {
 			if at != noMember {
-				wanted.members = append(wanted.members, at)
+				planned.members = append(planned.members, at)
 				hasEntry[at] = true
 			}
 		}
 	}
 	seen := map[*subscribers]bool{}
-	for _, wanted := range plan.partitions {
-		if !seen[wanted.subscribers] {
-			seen[wanted.subscribers] = true
-			for _, at := range wanted.subscribers.members {
+	for _, planned := range plan.partitions {
+		if !seen[planned.subscribers] {
+			seen[planned.subscribers] = true
+			for _, at := range planned.subscribers.members {
 				if !hasEntry[at] {
-					wanted.members = append(wanted.members, at)
+					planned.members = append(planned.members, at)
 					hasEntry[at] = true
 				}
 			}
 		}
-		slices.Sort(wanted.members)
-		wanted.members = slices.Compact(wanted.members)
+		slices.Sort(planned.members)
+		planned.members = slices.Compact(planned.members)
 	}
 }
