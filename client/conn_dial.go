@@ -106,9 +106,9 @@ func greet(ctx context.Context, cfg Config, addrs []string) (*greeting, error) {
 	}
 	redial := func() {
 		for ctx.Err() == nil {
-			turn, end := context.WithTimeout(ctx, redialTimeout)
-			attempt(turn, addrs[0], false)
-			<-turn.Done()
+			attemptCtx, end := context.WithTimeout(ctx, redialTimeout)
+			attempt(attemptCtx, addrs[0], false)
+			<-attemptCtx.Done()
 			end()
 		}
 	}

@@ -53,8 +53,8 @@ type BatchOptions struct {
 	// runs during that partition's handler. After a lost connection, another member may have the partition already.
 	Rebalanced func(partition string, assigned bool)
 
-	// beginTurn takes the place of Resume for Relay. It gets the stored position, and returns where the turn begins.
-	beginTurn func(ctx context.Context, via *Consumer, partition string, stored uint64) (uint64, error)
+	// beginActivation takes the place of Resume for Relay. It gets the stored position, and returns where the activation begins.
+	beginActivation func(ctx context.Context, via *Consumer, partition string, stored uint64) (uint64, error)
 }
 
 // partialError is how Relay's handler says that the first messages of a batch are done, and the next one has failed.
@@ -106,10 +106,10 @@ func (o *BatchOptions) check(name string) error {
 	return checkNames(o.FilterValues...)
 }
 
-// resumesAfter reports whether a handler's error calls for a new turn, because the results of earlier batches are lost.
+// resumesAfter reports whether a handler's error calls for a new activation, because the results of earlier batches are lost.
 func (o *BatchOptions) resumesAfter(err error) bool {
 	lost := errors.Is(err, errCheckpointBehind) || errors.Is(err, ErrMessagesLost)
-	resumes := o.Resume != nil || o.beginTurn != nil
+	resumes := o.Resume != nil || o.beginActivation != nil
 	return lost && o.Retry && resumes
 }
 
@@ -187,7 +187,7 @@ type batcher struct {
 	bytes   int              // of batch
 	counted int              // the part of bytes that is in callBytes
 	arrived int              // how many of the queued chunks were there when batch began
-	from    received         // the last chunk; all of batch came in its turn and by its subscription
+	from    received         // the last chunk; all of batch came in its activation and by its subscription
 	due     <-chan time.Time // the end of the batch's Linger
 }
 
@@ -219,7 +219,7 @@ func (b *batcher) run(ctx context.Context) (err error) {
 // add takes a chunk's messages.
 func (b *batcher) add(ctx context.Context, c received) error {
 	b.reader.ahead.taken(c)
-	if len(b.batch) > 0 && !c.sameTurn(b.from) {
+	if len(b.batch) > 0 && !c.sameActivation(b.from) {
 		if err := b.flush(ctx); err != nil {
 			return err
 		}
@@ -279,7 +279,7 @@ func (b *batcher) flush(ctx context.Context) error {
 	}
 	last := batch[len(batch)-1].Offset
 	var advice []any
-	if len(batch) > 1 && r.options.beginTurn == nil { // a relay names the input that has failed
+	if len(batch) > 1 && r.options.beginActivation == nil { // a relay names the input that has failed
 		advice = []any{"messages", len(batch), "hint", "the same batch comes again; if it is too large for the handler, lower BatchOptions.Size"}
 	}
 	return r.retry(ctx, func() error {

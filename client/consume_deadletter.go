@@ -21,7 +21,7 @@ const reasonCharactersMax = 1000
 // In a super stream, the name of the original's stream picks the partition. With Options.StoreKeys, the copy
 // has the original's StoredKey, unless that alone is too large.
 func (c *Client) DeadLetter(ctx context.Context, stream string, m Message, reason error) error {
-	origin := map[string]any{
+	provenance := map[string]any{
 		"dead_letter_stream": strings.ToValidUTF8(m.Stream, "?"),
 		"dead_letter_offset": m.Offset,
 		"dead_letter_reason": strings.ToValidUTF8(fmt.Sprintf("%.*v", reasonCharactersMax, reason), "?"),
@@ -30,18 +30,18 @@ func (c *Client) DeadLetter(ctx context.Context, stream string, m Message, reaso
 	publish := func(letter Message) error {
 		properties := map[string]any{}
 		maps.Copy(properties, letter.Properties)
-		maps.Copy(properties, origin)
+		maps.Copy(properties, provenance)
 		letter.Properties = properties
 		letter.RoutingKey = m.Stream
 		return c.publish(ctx, stream, []Message{letter}, func(Message) (string, bool) { return key, keyed })
 	}
 	err := publish(m)
 	if errors.Is(err, ErrProperty) {
-		origin["dead_letter_body"] = "raw"
+		provenance["dead_letter_body"] = "raw"
 		err = publish(Message{Body: m.Raw})
 	}
 	if errors.Is(err, ErrTooLarge) {
-		origin["dead_letter_body"] = "omitted"
+		provenance["dead_letter_body"] = "omitted"
 		err = publish(Message{})
 	}
 	if errors.Is(err, ErrTooLarge) && keyed && c.options.StoreKeys {

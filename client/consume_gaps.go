@@ -74,7 +74,7 @@ func (r *reader) explainJump(ctx context.Context) {
 	}
 }
 
-// expectStart logs the messages that have expired before a turn, and prepares for its first delivery.
+// expectStart logs the messages that have expired before an activation, and prepares for its first delivery.
 func (r *reader) expectStart(ctx context.Context, conn *Conn, start wire.OffsetSpec) {
 	if start.Type == wire.OffsetAt {
 		start.Offset = r.logExpired(ctx, conn, offsetRange{from: start.Offset, to: math.MaxUint64})

@@ -20,8 +20,8 @@ import (
 // over would wait there behind every chunk on its way, and the broker would give up on us. So
 // chunks are copied to a queue, and credit bounds that queue.
 //
-// A named reader is a single active consumer. Its queued chunks are void once its turn or its
-// subscription has ended, because another member of the group may be reading them.
+// A named reader is a single active consumer, and the time for which it is active is an activation. Its queued chunks
+// are void once its activation or its subscription has ended, because another member of the group may be reading them.
 type reader struct {
 	client       *Client
 	stream, name string
@@ -32,7 +32,7 @@ type reader struct {
 	stop         context.CancelCauseFunc // ends Consume
 
 	consumer   *ReliableConsumer
-	turn       atomic.Uint64 // counts the broker's activations and deactivations
+	activation atomic.Uint64 // rises whenever one begins or ends
 	active     atomic.Bool
 	jumps      jumps
 	lastQueued atomic.Pointer[received] // without its delivery; only for a named reader with a filter
@@ -52,9 +52,9 @@ type reader struct {
 	// unconfirmed lists the messages after position that Consume has handled, but whose sends it has not awaited.
 	unconfirmed []handled
 	blocked     bool // one of those sends has failed, so position stays
-	// via is the subscription that delivered the last handled message. It is nil once the next member has the turn.
+	// via is the subscription that delivered the last handled message. It is nil once the next member is active.
 	via *Consumer
-	// assigned is the session whose turn options.Rebalanced was told of, or nil.
+	// assigned is the session whose activation options.Rebalanced was told of, or nil.
 	assigned *session
 }
 
@@ -67,16 +67,16 @@ type handled struct {
 
 // received is a chunk that waits for the handler.
 type received struct {
-	reader   *reader
-	turn     uint64
-	via      *Consumer
-	delivery *Delivery
+	reader     *reader
+	activation uint64
+	via        *Consumer
+	delivery   *Delivery
 	// skippedTo takes the place of a delivery. The filter has skipped all further messages below it.
 	skippedTo uint64
 }
 
-func (c received) sameTurn(other received) bool {
-	return c.turn == other.turn && c.via == other.via
+func (c received) sameActivation(other received) bool {
+	return c.activation == other.activation && c.via == other.via
 }
 
 // returnCredit asks for another chunk.
@@ -114,17 +114,17 @@ func (r *reader) subscribe(ctx context.Context, of *routes, self member) error {
 			r.restart(start)
 			return start, err
 		}
-		cfg.turn = func(via *Consumer, active bool) wire.OffsetSpec { return r.update(ctx, via, active) }
+		cfg.updateVia = func(via *Consumer, active bool) wire.OffsetSpec { return r.update(ctx, via, active) }
 	}
 	r.jumps.expect(r.options.Start)
 	r.consumer = new(ReliableConsumer) // update needs it before begin returns
 	return r.consumer.begin(ctx, r.client.cfg, how, cfg)
 }
 
-// rewound forgets what was handled, so that the next turn begins at the stored offset. It waits for a running handler.
+// rewound forgets what was handled, so that the next activation begins at the stored offset. It waits for a running handler.
 func (r *reader) rewound(from wire.OffsetSpec) {
 	r.client.options.Log.Warn("the consumer may repeat messages", "stream", r.stream, "consumer", r.name, "error", errForked)
-	r.turn.Add(1)
+	r.activation.Add(1)
 	r.restart(from)
 	r.jumps.expect(from)
 }
@@ -143,14 +143,14 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 		d.consumer.Credit(1)
 		return
 	}
-	turn := r.turn.Load()
+	activation := r.activation.Load()
 	if !r.options.filters() {
 		r.jumps.observe(d)
 	} else if r.name != "" {
-		r.lastQueued.Store(&received{turn: turn, via: d.consumer})
+		r.lastQueued.Store(&received{activation: activation, via: d.consumer})
 	}
 	own := &Delivery{Header: d.Header, Data: bytes.Clone(d.Data), from: d.from}
-	c := received{reader: r, turn: turn, via: d.consumer, delivery: own}
+	c := received{reader: r, activation: activation, via: d.consumer, delivery: own}
 	if r.ahead != nil {
 		r.ahead.queued(c)
 	}
@@ -160,10 +160,10 @@ func (r *reader) enqueue(ctx context.Context, d *Delivery) {
 	}
 }
 
-// update begins or ends the reader's turn. It waits for a running handler.
+// update begins or ends the reader's activation. It waits for a running handler.
 func (r *reader) update(ctx context.Context, via *Consumer, active bool) wire.OffsetSpec {
 	r.active.Store(active)
-	r.turn.Add(1)
+	r.activation.Add(1)
 	r.mu.Lock()
 	if err := r.awaitConfirms(ctx); err != nil {
 		r.stop(err)
@@ -189,14 +189,14 @@ func (r *reader) update(ctx context.Context, via *Consumer, active bool) wire.Of
 		own.Handled(saved.Next)
 		r.checkpoint.Store(saved.Next)
 	}
-	if r.options.beginTurn != nil { // the results behind the reader's own position may be lost
+	if r.options.beginActivation != nil { // the results behind the reader's own position may be lost
 		r.restart(own.Start())
 		own.Started(own.Start())
 	}
 	if via.ended.Load() {
 		return own.Start()
 	}
-	from, err := r.startOfTurn(ctx, via, own, saved)
+	from, err := r.startOfActivation(ctx, via, own, saved)
 	switch {
 	case err == nil:
 		return from
@@ -215,7 +215,7 @@ func (s *Consumer) leave(cause error) {
 	s.end(cause) // another goroutine may be in the middle of fail
 }
 
-// announce tells the application that its last turn is over, and whether a new one begins. The caller holds mu.
+// announce tells the application that its last activation is over, and whether a new one begins. The caller holds mu.
 func (r *reader) announce(assigned bool) {
 	if r.assigned != nil {
 		r.assigned = nil
@@ -227,8 +227,8 @@ func (r *reader) announce(assigned bool) {
 	}
 }
 
-// startOfTurn returns where the reader goes on. own is how far it has come itself.
-func (r *reader) startOfTurn(ctx context.Context, via *Consumer, own position.Position, saved Checkpoint) (from wire.OffsetSpec, err error) {
+// startOfActivation returns where the reader goes on. own is how far it has come itself.
+func (r *reader) startOfActivation(ctx context.Context, via *Consumer, own position.Position, saved Checkpoint) (from wire.OffsetSpec, err error) {
 	conn := via.conn
 	if err := conn.verifyCheckpoint(ctx, r.stream, saved); err != nil {
 		return from, err
@@ -249,9 +249,9 @@ func (r *reader) startOfTurn(ctx context.Context, via *Consumer, own position.Po
 	}
 	switch {
 	case err != nil:
-	case r.options.beginTurn != nil:
+	case r.options.beginActivation != nil:
 		from.Type = wire.OffsetAt
-		from.Offset, err = r.options.beginTurn(ctx, via, r.stream, from.Offset)
+		from.Offset, err = r.options.beginActivation(ctx, via, r.stream, from.Offset)
 	case saved.Next > 0:
 		from = wire.FromOffset(saved.Next)
 	case r.options.Resume != nil:
@@ -409,8 +409,8 @@ func (r *reader) storeWhenConfirmed(ctx context.Context) error {
 
 // isVoid reports whether another member of the group may be reading a chunk.
 func (r *reader) isVoid(c received) bool {
-	turnOver := c.turn != r.turn.Load() || c.via.ended.Load()
-	return r.name != "" && turnOver
+	activationOver := c.activation != r.activation.Load() || c.via.ended.Load()
+	return r.name != "" && activationOver
 }
 
 // advance notes that the messages up to an offset are done. The caller holds mu.
@@ -459,7 +459,7 @@ func (r *reader) storeAndLeave(ctx context.Context) error {
 	return errors.Join(err, r.storeLast(ctx))
 }
 
-// storeLast ends the reader's turn, and waits until a broker has its position.
+// storeLast ends the reader's activation, and waits until a broker has its position.
 func (r *reader) storeLast(ctx context.Context) error {
 	on := *r.consumer.timeline.Load() // first, because a rewind resets next before it changes this
 	r.mu.Lock()
@@ -495,7 +495,7 @@ func (r *reader) storeLast(ctx context.Context) error {
 	return nil
 }
 
-// noticeOutage ends a turn whose connection is lost. It logs when the reader has lost its broker or found one.
+// noticeOutage ends an activation whose connection is lost. It logs when the reader has lost its broker or found one.
 func (r *reader) noticeOutage() {
 	r.mu.Lock()
 	if s := r.assigned; s != nil {

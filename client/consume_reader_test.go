@@ -16,7 +16,7 @@ func TestReader_queuedChunks(t *testing.T) {
 		handled    int
 	}{
 		{"nothing", "app", func(*reader, *Consumer) {}, 2},
-		{"the turn ends", "app", func(r *reader, s *Consumer) { r.update(t.Context(), s, false) }, 1},
+		{"the activation ends", "app", func(r *reader, s *Consumer) { r.update(t.Context(), s, false) }, 1},
 		{"the connection breaks", "app", func(_ *reader, s *Consumer) { s.conn.Abort() }, 1},
 		{"the connection breaks", "", func(_ *reader, s *Consumer) { s.conn.Abort() }, 2},
 	} {

@@ -52,8 +52,8 @@ type ConsumerConfig struct {
 	CreditRefused func(wire.ResponseCode)
 	Ended         func(error)
 
-	// turn replaces Update for a reader. When a turn begins, it may wait for responses on via's connection.
-	turn func(via *Consumer, active bool) wire.OffsetSpec
+	// updateVia replaces Update for a reader. When an activation begins, it may wait for responses on via's connection.
+	updateVia func(via *Consumer, active bool) wire.OffsetSpec
 }
 
 // Consumer is a subscription.
@@ -66,8 +66,8 @@ type Consumer struct {
 	requested chan struct{}
 	// delivery belongs to the running callback, and is reused for every chunk. delivery.from is
 	// the requested start offset.
-	delivery   Delivery
-	activation activation
+	delivery  Delivery
+	callbacks callbackQueue
 }
 
 // Subscribe opens a consumer.
@@ -171,8 +171,8 @@ func (s *Consumer) readFrom(spec wire.OffsetSpec) {
 // update answers a ConsumerUpdate.
 func (s *Consumer) update(active bool) wire.OffsetSpec {
 	var spec wire.OffsetSpec
-	if s.cfg.turn != nil {
-		spec = s.cfg.turn(s, active)
+	if s.cfg.updateVia != nil {
+		spec = s.cfg.updateVia(s, active)
 	} else if s.cfg.Update != nil {
 		spec = s.cfg.Update(active)
 	}

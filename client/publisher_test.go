@@ -250,11 +250,11 @@ func TestCompression_roundTrip(t *testing.T) {
 				continue
 			}
 			for name, f := range map[string]func() error{
-				"claims less":    func() error { _, err := u.Unpack(c, data, size-1); return err },
-				"claims more":    func() error { _, err := u.Unpack(c, data, size+1); return err },
-				"truncated":      func() error { _, err := u.Unpack(c, data[:len(data)/2], size); return err },
-				"other bytes":    func() error { _, err := u.Unpack(c, []byte("not compressed"), size); return err },
-				"claims 64 MiB+": func() error { _, err := u.Unpack(c, data, wire.SubBatchUncompressedMax+1); return err },
+				"declares less":    func() error { _, err := u.Unpack(c, data, size-1); return err },
+				"declares more":    func() error { _, err := u.Unpack(c, data, size+1); return err },
+				"truncated":        func() error { _, err := u.Unpack(c, data[:len(data)/2], size); return err },
+				"other bytes":      func() error { _, err := u.Unpack(c, []byte("not compressed"), size); return err },
+				"declares 64 MiB+": func() error { _, err := u.Unpack(c, data, wire.SubBatchUncompressedMax+1); return err },
 			} {
 				if err := f(); !errors.Is(err, ErrCompression) {
 					t.Errorf("compression %d %s: %v", c, name, err)

@@ -13,8 +13,8 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// relayTurn is a relay's work on one input partition, from the group's assignment to its end.
-type relayTurn struct {
+// relayActivation is a relay's work on one input partition, from the group's assignment to its end.
+type relayActivation struct {
 	via       *Consumer
 	name      string // of the publisher
 	publisher *Client
@@ -26,19 +26,19 @@ type relayTurn struct {
 	// Only the partition's handler uses these.
 	fields    relayFields
 	last      []uint64 // the highest id that each of routes.Partitions has reported or confirmed
-	redoUntil uint64   // the input's end when the turn began; 0 unless it is a redo
+	redoUntil uint64   // the input's end when the activation began; 0 unless it is a redo
 }
 
-// beginTurn implements BatchOptions.beginTurn.
-func (r *relay) beginTurn(ctx context.Context, via *Consumer, partition string, stored uint64) (from uint64, err error) {
-	t := &relayTurn{via: via, name: r.publisherName(partition)}
+// beginActivation implements BatchOptions.beginActivation.
+func (r *relay) beginActivation(ctx context.Context, via *Consumer, partition string, stored uint64) (from uint64, err error) {
+	t := &relayActivation{via: via, name: r.publisherName(partition)}
 	own := r.client.options
 	cfg := r.client.cfg
 	cfg.shared = &r.shared
 	t.publisher = newClient(cfg, Options{Reference: t.name, StableIDs: true, Patience: relayTimeout, Compression: own.Compression, StoreKeys: own.StoreKeys, Log: own.Log})
 	t.publisher.streamsOnly = true
 	if from, err = r.resume(ctx, t, partition, stored); err == nil {
-		r.turns.Store(partition, t)
+		r.activations.Store(partition, t)
 		return from, nil
 	}
 	t.close()
@@ -49,15 +49,15 @@ func (r *relay) beginTurn(ctx context.Context, via *Consumer, partition string, 
 		return 0, fmt.Errorf("relay to %q: %w; restore or create the stream, and start the relay again", r.output, err)
 	}
 	own.Log.Warn("the relay can't resume and will try again", "stream", partition, "consumer", r.group, "error", err)
-	via.leave(errTurnOver)
+	via.leave(errActivationOver)
 	pause(ctx, pauseLongest)
-	return 0, errTurnOver
+	return 0, errActivationOver
 }
 
-var errTurnOver = errors.New("the relay has given up the partition")
+var errActivationOver = errors.New("the relay has given up the partition")
 
-// resume carries out planTurn.
-func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stored uint64) (from uint64, err error) {
+// resume carries out planActivation.
+func (r *relay) resume(ctx context.Context, t *relayActivation, partition string, stored uint64) (from uint64, err error) {
 	s := relayState{vhost: r.client.cfg.VirtualHost, partition: partition, group: r.group, acceptEarlierLoss: r.options.AcceptEarlierLoss, stored: stored}
 	if err := r.inspectOutput(ctx, t, &s); err != nil {
 		return 0, err
@@ -83,7 +83,7 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	}
 	s.complete, s.emptied = checkpoint.compare(t.last)
 	s.looksIntact = checkpoint.heldBy(t.last) && s.earlierLoss.empty()
-	plan, err := planTurn(s)
+	plan, err := planActivation(s)
 	if err != nil {
 		return 0, err
 	}
@@ -121,7 +121,7 @@ func (r *relay) resume(ctx context.Context, t *relayTurn, partition string, stor
 	return plan.from, t.noteRedo(ctx, r.record, progressAt(plan.from, false))
 }
 
-// warn names the inputs whose results the turn may not store exactly once (W3).
+// warn names the inputs whose results the activation may not store exactly once (W3).
 func (p relayPlan) warn(log *slog.Logger, s *relayState, publisher string) {
 	if !s.record.knowsName() && s.highest > 0 {
 		log.Warn("the output has results of the relay's publisher name that the group has no record of; if another group uses that name, results are dropped as duplicates, and if the output has grown, those of repeated inputs may be stored twice", "publisher", publisher)
@@ -156,23 +156,23 @@ func warnUnless(routine bool, log *slog.Logger, text string, args ...any) {
 	}
 }
 
-// A turn begins with requests about every output partition, and the broker gives it a minute. If hundreds of turns shared
+// An activation begins with requests about every output partition, and the broker gives it a minute. If hundreds of activations shared
 // a slow broker, all would miss that minute, again and again. So few ask at once, and only while half of it is left.
 const (
 	inspectionsMax    = 16
 	inspectionWaitMax = 30 * time.Second
 )
 
-var errTurnsQueued = errors.New("other partitions are still starting")
+var errActivationsQueued = errors.New("other partitions are still starting")
 
 // inspectOutput asks for the state of the output and the record. From then on, the publisher notices a loss of the ids
 // that it has seen. It must not wait for the input's partition, which would hold up the others.
-func (r *relay) inspectOutput(ctx context.Context, t *relayTurn, s *relayState) (err error) {
+func (r *relay) inspectOutput(ctx context.Context, t *relayActivation, s *relayState) (err error) {
 	select {
 	case r.inspecting <- struct{}{}:
 		defer func() { <-r.inspecting }()
 	case <-time.After(inspectionWaitMax):
-		return errTurnsQueued
+		return errActivationsQueued
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -204,7 +204,7 @@ func (r *relay) inspectOutput(ctx context.Context, t *relayTurn, s *relayState) 
 }
 
 // noteRedo records the progress of a redo, or its end.
-func (t *relayTurn) noteRedo(ctx context.Context, record relayRecord, progress redoProgress) error {
+func (t *relayActivation) noteRedo(ctx context.Context, record relayRecord, progress redoProgress) error {
 	old := t.fields
 	if progress.next() < t.redoUntil {
 		t.fields.redo = max(old.redo, progress)
@@ -215,20 +215,20 @@ func (t *relayTurn) noteRedo(ctx context.Context, record relayRecord, progress r
 	return record.write(ctx, t.name, old, t.fields)
 }
 
-func (r *relay) endTurn(partition string) {
-	found, ok := r.turns.LoadAndDelete(partition)
+func (r *relay) endActivation(partition string) {
+	found, ok := r.activations.LoadAndDelete(partition)
 	if !ok {
 		return
 	}
-	t := found.(*relayTurn)
+	t := found.(*relayActivation)
 	t.close()
 	ctx, cancel := context.WithTimeout(context.Background(), lastCheckpointTimeout)
 	defer cancel()
 	_ = r.record.add(ctx, t.checkpoint.Load().encode()) // the earlier ones stay true
 }
 
-// close does not wait for confirms, because the next turn repeats an unfinished batch.
-func (t *relayTurn) close() {
+// close does not wait for confirms, because the next activation repeats an unfinished batch.
+func (t *relayActivation) close() {
 	t.publisher.end()
 	_ = t.publisher.Close() // the batches have reported their failures
 }

@@ -9,11 +9,11 @@ import (
 
 // handle is a relay's BatchHandler. If an input fails, it finishes those before it, so that an operator can skip just that one.
 func (r *relay) handle(ctx context.Context, batch []Message) error {
-	found, ok := r.turns.Load(batch[0].Stream)
+	found, ok := r.activations.Load(batch[0].Stream)
 	if !ok {
-		return errTurnOver
+		return errActivationOver
 	}
-	t := found.(*relayTurn)
+	t := found.(*relayActivation)
 	progress := progressAt(batch[len(batch)-1].Offset+1, false)
 	var sends []sentResult
 	var failure error
@@ -35,7 +35,7 @@ func (r *relay) handle(ctx context.Context, batch []Message) error {
 	t.reached(progress.next())
 	if t.redoUntil > 0 {
 		if err := t.noteRedo(ctx, r.record, progress); err != nil {
-			t.via.leave(errTurnOver) // the next turn reads the record again
+			t.via.leave(errActivationOver) // the next activation reads the record again
 			return err
 		}
 	}
@@ -45,12 +45,12 @@ func (r *relay) handle(ctx context.Context, batch []Message) error {
 // sentResult is a result on its way to one partition.
 type sentResult struct {
 	*Confirmation
-	partition int // an index into the turn's routes
+	partition int // an index into the activation's routes
 	id        uint64
 }
 
 // sendResult calls the relay's function, and sends its result.
-func (r *relay) sendResult(ctx context.Context, t *relayTurn, input Message) (sends []sentResult, _ error) {
+func (r *relay) sendResult(ctx context.Context, t *relayActivation, input Message) (sends []sentResult, _ error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}

@@ -24,7 +24,7 @@ type relayCheckpoint struct {
 	Publisher string   `json:"publisher"`
 	Input     stamp    `json:"input"` // fieldInput, because the offsets of another timeline may mean other inputs
 	Next      uint64   `json:"next"`
-	Last      []uint64 `json:"last"` // as the turn remembers them; a later query may follow a loss
+	Last      []uint64 `json:"last"` // as the activation remembers them; a later query may follow a loss
 }
 
 func (c *relayCheckpoint) encode() []byte {
@@ -64,16 +64,16 @@ func (c *relayCheckpoint) heldBy(last []uint64) bool {
 }
 
 // reached notes that the results of all inputs below an offset are confirmed.
-func (t *relayTurn) reached(next uint64) {
+func (t *relayActivation) reached(next uint64) {
 	t.checkpoint.Store(&relayCheckpoint{Publisher: t.name, Input: t.fields.input, Next: next, Last: slices.Clone(t.last)})
 }
 
-// keepCheckpoints also repeats those of idle turns, which retention would otherwise take.
+// keepCheckpoints also repeats those of idle activations, which retention would otherwise take.
 func (r *relay) keepCheckpoints(ctx context.Context) {
 	for pause(ctx, checkpointEvery) {
 		var all [][]byte
-		for _, found := range r.turns.Range {
-			if t := found.(*relayTurn); !t.via.ended.Load() { // a hung handler's turn would hide its successor's progress
+		for _, found := range r.activations.Range {
+			if t := found.(*relayActivation); !t.via.ended.Load() { // a hung handler's activation would hide its successor's progress
 				all = append(all, t.checkpoint.Load().encode())
 			}
 		}

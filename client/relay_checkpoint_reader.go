@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// checkpointReader finds checkpoints and baselines in the record. After a failover every turn needs one, so it goes on where
+// checkpointReader finds checkpoints and baselines in the record. After a failover every activation needs one, so it goes on where
 // the last search has ended, and a worker reads the record only once.
 type checkpointReader struct {
 	mu        wait.Mutex // guards what follows

@@ -13,7 +13,7 @@ import (
 // That holds only while an offset means the same input, and the output keeps its results. So the relay
 // keeps a record of the timelines of both. A timeline is the id of a stream's history. It changes when
 // the stream is created again, and when a restore, a recovery or a forced promotion forks it. This file
-// compares the record with the streams at the start of a turn, which is one worker's time with one
+// compares the record with the streams at the start of an activation, which is one worker's time with one
 // input partition.
 
 // relayState is what a relay finds when it gets an input partition.
@@ -41,18 +41,18 @@ type relayState struct {
 	looksIntact  bool           // a redo has a checkpoint, and neither that nor the baseline shows a loss
 }
 
-// relayPlan is how a turn begins.
+// relayPlan is how an activation begins.
 type relayPlan struct {
 	record relayFields // to be written before any result
 	from   uint64
 	redo   bool // the output may lack results below the stored offset
 }
 
-// planTurn resumes at the stored offset, unless the output may have lost results. It then plans a redo.
+// planActivation resumes at the stored offset, unless the output may have lost results. It then plans a redo.
 //
 // Moving the stored offset back would not be enough, because a leader that dies may forget the move. So the
 // record shows the redo and its progress until it has passed every offset that can have been stored before.
-func planTurn(s relayState) (relayPlan, error) {
+func planActivation(s relayState) (relayPlan, error) {
 	if s.reusesOffsets() {
 		return relayPlan{}, fmt.Errorf("%w: %q may reuse offsets that have results, as after it was created again or restored without an offset gap; choose a new RelayOptions.Prefix",
 			ErrRelayUnsafe, s.partition)

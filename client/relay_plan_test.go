@@ -16,7 +16,7 @@ func TestRelayRecord_golden(t *testing.T) {
 	}
 }
 
-func TestPlanTurn(t *testing.T) {
+func TestPlanActivation(t *testing.T) {
 	const stops = 1 << 60
 	redoing := func(progress redoProgress, stored uint64) func(*relayState) {
 		return func(s *relayState) {
@@ -76,7 +76,7 @@ func TestPlanTurn(t *testing.T) {
 		s := relayState{input: timeline{id: 7}, kept: offsetRange{to: 100}, stored: 50, outputs: []int64{1, 2}, lowest: 20, complete: 20, highest: 60}
 		s.record = relayFields{input: stampOf(1, s.input.id), output: stampOf(1, s.outputs)}
 		c.change(&s)
-		plan, err := planTurn(s)
+		plan, err := planActivation(s)
 		if errors.Is(err, ErrRelayUnsafe) && c.from == stops {
 			continue
 		}
@@ -87,7 +87,7 @@ func TestPlanTurn(t *testing.T) {
 			func() { s.record.start = plan.record.start }, func() { s.record.input = plan.record.input }, func() { s.record = plan.record },
 		} {
 			write()
-			if again, err := planTurn(s); again != plan {
+			if again, err := planActivation(s); again != plan {
 				t.Errorf("%s: after a crash at write %d, the plan is %+v, %v; want %+v", name, i, again, err, plan)
 			}
 		}

@@ -93,7 +93,7 @@ func (r relayRecord) read(ctx context.Context, publisher string) (f relayFields,
 	return f, r.explain(err)
 }
 
-// write changes the fields that differ, except for redo. planTurn copes with a crash after any of them.
+// write changes the fields that differ, except for redo. planActivation copes with a crash after any of them.
 func (r relayRecord) write(ctx context.Context, publisher string, old, next relayFields) error {
 	if err := r.swap(ctx, publisher+fieldStart, old.start, next.start); err != nil {
 		return err

@@ -122,16 +122,16 @@ func (c *ReliableConsumer) subscribe(ctx context.Context, s *session) error {
 			return update(active)
 		}
 	}
-	if turn := cfg.turn; turn != nil {
-		cfg.turn = func(via *Consumer, active bool) wire.OffsetSpec {
+	if update := cfg.updateVia; update != nil {
+		cfg.updateVia = func(via *Consumer, active bool) wire.OffsetSpec {
 			if !c.beginCall(s.conn) {
 				return wire.OffsetSpec{}
 			}
 			defer c.endCall()
-			if via.ended.Load() { // the next subscription may have begun its turn
+			if via.ended.Load() { // the next subscription may have begun its activation
 				return wire.OffsetSpec{}
 			}
-			return turn(via, active)
+			return update(via, active)
 		}
 	}
 	current, err := s.conn.Subscribe(ctx, cfg)
