@@ -64,7 +64,7 @@ func (s *Sessions) identify(r *Request) (id logins.Identity, err error) {
 	switch id, ok = s.User(secrets); {
 	case !ok:
 		return id, errSessionEnded
-	case !id.ByToken() && s.guard.Certified(logins.Endpoint{Port: logins.HTTPPort, Address: clientAddressOf(r.Request)}, id.Name) != nil:
+	case !id.ByToken() && s.guard.Certified(logins.Endpoint{Port: logins.HTTPPort, Address: senderAddress(r.Request)}, id.Name) != nil:
 		return id, errLoopbackLogin
 	case s.readOnly && r.Method != http.MethodGet:
 		return id, errReadOnly
@@ -109,7 +109,7 @@ func (s *Sessions) signOut(r *Request) (any, error) {
 // login checks the password or the token of a request. All ports use the same guard, so they
 // share one limit on guesses.
 func login(guard *logins.Guard, req *http.Request) (id logins.Identity, err error) {
-	from := logins.Endpoint{Port: logins.HTTPPort, Address: clientAddressOf(req)}
+	from := logins.Endpoint{Port: logins.HTTPPort, Address: senderAddress(req)}
 	if scheme, token, _ := strings.Cut(req.Header.Get("Authorization"), " "); strings.EqualFold(scheme, "Bearer") {
 		id, err = guard.Token(req.Context(), from, []byte(token))
 	} else if user, password, ok := req.BasicAuth(); ok {
@@ -144,11 +144,11 @@ func loginFailure(err error) error {
 // proxyHeaders show that a request came through a proxy.
 var proxyHeaders = []string{"Forwarded", "X-Forwarded-For", "X-Forwarded-Host", "X-Forwarded-Proto", "X-Real-Ip", "Via"}
 
-// clientAddressOf returns the client's address. A proxy on this machine would make every client
+// senderAddress returns the client's address. A proxy on this machine would make every client
 // look local, and users such as guest may log in from loopback only. So a forwarded request
 // never counts as local: it gets the address that the nearest proxy saw, or 0.0.0.0. Only a
 // proxy on this machine is trusted, because others could invent addresses to evade limits.
-func clientAddressOf(req *http.Request) netip.Addr {
+func senderAddress(req *http.Request) netip.Addr {
 	remote, err := netip.ParseAddrPort(req.RemoteAddr)
 	if err != nil {
 		return netip.IPv4Unspecified()

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/admission/logins"
 )
 
-func TestClientAddressOf(t *testing.T) {
+func TestSenderAddress(t *testing.T) {
 	for _, row := range []struct {
 		name, remote  string
 		header, value string
@@ -34,7 +34,7 @@ func TestClientAddressOf(t *testing.T) {
 		if row.header != "" {
 			req.Header.Set(row.header, row.value)
 		}
-		if got := clientAddressOf(req); got != netip.MustParseAddr(row.want) {
+		if got := senderAddress(req); got != netip.MustParseAddr(row.want) {
 			t.Errorf("%s: %s, want %s", row.name, got, row.want)
 		}
 	}

@@ -49,9 +49,9 @@ func (l *backgroundValue[T]) get(timeout time.Duration, compute func() T) T {
 // is being computed, or soon after, get the same one. That bounds memory and processor time
 // for any number of requests.
 type sharedValue[T any] struct {
-	turn  wait.Mutex // lets one caller compute for all, and guards made
-	made  time.Time
-	value atomic.Pointer[T]
+	computing wait.Mutex // lets one caller compute for all, and guards made
+	made      time.Time
+	value     atomic.Pointer[T]
 }
 
 // sharedFor is how long the value is reused. Scrapers come only every few seconds.
@@ -59,8 +59,8 @@ const sharedFor = time.Second
 
 // refresh computes the value, unless a recent caller has done so.
 func (s *sharedValue[T]) refresh(compute func() T) {
-	s.turn.Lock()
-	defer s.turn.Unlock()
+	s.computing.Lock()
+	defer s.computing.Unlock()
 	if time.Since(s.made) >= sharedFor {
 		s.value.Store(new(compute()))
 		s.made = time.Now()

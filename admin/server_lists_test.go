@@ -95,7 +95,7 @@ func TestLists_areWrittenItemByItem(t *testing.T) {
 	list[7].Key = "<k>"
 	whole, w := httptest.NewRecorder(), &largestWrite{ResponseRecorder: httptest.NewRecorder()}
 	writeJSON(whole, http.StatusOK, list)
-	(&Request{writer: w, turn: &turn{reserved: true}}).writeResult(list)
+	(&Request{writer: w, share: &memoryShare{reserved: true}}).writeResult(list)
 	if w.Body.String() != whole.Body.String() || w.largest > 2*listPieceBytes {
 		t.Errorf("got %d bytes of %d, with a piece of %d", w.Body.Len(), whole.Body.Len(), w.largest)
 	}

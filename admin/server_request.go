@@ -99,7 +99,7 @@ type Request struct {
 	port     string          // mainPort or managementPort
 	stream   *catalog.Stream // set by withStream
 	deleted  *deletedAPI
-	turn     *turn // its share of the memory for answers; nil for a request of another node
+	share    *memoryShare // of the memory for answers; nil for a request of another node
 	writer   http.ResponseWriter
 	log      hclog.Logger
 	record   func(context.Context, catalog.AuditEntry)
@@ -242,7 +242,7 @@ func (r *Request) respond(result any, err error) error {
 func (r *Request) writeResult(result any) {
 	list, isList := result.(List)
 	pieceBytes := math.MaxInt
-	if r.turn != nil && r.turn.reserved {
+	if r.share != nil && r.share.reserved {
 		pieceBytes = listPieceBytes
 		if !isList {
 			list, isList = listOf(result)

@@ -32,8 +32,8 @@ const (
 // clients have not read yet. Large answers reserve their memory instead; see Request.Reserve.
 type throttle chan struct{}
 
-// A turn holds the throttle slot or the memory reservation with which a request builds its answer.
-type turn struct {
+// A memoryShare holds the throttle slot or the memory reservation with which a request builds its answer.
+type memoryShare struct {
 	context     context.Context // of the request, before a handler has given it a deadline
 	cancel      func()
 	leave       func() // gives the throttle's slot back, if it has one
@@ -48,7 +48,7 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 	if r.fromPeer {
 		return func() {}, nil
 	}
-	own := &turn{context: r.Context(), cancel: func() {}, leave: func() {}}
+	own := &memoryShare{context: r.Context(), cancel: func() {}, leave: func() {}}
 	if route.Method == http.MethodGet && route.Right != Anyone && !strings.HasPrefix(route.Path, "/debug/") {
 		select {
 		case t <- struct{}{}:
@@ -56,9 +56,9 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 		case <-r.Context().Done():
 			return nil, r.Context().Err()
 		}
-		r.writer = turnWriter{r.writer, own}
+		r.writer = shareWriter{r.writer, own}
 	}
-	r.turn = own
+	r.share = own
 	return func() {
 		own.leave()
 		own.cancel()
@@ -70,36 +70,36 @@ func (t throttle) acquire(route *Route, r *Request) (release func(), err error) 
 // answer. A large reservation may wait, and is held until the client has read the answer. Only the
 // handler's goroutine may call Reserve.
 func (r *Request) Reserve(bytes int) (err error) {
-	t := r.turn
-	if t == nil || t.reserved || bytes <= smallAnswerBytes {
+	own := r.share
+	if own == nil || own.reserved || bytes <= smallAnswerBytes {
 		return nil
 	}
-	t.leave() // small answers must not wait behind large ones
+	own.leave() // small answers must not wait behind large ones
 	began := time.Now()
-	if t.reservation, err = admission.ReserveForList(t.context, r.User, bytes); err != nil {
+	if own.reservation, err = admission.ReserveForList(own.context, r.User, bytes); err != nil {
 		return fmt.Errorf("wait for other large lists: %w", err)
 	}
-	t.reserved = true
+	own.reserved = true
 	if deadline, ok := r.Context().Deadline(); ok { // the wait does not count
-		later, cancel := context.WithDeadline(t.context, deadline.Add(time.Since(began)))
-		t.cancel = cancel
+		later, cancel := context.WithDeadline(own.context, deadline.Add(time.Since(began)))
+		own.cancel = cancel
 		*r.Request = *r.WithContext(later) // also for copies of r
 	}
 	return nil
 }
 
-type turnWriter struct {
+type shareWriter struct {
 	http.ResponseWriter
-	turn *turn
+	share *memoryShare
 }
 
-func (w turnWriter) Write(p []byte) (written int, err error) {
-	w.turn.leave()
-	if !w.turn.reserved {
+func (w shareWriter) Write(p []byte) (written int, err error) {
+	w.share.leave()
+	if !w.share.reserved {
 		return w.ResponseWriter.Write(p)
 	}
 	for piece := range slices.Chunk(p, listPieceBytes) {
-		w.turn.reservation.Progress()
+		w.share.reservation.Progress()
 		n, err := w.ResponseWriter.Write(piece)
 		written += n
 		if err != nil {
@@ -110,4 +110,4 @@ func (w turnWriter) Write(p []byte) (written int, err error) {
 }
 
 // Unwrap lets an http.ResponseController find the connection.
-func (w turnWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
+func (w shareWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }

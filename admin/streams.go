@@ -33,7 +33,7 @@ type Stream struct {
 	Replicas    []string          `json:"replicas"`
 	Restoring   bool              `json:"restoring,omitempty"` // a restore has not finished, so clients are refused
 	Mirror      bool              `json:"mirror,omitempty"`    // it copies another stream, so publishers are refused
-	// Sources names the origin of each limit that differs from the declared one. The keys are argument names.
+	// Sources names the source of each limit that differs from the declared one. The keys are argument names.
 	Sources map[string]catalog.Source `json:"limit_sources,omitempty"`
 	// DeletedSuperStream is set if the stream was undeleted without that super stream, which can still return. Lists leave it out.
 	DeletedSuperStream string `json:"deleted_super_stream,omitempty"`
@@ -46,7 +46,7 @@ type Stream struct {
 	// KeepsAllRecords is set if it is compact, but from release 0.10, and nobody has started its compaction.
 	KeepsAllRecords bool `json:"keeps_all_records,omitempty"`
 	// PacksBatches is set if it stores the batches of Kafka's producers as they came. Arguments has the compression.type
-	// that decides this, and CompressionSource its origin, unless it is as declared.
+	// that decides this, and CompressionSource where that comes from, unless it is as declared.
 	PacksBatches      bool           `json:"packs_batches,omitempty"`
 	CompressionSource catalog.Source `json:"compression_source,omitzero"`
 	// OtherArguments were declared, and have no effect.

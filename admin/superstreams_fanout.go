@@ -174,7 +174,7 @@ func (c *partitionedCall) inOne(stream *catalog.Stream, dryRun bool) partitionOu
 	r.Body = io.NopCloser(bytes.NewReader(c.body))
 	r.DryRun = dryRun
 	r.writer = w
-	r.turn = nil
+	r.share = nil
 	if err := c.serve(&r); err != nil {
 		writeFailure(w, err)
 	}

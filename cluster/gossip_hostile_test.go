@@ -190,10 +190,10 @@ func compressed(bytesOut int) []byte {
 	return append(out, b.Bytes()...)
 }
 
-// pushPull claims so many members and brings so many.
-func pushPull(claimed uint32, brought int) []byte {
+// pushPull declares so many members and brings so many.
+func pushPull(declared uint32, brought int) []byte {
 	out := append([]byte{gossipPushPull, 0x83}, "\xa5Nodes\xce"...)
-	out = binary.BigEndian.AppendUint32(out, claimed)
+	out = binary.BigEndian.AppendUint32(out, declared)
 	out = append(out, "\xacUserStateLen\x00\xa4Join\xc3"...)
 	for n := range brought {
 		out = append(out, "\x87\xa4Name"...)
@@ -226,8 +226,8 @@ func TestGossip_bombs(t *testing.T) {
 			"a bomb beyond the bound over TCP":    func() { i.stream(compressed(48 << 20)) },
 			"a bomb within the bound over TCP":    func() { i.stream(compressed(8 << 20)) },
 			"a bomb of 40 MiB in one packet":      func() { i.packet(compressed(40 << 20)) },
-			"2^31 members claimed, none brought":  func() { i.stream(pushPull(1<<31, 0)) },
-			"1 M members claimed, none brought":   func() { i.stream(pushPull(1_000_000, 0)) },
+			"2^31 members declared, none brought": func() { i.stream(pushPull(1<<31, 0)) },
+			"1 M members declared, none brought":  func() { i.stream(pushPull(1_000_000, 0)) },
 			"100,000 members brought":             func() { i.stream(pushPull(100_000, 100_000)) },
 			"a truncated bomb":                    func() { b := compressed(8 << 20); i.stream(b[:len(b)/2]) },
 			"a length of what does not come":      func() { i.stream(pushPull(10, 3)) },

@@ -7,7 +7,7 @@ import (
 
 // The errors of a malformed frame. Decoding wraps these in a *DecodeError.
 var (
-	// ErrFrameTooLarge: the claimed size is above the limit in force.
+	// ErrFrameTooLarge: the declared size is above the limit in force.
 	ErrFrameTooLarge = errors.New("frame too large")
 	// ErrFrameTooSmall: the frame is too short for key and version.
 	ErrFrameTooSmall = errors.New("frame too small")

@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// SubBatchUncompressedMax is the most that a sub-batch may claim to be when it
+// SubBatchUncompressedMax is the most that a sub-batch may declare to be when it
 // is decompressed, in bytes.
 const SubBatchUncompressedMax = 64 << 20
 
@@ -175,7 +175,7 @@ type Entry struct {
 	// Raw is the entry as a chunk holds it: u32 size and message, or the
 	// sub-batch header and its data.
 	Raw []byte
-	// Records is 1 for a message, the claimed number for a sub-batch.
+	// Records is 1 for a message, the declared number for a sub-batch.
 	Records uint32
 }
 

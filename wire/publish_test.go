@@ -103,9 +103,9 @@ func TestPublish_subBatchRules(t *testing.T) {
 		accepted     bool
 	}{
 		{"plain", 0, 1, 6, []byte("\x00\x00\x00\x02hi"), true},
-		{"zstd, claim at the limit", 4, 1, SubBatchUncompressedMax, []byte("x"), true},
-		{"claim above the limit", 4, 1, tooMuch, []byte("x"), false},
-		{"claim of 4 GiB", 1, 1, math.MaxUint32, []byte("x"), false},
+		{"zstd, declared size at the limit", 4, 1, SubBatchUncompressedMax, []byte("x"), true},
+		{"declared size above the limit", 4, 1, tooMuch, []byte("x"), false},
+		{"declared size of 4 GiB", 1, 1, math.MaxUint32, []byte("x"), false},
 		{"no records", 0, 0, 6, []byte("\x00\x00\x00\x02hi"), false},
 		{"records that exactly fit", 1, 65535, 65535 * 4, []byte("x"), true},
 		{"more records than fit", 1, 65535, 65535*4 - 1, []byte("x"), false},

@@ -31,7 +31,7 @@ const (
 //	for payload, err := s.Next(); payload != nil || err != nil; … { … }
 //
 // The buffer grows with the bytes that came, never with the size that a frame
-// claims: it doubles only when it is full. A claim above the limit fails as
+// declares: it doubles only when it is full. A size above the limit fails as
 // soon as the four size bytes are there.
 type Splitter struct {
 	// Frugal lets the buffer grow only for a frame that does not fit.

@@ -92,7 +92,7 @@ func TestSplitter_limits(t *testing.T) {
 			}
 		}
 		if len(s.Space()) > 64<<10 {
-			t.Errorf("size %d at limit %d: buffer of %d bytes for a claim", r.size, r.limit, len(s.Space()))
+			t.Errorf("size %d at limit %d: buffer of %d bytes for a declared size", r.size, r.limit, len(s.Space()))
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 //
 // A node of this release reports its cluster's version in its introduction. A node of 0.10 does not, and names it only
 // when it refuses a node as too old. So this node asks to join as release 0.1, and reads the refusal. A cluster that still
-// uses 0.1's metadata would admit it, so the request also claims membership, which makes that cluster refuse an unknown name.
+// uses 0.1's metadata would admit it, so the request also poses as a member, which makes that cluster refuse an unknown name.
 
 // probeEvery limits the questions to an earlier release, because each makes its leader write to the log.
 const probeEvery = time.Second

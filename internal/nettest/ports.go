@@ -13,16 +13,16 @@ import (
 const (
 	portsFrom = 16_000
 	portsTo   = 32_000
-	// portsPerBlock is how many ports a test process claims at a time.
+	// portsPerBlock is how many ports a test process reserves at a time.
 	portsPerBlock = 50
 )
 
 // portPool hands out each port once. The tests of several packages run at the same time, and a
-// stopped node's port looks free to all of them. A pool therefore claims a whole block of ports: it
+// stopped node's port looks free to all of them. A pool therefore reserves a whole block of ports: it
 // listens on the first one until the process ends.
 type portPool struct {
 	mu        sync.Mutex
-	claims    []net.Listener
+	reserved  []net.Listener
 	next, end int // the unused part of the newest block
 }
 
@@ -53,7 +53,7 @@ func (p *portPool) take() (int, error) {
 	defer p.mu.Unlock()
 	for {
 		if p.next == p.end {
-			if err := p.claim(); err != nil {
+			if err := p.reserve(); err != nil {
 				return 0, err
 			}
 		}
@@ -73,11 +73,11 @@ func endProbe(l *net.TCPListener) error {
 	return l.Close()
 }
 
-// claim moves the pool to the next block that no other pool has.
-func (p *portPool) claim() error {
+// reserve moves the pool to the next block that no other pool has.
+func (p *portPool) reserve() error {
 	for first := max(portsFrom, p.end); first < portsTo; first += portsPerBlock {
 		if l, err := net.Listen("tcp", loopback(first)); err == nil {
-			p.claims = append(p.claims, l)
+			p.reserved = append(p.reserved, l)
 			p.next = first + 1
 			p.end = first + portsPerBlock
 			return nil

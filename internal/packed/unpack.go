@@ -131,7 +131,7 @@ func unpackSnappyBlock(dst, block []byte) ([]byte, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case size/snappyRatioMax > len(block): // the caller must not reserve more for a false claim
+	case size/snappyRatioMax > len(block): // the caller must not reserve more for a false size
 		return nil, s2.ErrCorrupt
 	case size > cap(dst)-len(dst):
 		return nil, errUnpackFull

@@ -19,7 +19,7 @@ func (h *Host) fate(i chunk.Incarnation) (planner.Fate, *catalog.Stream) {
 }
 
 // retire closes the replica of a deleted stream and leaves its files. The caller holds the
-// stream's claim, its lock in the queue. A follower first runs on for a moment, so that the
+// stream's lock in the queue. A follower first runs on for a moment, so that the
 // leader can commit the last stored offsets.
 func (h *Host) retire(i chunk.Incarnation) {
 	if replica, runs := h.local.Replicas.Replica(i); runs && replica.ElectionState().Leads == 0 {
@@ -35,7 +35,7 @@ func (h *Host) retire(i chunk.Incarnation) {
 	h.succeeded(i)
 }
 
-// close stops the replica of a claimed stream. A failure costs nothing that was confirmed.
+// close stops the replica of an acquired stream. A failure costs nothing that was confirmed.
 func (h *Host) close(i chunk.Incarnation) {
 	if err := h.local.Replicas.Retire(h.ctx, i); err != nil && h.ctx.Err() == nil {
 		h.log.Warn("a deleted stream did not close cleanly", "stream", i.String(), "error", err)
@@ -54,7 +54,7 @@ var ErrUndeleted = errors.New("the stream was undeleted")
 // remembers the replica, so after an undelete it rejoins as non-voting instead of voting
 // with an empty log (rule D1 in replication/PROTOCOL.md).
 func (h *Host) Discard(d catalog.Deletion) error {
-	h.queue.claim(d.Stream)
+	h.queue.acquire(d.Stream)
 	defer h.queue.release(d.Stream)
 	state, _ := h.local.Store.Journal().State(d.Stream)
 	if fate, _ := h.fate(d.Stream); fate == planner.Runs || state.Promise > d.Epoch {
@@ -81,7 +81,7 @@ func (h *Host) Erase(ctx context.Context, streams []chunk.Incarnation) error {
 				return fmt.Errorf("the node has not heard of the deletion: %w", context.Cause(ctx))
 			}
 		}
-		h.queue.claim(i)
+		h.queue.acquire(i)
 		err := h.removeFiles(ctx, i)
 		h.queue.release(i)
 		if err != nil {

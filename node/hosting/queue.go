@@ -14,9 +14,9 @@ type queue struct {
 
 	mu      sync.Mutex // guards all below
 	waiting []chunk.Incarnation
-	// claimed holds the streams that are being worked on. True means that release must
+	// busy holds the streams that are being worked on. True means that release must
 	// queue the stream again.
-	claimed  map[chunk.Incarnation]bool
+	busy     map[chunk.Incarnation]bool
 	released sync.Cond
 	delays   map[chunk.Incarnation]time.Duration // the last delay of each failing stream
 }
@@ -29,7 +29,7 @@ const (
 )
 
 func newQueue() *queue {
-	q := &queue{wake: make(chan struct{}, 1), claimed: map[chunk.Incarnation]bool{}, delays: map[chunk.Incarnation]time.Duration{}}
+	q := &queue{wake: make(chan struct{}, 1), busy: map[chunk.Incarnation]bool{}, delays: map[chunk.Incarnation]time.Duration{}}
 	q.released.L = &q.mu
 	return q
 }
@@ -38,8 +38,8 @@ func (q *queue) add(streams ...chunk.Incarnation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for _, i := range streams {
-		if q.isClaimed(i) {
-			q.claimed[i] = true
+		if q.isBusy(i) {
+			q.busy[i] = true
 			continue
 		}
 		q.waiting = append(q.waiting, i)
@@ -50,8 +50,8 @@ func (q *queue) add(streams ...chunk.Incarnation) {
 	}
 }
 
-func (q *queue) isClaimed(i chunk.Incarnation) bool {
-	_, ok := q.claimed[i]
+func (q *queue) isBusy(i chunk.Incarnation) bool {
+	_, ok := q.busy[i]
 	return ok
 }
 
@@ -63,29 +63,29 @@ func (q *queue) take() []chunk.Incarnation {
 	return list
 }
 
-// tryClaim returns false if the stream is claimed. Its release then queues it again.
-func (q *queue) tryClaim(i chunk.Incarnation) bool {
+// tryAcquire returns false if the stream is busy. Its release then queues it again.
+func (q *queue) tryAcquire(i chunk.Incarnation) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	taken := q.isClaimed(i)
-	q.claimed[i] = taken
+	taken := q.isBusy(i)
+	q.busy[i] = taken
 	return !taken
 }
 
-// claim waits until the stream is free.
-func (q *queue) claim(i chunk.Incarnation) {
+// acquire waits until the stream is free.
+func (q *queue) acquire(i chunk.Incarnation) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for q.isClaimed(i) {
+	for q.isBusy(i) {
 		q.released.Wait()
 	}
-	q.claimed[i] = false
+	q.busy[i] = false
 }
 
 func (q *queue) release(i chunk.Incarnation) {
 	q.mu.Lock()
-	again := q.claimed[i]
-	delete(q.claimed, i)
+	again := q.busy[i]
+	delete(q.busy, i)
 	q.released.Broadcast()
 	q.mu.Unlock()
 	if again {

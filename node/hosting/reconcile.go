@@ -26,7 +26,7 @@ func (h *Host) run() {
 		}
 		list := h.queue.take()
 		for at, i := range list {
-			if !h.queue.tryClaim(i) {
+			if !h.queue.tryAcquire(i) {
 				continue
 			}
 			if s := h.stream(i); h.roster.Placed(s) && h.local.Runs(i) && !h.misnamed(s) && !h.diverged(s) && !h.mayBeginTooEarly(s) && !h.isCleanedByLostMessages(s) {
@@ -61,7 +61,7 @@ func (h *Host) removeUnplaced(list []chunk.Incarnation) {
 }
 
 // reconcile starts, closes or removes a stream's replica. The caller holds the stream's
-// claim, which keeps other goroutines from working on it.
+// lock, which keeps other goroutines from working on it.
 func (h *Host) reconcile(i chunk.Incarnation) {
 	switch fate, s := h.fate(i); fate {
 	case planner.Runs:
@@ -89,10 +89,10 @@ func (h *Host) startOrRetry(s *catalog.Stream) {
 	}
 }
 
-// startFenced starts the replica that a fence asks for. It reads the stream's state under the claim, so
+// startFenced starts the replica that a fence asks for. It reads the stream's state under its lock, so
 // that a replica never gets an older state after a newer one (rule D1 in replication/PROTOCOL.md).
 func (h *Host) startFenced(carried *catalog.Stream) error {
-	h.queue.claim(carried.Incarnation)
+	h.queue.acquire(carried.Incarnation)
 	defer h.queue.release(carried.Incarnation)
 	h.mu.Lock()
 	s, err := h.roster.Fenced(h.view(), carried)
@@ -106,7 +106,7 @@ func (h *Host) startFenced(carried *catalog.Stream) error {
 	return err
 }
 
-// start opens the replica of a claimed stream, if necessary, and configures it.
+// start opens the replica of an acquired stream, if necessary, and configures it.
 func (h *Host) start(s *catalog.Stream) error {
 	if h.diverged(s) {
 		if err := h.keepApart(s); err != nil {

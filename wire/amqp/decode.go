@@ -11,7 +11,7 @@ import (
 const (
 	// DepthMax bounds the nesting of values, and with it the decoder's stack.
 	DepthMax = 16
-	// ValuesMax bounds the values of one message. An array of nulls can claim four billion
+	// ValuesMax bounds the values of one message. An array of nulls can declare four billion
 	// values in ten bytes.
 	ValuesMax = 4096
 	// exactMax is the largest integer up to which JavaScript and jq don't round.

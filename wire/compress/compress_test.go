@@ -21,7 +21,7 @@ func TestUnpack_ignoresTheWindow(t *testing.T) {
 	}
 	for _, size := range []int{0, 4, 6} {
 		if _, err := u.Unpack(chunk.CompressionZstd, frame, size); !errors.Is(err, ErrBadData) {
-			t.Errorf("a claim of %d bytes: %v", size, err)
+			t.Errorf("a declared size of %d bytes: %v", size, err)
 		}
 	}
 }

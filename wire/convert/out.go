@@ -11,7 +11,7 @@ import (
 
 const (
 	// spareValues is how many more values a message may have than bytes. An array of nulls can
-	// claim four billion values in ten bytes.
+	// declare four billion values in ten bytes.
 	spareValues = 4096
 	// headersBytesMax is the size of the largest frame, and headers can't be split.
 	headersBytesMax = 128 << 10

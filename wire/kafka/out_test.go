@@ -61,7 +61,7 @@ var foreign = map[string]struct {
 	"AMQP 0-9-1":               {message: published("shop", "\xff", amqp091.Properties{Type: []byte("t"), Timestamp: 9, HasTimestamp: true, Headers: table}), key: []byte{0xff}, value: "v", millis: 9000, headers: pairs("x-try", "2", "n", "5")},
 	"hidden annotations":       {message: annotations("x-stream-offset", int64(1), "other", "1", uint64(4), "2", "x-routing-key", true)},
 	"headers without a text":   {message: application("l", amqp.List{}, "m", amqp.Map{}, "\xff", "1", nil, "2", "a", "3"), headers: pairs("a", "3")},
-	"a map that claims more":   {message: "\x00\x53\x74\xd1\x00\x00\x00\x08\xff\xff\xff\xff\xa1\x01a\x41" + bodyV, value: "v", headers: pairs("a", "true")},
+	"a map that declares more": {message: "\x00\x53\x74\xd1\x00\x00\x00\x08\xff\xff\xff\xff\xa1\x01a\x41" + bodyV, value: "v", headers: pairs("a", "true")},
 	"the densest headers":      {message: application(slices.Repeat([]any{"", false}, 300)...), headers: slices.Repeat(pairs("", "false"), 300)},
 	"a tombstone with a body":  {message: annotations("x-kafka-null", true) + bodyV, value: "v"},
 	"a tombstone that is none": {message: annotations("x-kafka-null", false)},

@@ -123,7 +123,7 @@ func produce(t testing.TB, batch []byte, messageBytesMax int) (messages [][]byte
 	}
 	for _, end := range ends[1:] {
 		if size := binary.BigEndian.Uint32(data[start:]); size != end-start-4 {
-			t.Fatalf("the entry from %d to %d claims %d bytes", start, end, size)
+			t.Fatalf("the entry from %d to %d declares %d bytes", start, end, size)
 		}
 		messages = append(messages, data[start+4:end])
 		start = end

@@ -13,7 +13,7 @@ const Locked = "$argon2id$v=19$m=19456,t=2,p=1$bWlsbHJhY2UubG9ja2VkLg$AAAAAAAAAA
 // Credentials are all that a user can log in with, except a certificate. The catalog stores them as one text, so
 // everything that watches a user's hash notices new keys too. The text's first part decides logins by password:
 //
-//	Hash     Keys          origin                                    a password must match
+//	Hash     Keys          made by                                   a password must match
 //	a hash   none, or any  Millrace has made all from one password   Hash
 //	""       one or two    Kafka's clients have set each by itself   Keys[0]
 //	Locked   none, or one  they have deleted the former Keys[0]      nothing does

@@ -15,7 +15,7 @@ import (
 // would give away all users of the other tools, and the commonest form those of the rarer ones. So each name draws one
 // of the forms that are in use. It takes the form with the highest hash, so that a new form changes few decoys.
 
-// Shape is what a stranger can tell about the origin of keys.
+// Shape is what a stranger can tell about how keys were made.
 type Shape struct {
 	Mechanism Mechanism
 	rounds    int

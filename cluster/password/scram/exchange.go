@@ -24,7 +24,7 @@ func malformed(why string) error { return fmt.Errorf("%w: %s", ErrMalformed, why
 //	client  c=header,r=nonce+more,p=proof   Finish
 //	server  v=signature                     only if the user's keys accept the client key
 type Exchange struct {
-	// Name is who the client claims to be.
+	// Name is who the client says it is.
 	Name string
 
 	header      string // up to the second comma of the first message

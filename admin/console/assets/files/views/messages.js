@@ -113,7 +113,7 @@ function coverage({ partitions }, query, result) {
 }
 
 /**
- * Explains an empty list, and claims nothing about messages that the search has not read.
+ * Explains an empty list, and says nothing about messages that the search has not read.
  * @param {Query} query
  * @param {Result} result
  */

@@ -28,12 +28,12 @@ export function sizeTiles(streams) {
 }
 
 /** @type {Record<string, string>} */
-const origins = { default: "by default", copy: "as on the stream that it was copied from", set: "set on the stream" };
+const sourceTexts = { default: "by default", copy: "as on the stream that it was copied from", set: "set on the stream" };
 
 /** @param {Source} [source] */
-function originOf(source) {
+function sourceTextOf(source) {
   if (source?.policy) return html` by ${source.kind} <a href=${href("policies")}>${source.policy}</a>`;
-  return ` ${source?.kafka ? "by its Kafka configs" : origins[source?.kind ?? ""] ?? ""}`;
+  return ` ${source?.kafka ? "by its Kafka configs" : sourceTexts[source?.kind ?? ""] ?? ""}`;
 }
 
 /**
@@ -45,7 +45,7 @@ function setting(streams, settingOf) {
   const alike = [...Map.groupBy(streams, (s) => JSON.stringify(settingOf(s))).values()];
   return alike.map((list) => {
     const [value, source] = settingOf(list[0]);
-    return html`<p>${value}<small>${originOf(source)}${alike.length > 1 && ` in ${some(list.map((s) => s.name))}`}</small></p>`;
+    return html`<p>${value}<small>${sourceTextOf(source)}${alike.length > 1 && ` in ${some(list.map((s) => s.name))}`}</small></p>`;
   });
 }
 
