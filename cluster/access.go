@@ -60,14 +60,6 @@ func (c *Cluster) LimitUser(ctx context.Context, name string, limits []catalog.L
 	return c.define(ctx, &catalog.LimitUser{Name: name, Limits: limits})
 }
 
-// PutUser creates a user, or replaces its hash and tags. An empty hash matches no password.
-func (c *Cluster) PutUser(ctx context.Context, user catalog.User) error {
-	if err := password.Check(user.Hash); err != nil {
-		return err
-	}
-	return c.define(ctx, &catalog.PutUser{Name: user.Name, Hash: user.Hash, Tags: user.Tags})
-}
-
 // CreateUser creates a user, and fails if it exists.
 func (c *Cluster) CreateUser(ctx context.Context, user catalog.User) error {
 	if err := password.Check(user.Hash); err != nil {

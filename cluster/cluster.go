@@ -24,7 +24,6 @@ var (
 	ErrUnavailable  = metaraft.ErrUnavailable
 	ErrNoLeader     = metaraft.ErrNoLeader
 	ErrStopped      = metaraft.ErrStopped
-	ErrFailed       = metaraft.ErrFailed
 	ErrDisk         = metaraft.ErrDisk
 	ErrRemoved      = metaraft.ErrRemoved
 	ErrOldCopy      = metaraft.ErrOldCopy

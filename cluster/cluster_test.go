@@ -235,7 +235,7 @@ func TestOpen_againFindsAll(t *testing.T) {
 		for i := range 20 {
 			create(t, c, fmt.Sprintf("s%d", i))
 		}
-		if err := c.PutUser(within(t), catalog.User{Name: "ada", Hash: guestHash}); err != nil {
+		if err := c.CreateUser(within(t), catalog.User{Name: "ada", Hash: guestHash}); err != nil {
 			t.Fatal(err)
 		}
 		id, before := c.ID(), c.View().Encode()
@@ -307,7 +307,7 @@ func TestOpen_finishesAFounding(t *testing.T) {
 				case "commands in part":
 					c := open(t, dir, newReplicas(newDisk(), 1))
 					other := catalog.User{Name: "other", Hash: guestHash, Tags: []string{catalog.AdministratorTag}} // lets guest go
-					if err := errors.Join(c.PutUser(within(t), other), c.DeleteUser(within(t), "guest")); err != nil {
+					if err := errors.Join(c.CreateUser(within(t), other), c.DeleteUser(within(t), "guest")); err != nil {
 						t.Fatal(err)
 					}
 					c.Close()
@@ -552,7 +552,7 @@ func TestAccess_calls(t *testing.T) {
 		ctx := within(t)
 		if err := errors.Join(
 			c.CreateVHost(ctx, "guest", "v"),
-			c.PutUser(ctx, catalog.User{Name: "ada", Hash: ""}),
+			c.CreateUser(ctx, catalog.User{Name: "ada", Hash: ""}),
 			c.SetPermission(ctx, catalog.SetPermission{VHost: "v", User: "ada", Read: "^a"}),
 		); err != nil {
 			t.Fatal(err)
@@ -561,7 +561,7 @@ func TestAccess_calls(t *testing.T) {
 		if !v.Allowed("v", "guest", catalog.Configure, "x") || !v.Allowed("v", "ada", catalog.Read, "abc") || v.Allowed("v", "ada", catalog.Write, "abc") {
 			t.Error("permissions")
 		}
-		if err := c.PutUser(ctx, catalog.User{Name: "bob", Hash: "plain text"}); !errors.Is(err, password.ErrBadHash) {
+		if err := c.CreateUser(ctx, catalog.User{Name: "bob", Hash: "plain text"}); !errors.Is(err, password.ErrBadHash) {
 			t.Errorf("a password in place of its hash: %v", err)
 		}
 		if err := errors.Join(c.ClearPermission(ctx, "v", "ada"), c.DeleteUser(ctx, "ada"), c.DeleteVHost(ctx, "v", ForGood)); err != nil {

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/cluster/raftstore"
 )
 
@@ -48,7 +49,7 @@ func TestCluster_failedStoreStopsTheNode(t *testing.T) {
 		create(t, c, "s")
 		breakStore(c, errDisk)
 		err := c.CreateVHost(within(t), "", "v")
-		if !errors.Is(err, ErrFailed) || !errors.Is(err, errDisk) {
+		if !errors.Is(err, metaraft.ErrFailed) || !errors.Is(err, errDisk) {
 			t.Errorf("call: %v", err)
 		}
 		select {
@@ -79,7 +80,7 @@ func TestCluster_unknownCommandStopsTheNode(t *testing.T) {
 		if err := c.Err(); !errors.Is(err, catalog.ErrUnknownCommand) || !strings.Contains(err.Error(), "upgrade this node") {
 			t.Errorf("reason: %v", err)
 		}
-		if err := c.CreateVHost(within(t), "", "v"); !errors.Is(err, ErrFailed) {
+		if err := c.CreateVHost(within(t), "", "v"); !errors.Is(err, metaraft.ErrFailed) {
 			t.Errorf("call: %v", err)
 		}
 		if _, ok := c.View().VHost("v"); ok {

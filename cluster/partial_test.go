@@ -101,7 +101,7 @@ func (c *trio) addUsers(ctx context.Context, through *site, count int) time.Dura
 	begin := time.Now()
 	for range count {
 		c.users++
-		c.must(through.PutUser(ctx, catalog.User{Name: fmt.Sprint("user", c.users)}))
+		c.must(through.CreateUser(ctx, catalog.User{Name: fmt.Sprint("user", c.users)}))
 	}
 	return time.Since(begin)
 }

@@ -149,14 +149,8 @@ func (r *Router) follow(x *Exchange, key string) (matches int) {
 	return matches
 }
 
-// Alternate returns the name of the exchange that gets the messages which match no binding of x, or "".
-// As in RabbitMQ, the declared one beats a policy.
-func (s *State) Alternate(x *Exchange) string {
-	name, _ := s.alternateOf(x)
-	return name
-}
-
-// alternateOf also returns the size of the patterns that it may have tried.
+// alternateOf returns the name of the exchange that gets the messages which match no binding of x, or "". As in
+// RabbitMQ, the declared one beats a policy. steps is the size of the patterns that it may have tried.
 func (s *State) alternateOf(x *Exchange) (name string, steps int) {
 	if x.Traits.Alternate != "" {
 		return x.Traits.Alternate, 0

@@ -54,10 +54,7 @@ func encodePart(v any) []byte {
 	return b
 }
 
-// Restore reads what Encode wrote. Its errors are ErrMalformed and ErrNewerVersion.
-func Restore(b []byte) (*State, error) { return RestoreFrom(bytes.NewReader(b)) }
-
-// RestoreFrom is Restore for a reader. An error of r comes wrapped in ErrMalformed.
+// RestoreFrom reads what EncodeTo wrote. Its errors are ErrNewerVersion and ErrMalformed, which also wraps an error of r.
 func RestoreFrom(r io.Reader) (*State, error) {
 	var shot snapshot
 	err := shot.decode(json.NewDecoder(r))

@@ -148,3 +148,6 @@ func (w *world) streamsOf(vhost string) []string {
 }
 
 func everyone(protocol.NodeID) bool { return true }
+
+// Restore reads what Encode returned.
+func Restore(b []byte) (*State, error) { return RestoreFrom(bytes.NewReader(b)) }

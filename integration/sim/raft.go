@@ -267,7 +267,7 @@ func (n *node) openServer() {
 }
 
 func (n *node) load(snapshot []byte, index int) {
-	state, err := catalog.Restore(snapshot)
+	state, err := catalog.RestoreFrom(bytes.NewReader(snapshot))
 	if err != nil {
 		n.w.violate("catalog", "%s does not restore a snapshot: %v", n.id, err)
 		return

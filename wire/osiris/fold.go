@@ -75,11 +75,8 @@ func (f *Fold) Add(c *Chunk) (Step, error) {
 	return step, nil
 }
 
-// Next returns the offset after the last chunk.
-func (f *Fold) Next() chunk.Offset { return f.next }
-
-// Position returns the offset at which a new Fold must begin in order to miss nothing. It is Next,
-// unless the sequences of a snapshot still wait for their messages.
+// Position returns the offset at which a new Fold must begin in order to miss nothing. It is the offset after
+// the last chunk, unless the sequences of a snapshot still wait for their messages.
 func (f *Fold) Position() chunk.Offset { return f.position }
 
 // lastOfEach returns the last item of each reference, in the order of the references.

@@ -71,8 +71,8 @@ func TestFold_refusesAJump(t *testing.T) {
 	var fold osiris.Fold
 	_, _ = add(&fold, log[1])
 	for _, c := range []osiristest.Chunk{log[3], log[1]} {
-		if _, err := add(&fold, c); !errors.Is(err, osiris.ErrNotConsecutive) || fold.Next() != 13 {
-			t.Errorf("offset %d gives %v, and the fold is at %d", c.Offset, err, fold.Next())
+		if _, err := add(&fold, c); !errors.Is(err, osiris.ErrNotConsecutive) || fold.Position() != 13 {
+			t.Errorf("offset %d gives %v, and the fold is at %d", c.Offset, err, fold.Position())
 		}
 	}
 }
