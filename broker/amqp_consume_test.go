@@ -118,7 +118,7 @@ func TestAMQP_filtersSelectChunks(t *testing.T) {
 		p.write(append(message(""), message("blue")...))
 		p.wantAcks(5)
 		c := n.leader.openAMQP(t)
-		c.consume("s", "", 9, "x-stream-offset", 0, "x-stream-filter", amqp091.List(amqp091.Text("red"), amqp091.Text("blue")))
+		c.consume("s", "", 9, "x-stream-offset", 0, "x-stream-filter", listValue(amqp091.Text("red"), amqp091.Text("blue")))
 		c.wantDeliveries("0:red", "3:", "4:blue")
 		c.consume("s", "", 9, "x-stream-offset", 0, "x-stream-filter", "green", "x-stream-match-unfiltered", true)
 		c.wantDeliveries("1:green", "2:", "3:", "4:blue")

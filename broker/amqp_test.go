@@ -121,7 +121,7 @@ func TestAMQP_exceptions(t *testing.T) {
 		{consume(offsetReference, 7), 406, "1 to 255 bytes"},
 		{consume(offsetReference, "app", automaticTracking, false), 406, "can't be false"},
 		{consume("x-stream-filter", 7), 406, "x-stream-filter"},
-		{consume("x-stream-filter", amqp091.List(slices.Repeat([]amqp091.Value{amqp091.Text("f")}, 1025)...)), 406, "1024 strings"},
+		{consume("x-stream-filter", listValue(slices.Repeat([]amqp091.Value{amqp091.Text("f")}, 1025)...)), 406, "1024 strings"},
 		{consume("x-stream-match-unfiltered", 7), 406, "boolean"},
 		{consume("x-stream-automatic-offset-tracking", true), 406, "consumer tag"},
 		{methods(1, &amqp091.BasicAck{DeliveryTag: 1}), 406, "unknown delivery tag 1"},
@@ -340,7 +340,7 @@ func TestAMQP_hostileClients(t *testing.T) {
 			p.wantException(406, "2047 consumers")
 		},
 		"consumers with large filters": func(t *testing.T, h *server, check func()) {
-			filter := amqp091.List(slices.Repeat([]amqp091.Value{amqp091.Text("f")}, 1024)...)
+			filter := listValue(slices.Repeat([]amqp091.Value{amqp091.Text("f")}, 1024)...)
 			consume := methods(1, &amqp091.BasicConsume{Queue: "s", NoWait: true, Arguments: table("x-stream-filter", filter)})
 			p := h.openAMQP(t)
 			_, _ = p.Write(append(methods(1, &amqp091.BasicQos{PrefetchCount: 1}), slices.Repeat(consume, 1000)...))

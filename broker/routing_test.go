@@ -16,7 +16,7 @@ func keyList(keys ...string) amqp091.Value {
 	for _, key := range keys {
 		items = append(items, amqp091.Text(key))
 	}
-	return amqp091.List(items...)
+	return listValue(items...)
 }
 
 func withHeaders(exchange, key, body string, pairs ...any) []byte {
@@ -42,7 +42,7 @@ func TestAMQP_headersAskForCopies(t *testing.T) {
 		h, p := serveRoutes(t)
 		p.write(withHeaders("", "a", "default", "CC", keyList("b", "a", "none"), "BCC", keyList("c", "b")))
 		p.write(withHeaders("", "a", "alone"))
-		p.write(withHeaders("amq.topic", "none", "topic", "BCC", amqp091.List(amqp091.Flag(true), amqp091.Text("c"))))
+		p.write(withHeaders("amq.topic", "none", "topic", "BCC", listValue(amqp091.Flag(true), amqp091.Text("c"))))
 		p.wantAcks(3)
 		h.wantStored(t, "a", "0:default", "1:alone")
 		h.wantStored(t, "c", "0:default", "1:topic")
@@ -164,4 +164,13 @@ func TestDeclare_ignoresTheFilterSizeOfAnExistingStream(t *testing.T) {
 		q := h.open(t)
 		q.wantCode(q.ask(&wire.Create{Correlation: 1, Stream: "f"}), wire.CodeStreamAlreadyExists)
 	})
+}
+
+// listValue returns an array of the items.
+func listValue(items ...amqp091.Value) amqp091.Value {
+	list := amqp091.Value{Type: amqp091.Array}
+	for _, item := range items {
+		list.Data = amqp091.AppendValue(list.Data, item)
+	}
+	return list
 }

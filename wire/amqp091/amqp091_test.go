@@ -88,7 +88,7 @@ func TestTable_valid(t *testing.T) {
 	nested := func(depth int) Table {
 		value := Text("deep")
 		for range depth {
-			value = List(value)
+			value = listValue(value)
 		}
 		return Table(nil).With("n", value)
 	}
@@ -129,7 +129,7 @@ func FuzzFrame(f *testing.F) {
 	}
 	header := AppendHeader(nil, 1, 5, &allProperties)
 	f.Add(header[HeadSize : len(header)-1])
-	f.Add([]byte(Table(nil).With("a", List(Text("b"), Value{Type: Nested, Data: allProperties.Headers}))))
+	f.Add([]byte(Table(nil).With("a", listValue(Text("b"), Value{Type: Nested, Data: allProperties.Headers}))))
 	f.Fuzz(func(t *testing.T, payload []byte) {
 		_, _ = DecodeFrame(payload)
 		if m, err := new(Decoder).Method(payload); err == nil {
@@ -155,4 +155,13 @@ func FuzzFrame(f *testing.F) {
 			t.Errorf("a valid table of %d bytes has fields of %d bytes", len(payload), len(copied))
 		}
 	})
+}
+
+// listValue returns an array of the items.
+func listValue(items ...Value) Value {
+	list := Value{Type: Array}
+	for _, item := range items {
+		list.Data = AppendValue(list.Data, item)
+	}
+	return list
 }

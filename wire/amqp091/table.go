@@ -223,15 +223,6 @@ func Flag(on bool) Value {
 	return Number(Bool, 0)
 }
 
-// List returns an Array.
-func List(items ...Value) Value {
-	list := Value{Type: Array}
-	for _, item := range items {
-		list.Data = AppendValue(list.Data, item)
-	}
-	return list
-}
-
 // AppendName appends a short string, such as the name of a field. It truncates the string at ShortMax.
 func AppendName[S ~string | ~[]byte](b []byte, name S) []byte {
 	name = name[:min(len(name), ShortMax)]

@@ -114,8 +114,8 @@ func full() *amqp091.Properties {
 	for _, kind := range "bBsuIilfdVT" {
 		headers = headers.With("x-"+string(kind), amqp091.Number(amqp091.Type(kind), 0xfe))
 	}
-	nested := amqp091.Value{Type: amqp091.Nested, Data: amqp091.Table{}.With("k", amqp091.List())}
-	headers = headers.With("x-list", amqp091.List(amqp091.Flag(true), nested, amqp091.Text(strings.Repeat("é", 300))))
+	nested := amqp091.Value{Type: amqp091.Nested, Data: amqp091.Table{}.With("k", listValue())}
+	headers = headers.With("x-list", listValue(amqp091.Flag(true), nested, amqp091.Text(strings.Repeat("é", 300))))
 	headers = headers.With("text", amqp091.Text("a")).With("nul", amqp091.Text("\x00")).With("off", amqp091.Flag(false))
 	return &amqp091.Properties{
 		ContentType: []byte("text/plain"), ContentEncoding: []byte{}, Headers: headers, DeliveryMode: 2, Priority: 9,
@@ -156,7 +156,7 @@ func TestAppend(t *testing.T) {
 	}{
 		{amqp091.Properties{}, plain},
 		{header("x-exchange", amqp091.Text("forged")), plain},
-		{header("list", amqp091.List()), plain},
+		{header("list", listValue()), plain},
 		{*full(), `{"message_id":"m","user_id":"ada","reply_to":"/queues/a%20b%2F%C3%A9","correlation_id":"00010203-0405-0607-0809-0a0b0c0d0eff",` +
 			`"content_type":"text/plain","content_encoding":"","creation_time_ms":1700000000000,"group_id":"shop","annotations":{"x-B":254,`},
 		{*full(), `"x-T":254000,"x-V":null,"x-b":-2,"x-basic-type":"order",`},
@@ -292,4 +292,13 @@ func BenchmarkConvert(b *testing.B) {
 			d.Read(message, "orders", 7)
 		}
 	})
+}
+
+// listValue returns an array of the items.
+func listValue(items ...amqp091.Value) amqp091.Value {
+	list := amqp091.Value{Type: amqp091.Array}
+	for _, item := range items {
+		list.Data = amqp091.AppendValue(list.Data, item)
+	}
+	return list
 }
