@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/segfile"
 	"github.com/millrace/millrace/tracking"
 )
@@ -61,7 +61,7 @@ func TestSkip_linesSurvive(t *testing.T) {
 					t.Fatalf("step %d: epochs %v, want %v", i+1, got, want)
 				}
 			}
-			if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+			if v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 				t.Errorf("the files do not verify: %v, %v", v, err)
 			}
 		})
@@ -78,7 +78,7 @@ func (f *fixture) wantEpochs(want []manifest.EpochLine) {
 			f.t.Fatalf("step %d: epochs %v, want %v", i+1, got, want)
 		}
 	}
-	if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+	if v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 		f.t.Errorf("the files do not verify: %v, %v", v, err)
 	}
 }

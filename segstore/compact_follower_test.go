@@ -7,7 +7,7 @@ import (
 
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
-	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -78,7 +78,7 @@ func TestSkip_copiesACompactedLog(t *testing.T) {
 		if !f.log.Tracking().Known() || !slices.Equal(f.snapshot(), k.snapshot()) {
 			t.Errorf("%s: tracking differs", when)
 		}
-		if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+		if v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 			t.Errorf("%s: the files do not verify: %v, %v", when, v, err)
 		}
 	}
@@ -245,7 +245,7 @@ func TestSkip_unsealedSegmentVerifies(t *testing.T) {
 	f := newFixture(t, vfstest.NewMem(), "data")
 	k.must(f.log.Skip(CompactedRange{Last: v.Header.LSN - 1, Lines: k.log.Epochs()[:1]}))
 	f.append(v.Chunk())
-	if found, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
+	if found, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(found.Problems) > 0 {
 		t.Errorf("the files do not verify: %v, %v", found, err)
 	}
 }

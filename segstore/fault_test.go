@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
 )
 
@@ -219,7 +219,7 @@ func TestFailedWrite_ofASegmentsFirstChunk(t *testing.T) {
 		t.Errorf("unit start %t, epoch %d, want %d", info.UnitStart, info.FirstEpoch, f.epoch)
 	}
 	f.must(f.log.Close())
-	v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
+	v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 	f.must(err)
 	if len(v.Problems) > 0 {
 		t.Errorf("%v", v.Problems)

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/manifest"
 	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
@@ -137,7 +138,7 @@ func TestVerifyDir(t *testing.T) {
 	f := rolledFixture(t)
 	size := f.log.Stats().DiskBytes
 	f.must(f.store.Close())
-	v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
+	v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 	if err != nil || len(v.Problems) > 0 || v.Segments != 4 || v.Bytes != size {
 		t.Fatalf("%+v, %v; want %d bytes", v, err, size)
 	}
@@ -148,7 +149,7 @@ func TestVerifyDir(t *testing.T) {
 	} {
 		change()
 		before := len(v.Problems)
-		v, err = offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
+		v, err = offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation)
 		if err != nil || len(v.Problems) <= before {
 			t.Errorf("%s: %v, %v", name, v.Problems, err)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/segfile"
 )
 
@@ -58,7 +58,7 @@ func (f *fixture) wantGaps(when string, wrote map[chunk.Offset][]byte) {
 		v.Release()
 		r.Close()
 	}
-	if v, err := offline.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
+	if v, err := offlinetest.VerifyDir(f.fs, f.log.folder.dir, testIncarnation); err != nil || len(v.Problems) > 0 {
 		f.t.Fatalf("%s: the files do not verify: %v, %v", when, v, err)
 	}
 	if len(f.found.Damage) > 0 || f.log.Stats().Damaged > 0 {

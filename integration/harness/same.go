@@ -14,7 +14,7 @@ import (
 	"github.com/millrace/millrace/internal/packed"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
-	"github.com/millrace/millrace/segstore/offline"
+	"github.com/millrace/millrace/segstore/offline/offlinetest"
 	"github.com/millrace/millrace/segstore/vfs"
 	"github.com/millrace/millrace/tracking"
 )
@@ -165,7 +165,7 @@ func ReadDisk(t testing.TB, dir string) (map[string]*Disk, error) {
 		if err := inc.UnmarshalText([]byte(incarnation)); err != nil {
 			return nil, err
 		}
-		v, err := offline.VerifyDir(vfs.OS{}, folders[0], inc)
+		v, err := offlinetest.VerifyDir(vfs.OS{}, folders[0], inc)
 		if err != nil {
 			return nil, fmt.Errorf("V20: %w", err)
 		}
