@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/cluster"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -254,9 +255,7 @@ func (s *Streams) sampleSync(r *Request, streams []*catalog.Stream) []syncSample
 		if len(late) == 0 || time.Now().Add(pause).After(end) {
 			return samples
 		}
-		select {
-		case <-time.After(pause):
-		case <-r.Context().Done():
+		if !wait.Sleep(r.Context(), pause) {
 			return samples
 		}
 		for i, now := range s.Describe(r, again) {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/actor"
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -369,13 +370,8 @@ const upCheckEvery = 500 * time.Millisecond
 
 // awaitDown returns an error when the node goes down, or nil when ctx ends.
 func (p *Peers) awaitDown(ctx context.Context, node string) (err error) {
-	for err == nil {
-		select {
-		case <-time.After(upCheckEvery):
-			err = p.checkUp(node)
-		case <-ctx.Done():
-			return nil
-		}
+	for err == nil && wait.Sleep(ctx, upCheckEvery) {
+		err = p.checkUp(node)
 	}
 	return err
 }

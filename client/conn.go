@@ -286,10 +286,7 @@ func (c *Conn) sendSoon(command wire.Command) {
 	c.urgentMu.Lock()
 	c.urgent = wire.Append(c.urgent, command)
 	c.urgentMu.Unlock()
-	select {
-	case c.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(c.wake)
 }
 
 // sendLoop is the goroutine that sends queued commands and heartbeats.

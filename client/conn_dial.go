@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -221,7 +222,7 @@ func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 		if err == nil {
 			leader, err = Dial(ctx, cfg.atPeer(c, addr))
 		}
-		if !errors.Is(err, syscall.ECONNREFUSED) || !pause(ctx, leaderPause) {
+		if !errors.Is(err, syscall.ECONNREFUSED) || !wait.Sleep(ctx, leaderPause) {
 			c.Close()
 			return leader, err
 		}
@@ -231,23 +232,13 @@ func DialLeader(ctx context.Context, cfg Config, stream string) (*Conn, error) {
 // leaderPause is how long to wait before Metadata is asked again for a leader.
 const leaderPause = 50 * time.Millisecond
 
-// pause sleeps for d. It returns false if ctx ends first.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
-}
-
 func (c *Conn) awaitLeader(ctx context.Context, stream string) (string, error) {
 	for {
 		addr, err := c.Leader(ctx, stream)
 		if !errors.Is(err, ErrNoLeader) {
 			return addr, err
 		}
-		if !pause(ctx, leaderPause) {
+		if !wait.Sleep(ctx, leaderPause) {
 			return "", fmt.Errorf("stream %q: %w", stream, ErrNoLeader)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -154,7 +155,7 @@ func serveBatches(running context.Context, p *partitions, handle BatchHandler) (
 	for _, r := range p.readers {
 		start(r)
 	}
-	for pause(running, discoverEvery) {
+	for wait.Sleep(running, discoverEvery) {
 		for _, r := range p.discover(running) {
 			start(r)
 		}
@@ -303,7 +304,7 @@ func (b *batcher) flush(ctx context.Context) error {
 		}
 		if r.options.resumesAfter(err) {
 			via.leave(err)
-			pause(ctx, pauseLongest) // delays the rejoin, because the error may persist
+			wait.Sleep(ctx, pauseLongest) // delays the rejoin, because the error may persist
 		}
 		if partial, ok := errors.AsType[*partialError](err); ok {
 			if partial.done > 0 {

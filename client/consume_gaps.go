@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client/position"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -52,7 +53,7 @@ func (j *jumps) take() offsetRange {
 
 // watchUndelivered runs beside the handler until ctx ends.
 func (r *reader) watchUndelivered(ctx context.Context) {
-	for pause(ctx, stallCheckEvery) {
+	for wait.Sleep(ctx, stallCheckEvery) {
 		r.explainJump(ctx)
 		if r.options.filters() {
 			r.enqueueSkipped(ctx)

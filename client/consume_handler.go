@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // handlerCall is the context of one call of a handler. It collects what the handler sends with it, through any Client.
@@ -152,7 +154,7 @@ const slowHandlerAfter = time.Minute
 func (r *reader) watchHandler(ctx context.Context) {
 	var last uint64
 	var running time.Duration
-	for pause(ctx, stallCheckEvery) {
+	for wait.Sleep(ctx, stallCheckEvery) {
 		running += stallCheckEvery
 		if step := r.steps.Load(); step != last || step%2 == 0 {
 			last = step

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client/position"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -59,7 +60,7 @@ func (p *partitions) findEarlierRun(ctx context.Context) error {
 			missing = missing || !known
 			p.ranBefore = p.ranBefore || known
 			if p.ranBefore && missing {
-				pause(ctx, startGrace)
+				wait.Sleep(ctx, startGrace)
 				return ctx.Err()
 			}
 		}

@@ -291,7 +291,7 @@ func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.O
 		limited, end := r.limitCall(ctx, via)
 		saved, err = r.options.Resume(limited, r.stream)
 		if timedOut := end(); timedOut {
-			pause(ctx, retryPauseMax) // or else it would take the partition back before another member has made progress
+			wait.Sleep(ctx, retryPauseMax) // or else it would take the partition back before another member has made progress
 		} else if err != nil {
 			return fmt.Errorf("resume %q: %w", r.stream, err)
 		}
@@ -303,13 +303,13 @@ func (r *reader) loadCheckpoint(ctx context.Context, via *Consumer, start wire.O
 // retry calls the application, and with options.Retry repeats that until it succeeds or ctx ends.
 // advice holds further attributes for the log.
 func (r *reader) retry(ctx context.Context, call func() error, advice ...any) error {
-	for wait := pauseFirst; ; wait = min(2*wait, retryPauseMax) {
+	for pause := pauseFirst; ; pause = min(2*pause, retryPauseMax) {
 		err := call()
 		if err == nil || !r.options.Retry || errors.Is(err, errDrainTimeout) || errors.Is(err, ErrRelayUnsafe) {
 			return err
 		}
 		r.client.options.Log.Warn("the consumer has failed and will try again", append([]any{"stream", r.stream, "consumer", r.name, "error", err}, advice...)...)
-		if !pause(ctx, wait) {
+		if !wait.Sleep(ctx, pause) {
 			return nil
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -141,7 +142,7 @@ func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, erro
 	}
 	var last error
 	began := time.Now()
-	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
+	for pause := pauseFirst; ; pause = min(2*pause, pauseLongest) {
 		s, err := r.connect(ctx, conn)
 		if err == nil {
 			return s, nil
@@ -150,7 +151,7 @@ func (r *recovery) connectFirst(ctx context.Context, retry bool) (*session, erro
 			last = err
 		}
 		alarmLasts := errors.Is(err, ErrAlarm) && time.Since(began) >= r.timeout
-		if !retry || alarmLasts || isFinalAtStart(err) || !pause(ctx, wait) {
+		if !retry || alarmLasts || isFinalAtStart(err) || !wait.Sleep(ctx, pause) {
 			return nil, last
 		}
 		conn = nil
@@ -297,7 +298,7 @@ func (r *recovery) restore(ctx context.Context, present *Conn, last error, t *ba
 	defer cancel()
 	var refused time.Time
 	for {
-		if t.pause > 0 && !pause(within, t.pause) {
+		if t.pause > 0 && !wait.Sleep(within, t.pause) {
 			break
 		}
 		t.pause = min(max(2*t.pause, pauseFirst), pauseLongest)

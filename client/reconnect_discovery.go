@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -93,7 +94,7 @@ func (s *seeker) from(ctx context.Context, entry *Conn, open opener) (*Conn, err
 		if redial && !s.reads {
 			return nil, err
 		}
-		if redial || errors.Is(err, errUnreachable) || time.Now().After(until) || !pause(ctx, leaderPause) {
+		if redial || errors.Is(err, errUnreachable) || time.Now().After(until) || !wait.Sleep(ctx, leaderPause) {
 			break
 		}
 	}

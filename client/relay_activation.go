@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -50,7 +51,7 @@ func (r *relay) beginActivation(ctx context.Context, via *Consumer, partition st
 	}
 	own.Log.Warn("the relay can't resume and will try again", "stream", partition, "consumer", r.group, "error", err)
 	via.leave(errActivationOver)
-	pause(ctx, pauseLongest)
+	wait.Sleep(ctx, pauseLongest)
 	return 0, errActivationOver
 }
 

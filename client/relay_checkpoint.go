@@ -6,6 +6,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/millrace/millrace/internal/wait"
 )
 
 const (
@@ -70,7 +72,7 @@ func (t *relayActivation) reached(next uint64) {
 
 // keepCheckpoints also repeats those of idle activations, which retention would otherwise take.
 func (r *relay) keepCheckpoints(ctx context.Context) {
-	for pause(ctx, checkpointEvery) {
+	for wait.Sleep(ctx, checkpointEvery) {
 		var all [][]byte
 		for _, found := range r.activations.Range {
 			if t := found.(*relayActivation); !t.via.ended.Load() { // a hung handler's activation would hide its successor's progress

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -156,7 +157,7 @@ func (c *sharedConn) join(ctx context.Context, p *sharer) (*session, error) {
 	declaring, done := context.WithCancel(context.WithoutCancel(ctx))
 	defer done()
 	defer context.AfterFunc(ctx, func() {
-		if pause(declaring, quickCloseTimeout) {
+		if wait.Sleep(declaring, quickCloseTimeout) {
 			c.conn.fail(errShared)
 		}
 	})()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/client/position"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -195,7 +196,7 @@ func (c *ReliableConsumer) storeAll(conn *Conn) error {
 func (c *ReliableConsumer) AwaitStored(ctx context.Context) error {
 	for {
 		err := c.confirmStored(ctx)
-		if err == nil || c.Err() != nil || !pause(ctx, pauseFirst) {
+		if err == nil || c.Err() != nil || !wait.Sleep(ctx, pauseFirst) {
 			return err
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -184,7 +185,7 @@ func (o *outbox) awaitUnsent(ctx context.Context) bool {
 		found := len(o.unsent) > 0
 		o.mu.Unlock()
 		if found {
-			o.wakeUp()
+			wait.Signal(o.wake)
 			return true
 		}
 		select {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -112,7 +113,7 @@ func (o *outbox) add(ctx context.Context, m outgoing, confirmation *Confirmation
 	confirmation.attempt.Store(&o.attempt)
 	o.unsent = append(o.unsent, m)
 	if len(o.unsent) == 1 {
-		o.wakeUp()
+		wait.Signal(o.wake)
 	}
 	return nil
 }
@@ -155,13 +156,6 @@ func (o *outbox) number(m *outgoing) error {
 	o.ownIDs = own
 	o.lastID = m.id
 	return nil
-}
-
-func (o *outbox) wakeUp() {
-	select {
-	case o.wake <- struct{}{}:
-	default:
-	}
 }
 
 // seal refuses further messages, also those that wait in add. A later flush then covers them all.
@@ -337,14 +331,14 @@ func (o *outbox) awaitPublisher(ctx context.Context, cfg Config, timeout time.Du
 		timeout = timeoutDefault
 	}
 	began := time.Now()
-	for wait := pauseFirst; ; wait = min(2*wait, pauseLongest) {
+	for pause := pauseFirst; ; pause = min(2*pause, pauseLongest) {
 		p, err := NewReliablePublisher(ctx, cfg, Recovery{Patience: timeout, awaitsToken: true, attempt: &o.attempt, neededSince: o.neededSince}, publisher)
 		switch {
 		case err == nil || !isRetriable(err):
 			return p, err
 		case time.Since(began) >= timeout:
 			return nil, fmt.Errorf("%w for %s: %w", ErrNoBroker, timeout, err)
-		case !pause(ctx, wait):
+		case !wait.Sleep(ctx, pause):
 			return nil, ErrClosed
 		}
 	}
@@ -365,7 +359,7 @@ func (o *outbox) settle(base uint64, err error, ids ...uint64) {
 	}
 	if err != nil && o.ownIDs {
 		o.err = cmp.Or(o.err, err)
-		o.wakeUp()
+		wait.Signal(o.wake)
 	}
 	o.advance()
 }

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -145,7 +146,7 @@ func TestConsume_waitsForAChunkOnASlowLink(t *testing.T) {
 			frame := wire.Append(nil, &wire.Deliver{Version: 1, SubscriptionID: q.SubscriptionID, Chunk: g.stream("all-0").from(First())[0]})
 			go io.Copy(io.Discard, s.conn)
 			for i := range frame {
-				if !pause(t.Context(), 2*time.Minute/time.Duration(len(frame))) {
+				if !wait.Sleep(t.Context(), 2*time.Minute/time.Duration(len(frame))) {
 					break
 				}
 				_, _ = s.conn.Write(frame[i : i+1])

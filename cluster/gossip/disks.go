@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/internal/disks"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -25,10 +26,7 @@ func (g *Gossip) Disks() map[protocol.NodeID]disks.State {
 func (g *Gossip) SetOwnDisk(mask, s disks.State) (changed bool) {
 	changed = g.setDisk(g.local.Node, mask, s) != 0
 	if changed {
-		select {
-		case g.ownChanged <- struct{}{}:
-		default:
-		}
+		wait.Signal(g.ownChanged)
 	}
 	return changed
 }

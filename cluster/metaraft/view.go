@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 )
 
 // view is the published catalog. It outlives raft instances.
@@ -121,12 +122,7 @@ type Signal chan struct{}
 func NewSignal() Signal { return make(Signal, 1) }
 
 // Notify wakes the receiver, now or when it next waits.
-func (s Signal) Notify() {
-	select {
-	case s <- struct{}{}:
-	default:
-	}
-}
+func (s Signal) Notify() { wait.Signal(s) }
 
 // Wait waits for a notification. It returns false if ctx ends first.
 func (s Signal) Wait(ctx context.Context) bool {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/planner"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 )
@@ -75,9 +76,7 @@ const erasePoll = 10 * time.Millisecond
 func (h *Host) Erase(ctx context.Context, streams []chunk.Incarnation) error {
 	for _, i := range streams {
 		for _, s := h.fate(i); s != nil; _, s = h.fate(i) {
-			select {
-			case <-time.After(erasePoll):
-			case <-ctx.Done():
+			if !wait.Sleep(ctx, erasePoll) {
 				return fmt.Errorf("the node has not heard of the deletion: %w", context.Cause(ctx))
 			}
 		}

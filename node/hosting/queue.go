@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
@@ -43,10 +44,7 @@ func (q *queue) add(streams ...chunk.Incarnation) {
 			continue
 		}
 		q.waiting = append(q.waiting, i)
-		select {
-		case q.wake <- struct{}{}:
-		default:
-		}
+		wait.Signal(q.wake)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -95,14 +96,7 @@ func (r *Repairer) Damaged(stream chunk.Incarnation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.damaged[stream] = &repairAttempt{wait: repairRetryMin}
-	r.signal()
-}
-
-func (r *Repairer) signal() {
-	select {
-	case r.wake <- struct{}{}:
-	default:
-	}
+	wait.Signal(r.wake)
 }
 
 func (r *Repairer) run(ctx context.Context) {
@@ -111,15 +105,12 @@ func (r *Repairer) run(ctx context.Context) {
 		for stream, try := range due {
 			r.work.Go(func() { r.finish(stream, try, r.try(ctx, stream)) })
 		}
-		timer := time.NewTimer(rest)
 		select {
 		case <-r.wake:
-		case <-timer.C:
+		case <-time.After(rest):
 		case <-ctx.Done():
-			timer.Stop()
 			return
 		}
-		timer.Stop()
 	}
 }
 
@@ -160,7 +151,7 @@ func (r *Repairer) finish(stream chunk.Incarnation, try *repairAttempt, repaired
 	case r.damaged[stream] == try:
 		delete(r.damaged, stream)
 	}
-	r.signal()
+	wait.Signal(r.wake)
 }
 
 // tryOnce returns true if the log is whole again, gone, or the stream's only copy.
@@ -231,9 +222,7 @@ func (r *Repairer) closeDamagedSegment(ctx context.Context, s *catalog.Stream, r
 				return err
 			}
 		}
-		select {
-		case <-time.After(closeSegmentPause):
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, closeSegmentPause) {
 			return ctx.Err()
 		}
 	}
