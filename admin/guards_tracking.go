@@ -147,7 +147,7 @@ func (g offsetGuards) reportConnected(r *Request, stream *catalog.Stream, name s
 	target := consumersPath + "?" + url.Values{"vhost": {stream.VHost}, "stream": {stream.Name}}.Encode()
 	find := func() []Finding {
 		var consumers []Consumer
-		for _, part := range inParallel(append(g.peers.others(r.View), g.peers.self), func(node string) (Across[Consumer], error) {
+		for _, part := range inParallel(g.peers.members(r.View), func(node string) (Across[Consumer], error) {
 			return fetch[Across[Consumer]](g.peers, r, node, target)
 		}) {
 			consumers = append(consumers, part.value.Items...)

@@ -107,10 +107,7 @@ func (k *KafkaCalls) Positions(ctx context.Context, streams []*catalog.Stream, n
 	}
 	all := map[string]map[chunk.Incarnation]tracking.Position{}
 	count := 0
-	for _, part := range inParallel(slices.Collect(maps.Keys(byLeader)), func(node string) ([]foundPosition, error) {
-		if err := k.peers.checkUp(node); err != nil {
-			return nil, err
-		}
+	for _, part := range askRunning(k.peers, slices.Collect(maps.Keys(byLeader)), func(node string) ([]foundPosition, error) {
 		return Post[[]foundPosition](ctx, k.peers, node, positionsPath, "", positionsQuery{Streams: byLeader[node], Names: asked})
 	}) {
 		if part.err != nil {

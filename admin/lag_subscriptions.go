@@ -106,10 +106,7 @@ func (s *Subscribers) ask(view *catalog.State) (all []subscriber) {
 	defer cancel()
 	request := &PeerRequest{Method: http.MethodGet, Target: subscribersPath + "?leader=" + url.QueryEscape(s.peers.self)}
 	answers := map[string][]subscriber{}
-	for _, part := range inParallel(append(s.peers.others(view), s.peers.self), func(node string) ([]subscriber, error) {
-		if err := s.peers.checkUp(node); err != nil {
-			return nil, err
-		}
+	for _, part := range askRunning(s.peers, s.peers.members(view), func(node string) ([]subscriber, error) {
 		return Ask[[]subscriber](ctx, s.peers, node, request)
 	}) {
 		if part.err != nil && ctx.Err() != nil && s.peers.checkUp(part.node) == nil {

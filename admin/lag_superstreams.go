@@ -140,10 +140,7 @@ func (e *expectedReaders) ask(view *catalog.State) map[chunk.Incarnation]lag.Sup
 	defer cancel()
 	answers := map[string][]superReaders{}
 	names := map[*catalog.SuperStream][]string{}
-	for _, part := range inParallel(append(e.peers.others(view), e.peers.self), func(node string) ([]superReaders, error) {
-		if err := e.peers.checkUp(node); err != nil {
-			return nil, err
-		}
+	for _, part := range askRunning(e.peers, e.peers.members(view), func(node string) ([]superReaders, error) {
 		return Ask[[]superReaders](ctx, e.peers, node, &PeerRequest{Method: http.MethodGet, Target: superReadersPath})
 	}) {
 		if part.err != nil {

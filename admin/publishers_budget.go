@@ -3,8 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"net/http"
+	"maps"
 	"slices"
 	"time"
 
@@ -122,7 +121,6 @@ func halveLargest(tables []publisherTable, excess int64) (requests []forgetReque
 
 // send ignores failures, because the next round asks again.
 func (b *PublisherBudget) send(ctx context.Context, requests []forgetRequest) {
-	var leaders []string
 	byLeader := map[string][]forgetRequest{}
 	for _, q := range requests {
 		stream, ok := b.view().Incarnation(q.Stream)
@@ -130,15 +128,11 @@ func (b *PublisherBudget) send(ctx context.Context, requests []forgetRequest) {
 			continue
 		}
 		leader := string(stream.Leader.Node)
-		if byLeader[leader] == nil {
-			leaders = append(leaders, leader)
-		}
 		byLeader[leader] = append(byLeader[leader], q)
 	}
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
-	inParallel(leaders, func(node string) (PeerResponse, error) {
-		body, _ := json.Marshal(byLeader[node]) // numbers always encode
-		return b.peers.send(ctx, node, &PeerRequest{Method: http.MethodPost, Target: forgetPublishersPath, Body: body})
+	inParallel(slices.Collect(maps.Keys(byLeader)), func(node string) (any, error) {
+		return Post[any](ctx, b.peers, node, forgetPublishersPath, "", byLeader[node])
 	})
 }

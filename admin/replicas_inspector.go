@@ -63,9 +63,8 @@ func (s *Streams) inspect(r *Request, streams []*catalog.Stream) []catalog.Findi
 func (s *Streams) Verify(ctx context.Context, stream *catalog.Stream, node protocol.NodeID) error {
 	ctx, stop := context.WithTimeout(ctx, lastCopyTimeout)
 	defer stop()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() { cancel(s.peers.awaitDown(ctx, string(node))) }()
+	ctx, cancel := s.peers.whileUp(ctx, string(node))
+	defer cancel()
 	verdicts, err := Ask[[]VerifyResult](ctx, s.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: streamPath(stream) + "/verify"})
 	for _, v := range verdicts {
 		if len(v.Problems) > 0 && strings.HasSuffix(v.File, ".seg") {

@@ -178,9 +178,8 @@ func (p *Peers) send(ctx context.Context, node string, r *PeerRequest) (PeerResp
 // SendBulk sends a request with a large body to a node, which may be this one. It stops waiting when that node goes
 // down.
 func (p *Peers) SendBulk(ctx context.Context, node string, r PeerRequest) (PeerResponse, error) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go func() { cancel(p.awaitDown(ctx, node)) }()
+	ctx, cancel := p.whileUp(ctx, node)
+	defer cancel()
 	r.Bulk = true
 	return p.send(ctx, node, &r)
 }
@@ -251,6 +250,14 @@ func fetch[T any](p *Peers, r *Request, node, target string) (result T, err erro
 	return Ask[T](ctx, p, node, &PeerRequest{Method: http.MethodGet, Target: target, User: r.User})
 }
 
+// fetchFromLeader is fetch for a path below a stream's, on the node that leads it.
+func fetchFromLeader[T any](p *Peers, r *Request, stream *catalog.Stream, path string) (none T, _ error) {
+	if !stream.Led() {
+		return none, p.NotLed(stream)
+	}
+	return fetch[T](p, r, string(stream.Leader.Node), streamPath(stream)+path)
+}
+
 // nodeResult is the outcome of asking one node.
 type nodeResult[T any] struct {
 	node  string
@@ -272,6 +279,19 @@ func inParallel[T any](nodes []string, ask func(node string) (T, error)) []nodeR
 	return results
 }
 
+// askRunning is inParallel, but a node that is known to be down gets no call, and has an ErrSilent as its result.
+func askRunning[T any](p *Peers, nodes []string, ask func(node string) (T, error)) []nodeResult[T] {
+	return inParallel(nodes, func(node string) (none T, _ error) {
+		if err := p.checkUp(node); err != nil {
+			return none, err
+		}
+		return ask(node)
+	})
+}
+
+// members lists all of them, with this node last.
+func (p *Peers) members(view *catalog.State) []string { return append(p.others(view), p.self) }
+
 // others lists the members except this node.
 func (p *Peers) others(view *catalog.State) (nodes []string) {
 	for n := range view.Nodes() {
@@ -284,7 +304,7 @@ func (p *Peers) others(view *catalog.State) (nodes []string) {
 
 // running lists this node, and the members that are not known to be down.
 func (p *Peers) running(view *catalog.State) []string {
-	return append(slices.DeleteFunc(p.others(view), func(node string) bool { return p.checkUp(node) != nil }), p.self)
+	return slices.DeleteFunc(p.members(view), func(node string) bool { return p.checkUp(node) != nil })
 }
 
 // Across is a list to which every node contributes a part.
@@ -351,14 +371,10 @@ func AskLeaders[T any](p *Peers, r *Request, streams []*catalog.Stream, target f
 func askReplicas[T any](p *Peers, r *Request, stream *catalog.Stream) []nodeResult[T] {
 	ctx, cancel := context.WithTimeout(r.Context(), wholeLogTimeout)
 	defer cancel()
-	return inParallel(replicaNodes(stream), func(node string) (result T, err error) {
-		if err := p.checkUp(node); err != nil {
-			return result, err
-		}
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		go func() { cancel(p.awaitDown(ctx, node)) }()
-		result, err = Ask[T](ctx, p, node, &PeerRequest{Method: r.Method, Target: r.RequestURI, User: r.User})
+	return askRunning(p, replicaNodes(stream), func(node string) (T, error) {
+		ctx, cancel := p.whileUp(ctx, node)
+		defer cancel()
+		result, err := Ask[T](ctx, p, node, &PeerRequest{Method: r.Method, Target: r.RequestURI, User: r.User})
 		if down := context.Cause(ctx); err != nil && errors.Is(down, ErrSilent) {
 			err = down
 		}
@@ -368,10 +384,15 @@ func askReplicas[T any](p *Peers, r *Request, stream *catalog.Stream) []nodeResu
 
 const upCheckEvery = 500 * time.Millisecond
 
-// awaitDown returns an error when the node goes down, or nil when ctx ends.
-func (p *Peers) awaitDown(ctx context.Context, node string) (err error) {
-	for err == nil && wait.Sleep(ctx, upCheckEvery) {
-		err = p.checkUp(node)
-	}
-	return err
+// whileUp returns a context that ends when the node goes down, with an ErrSilent as its cause.
+func (p *Peers) whileUp(ctx context.Context, node string) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	go func() {
+		for wait.Sleep(ctx, upCheckEvery) {
+			if err := p.checkUp(node); err != nil {
+				cancel(err)
+			}
+		}
+	}()
+	return ctx, func() { cancel(nil) }
 }

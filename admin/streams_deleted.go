@@ -2,10 +2,7 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
-	"net/http"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/millrace/millrace/cluster/catalog"
@@ -138,28 +135,25 @@ func (a *deletedAPI) askNodes(r *Request, list []*catalog.Deleted, hold bool) ma
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), copiesTimeout)
 	defer cancel()
-	var asking sync.WaitGroup
-	var mu sync.Mutex // guards answers
+	var running []string
+	for node := range wanted {
+		if a.Network.Up(node) {
+			running = append(running, string(node))
+		}
+	}
 	answers := map[protocol.NodeID]map[chunk.Incarnation]hosting.KeptCopy{}
-	for node, streams := range wanted {
-		if !a.Network.Up(node) {
+	for _, part := range inParallel(running, func(node string) ([]hosting.KeptCopy, error) {
+		return Post[[]hosting.KeptCopy](ctx, a.peers, node, copiesPath, r.User, copiesRequest{wanted[protocol.NodeID(node)], hold})
+	}) {
+		if part.err != nil {
 			continue
 		}
-		asking.Go(func() {
-			body, _ := json.Marshal(copiesRequest{streams, hold}) // numbers always encode
-			copies, err := Ask[[]hosting.KeptCopy](ctx, a.peers, string(node), &PeerRequest{Method: http.MethodPost, Target: copiesPath, User: r.User, Body: body})
-			if err != nil {
-				return
-			}
-			mu.Lock()
-			defer mu.Unlock()
-			answers[node] = map[chunk.Incarnation]hosting.KeptCopy{}
-			for _, c := range copies {
-				answers[node][c.Stream] = c
-			}
-		})
+		copies := map[chunk.Incarnation]hosting.KeptCopy{}
+		for _, c := range part.value {
+			copies[c.Stream] = c
+		}
+		answers[protocol.NodeID(part.node)] = copies
 	}
-	asking.Wait()
 	return answers
 }
 

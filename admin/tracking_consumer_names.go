@@ -48,10 +48,7 @@ func (p *Peers) ConsumerNames(ctx context.Context, streams []*catalog.Stream) (n
 	if err != nil {
 		return nil, err
 	}
-	for _, part := range inParallel(slices.Collect(maps.Keys(byLeader)), func(node string) (all [][]byte, _ error) {
-		if err := p.checkUp(node); err != nil {
-			return nil, err
-		}
+	for _, part := range askRunning(p, slices.Collect(maps.Keys(byLeader)), func(node string) (all [][]byte, _ error) {
 		for batch := range slices.Chunk(byLeader[node], usageStreamsMax) {
 			some, err := Post[[][]byte](ctx, p, node, consumerNamesPath, "", batch)
 			if err != nil {

@@ -2,10 +2,8 @@ package admin
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -65,12 +63,8 @@ func (p *Peers) namesInUse(ctx context.Context, view *catalog.State, streams ...
 	for _, stream := range streams {
 		all[stream] = &replication.Usage{Names: tracking.Uses{}}
 	}
-	body, _ := json.Marshal(streams) // numbers always encode
-	for _, part := range inParallel(append(p.others(view), p.self), func(node string) ([]usedName, error) {
-		if err := p.checkUp(node); err != nil {
-			return nil, err
-		}
-		return Ask[[]usedName](ctx, p, node, &PeerRequest{Method: http.MethodPost, Target: usagePath, Body: body})
+	for _, part := range askRunning(p, p.members(view), func(node string) ([]usedName, error) {
+		return Post[[]usedName](ctx, p, node, usagePath, "", streams)
 	}) {
 		if part.err != nil {
 			silent = fmt.Errorf("%w: %s is down or slow, and its consumers may be using these offsets", errUsageUnknown, part.node)
