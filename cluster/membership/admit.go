@@ -134,7 +134,7 @@ func (m *Members) dropOldDisk(ctx context.Context, node protocol.NodeID, boot st
 		return fmt.Errorf("%w: %q is linked with another data directory; try again once it is gone", metaraft.ErrUnavailable, node)
 	}
 	up := func(n protocol.NodeID) bool { return n != node && m.c.Presence.Up(n) }
-	if err := catalog.MajorityWithout(votersOf(m.servers()), node, up); err != nil {
+	if err := catalog.MajorityWithout(m.c.Raft.Voters(), node, up); err != nil {
 		return fmt.Errorf("%w: %q comes with an empty disk: %w", catalog.ErrUnsafe, node, err)
 	}
 	if err := m.c.Raft.View().CanReplaceDisk(node); err != nil {

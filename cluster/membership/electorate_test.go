@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/millrace/millrace/cluster/catalog"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/replication/protocol"
 )
 
@@ -50,11 +51,11 @@ func TestNextVoterChange_racksAndLostNodes(t *testing.T) {
 			}
 			at := slices.IndexFunc(servers, func(s raft.Server) bool { return string(s.ID) == string(change.node) })
 			servers[at].Suffrage = map[voterKind]raft.ServerSuffrage{promote: raft.Voter, demote: raft.Nonvoter}[change.kind]
-			if err := catalog.MajorityWithout(votersOf(servers), "", up); err != nil || changes > 10 {
+			if err := catalog.MajorityWithout(metaraft.VotersOf(servers), "", up); err != nil || changes > 10 {
 				t.Fatalf("%s: change %d, %v %s: %v", row.name, changes, change.kind, change.node, err)
 			}
 		}
-		if got := strings.ReplaceAll(commaList(votersOf(servers)), ", ", ""); got != row.want {
+		if got := strings.ReplaceAll(commaList(metaraft.VotersOf(servers)), ", ", ""); got != row.want {
 			t.Errorf("%s: %s vote, want %s", row.name, got, row.want)
 		}
 	}

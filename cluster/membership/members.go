@@ -93,7 +93,7 @@ func (m *Members) overviewHere(context.Context, metaraft.None) (Overview, error)
 func (m *Members) localOverview() Overview {
 	leader, _ := m.c.Raft.Leader()
 	o := Overview{Cluster: m.c.Identity.Get().Cluster, Leader: leader, Term: m.c.Raft.Instance().CurrentTerm()}
-	voters := votersOf(m.servers())
+	voters := m.c.Raft.Voters()
 	view := m.c.Raft.View()
 	for n := range view.Nodes() {
 		o.Members = append(o.Members, Member{
@@ -114,7 +114,7 @@ func (m *Members) NoMajority() string {
 	if m.c.Network == nil || !m.peers.entered.Load() || m.Removed() {
 		return ""
 	}
-	voters := votersOf(m.servers())
+	voters := m.c.Raft.Voters()
 	missing := slices.DeleteFunc(slices.Sorted(slices.Values(voters)), m.c.Presence.Up)
 	if here := len(voters) - len(missing); len(missing) > 0 && 2*here <= len(voters) {
 		return fmt.Sprintf("only %d of %d nodes that vote on metadata are here; missing: %s", here, len(voters), commaList(missing))
@@ -126,7 +126,7 @@ func (m *Members) NoMajority() string {
 func (m *Members) Transfer(ctx context.Context, to protocol.NodeID) error { return m.transfer(ctx, to) }
 
 func (m *Members) transferHere(ctx context.Context, to protocol.NodeID) error {
-	voters := votersOf(m.servers())
+	voters := m.c.Raft.Voters()
 	switch _, member := m.c.Raft.View().Node(to); {
 	case to == m.c.Node:
 		return nil

@@ -65,7 +65,7 @@ func (l *Local) checkSoleCopy(q question) error {
 }
 
 func (m *Members) isSoleVoter() bool {
-	return slices.Equal(votersOf(m.servers()), []protocol.NodeID{m.c.Node})
+	return slices.Equal(m.c.Raft.Voters(), []protocol.NodeID{m.c.Node})
 }
 
 // storedMembership is what a raft store says before raft runs.
@@ -84,7 +84,7 @@ func readMembership(dir string, id identity.Identity) (m storedMembership, err e
 	if err != nil {
 		return m, err
 	}
-	m.soleVoter = slices.Equal(votersOf(servers), []protocol.NodeID{id.Node}) || len(servers) == 0 && id.Founding
+	m.soleVoter = slices.Equal(metaraft.VotersOf(servers), []protocol.NodeID{id.Node}) || len(servers) == 0 && id.Founding
 	if !m.soleVoter {
 		return m, nil
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/cluster/identity"
+	"github.com/millrace/millrace/cluster/metaraft"
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/replication/protocol"
 )
@@ -124,7 +125,7 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 			}
 			continue
 		}
-		if s.Suffrage == raft.Voter && catalog.MajorityWithout(votersOf(servers), id, there) != nil {
+		if s.Suffrage == raft.Voter && catalog.MajorityWithout(metaraft.VotersOf(servers), id, there) != nil {
 			continue // the remaining voters would have no majority
 		}
 		return voterChange{dismiss, id}
@@ -134,7 +135,7 @@ func nextVoterChange(servers []raft.Server, view *catalog.State, self protocol.N
 			return voterChange{admit, n.ID}
 		}
 	}
-	e := voterSelector{view: view, self: self, voters: votersOf(servers), servers: ids, up: there, lost: lost}
+	e := voterSelector{view: view, self: self, voters: metaraft.VotersOf(servers), servers: ids, up: there, lost: lost}
 	if change := e.next(); change.kind != keep {
 		return change
 	}
@@ -152,7 +153,7 @@ func (m *Members) changeVoter(ctx context.Context, lost func(protocol.NodeID) bo
 		return false
 	}
 	var err error
-	change := nextVoterChange(m.servers(), m.c.Raft.View(), m.c.Node, m.c.Presence.Linked, lost)
+	change := nextVoterChange(m.c.Raft.Servers(), m.c.Raft.View(), m.c.Node, m.c.Presence.Linked, lost)
 	switch {
 	case change.kind == keep, change.kind == promote && !m.caughtUp(ctx, change.node):
 		return false
@@ -213,36 +214,21 @@ func (m *Members) awaitVote(ctx context.Context) {
 }
 
 func (m *Members) voteIsDue() bool {
-	servers := m.servers()
+	servers := m.c.Raft.Servers()
 	leader, _ := m.c.Raft.Leader()
 	e := voterSelector{
-		view: m.c.Raft.View(), self: leader, voters: votersOf(servers), servers: []protocol.NodeID{m.c.Node},
+		view: m.c.Raft.View(), self: leader, voters: metaraft.VotersOf(servers), servers: []protocol.NodeID{m.c.Node},
 		up: m.c.Presence.Up, lost: func(protocol.NodeID) bool { return false },
 	}
 	return !slices.Contains(e.voters, m.c.Node) && slices.Contains(e.wanted(), m.c.Node)
 }
 
-// servers returns raft's latest configuration. Raft answers from memory, at once and without fail.
-func (m *Members) servers() []raft.Server {
-	return m.c.Raft.Instance().GetConfiguration().Configuration().Servers
-}
-
 // absent returns the members that are down and have no vote.
 func (m *Members) absent() (nodes []protocol.NodeID) {
-	for _, s := range m.servers() {
+	for _, s := range m.c.Raft.Servers() {
 		if node := protocol.NodeID(s.ID); s.Suffrage == raft.Nonvoter && !m.c.Presence.Up(node) {
 			nodes = append(nodes, node)
 		}
 	}
 	return nodes
-}
-
-func votersOf(servers []raft.Server) []protocol.NodeID {
-	var voters []protocol.NodeID
-	for _, s := range servers {
-		if s.Suffrage == raft.Voter {
-			voters = append(voters, protocol.NodeID(s.ID))
-		}
-	}
-	return voters
 }

@@ -29,23 +29,14 @@ const recheckVoterAfter = time.Second
 // so the wait brings it here, and the new voters are then asked too.
 func (r *Raft) CatchUp(ctx context.Context) error {
 	for {
-		voters := r.voters()
+		voters := r.Voters()
 		if len(voters) > 1 && r.View().Agreed() < catalog.Release011 { // some may not know MethodLastCommand
 			return r.Current(ctx)
 		}
-		if err := r.reachMajority(ctx, voters); err != nil || slices.Equal(voters, r.voters()) {
+		if err := r.reachMajority(ctx, voters); err != nil || slices.Equal(voters, r.Voters()) {
 			return err
 		}
 	}
-}
-
-func (r *Raft) voters() (voters []protocol.NodeID) {
-	for _, s := range r.Instance().GetConfiguration().Configuration().Servers {
-		if s.Suffrage == raft.Voter {
-			voters = append(voters, protocol.NodeID(s.ID))
-		}
-	}
-	return voters
 }
 
 // reachMajority waits until View shows the last commands of most voters.
@@ -102,4 +93,22 @@ func (r *Raft) lastCommand() (uint64, error) {
 	}
 	r.onlyBarriersUntil.reach(committed)
 	return r.Applied(), nil
+}
+
+// Servers returns raft's configuration, which it knows from memory.
+func (r *Raft) Servers() []raft.Server {
+	return r.Instance().GetConfiguration().Configuration().Servers
+}
+
+// Voters lists the voters among Servers.
+func (r *Raft) Voters() []protocol.NodeID { return VotersOf(r.Servers()) }
+
+// VotersOf lists the voters of a configuration.
+func VotersOf(servers []raft.Server) (voters []protocol.NodeID) {
+	for _, s := range servers {
+		if s.Suffrage == raft.Voter {
+			voters = append(voters, protocol.NodeID(s.ID))
+		}
+	}
+	return voters
 }
