@@ -82,8 +82,9 @@ func (e *edit) keepPartitions(super *SuperStream, dropped map[string]*Deleted) {
 	}
 }
 
-// DeletedSuperStream is what is left of a deleted super stream.
-type DeletedSuperStream struct {
+// DeletedTopic is what one deletion has left of a super stream or a plain stream. A plain one is the only entry of
+// Deleted, and has no other field.
+type DeletedTopic struct {
 	Created chunk.Timestamp
 	Deleted []*Deleted
 	Back    []*Stream // the partitions that have been undeleted alone
@@ -92,7 +93,7 @@ type DeletedSuperStream struct {
 }
 
 // All lists its deleted partitions, and then the others in the same form.
-func (x *DeletedSuperStream) All() []*Deleted {
+func (x *DeletedTopic) All() []*Deleted {
 	list := slices.Clone(x.Deleted)
 	for _, s := range x.Back {
 		list = append(list, &Deleted{Stream: s})
@@ -100,19 +101,19 @@ func (x *DeletedSuperStream) All() []*Deleted {
 	return list
 }
 
-// DeletedSuperStreams returns those of one name, oldest first.
-func (s *State) DeletedSuperStreams(vhost, name string) []*DeletedSuperStream {
-	var list []*DeletedSuperStream
-	ownerOf := func(places []FormerPartition) *DeletedSuperStream {
+// DeletedSuperStreams returns the deleted super streams of one name, oldest first.
+func (s *State) DeletedSuperStreams(vhost, name string) []*DeletedTopic {
+	var list []*DeletedTopic
+	ownerOf := func(places []FormerPartition) *DeletedTopic {
 		at := slices.IndexFunc(places, func(b FormerPartition) bool { return b.Super == name })
 		if at < 0 {
 			return nil
 		}
-		i, known := slices.BinarySearchFunc(list, places[at].Created, func(x *DeletedSuperStream, created chunk.Timestamp) int {
+		i, known := slices.BinarySearchFunc(list, places[at].Created, func(x *DeletedTopic, created chunk.Timestamp) int {
 			return cmp.Compare(x.Created, created)
 		})
 		if !known {
-			list = slices.Insert(list, i, &DeletedSuperStream{Created: places[at].Created, Lacks: places[at].Of})
+			list = slices.Insert(list, i, &DeletedTopic{Created: places[at].Created, Lacks: places[at].Of})
 		}
 		list[i].Lacks -= len(places) - len(withoutSuper(places, name))
 		return list[i]
