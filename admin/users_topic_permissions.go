@@ -63,7 +63,8 @@ func (a usersAPI) setTopicPermission(r *Request, p TopicPatterns) (any, error) {
 	}
 	command, err := TopicPermission{user, vhost, p}.Command()
 	if err == nil {
-		err = r.forbidReplacing(r.View, command, &command.OnlyNew)
+		command.OnlyNew = true
+		command.OnlyNew, err = r.onlyNew(r.View, command)
 	}
 	if err != nil {
 		return nil, err
