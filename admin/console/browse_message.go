@@ -57,7 +57,7 @@ func messageOf(offset uint64, at int64, raw []byte, bytesMax int) Message {
 	}
 	switch {
 	case len(decoded.Bytes()) == 0 && decoded.Value == nil:
-		m.Null = isTombstone || decoded.Text == nil
+		m.Null = isTombstone || isNull(decoded)
 	case decoded.Text != nil:
 		m.Body = shorten([]byte(*decoded.Text))
 	case decoded.Value != nil:

@@ -128,10 +128,9 @@ func (f *Filter) hasText(raw, body []byte, isPlain bool) bool {
 }
 
 // HasNullBody reports whether a message is AMQP 1.0, and its body is null or missing.
-func HasNullBody(message []byte) bool {
-	m := amqp.Decode(message)
-	return m.Text == nil && m.Binary == nil && m.Value == nil
-}
+func HasNullBody(message []byte) bool { return isNull(amqp.Decode(message)) }
+
+func isNull(m amqp.Message) bool { return m.Text == nil && m.Binary == nil && m.Value == nil }
 
 // fieldsHold takes a plain body, or else the whole message.
 func (f *Filter) fieldsHold(body []byte, plain bool) bool {
