@@ -2,17 +2,21 @@ package client
 
 import (
 	"context"
+	"slices"
 
 	"github.com/millrace/millrace/wire"
 )
 
-// request builds a request with a new correlation id, sends it and checks the response's type.
-func request[A wire.Command](ctx context.Context, c *Conn, make func(id uint32) wire.Command) (A, error) {
+// request builds a request with a new correlation id, sends it and checks the response's type. It first checks
+// the names that the request carries.
+func request[A wire.Command](ctx context.Context, c *Conn, make func(id uint32) wire.Command, names ...string) (none A, _ error) {
+	if err := checkNames(names...); err != nil {
+		return none, err
+	}
 	id := c.nextID()
 	q := make(id)
 	answer, err := c.call(ctx, id, q)
 	if err != nil {
-		var none A
 		return none, err
 	}
 	a, ok := answer.(A)
@@ -23,8 +27,8 @@ func request[A wire.Command](ctx context.Context, c *Conn, make func(id uint32) 
 }
 
 // requestOK sends a request whose response carries only a code.
-func (c *Conn) requestOK(ctx context.Context, make func(id uint32) wire.Command) error {
-	a, err := request[*wire.Response](ctx, c, make)
+func (c *Conn) requestOK(ctx context.Context, make func(id uint32) wire.Command, names ...string) error {
+	a, err := request[*wire.Response](ctx, c, make, names...)
 	if err != nil {
 		return err
 	}
@@ -33,40 +37,28 @@ func (c *Conn) requestOK(ctx context.Context, make func(id uint32) wire.Command)
 
 // Create makes a stream.
 func (c *Conn) Create(ctx context.Context, stream string, arguments map[string]string) error {
-	if err := checkNames(stream); err != nil {
-		return err
-	}
 	return c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.Create{Correlation: id, Stream: stream, Arguments: wire.PropertiesFrom(arguments)}
-	})
+	}, stream)
 }
 
 // Delete removes a stream.
 func (c *Conn) Delete(ctx context.Context, stream string) error {
-	if err := checkNames(stream); err != nil {
-		return err
-	}
-	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.Delete{Correlation: id, Stream: stream} })
+	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.Delete{Correlation: id, Stream: stream} }, stream)
 }
 
 // Metadata returns the leaders and replicas of streams. Each stream has its own response code.
 func (c *Conn) Metadata(ctx context.Context, streams ...string) (*wire.MetadataResponse, error) {
-	if err := checkNames(streams...); err != nil {
-		return nil, err
-	}
 	return request[*wire.MetadataResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.Metadata{Correlation: id, Streams: wire.StringsOf(streams...)}
-	})
+	}, streams...)
 }
 
 // Stats returns a stream's statistics by name. Offsets are −1 if the stream is empty.
 func (c *Conn) Stats(ctx context.Context, stream string) (map[string]int64, error) {
-	if err := checkNames(stream); err != nil {
-		return nil, err
-	}
 	a, err := request[*wire.StreamStatsResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.StreamStats{Correlation: id, Stream: stream}
-	})
+	}, stream)
 	if err != nil {
 		return nil, err
 	}
@@ -97,12 +89,9 @@ func (c *Conn) QueryOffset(ctx context.Context, reference, stream string) (uint6
 
 // queryStored may return wire.StoredAtStart.
 func (c *Conn) queryStored(ctx context.Context, reference, stream string) (uint64, error) {
-	if err := checkNames(reference, stream); err != nil {
-		return 0, err
-	}
 	a, err := request[*wire.QueryOffsetResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.QueryOffset{Correlation: id, Reference: reference, Stream: stream}
-	})
+	}, reference, stream)
 	if err != nil {
 		return 0, err
 	}
@@ -112,12 +101,9 @@ func (c *Conn) queryStored(ctx context.Context, reference, stream string) (uint6
 // QuerySequence returns the last publishing id of a publisher's reference, 0 if
 // it has none.
 func (c *Conn) QuerySequence(ctx context.Context, reference, stream string) (uint64, error) {
-	if err := checkNames(reference, stream); err != nil {
-		return 0, err
-	}
 	a, err := request[*wire.QueryPublisherSequenceResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.QueryPublisherSequence{Correlation: id, Reference: reference, Stream: stream}
-	})
+	}, reference, stream)
 	if err != nil {
 		return 0, err
 	}
@@ -126,12 +112,9 @@ func (c *Conn) QuerySequence(ctx context.Context, reference, stream string) (uin
 
 // ResolveOffset returns the base offset of the first chunk that a subscription at spec would get.
 func (c *Conn) ResolveOffset(ctx context.Context, stream string, spec wire.OffsetSpec) (uint64, error) {
-	if err := checkNames(stream); err != nil {
-		return 0, err
-	}
 	a, err := request[*wire.ResolveOffsetSpecResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.ResolveOffsetSpec{Correlation: id, Stream: stream, Offset: spec}
-	})
+	}, stream)
 	if err != nil {
 		return 0, err
 	}
@@ -140,31 +123,22 @@ func (c *Conn) ResolveOffset(ctx context.Context, stream string, spec wire.Offse
 
 // CreateSuperStream makes a super stream of partitions, bound by keys.
 func (c *Conn) CreateSuperStream(ctx context.Context, name string, partitions, keys []string, arguments map[string]string) error {
-	if err := checkNames(append(append([]string{name}, partitions...), keys...)...); err != nil {
-		return err
-	}
 	return c.requestOK(ctx, func(id uint32) wire.Command {
 		return &wire.CreateSuperStream{Correlation: id, Name: name, Partitions: wire.StringsOf(partitions...),
 			BindingKeys: wire.StringsOf(keys...), Arguments: wire.PropertiesFrom(arguments)}
-	})
+	}, slices.Concat([]string{name}, partitions, keys)...)
 }
 
 // DeleteSuperStream removes a super stream and its partitions.
 func (c *Conn) DeleteSuperStream(ctx context.Context, name string) error {
-	if err := checkNames(name); err != nil {
-		return err
-	}
-	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.DeleteSuperStream{Correlation: id, Name: name} })
+	return c.requestOK(ctx, func(id uint32) wire.Command { return &wire.DeleteSuperStream{Correlation: id, Name: name} }, name)
 }
 
 // Partitions returns the partitions of a super stream, in their order.
 func (c *Conn) Partitions(ctx context.Context, superStream string) ([]string, error) {
-	if err := checkNames(superStream); err != nil {
-		return nil, err
-	}
 	a, err := request[*wire.PartitionsResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.Partitions{Correlation: id, SuperStream: superStream}
-	})
+	}, superStream)
 	if err != nil {
 		return nil, err
 	}
@@ -173,12 +147,9 @@ func (c *Conn) Partitions(ctx context.Context, superStream string) ([]string, er
 
 // Route returns the partitions that a routing key is bound to.
 func (c *Conn) Route(ctx context.Context, superStream, routingKey string) ([]string, error) {
-	if err := checkNames(superStream, routingKey); err != nil {
-		return nil, err
-	}
 	a, err := request[*wire.RouteResponse](ctx, c, func(id uint32) wire.Command {
 		return &wire.Route{Correlation: id, RoutingKey: routingKey, SuperStream: superStream}
-	})
+	}, superStream, routingKey)
 	if err != nil {
 		return nil, err
 	}
