@@ -261,18 +261,9 @@ func (d *Delivery) readBody(s *amqp10.Sections) {
 		return
 	}
 	d.Body = s.Data
-	if !hasData(s.MoreData) {
-		return
+	if hasData(s.MoreData) {
+		d.Body = d.keep(s.AppendData(d.texts))
 	}
-	joined := append(d.texts, s.Data...)
-	for rest := s.MoreData; len(rest) > 0; {
-		var v amqp10.Value
-		section, encoded, _ := amqp10.SplitDescriptor(rest) // Split has checked them
-		if v, rest, _ = amqp10.SplitValue(encoded); section == amqp10.SectionData {
-			joined = append(joined, v.Content...)
-		}
-	}
-	d.Body = d.keep(joined)
 }
 
 // putHeader drops the offset of a message that was consumed and published again.

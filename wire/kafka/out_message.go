@@ -113,14 +113,7 @@ func (m *stored) appendValue(dst []byte) []byte {
 	from := len(dst)
 	dst = appendNumber(dst, len(m.Data))
 	to := len(dst)
-	dst = append(dst, m.Data...)
-	for rest := m.MoreData; len(rest) > 0; {
-		var v amqp10.Value
-		section, encoded, _ := amqp10.SplitDescriptor(rest) // Split has checked them
-		if v, rest, _ = amqp10.SplitValue(encoded); section == amqp10.SectionData {
-			dst = append(dst, v.Content...)
-		}
-	}
+	dst = m.AppendData(dst)
 	switch size := len(dst) - to; {
 	case m.null && size == 0: // a forwarder may have copied the annotation, but added a body
 		return appendBytes(dst[:from], nil)

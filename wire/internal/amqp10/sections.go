@@ -48,3 +48,16 @@ func (s *Sections) Split(message []byte) bool {
 	}
 	return true
 }
+
+// AppendData appends the contents of all data sections. Split has checked them.
+func (s *Sections) AppendData(dst []byte) []byte {
+	dst = append(dst, s.Data...)
+	for rest := s.MoreData; len(rest) > 0; {
+		var v Value
+		section, encoded, _ := SplitDescriptor(rest)
+		if v, rest, _ = SplitValue(encoded); section == SectionData {
+			dst = append(dst, v.Content...)
+		}
+	}
+	return dst
+}
