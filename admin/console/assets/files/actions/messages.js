@@ -3,6 +3,7 @@ import { call, get, url } from "../lib/api.js";
 import { save } from "../lib/download.js";
 import { command, fromBase64, some, visible } from "../lib/format.js";
 import { go } from "../lib/route.js";
+import { keysArePositions } from "../lib/topics.js";
 
 /** @typedef {{vhost: string, stream: string}} Place */
 /**
@@ -108,7 +109,6 @@ export function publishByKey({ vhost, name, partitions: all }) {
     if (partitions.length > 1) throw new Error(`The key "${key}" is bound to several partitions: ${some(partitions)}. Publish to each on its own page.`);
     return partitions[0];
   }
-  const isNumbered = all.every((p, i) => p.key === String(i));
   return {
     label: "Publish",
     title: `Publish a message to ${name}`,
@@ -118,7 +118,7 @@ export function publishByKey({ vhost, name, partitions: all }) {
       { key: "key", label: "Key", required: true, hint: "It chooses the partition, and is stored with the message." },
       keyFormatField,
       {
-        key: "routing", label: "Partitioner", required: true, options: Object.entries(partitioners), value: isNumbered ? all.length === 1 ? "hash" : "" : "key",
+        key: "routing", label: "Partitioner", required: true, options: Object.entries(partitioners), value: keysArePositions(all) ? all.length === 1 ? "hash" : "" : "key",
         hint: "Choose the one that the topic's producers use, or this key's messages lose their order. Confluent's Python, Go and .NET clients use librdkafka.",
       },
       ...messageFields.map((field) => (field.key === "body" ? { ...field, rows: 3 } : field)),

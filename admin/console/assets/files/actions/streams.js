@@ -2,6 +2,7 @@
 import { call, get, url } from "../lib/api.js";
 import { age, atLeast, bytes, command, count, counted, parseAge, parseSize, period, some, sum } from "../lib/format.js";
 import { go } from "../lib/route.js";
+import { keysAreNumbers } from "../lib/topics.js";
 
 const limits = [
   { key: "max-bytes", argument: "max-length-bytes", parse: parseSize, label: "Size limit", hint: "Such as 20GB. Leave it empty for no limit." },
@@ -121,11 +122,10 @@ export const verify = (at) => ({
 /** @param {{vhost: string, name: string, partitions: {key: string}[]}} superStream */
 export function addPartitions({ vhost, name, partitions }) {
   const path = url("/api/v1/super-stream/grow", { vhost, super: name });
-  const numbered = partitions.every((p) => /^\d+$/.test(p.key));
   return {
     label: "Add partitions",
     title: `Add partitions to ${name}`,
-    fields: [numbered
+    fields: [keysAreNumbers(partitions)
       ? { key: "partitions", label: "Partitions", type: "number", value: String(partitions.length + 1), required: true, hint: `How many it has afterwards. It has ${count(partitions.length)} now.` }
       : { key: "keys", label: "Binding keys", required: true, hint: "Such as eu,us. Each new key gets a partition." }],
     command: (v) => command("stream grow", [name], { ...partitionFlags(v), vhost }),

@@ -11,6 +11,12 @@ import { number, Table } from "./table.js";
 /** @type {(vhost: string, name: string) => string} */
 export const streamKey = (vhost, name) => `${vhost}\0${name}`;
 
+/** The broker can continue such keys, so the topic grows by a count. @type {(partitions: {key: string}[]) => boolean} */
+export const keysAreNumbers = (partitions) => partitions.every((p) => /^\d+$/.test(p.key));
+
+/** Keys that only count from 0 have no meaning, so producers choose by a hash. @type {(partitions: {key: string}[]) => boolean} */
+export const keysArePositions = (partitions) => partitions.every((p, i) => p.key === String(i));
+
 /** @param {Row} row */
 export const topicLink = ({ vhost, name, partitions }) =>
   (partitions ? html`<a href=${href("super-stream", { vhost, name })}>${name}</a>${inVHost(vhost)}` : streamLink(vhost, name));
