@@ -24,8 +24,12 @@ func TestKey_isTheSameForAllReaders(t *testing.T) {
 		case len(want) == 0:
 			text = "m.routing_key = ''"
 		}
-		if e, err := sqlfilter.Parse(text); err != nil || !e.Match(message, 0) {
-			t.Errorf("%q does not match %s: %v", message, text, err)
+		e, err := sqlfilter.Parse(text)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if matches, _ := e.MatchUntil(nil, message, 0); !matches {
+			t.Errorf("%q does not match %s", message, text)
 		}
 	}
 }

@@ -1,6 +1,6 @@
 // Package sqlfilter selects messages by RabbitMQ's SQL filter expressions.
 //
-// Parse compiles an expression, and Expression.Match tests one encoded AMQP 1.0 message. The package
+// Parse compiles an expression, and Expression.MatchUntil tests one encoded AMQP 1.0 message. The package
 // knows neither chunks nor subscriptions. docs/reference/expressions.md has the language for users.
 //
 //	or        = and { "OR" and }
@@ -17,8 +17,8 @@
 //
 // Invariants:
 //
-//   - Match takes any bytes, and stops before the body. It allocates only to read over 32 bytes of text as a number.
-//   - Match walks the sections once, however many fields the expression names. Nothing backtracks,
+//   - MatchUntil takes any bytes, and stops before the body. It allocates only to read over 32 bytes of text as a number.
+//   - MatchUntil walks the sections once, however many fields the expression names. Nothing backtracks,
 //     so its time is linear in the size of the properties.
 package sqlfilter
 

@@ -13,14 +13,8 @@ const (
 	fewFields = 6
 )
 
-// Match reports whether the expression is TRUE for an encoded message. nowMillis is the value of
-// UTC(). Fields that can't be read are NULL.
-func (e *Expression) Match(message []byte, nowMillis int64) bool {
-	matches, _ := e.MatchUntil(nil, message, nowMillis)
-	return matches
-}
-
-// MatchUntil is Match for a caller that may go away. A long pattern takes seconds on a property of many megabytes.
+// MatchUntil reports whether the expression is TRUE for an encoded message. nowMillis is the value of UTC(). Fields
+// that can't be read are NULL. A long pattern takes seconds on a property of many megabytes, so a caller may pass stop.
 // If stop returns true meanwhile, finished is false, and the message must not count as skipped.
 func (e *Expression) MatchUntil(stop func() bool, message []byte, nowMillis int64) (matches, finished bool) {
 	row := make([]value, fewFields)

@@ -413,3 +413,9 @@ func TestMatchUntil_stops(t *testing.T) {
 		t.Errorf("after the stop: %t, %t", matches, finished)
 	}
 }
+
+// Match is MatchUntil for a caller that waits.
+func (e *Expression) Match(message []byte, nowMillis int64) bool {
+	matches, _ := e.MatchUntil(nil, message, nowMillis)
+	return matches
+}
