@@ -65,18 +65,10 @@ func (c Config) withDefaults() Config {
 		c.User = "guest"
 		c.Password = "guest"
 	}
-	if c.VirtualHost == "" {
-		c.VirtualHost = "/"
-	}
-	if c.FrameMax == 0 {
-		c.FrameMax = wire.FrameMaxDefault
-	}
-	if c.Heartbeat == 0 {
-		c.Heartbeat = time.Minute
-	}
-	if c.Timeout == 0 {
-		c.Timeout = 10 * time.Second
-	}
+	c.VirtualHost = cmp.Or(c.VirtualHost, "/")
+	c.FrameMax = cmp.Or(c.FrameMax, wire.FrameMaxDefault)
+	c.Heartbeat = cmp.Or(c.Heartbeat, time.Minute)
+	c.Timeout = cmp.Or(c.Timeout, 10*time.Second)
 	return c
 }
 

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -98,9 +99,7 @@ func (s *session) lose(err error) {
 
 // begin opens the first session within cfg.Timeout, and then keeps one open.
 func (r *recovery) begin(ctx context.Context, cfg Config, how Recovery) error {
-	if cfg.Heartbeat == 0 {
-		cfg.Heartbeat = heartbeatDefault
-	}
+	cfg.Heartbeat = cmp.Or(cfg.Heartbeat, heartbeatDefault)
 	cfg = cfg.withDefaults()
 	r.seek.cfg = cfg
 	r.timeout = how.Patience

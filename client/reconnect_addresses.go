@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -96,9 +97,7 @@ func (c Config) withLearned(cluster string) Config {
 	}
 	c.book.mu.Lock()
 	defer c.book.mu.Unlock()
-	if cluster == "" {
-		cluster = c.book.cluster
-	}
+	cluster = cmp.Or(cluster, c.book.cluster)
 	c.Addrs = c.addresses()
 	c.clusterAt = map[string]string{}
 	for _, e := range c.book.entries {

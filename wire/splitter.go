@@ -1,6 +1,9 @@
 package wire
 
-import "encoding/binary"
+import (
+	"cmp"
+	"encoding/binary"
+)
 
 // The limits of a frame's size, in bytes, without the size bytes themselves.
 const (
@@ -56,10 +59,7 @@ func NewSplitter(limit uint32) *Splitter {
 // negotiate to that; clients may have to take more, since a broker may deliver
 // larger chunks.
 func (s *Splitter) SetLimit(limit uint32) {
-	if limit == 0 {
-		limit = FrameMaxCeiling
-	}
-	s.limit = limit
+	s.limit = cmp.Or(limit, FrameMaxCeiling)
 }
 
 // Space returns where to read to, never empty. It makes the frames that Next
