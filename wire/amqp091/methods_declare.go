@@ -70,23 +70,12 @@ type ExchangeBindOK struct{}
 func (*ExchangeBindOK) ID() MethodID  { return 40<<16 | 31 }
 func (*ExchangeBindOK) fields(*codec) {}
 
-// ExchangeUnbind undoes ExchangeBind.
-type ExchangeUnbind struct {
-	Destination, Source, RoutingKey string
-	NoWait                          bool
-	Arguments                       Table
-}
+// ExchangeUnbind undoes ExchangeBind, and has its fields.
+type ExchangeUnbind ExchangeBind
 
 // ID implements Method.
-func (*ExchangeUnbind) ID() MethodID { return 40<<16 | 40 }
-func (m *ExchangeUnbind) fields(c *codec) {
-	c.reservedNumber()
-	short(c, &m.Destination)
-	short(c, &m.Source)
-	short(c, &m.RoutingKey)
-	c.bits(&m.NoWait)
-	c.table(&m.Arguments)
-}
+func (*ExchangeUnbind) ID() MethodID      { return 40<<16 | 40 }
+func (m *ExchangeUnbind) fields(c *codec) { (*ExchangeBind)(m).fields(c) }
 
 // ExchangeUnbindOK answers ExchangeUnbind.
 type ExchangeUnbindOK struct{}
