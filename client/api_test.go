@@ -27,7 +27,8 @@ var public = []string{"client", "wire", "wire/amqp", "wire/compress", "wire/rout
 // tests of package admin, and node.Start overwrites Memory.
 var unpromised = []string{"node.Node.AdminParts", "broker.Config.Memory"}
 
-// TestAPI compares what the public packages export with apiFile.
+// TestAPI compares what the public packages export with apiFile. That includes the types of other packages that they
+// expose, such as broker.Config: those must stay in their packages, and keep their fields.
 func TestAPI(t *testing.T) {
 	if testing.Short() {
 		t.Skip("it only compiles")
@@ -67,6 +68,18 @@ func exportedAPI(t *testing.T) []string {
 			}
 		}
 	}
+	// go test doesn't see what a child process reads. Listing the folders ties the cached result to the sizes and
+	// times of their files.
+	folders := slices.Clone(public)
+	for name := range api.seen {
+		folder, _, _ := strings.Cut(name, ".")
+		folders = append(folders, folder)
+	}
+	for _, folder := range slices.Compact(slices.Sorted(slices.Values(folders))) {
+		if _, err := os.ReadDir("../" + folder); err != nil {
+			t.Fatal(err)
+		}
+	}
 	return slices.Sorted(maps.Keys(api.lines))
 }
 
@@ -76,11 +89,6 @@ func compiled(t *testing.T) (packages []*types.Package) {
 	list := exec.Command("go", "list", "-export", "-f", "{{.ImportPath}}\t{{.Export}}")
 	for _, path := range public {
 		list.Args = append(list.Args, module+path)
-		// go test doesn't see what a child process reads. Listing the folder ties the cached
-		// result to the sizes and times of its files.
-		if _, err := os.ReadDir("../" + path); err != nil {
-			t.Fatal(err)
-		}
 	}
 	list.Stderr = t.Output()
 	out, err := list.Output()
@@ -155,24 +163,57 @@ func (a *api) named(name *types.TypeName) {
 	switch under := name.Type().Underlying().(type) {
 	case *types.Struct:
 		a.add("type %s struct", self)
-		for field := range under.Fields() {
-			if field.Exported() && !slices.Contains(unpromised, self+"."+field.Name()) {
-				a.add("field %s.%s %s", self, field.Name(), types.TypeString(field.Type(), short))
-				a.follow(field.Type())
-			}
-		}
+		a.fields(self, under)
 	case *types.Interface:
 		a.add("type %s interface", self)
 	default:
 		a.add("type %s %s", self, types.TypeString(under, short))
 		a.follow(under)
 	}
-	if !slices.Contains(public, short(name.Pkg())) {
-		return
+	if slices.Contains(public, short(name.Pkg())) {
+		a.methods(self, name.Type())
 	}
-	receiver := name.Type()
-	if !types.IsInterface(receiver) {
-		receiver = types.NewPointer(receiver)
+}
+
+// fields includes those that an embedded private struct promotes.
+func (a *api) fields(self string, s *types.Struct) {
+	for field := range s.Fields() {
+		inner, isStruct := pointedTo(field.Type()).Underlying().(*types.Struct)
+		switch {
+		case slices.Contains(unpromised, self+"."+field.Name()):
+		case field.Exported():
+			a.add("field %s.%s %s", self, field.Name(), types.TypeString(field.Type(), short))
+			a.follow(field.Type())
+		case field.Embedded() && isStruct:
+			a.fields(self, inner)
+		}
+	}
+}
+
+func pointedTo(t types.Type) types.Type {
+	if pointer, ok := t.(*types.Pointer); ok {
+		return pointer.Elem()
+	}
+	return t
+}
+
+// methods also notes two things that a signature does not show. A method that comes to need a pointer breaks its
+// callers, and a further method of an interface breaks its implementations.
+func (a *api) methods(self string, t types.Type) {
+	var ofValue []string
+	for method := range types.NewMethodSet(t).Methods() {
+		if method.Obj().Exported() {
+			ofValue = append(ofValue, method.Obj().Name())
+		}
+	}
+	receiver := t
+	if types.IsInterface(t) {
+		a.add("only-methods %s %s", self, strings.Join(ofValue, " "))
+	} else {
+		receiver = types.NewPointer(t)
+		for _, name := range ofValue {
+			a.add("value-method %s.%s", self, name)
+		}
 	}
 	for method := range types.NewMethodSet(receiver).Methods() {
 		if f := method.Obj(); f.Exported() && !slices.Contains(unpromised, self+"."+f.Name()) {
@@ -202,6 +243,10 @@ func (a *api) follow(t types.Type) {
 	case *types.Map:
 		a.follow(t.Key())
 		a.follow(t.Elem())
+	case *types.Struct:
+		for field := range t.Fields() {
+			a.follow(field.Type())
+		}
 	case *types.Signature:
 		for v := range t.Params().Variables() {
 			a.follow(v.Type())
