@@ -4,6 +4,7 @@
 #   go vet       wrong format strings, copied locks, lost cancels
 #   staticcheck  misuse of the standard library, dead code, unused names
 #   errorlint    errors compared and unwrapped so that wrapping never breaks them
+#   deadcode     functions that the product never calls, also exported ones
 # Their versions are those of tools/go.mod, apart from the product's own.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -27,6 +28,7 @@ for module in "${modules[@]}"; do
     GOFLAGS="$(go env GOFLAGS) -tags=cases,synctests" "$errorlint" ./...
   )
 done
+scripts/deadcode.sh
 # Sockets and files need other code on macOS. The long step "release" builds the whole program for it.
 GOOS=darwin GOARCH=arm64 CGO_ENABLED=0 go build ./broker/... ./segstore/...
 echo "lint: clean"
