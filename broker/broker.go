@@ -80,7 +80,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	}
 	// The other half of the memory is for partial frames and unread answers.
 	config.UnconfirmedBytesNode = min(config.UnconfirmedBytesNode, config.Memory.Max()/2)
-	config.RelayMemory = min(config.RelayMemory, config.Memory.Max()/relayPart)
+	config.RelayMemory = min(config.RelayMemory, config.Memory.Max()/relayedPart)
 	b := &Broker{
 		config: config, directory: directory,
 		logins: guard, catchUps: catchUps{turn: make(chan struct{}, 1)},
@@ -103,7 +103,7 @@ func New(config Config, directory Directory, replicas Replicas, peers Peers, gua
 	b.context, b.cancel = context.WithCancel(context.Background())
 	b.router = route.New(b.context, route.Config{
 		Node: config.NodeName, Catalog: directory, Replicas: replicas, Peers: peers, RequestTimeout: config.RequestTimeout,
-		RelayBytes: config.RelayMemory, Memory: config.Memory, RelayFailed: b.relayFailed, Subscribed: b.connected, PostponeZero: b.postponeZero,
+		RelayedBytes: config.RelayMemory, Memory: config.Memory, ConsumerLogFailed: b.consumerLogFailed, Subscribed: b.connected, PostponeZero: b.postponeZero,
 	})
 	b.server = route.NewServer(b.router, b.quotas, b.flow.stopsLeaders)
 	unsubscribe := directory.Subscribe(b.changes.put)

@@ -18,20 +18,20 @@ import (
 func (c *Client) Readers(stream chunk.Incarnation) int { return c.broker.waker.Listeners(stream) }
 
 // OnAdvance calls advanced after messages were committed to a stream. Any goroutine calls advanced, which must not block.
-func (c *Client) OnAdvance(stream chunk.Incarnation, relay *route.Relay, advanced func()) (cancel func()) {
-	return c.broker.waker.Watch(stream, relay.Watch, advanced)
+func (c *Client) OnAdvance(stream chunk.Incarnation, consumerLog *route.ConsumerLog, advanced func()) (cancel func()) {
+	return c.broker.waker.Watch(stream, consumerLog.Watch, advanced)
 }
 
-// Follow counts a consumer, and registers its functions with OnAdvance and OnChange. Call cancel once. That releases the Relay too.
-func (c *Client) Follow(stream chunk.Incarnation, relay *route.Relay, advanced, changed func()) (cancel func()) {
+// Follow counts a consumer, and registers its functions with OnAdvance and OnChange. Call cancel once. That releases the ConsumerLog too.
+func (c *Client) Follow(stream chunk.Incarnation, consumerLog *route.ConsumerLog, advanced, changed func()) (cancel func()) {
 	cancelChanges := c.OnChange(stream, func(_, _ *catalog.Stream) { changed() })
 	c.CountConsumers(1)
-	cancelAdvances := c.OnAdvance(stream, relay, advanced)
+	cancelAdvances := c.OnAdvance(stream, consumerLog, advanced)
 	return func() {
 		cancelAdvances()
 		c.CountConsumers(-1)
 		cancelChanges()
-		relay.Release()
+		consumerLog.Release()
 	}
 }
 

@@ -184,8 +184,8 @@ const (
 	creditMax              = 65535
 	// memoryMin is enough for the buffers of some dozen busy connections.
 	memoryMin = 64 << 20
-	// Chunks relayed from other nodes may take 1/relayPart of Memory.
-	relayPart = 4
+	// Chunks relayed from other nodes may take 1/relayedPart of Memory.
+	relayedPart = 4
 )
 
 // Defaults returns the configuration with every default filled in. FrameMax stays 0, because its

@@ -19,7 +19,7 @@ import (
 )
 
 // A consumer gets the same offsets and bytes with and without coalescing, and exactly the matches of an
-// expression. n2 reads its disk, and n4 the relay.
+// expression. n2 reads its disk, and n4 relayed chunks.
 func TestDeliver_randomLogs(t *testing.T) {
 	seeds := uint64(5)
 	if testing.Short() || !scaletest.Full() {

@@ -75,9 +75,9 @@ func (b *Broker) apply(changes []catalog.Change) {
 	}
 }
 
-// relayFailed is called when this node finds no replica from which to read a stream. It notifies the stream's
+// consumerLogFailed is called when this node finds no replica from which to read a stream. It notifies the stream's
 // consumers as if the stream had changed, which makes them check for that failure.
-func (b *Broker) relayFailed(stream chunk.Incarnation) {
+func (b *Broker) consumerLogFailed(stream chunk.Incarnation) {
 	if now, exists := b.directory.View().Incarnation(stream); exists { // a deletion comes as a change
 		b.watchers.notify(now, now)
 	}
@@ -91,7 +91,7 @@ type streamWatchers struct {
 
 type streamWatcher func(before, after *catalog.Stream)
 
-// OnChange calls changed whenever the catalog changes or deletes a stream, or its Relay finds no usable replica. after is
+// OnChange calls changed whenever the catalog changes or deletes a stream, or its ConsumerLog finds no usable replica. after is
 // nil for a deletion. Any goroutine may call OnChange and cancel, and any calls changed, which must not block.
 func (c *Client) OnChange(stream chunk.Incarnation, changed func(before, after *catalog.Stream)) (cancel func()) {
 	w := &c.broker.watchers

@@ -20,7 +20,7 @@ import (
 
 var european, american = order("eu", 1), order("us", 1)
 
-// The consumers read through the relay, and stop anywhere in a chunk or a sub-batch. The stream client then
+// The consumers read relayed chunks, and stop anywhere in a chunk or a sub-batch. The stream client then
 // subscribes again or pauses until its chunk is dropped. The AMQP client resumes at its stored offset.
 func TestExpression_resumesAfterEveryMatch(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {

@@ -52,14 +52,14 @@ func (l *Locator) InBackground() *Locator {
 	return &background
 }
 
-// OpenRelay returns the Relay through which this node reads a stream, from a local or a remote
+// OpenConsumerLog returns the ConsumerLog through which this node reads a stream, from a local or a remote
 // replica. The caller must release it. Any goroutine may call it.
-func (l *Locator) OpenRelay(stream string) (*route.Relay, error) {
-	return l.AwaitStream(func() (*route.Relay, error) {
+func (l *Locator) OpenConsumerLog(stream string) (*route.ConsumerLog, error) {
+	return l.AwaitStream(func() (*route.ConsumerLog, error) {
 		if l.outOfReach(stream) {
 			return nil, errOutOfReach
 		}
-		return l.Router.OpenRelay(l.Waiter, l.vhost, stream, l.config.MetadataWait)
+		return l.Router.OpenConsumerLog(l.Waiter, l.vhost, stream, l.config.MetadataWait)
 	})
 }
 

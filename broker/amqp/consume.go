@@ -41,7 +41,7 @@ type consumer struct {
 	tag          string
 	channel      *channel
 	stream       *catalog.Stream // as it was at the start
-	relay        *route.Relay
+	consumerLog  *route.ConsumerLog
 	prefetch     int
 	consumerName string // its offset is stored under this name, unless it is empty
 	resumeUser   string // see broker.NamedConsumer
@@ -129,7 +129,7 @@ func (s *session) consume(ch *channel, q *amqp091.BasicConsume) error {
 	c.staysUntil = s.client.StaysUntil(stream.Incarnation)
 	c.bytes = consumerBytes + argumentsWeight*len(q.Arguments) + c.cursor.Filter.Bytes()
 
-	c.unfollow = s.client.Follow(stream.Incarnation, c.relay, c.cursor.Wake, func() { s.recheck(c) })
+	c.unfollow = s.client.Follow(stream.Incarnation, c.consumerLog, c.cursor.Wake, func() { s.recheck(c) })
 	s.out.start(c, q.NoWait)
 	if c.consumerName != "" {
 		s.watchRetention(c)
@@ -158,11 +158,11 @@ func (s *session) place(c *consumer, arguments amqp091.Table, resumes bool) (err
 		return err
 	}
 	name := c.stream.Name
-	if c.relay, err = s.client.Streams().OpenRelay(name); err != nil {
+	if c.consumerLog, err = s.client.Streams().OpenConsumerLog(name); err != nil {
 		return err
 	}
 	if err = s.openCursor(c, spec); err != nil {
-		c.relay.Release()
+		c.consumerLog.Release()
 	}
 	return err
 }
@@ -181,11 +181,11 @@ func (s *session) openCursor(c *consumer, spec segstore.Spec) error {
 		}
 	}
 	streams := s.client.Streams()
-	start, err := streams.AwaitLeader(func() (route.Start, error) { return streams.Router.FindStart(streams.Waiter, c.relay, spec) })
+	start, err := streams.AwaitLeader(func() (route.Start, error) { return streams.Router.FindStart(streams.Waiter, c.consumerLog, spec) })
 	if err != nil {
 		return err
 	}
-	if err := c.cursor.Open(c.relay, start, spec.Offset); err != nil {
+	if err := c.cursor.Open(c.consumerLog, start, spec.Offset); err != nil {
 		return err
 	}
 	switch {
@@ -220,7 +220,7 @@ func (s *session) storeStart(c *consumer, start route.Start) error {
 	case start.Ahead:
 		return route.ErrUnavailable // no node can tell which offset has that time
 	default:
-		_, next := c.relay.Committed()
+		_, next := c.consumerLog.Committed()
 		c.resumeAt = min(c.cursor.Offset(), next) // uncommitted messages may be truncated
 		if start.Spec.Kind == segstore.AtTimestamp && c.cursor.Pending() && c.resumeAt < next {
 			// The reader has yet to search the bucket.
@@ -356,7 +356,7 @@ func (s *session) endConsumers(consumers ...*consumer) {
 
 // recheck cancels a consumer whose stream is deleted or forbidden. Nothing else cancels one, because
 // libraries take basic.cancel as final, and recover only from a lost connection. Elections and moves don't
-// affect a consumer, because its route.Relay switches to another replica. Any goroutine may call recheck.
+// affect a consumer, because its route.ConsumerLog switches to another replica. Any goroutine may call recheck.
 func (s *session) recheck(c *consumer) (goesOn bool) {
 	now, exists := s.client.Directory().View().Incarnation(c.stream.Incarnation)
 	switch {
@@ -364,7 +364,7 @@ func (s *session) recheck(c *consumer) (goesOn bool) {
 		if s.out.end(c, &amqp091.BasicCancel{Tag: c.tag, NoWait: true}) {
 			c.unfollow()
 		}
-	case c.relay.Err() != nil:
+	case c.consumerLog.Err() != nil:
 		s.sendAway(c, "this node reaches no replica that it can read")
 	default:
 		return true

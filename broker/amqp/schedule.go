@@ -291,10 +291,10 @@ func (o *outbox) describe() (all []broker.Consumer) {
 		if !live {
 			continue
 		}
-		d.Source = c.relay.Source()
+		d.Source = c.consumerLog.Source()
 		if d.Position != nil { // without the lock, because counting may wait for the disk
-			_, next := c.relay.Committed()
-			d.Lag = int64(c.relay.Count(d.Position.ReadTo, next))
+			_, next := c.consumerLog.Committed()
+			d.Lag = int64(c.consumerLog.Count(d.Position.ReadTo, next))
 		}
 		all = append(all, d)
 	}

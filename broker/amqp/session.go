@@ -193,7 +193,7 @@ func (s *session) RecheckService() {
 	timeout := s.client.Config().RequestTimeout
 	for _, c := range s.out.consumersOf(nil) {
 		_, service := s.client.Service(c.stream.Incarnation)
-		if (service.CutOff || c.relay.Stuck()) && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, timeout) {
+		if (service.CutOff || c.consumerLog.Stuck()) && !time.Now().Before(c.staysUntil) && s.out.hasWaited(c, timeout) {
 			s.sendAway(c, "this node reaches no replica that follows a leader")
 		}
 	}

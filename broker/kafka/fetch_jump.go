@@ -53,7 +53,7 @@ func (r *reader) checkJump(to chunk.Offset) (checked bool, err error) {
 	j := &jump{from: r.next, to: to}
 	r.jump = j
 	r.tasks.Go(func() {
-		j.err = (&leaders{client: r.client}).ask(r.stream, func(leader *route.Target) error { return j.check(r.client, r.relay, leader) })
+		j.err = (&leaders{client: r.client}).ask(r.stream, func(leader *route.Target) error { return j.check(r.client, r.consumerLog, leader) })
 		j.done.Store(true)
 		r.cursor.Wake()
 	})
@@ -62,14 +62,14 @@ func (r *reader) checkJump(to chunk.Offset) (checked bool, err error) {
 
 // check finds the cause, in the order of the table above, because one jump may have several.
 // tracking.Expired counts the offsets between two positions that are not in a gap.
-func (j *jump) check(c *broker.Client, relay *route.Relay, leader *route.Target) error {
+func (j *jump) check(c *broker.Client, consumerLog *route.ConsumerLog, leader *route.Target) error {
 	first, _, err := confirmedRange(leader)
 	switch gaps := leader.Stream.Gaps; {
 	case err != nil:
 		return err
 	case tracking.Expired(j.from, first, gaps) > 0:
 		return errOutOfRange
-	case j.isExpiredHere(relay, gaps):
+	case j.isExpiredHere(consumerLog, gaps):
 		return route.ErrUnavailable
 	case tracking.Expired(j.from, j.to, gaps) > 0:
 		c.Lost("a consumer skips messages that were accepted as lost", "stream", leader.Stream.Name, "from", j.from, "to", j.to)
@@ -80,8 +80,8 @@ func (j *jump) check(c *broker.Client, relay *route.Relay, leader *route.Target)
 // isExpiredHere reports whether retention is a moment ahead of the leader's in the replica that
 // this node reads. The records still exist then, so the client must neither skip them nor reset its
 // offset. It tries again, until it gets them or the leader has deleted them too.
-func (j *jump) isExpiredHere(relay *route.Relay, gaps chunk.Holes) bool {
-	start, err := relay.Attach(segstore.Spec{Kind: segstore.First})
+func (j *jump) isExpiredHere(consumerLog *route.ConsumerLog, gaps chunk.Holes) bool {
+	start, err := consumerLog.Attach(segstore.Spec{Kind: segstore.First})
 	if err != nil {
 		return true // in doubt, the client must not skip
 	}

@@ -61,16 +61,16 @@ func readHeader(c *broker.Client, stream *catalog.Stream, offset chunk.Offset) (
 
 // readChunk shows that chunk to use.
 func readChunk(c *broker.Client, stream *catalog.Stream, offset chunk.Offset, use func(*segstore.View)) error {
-	relay, err := c.Streams().OpenRelay(stream.Name)
+	consumerLog, err := c.Streams().OpenConsumerLog(stream.Name)
 	if err != nil {
 		return err
 	}
-	defer relay.Release()
-	commit, end := relay.Committed()
+	defer consumerLog.Release()
+	commit, end := consumerLog.Committed()
 	if offset >= end {
 		return route.ErrUnavailable // this node's replica lags
 	}
-	chunks, err := relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
+	chunks, err := consumerLog.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: offset})
 	if err != nil {
 		return err
 	}

@@ -7,9 +7,9 @@
 //	session → Target ┬ local ─────────────────────────────→ Replica
 //	                 └ remote → peer ═ Peers ═ Server ────→ Replica
 //
-// Consumers read through a Relay, which takes chunks from the replica on this node or on another.
+// Consumers read through a ConsumerLog, which takes chunks from the replica on this node or on another.
 //
-// Read first: router.go and relay.go. Publishers are in local.go and remote.go, stored offsets in
+// Read first: router.go and consumerlog.go. Publishers are in local.go and remote.go, stored offsets in
 // offsets.go. queries.go has both ends of each question that a replica answers, and format.go has the bytes.
 //
 // The package knows nothing of sockets or users. The client's node checks permissions beforehand.
@@ -19,5 +19,5 @@
 //   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap). The
 //     exception is a Kafka batch that is out of sequence, because the leader judges the later ones too.
 //   - A query for an offset sees the stores that this node's clients made before, unless they were dropped.
-//   - A Relay's Reader gives out each committed chunk once and in order, whichever replicas supply them.
+//   - A ConsumerLog's Reader gives out each committed chunk once and in order, whichever replicas supply them.
 package route

@@ -60,7 +60,7 @@ func (r *Router) PeerGone(node string) {
 	p.publishers.loseAll()
 	p.position.forget()
 	p.window.capacity.Announce()
-	r.relays.peerGone(node)
+	r.consumerLogs.peerGone(node)
 }
 
 func (c *caller) ask(method Method, body []byte, timeout time.Duration, done func(Status, []byte, error)) error {

@@ -83,8 +83,8 @@ type Start struct {
 	Trims bool
 	Spec  segstore.Spec
 	Ahead bool         // the source (the replica that consumers read) has not reached Spec or floor yet
-	floor chunk.Offset // see relay_floor.go
-	// resets is the Relay's count of recoveries when the floor was set.
+	floor chunk.Offset // see consumerlog_floor.go
+	// resets is the ConsumerLog's count of recoveries when the floor was set.
 	resets uint64
 	// Deleted is the stream's start when the subscription began. Spec usually lies at or after it, but the chunk there
 	// may begin with deleted messages, which the reader must drop.
@@ -104,8 +104,8 @@ type Start struct {
 // that asks for offset 1950 could start at 1000, and one that asks for "next" would get everything
 // that the source still lacks. So unless the local replica holds the position, FindStart asks other
 // nodes. The subscription then waits until Start.Attach returns a Reader.
-func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (Start, error) {
-	stream, ok := r.config.Catalog.View().Incarnation(relay.stream)
+func (r *Router) FindStart(w *wait.Waiter, consumerLog *ConsumerLog, spec segstore.Spec) (Start, error) {
+	stream, ok := r.config.Catalog.View().Incarnation(consumerLog.stream)
 	if !ok {
 		return Start{Spec: spec}, ErrStreamMissing
 	}
@@ -113,31 +113,31 @@ func (r *Router) FindStart(w *wait.Waiter, relay *Relay, spec segstore.Spec) (St
 	if err != nil {
 		return Start{Spec: spec}, err
 	}
-	start, err := r.findStart(w, relay, stream, r.jumpDeleted(w, relay, stream, spec), floor)
+	start, err := r.findStart(w, consumerLog, stream, r.jumpDeleted(w, consumerLog, stream, spec), floor)
 	start.Deleted = stream.Start()
-	start.SetFloor(relay, floor)
+	start.SetFloor(consumerLog, floor)
 	if isRelative := start.Spec.Kind == segstore.Last || start.Spec.Kind == segstore.Next; isRelative && start.Ahead {
 		return start, ErrUnavailable // the source has just changed, and only an offset or a time can be awaited
 	}
 	return start, err
 }
 
-func (r *Router) findStart(w *wait.Waiter, relay *Relay, stream *catalog.Stream, spec segstore.Spec, floor chunk.Offset) (Start, error) {
+func (r *Router) findStart(w *wait.Waiter, consumerLog *ConsumerLog, stream *catalog.Stream, spec segstore.Spec, floor chunk.Offset) (Start, error) {
 	here := Start{Spec: spec}
-	_, searched := relay.Committed()
-	local := relay.source.Load().isLocal() && searched >= floor
+	_, searched := consumerLog.Committed()
+	local := consumerLog.source.Load().isLocal() && searched >= floor
 	var searchErr error
 	switch {
 	case r.config.Peers == nil, local && r.leads(stream):
 		return here, nil
 	case local:
 		var held bool
-		if held, searchErr = holds(relay, spec); held { // after an error, another node may know the position
+		if held, searchErr = holds(consumerLog, spec); held { // after an error, another node may know the position
 			return here, nil
 		}
 	}
 	offset, err := r.remoteStart(w, stream, spec)
-	_, next := relay.Committed()
+	_, next := consumerLog.Committed()
 	switch {
 	case err == nil:
 		return Start{Spec: segstore.Spec{Kind: segstore.AtOffset, Offset: offset}, Ahead: offset > next}, nil
@@ -157,9 +157,9 @@ func (r *Router) findStart(w *wait.Waiter, relay *Relay, stream *catalog.Stream,
 // reached reports whether a subscription can stop waiting for its position. It also returns true if the search meets
 // a corrupt chunk, or fails while the stream is read from another node. The caller then tries to open the reader,
 // which reports any error.
-func reached(relay *Relay, spec segstore.Spec) bool {
-	ok, err := holds(relay, spec)
-	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !relay.source.Load().isLocal()
+func reached(consumerLog *ConsumerLog, spec segstore.Spec) bool {
+	ok, err := holds(consumerLog, spec)
+	return ok || errors.Is(err, segstore.ErrDamaged) || err != nil && !consumerLog.source.Load().isLocal()
 }
 
 // holds reports whether a position is in the committed part of a log, on which all replicas agree.

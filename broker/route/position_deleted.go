@@ -9,7 +9,7 @@ import (
 
 // jumpDeleted moves a position that lies among deleted messages to the stream's start. That only saves reading them,
 // because readers drop them by Start.Deleted. So it needs no leader, and keeps the position if no replica answers.
-func (r *Router) jumpDeleted(w *wait.Waiter, relay *Relay, stream *catalog.Stream, spec segstore.Spec) segstore.Spec {
+func (r *Router) jumpDeleted(w *wait.Waiter, consumerLog *ConsumerLog, stream *catalog.Stream, spec segstore.Spec) segstore.Spec {
 	start := stream.Start()
 	byOffset := spec.Kind == segstore.AtOffset && spec.Offset < start.Before
 	byTime := spec.Kind == segstore.AtTimestamp && spec.Timestamp <= start.Newest
@@ -17,7 +17,7 @@ func (r *Router) jumpDeleted(w *wait.Waiter, relay *Relay, stream *catalog.Strea
 		return spec
 	}
 	targets := r.remotes(w, stream)
-	if s := relay.source.Load(); s.isLocal() {
+	if s := consumerLog.source.Load(); s.isLocal() {
 		targets = []Target{{Stream: stream, router: r, replica: s.replica, waiter: w}}
 	}
 	for i := range targets {

@@ -18,13 +18,13 @@ func (failingReplica) Committed() (chunk.LSN, chunk.Offset) { return 5, 10 }
 
 func (r failingReplica) Attach(segstore.Spec) (*segstore.Reader, error) { return nil, r.err }
 
-// noStreams is a catalog in which a Relay finds no other source.
+// noStreams is a catalog in which a ConsumerLog finds no other source.
 type noStreams struct{ Catalog }
 
 func (noStreams) View() *catalog.State { return catalog.New() }
 
-func failingWith(err error) *Relay {
-	r := &Relay{all: &relays{config: Config{Catalog: noStreams{}}}, users: 1}
+func failingWith(err error) *ConsumerLog {
+	r := &ConsumerLog{all: &consumerLogs{config: Config{Catalog: noStreams{}}}, users: 1}
 	r.source.Store(&source{replica: failingReplica{err: err}})
 	return r
 }
@@ -40,12 +40,12 @@ func TestReached_doesNotWaitForDamage(t *testing.T) {
 }
 
 func TestLastChunk_neverFalls(t *testing.T) {
-	remote := new(Relay)
+	remote := new(ConsumerLog)
 	remote.source.Store(&source{node: "n2"})
 	remote.raise(5, 10)
-	for name, relay := range map[string]*Relay{"the source lags": remote, "the search fails": failingWith(segstore.ErrClosed)} {
+	for name, consumerLog := range map[string]*ConsumerLog{"the source lags": remote, "the search fails": failingWith(segstore.ErrClosed)} {
 		last := LastChunk{Base: 7, Next: 8}
-		if last.Update(relay, nil) || last.Base != 7 {
+		if last.Update(consumerLog, nil) || last.Base != 7 {
 			t.Errorf("%s: got %d after 7", name, last.Base)
 		}
 	}

@@ -58,7 +58,7 @@ func (us *streamUses) stuck(use *streamUse) bool {
 	defer us.mu.Unlock()
 	for _, sub := range us.subscriptions {
 		if sub.use == use {
-			return sub.relay.Stuck()
+			return sub.consumerLog.Stuck()
 		}
 	}
 	return false

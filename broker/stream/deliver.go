@@ -108,7 +108,7 @@ func (d *deliverer) mustWait(sub *subscription) bool {
 func (d *deliverer) sendChunks(sub *subscription, f *framer) (end turnEnd, err error) {
 	reader := sub.reader
 	view := &d.view
-	commit, streamEnd := sub.relay.Committed()
+	commit, streamEnd := sub.consumerLog.Committed()
 	var sent, skipped uint64
 	merged := false
 	for most := d.socket.RoundBytes(socket.TurnBytes); f.canSend() && end.bytes < most && !d.socket.Full() && err == nil; {
@@ -217,12 +217,12 @@ func (d *deliverer) prepare(sub *subscription) error {
 		sub.reader.Wake = wake
 		sub.reader.Skips = sub.filter.Skips
 		sub.cursor = nil
-		_, sub.firstEnd = sub.relay.Committed()
+		_, sub.firstEnd = sub.consumerLog.Committed()
 	}
 	if !sub.start.Ahead {
 		return nil
 	}
-	reader, err := sub.start.Attach(sub.relay, wake)
+	reader, err := sub.start.Attach(sub.consumerLog, wake)
 	if reader != nil {
 		sub.reader.Close()
 		sub.reader = reader
@@ -243,7 +243,7 @@ func (d *deliverer) awaitsLastChunk(sub *subscription) bool {
 	if !d.handshake.deliverV2.Load() || max(last.Next, sub.reader.Offset()) >= sub.firstEnd {
 		return false
 	}
-	return last.Update(sub.relay, sub.reader.Wake) && last.Next < sub.firstEnd
+	return last.Update(sub.consumerLog, sub.reader.Wake) && last.Next < sub.firstEnd
 }
 
 // overtaken records that retention deleted messages before the subscription read them. It goes on
@@ -263,8 +263,8 @@ func (d *deliverer) overtaken(sub *subscription, jumps uint64, from, to chunk.Of
 // once per advance of the commit, and the old one counts meanwhile. Only the writer calls it.
 func (sub *subscription) committedChunk(delivered *chunk.Header) chunk.Offset {
 	last := &sub.use.last
-	if _, next := sub.relay.Committed(); next > delivered.Next() {
-		last.Update(sub.relay, sub.reader.Wake)
+	if _, next := sub.consumerLog.Committed(); next > delivered.Next() {
+		last.Update(sub.consumerLog, sub.reader.Wake)
 	}
 	// The answer never falls, although the committed offset may lag behind the commit after a start.
 	return max(last.Base, delivered.ID(), sub.start.Deleted.SkipIn(delivered))

@@ -9,7 +9,7 @@ import (
 // one has a message that is not deleted. If that one begins with deleted messages, sendMatches slices it.
 func (d *deliverer) skipDeleted(sub *subscription, f framer) (end turnEnd) {
 	f.unshared = false // a part of a chunk can't be put back
-	commit, _ := sub.relay.Committed()
+	commit, _ := sub.consumerLog.Committed()
 	for found := false; !found && end.bytes < socket.TurnBytes && d.read(sub, &f, commit, &end); {
 		end.bytes += skippedBytes
 		h := &d.view.Header

@@ -13,12 +13,12 @@ import (
 func (d *deliverer) sendMatches(sub *subscription, f *framer) (end turnEnd, err error) {
 	if sub.cursor == nil {
 		sub.cursor = &cursor.Cursor{Filter: sub.filter, Wake: sub.reader.Wake, Slices: !sub.filter.Exact()}
-		sub.cursor.Adopt(sub.relay, sub.reader, &sub.start)
+		sub.cursor.Adopt(sub.consumerLog, sub.reader, &sub.start)
 	}
 	c := sub.cursor
 	began := c.Offset()
 	t := d.cursors.Begin(d.socket.RoundBytes(socket.TurnBytes))
-	_, streamEnd := sub.relay.Committed()
+	_, streamEnd := sub.consumerLog.Committed()
 	var sentEnd chunk.Offset
 	for f.canSend() && !t.Over() && end.broken == nil && err == nil && !c.Sliced() {
 		var m cursor.Message

@@ -9,7 +9,7 @@ import (
 )
 
 func TestCommittedChunk_neverFalls(t *testing.T) {
-	sub := &subscription{relay: new(route.Relay), use: &streamUse{last: route.LastChunk{Base: 316, Next: 317}}}
+	sub := &subscription{consumerLog: new(route.ConsumerLog), use: &streamUse{last: route.LastChunk{Base: 316, Next: 317}}}
 	if got := sub.committedChunk(&chunk.Header{BaseOffset: 313, Records: 1}); got != 316 {
 		t.Errorf("got %d after 316", got)
 	}

@@ -23,7 +23,7 @@ func (c *contacts) Contact() time.Duration { return time.Duration(c.ago.Load()) 
 func TestServe_endOfStaleness(t *testing.T) {
 	directory := new(contacts)
 	s := pipeSession(t, directory)
-	sub := &subscription{relay: new(route.Relay), use: &streamUse{}, member: new(member), credit: 1}
+	sub := &subscription{consumerLog: new(route.ConsumerLog), use: &streamUse{}, member: new(member), credit: 1}
 	s.out.activate(sub, new(segstore.Reader), route.Start{})
 	_, _, seen := s.out.next()
 	directory.ago.Store(int64(time.Hour))

@@ -25,7 +25,7 @@ func (s *session) Describe(c *broker.Connection) {
 
 // describe lists the table. With inferNames, a subscription without a name gets the one that the connection implies.
 func (us *streamUses) describe(inferNames bool, untracked func(consumerName string) bool) (publishers []broker.Publisher, consumers []broker.Consumer) {
-	var relays []*route.Relay
+	var consumerLogs []*route.ConsumerLog
 	us.mu.Lock()
 	for _, p := range us.publishers {
 		publishers = append(publishers, broker.Publisher{
@@ -44,13 +44,13 @@ func (us *streamUses) describe(inferNames bool, untracked func(consumerName stri
 			c.Position = sub.progress.position(untracked(c.ConsumerName))
 		}
 		consumers = append(consumers, c)
-		relays = append(relays, sub.relay)
+		consumerLogs = append(consumerLogs, sub.consumerLog)
 	}
 	us.mu.Unlock()
-	for i, relay := range relays { // without the lock, because counting may wait for the disk
+	for i, consumerLog := range consumerLogs { // without the lock, because counting may wait for the disk
 		if c := &consumers[i]; c.Position != nil {
-			_, next := relay.Committed()
-			c.Lag = int64(relay.Count(c.Position.ReadTo, next))
+			_, next := consumerLog.Committed()
+			c.Lag = int64(consumerLog.Count(c.Position.ReadTo, next))
 		}
 	}
 	slices.SortFunc(publishers, func(x, y broker.Publisher) int { return cmp.Compare(x.ID, y.ID) })
@@ -62,7 +62,7 @@ func (sub *subscription) describe() broker.Consumer {
 	return broker.Consumer{
 		SubscriptionID: int(sub.id), Stream: sub.use.stream.Name, ConsumerName: sub.properties[propertyName],
 		Credits: int(sub.creditsLeft.Load()), Consumed: sub.consumed.Load(), Filter: sub.filter.String(), Skipped: sub.skipped.Load(),
-		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.relay.Source(),
+		Offset: sub.last.Load(), Properties: sub.properties, Activity: sub.activity(), Source: sub.consumerLog.Source(),
 	}
 }
 

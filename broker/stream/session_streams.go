@@ -177,7 +177,7 @@ func (us *streamUses) addSubscription(sub *subscription) bool {
 		us.subscriptions[sub.id] = sub
 		use.subscriptions++
 		if use.unwatch == nil {
-			use.unwatch = us.client.OnAdvance(use.stream.Incarnation, sub.relay, func() { us.out.advanced(use) })
+			use.unwatch = us.client.OnAdvance(use.stream.Incarnation, sub.consumerLog, func() { us.out.advanced(use) })
 		}
 	})
 }

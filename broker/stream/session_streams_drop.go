@@ -167,7 +167,7 @@ func (us *streamUses) release(sub *subscription) {
 		reader.Close()
 	}
 	sub.slot.free()
-	sub.relay.Release()
+	sub.consumerLog.Release()
 }
 
 // removePublisher frees a publisher's id and closes it. It returns false if it was removed already.
@@ -240,7 +240,7 @@ func (us *streamUses) streamChanged(before, after *catalog.Stream) {
 	}
 	us.drop(after.Incarnation, selection{
 		publisher:     func(p *publisher) bool { return p.epoch < led },
-		subscription:  func(sub *subscription) bool { return sub.relay.Err() != nil },
+		subscription:  func(sub *subscription) bool { return sub.consumerLog.Err() != nil },
 		offsetsBefore: led,
 	})
 }

@@ -34,30 +34,30 @@ func (s *session) openReader(sub *subscription, name string, from wire.OffsetSpe
 	if spec.Kind == segstore.Next && end != route.AtEnd {
 		spec = segstore.Spec{Kind: segstore.AtOffset, Offset: end}
 	}
-	reader, start, err := s.attachReader(sub.relay, spec)
+	reader, start, err := s.attachReader(sub.consumerLog, spec)
 	start.Requested = spec.Offset
 	if err == nil && spec.Kind == segstore.AtOffset {
 		s.checkStartAhead(sub, spec.Offset)
 	}
 	if resumed && err == nil {
-		_, committed := sub.relay.Committed()
+		_, committed := sub.consumerLog.Committed()
 		start.Trims = spec.Offset < committed || start.Ahead
 	}
 	return reader, start, err
 }
 
-// attachReader opens a reader at the position that the client asks for. If the replica that the Relay reads has not
+// attachReader opens a reader at the position that the client asks for. If the replica that the ConsumerLog reads has not
 // reached it, the reader is a placeholder, which the writer goroutine replaces once the replica has caught up.
-func (s *session) attachReader(relay *route.Relay, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
+func (s *session) attachReader(consumerLog *route.ConsumerLog, spec segstore.Spec) (*segstore.Reader, route.Start, error) {
 	var start route.Start
 	reader, err := s.streams.AwaitLeader(func() (_ *segstore.Reader, err error) {
-		if start, err = s.streams.Router.FindStart(s.Waiter(), relay, spec); err != nil {
+		if start, err = s.streams.Router.FindStart(s.Waiter(), consumerLog, spec); err != nil {
 			return nil, err
 		}
 		if start.Ahead {
-			return relay.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: math.MaxInt64})
+			return consumerLog.Attach(segstore.Spec{Kind: segstore.AtOffset, Offset: math.MaxInt64})
 		}
-		return relay.Attach(start.Spec)
+		return consumerLog.Attach(start.Spec)
 	})
 	return reader, start, err
 }

@@ -15,7 +15,7 @@ import (
 // checkStartAhead asks the leader in the background, because this node's replica may just lag.
 func (s *session) checkStartAhead(sub *subscription, requested chunk.Offset) {
 	stream := sub.use.stream
-	_, committed := sub.relay.Committed()
+	_, committed := sub.consumerLog.Committed()
 	if !broker.MayBeBeyondEnd(stream, requested, committed) || requested >= math.MaxInt64 || s.handshake.extended || !s.checksStart.CompareAndSwap(false, true) {
 		return
 	}

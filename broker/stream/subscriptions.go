@@ -18,17 +18,17 @@ import (
 
 // subscription is one consumer of a connection: a reader of the log, and the client's credit.
 type subscription struct {
-	id         uint8
-	use        *streamUse
-	relay      *route.Relay
-	properties map[string]string
-	filter     cursor.Filter
-	bytes      int          // the memory charged for it
-	member     *member      // nil unless it is a single active consumer
-	timeline   int64        // the only one that it may read, or 0 for any
-	resumedAt  chunk.Offset // the offset that it has asked for, if it has no name; otherwise 0
-	slot       slot
-	staysUntil time.Time // the earliest time at which the node may send the consumer away
+	id          uint8
+	use         *streamUse
+	consumerLog *route.ConsumerLog
+	properties  map[string]string
+	filter      cursor.Filter
+	bytes       int          // the memory charged for it
+	member      *member      // nil unless it is a single active consumer
+	timeline    int64        // the only one that it may read, or 0 for any
+	resumedAt   chunk.Offset // the offset that it has asked for, if it has no name; otherwise 0
+	slot        slot
+	staysUntil  time.Time // the earliest time at which the node may send the consumer away
 
 	coalesces     bool
 	builtBytesMax int // bounds the frames that are built for it
@@ -98,8 +98,8 @@ func (s *session) subscribe(q *wire.Subscribe) error {
 	s.disconnectIfFenced(q.Stream) // the stream may have changed before the subscription was registered
 
 	s.out.start(sub, min(int(q.Credit), s.config.Credit)) // only now, so that the answer leaves first
-	if err := sub.relay.Err(); err != nil {
-		s.uses.fail(sub, err) // the Relay ran out of replicas before the subscription was registered
+	if err := sub.consumerLog.Err(); err != nil {
+		s.uses.fail(sub, err) // the ConsumerLog ran out of replicas before the subscription was registered
 	}
 	s.recheckUnless(s.May(catalog.Read, q.Stream))
 	return nil
@@ -123,23 +123,23 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 	if err := s.Quota().ReserveChannel(s.view()); err != nil {
 		return nil, err
 	}
-	relay, err := s.streams.OpenRelay(q.Stream)
+	consumerLog, err := s.streams.OpenConsumerLog(q.Stream)
 	if err != nil {
 		return nil, err
 	}
 	if idInUse {
-		relay.Release()
+		consumerLog.Release()
 		return nil, errSubscriptionInUse
 	}
-	sub, err := s.openSubscription(q, relay)
+	sub, err := s.openSubscription(q, consumerLog)
 	if err != nil {
-		relay.Release()
+		consumerLog.Release()
 	}
 	return sub, err
 }
 
 // openSubscription creates a subscription and registers it.
-func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subscription, error) {
+func (s *session) openSubscription(q *wire.Subscribe, consumerLog *route.ConsumerLog) (*subscription, error) {
 	view := s.view()
 	filter, err := filterOf(q.Properties)
 	if err != nil {
@@ -150,7 +150,7 @@ func (s *session) openSubscription(q *wire.Subscribe, relay *route.Relay) (*subs
 		return nil, err
 	}
 	sub := &subscription{
-		id: q.SubscriptionID, use: use, relay: relay, properties: shownProperties(q.Properties),
+		id: q.SubscriptionID, use: use, consumerLog: consumerLog, properties: shownProperties(q.Properties),
 		slot: slot{s.Quota(), s.CountConsumers}, staysUntil: s.StaysUntil(use.stream.Incarnation),
 		filter: filter, coalesces: coalesces(s.config.Coalesce, view, q.Properties), builtBytesMax: min(builtBytesMax, int(s.handshake.frameMax)),
 	}

@@ -83,7 +83,7 @@ func (p *Port) StuckMembers() (stuck []broker.StuckMember) {
 		if m.out.withoutCredit(m.sub) < stuckAfter*p.broker.Config().ConsumerUpdateTimeout {
 			continue
 		}
-		_, next := m.sub.relay.Committed()
+		_, next := m.sub.consumerLog.Committed()
 		if at := m.sub.progress.position(false); at != nil && at.ReadTo < next {
 			stuck = append(stuck, broker.StuckMember{VHost: m.group.VHost, Stream: m.group.Stream, Group: m.group.Name, Connection: m.id.Connection})
 		}

@@ -12,12 +12,12 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file sends the Relays' requests to other nodes. A Relay fetches a stream in blocks of
-// chunks for this node's consumers. Unless they say otherwise, the methods here need relays.mu.
+// This file sends the ConsumerLogs' requests to other nodes. A ConsumerLog fetches a stream in blocks of
+// chunks for this node's consumers. Unless they say otherwise, the methods here need consumerLogs.mu.
 
-// upstream holds what all Relays have under way to one other node.
+// upstream holds what all ConsumerLogs have under way to one other node.
 type upstream struct {
-	all  *relays
+	all  *consumerLogs
 	node string
 
 	watches  map[chunk.Incarnation]bool // the changes that are not sent yet
@@ -27,7 +27,7 @@ type upstream struct {
 	tailsInRow    int
 	askedBytes    int
 	window        readWindow
-	listed        bool // it is in relays.turns
+	listed        bool // it is in consumerLogs.turns
 }
 
 const (
@@ -45,7 +45,7 @@ const (
 	historicMax = 20 * time.Second
 )
 
-func (rs *relays) upstream(node string) *upstream {
+func (rs *consumerLogs) upstream(node string) *upstream {
 	s := rs.upstreams[node]
 	if s == nil {
 		s = &upstream{all: rs, node: node, watches: map[chunk.Incarnation]bool{}}
@@ -90,10 +90,10 @@ func (u *upstream) sendWatches() {
 	}
 }
 
-// assign queues a block for the node that the Relay reads (its source), or else for the best-ranked node on which a
+// assign queues a block for the node that the ConsumerLog reads (its source), or else for the best-ranked node on which a
 // read of this block has not failed yet.
 func (b *block) assign() {
-	r := b.relay
+	r := b.consumerLog
 	b.state = queued
 	b.node = r.Source()
 	if b.node == "" || b.node == r.all.config.Node || slices.Contains(b.tried, b.node) {
@@ -108,7 +108,7 @@ func (b *block) assign() {
 }
 
 func (b *block) enqueue() {
-	s := b.relay.all.upstream(b.node)
+	s := b.consumerLog.all.upstream(b.node)
 	if b.atTail {
 		s.tails.Push(b)
 	} else {
@@ -119,7 +119,7 @@ func (b *block) enqueue() {
 
 // pause tries all nodes again after a moment, or gives the block up if that has gone on for too long.
 func (b *block) pause(cause error) {
-	r := b.relay
+	r := b.consumerLog
 	now := time.Now()
 	b.tried = nil
 	if b.failing.IsZero() {
@@ -167,7 +167,7 @@ func (u *upstream) front() *ring.Queue[*block] {
 }
 
 // dispatch lets the upstreams take turns to ask for a block. All wait while one waits for memory.
-func (rs *relays) dispatch() {
+func (rs *consumerLogs) dispatch() {
 	for rs.turns.Len() > 0 {
 		s := *rs.turns.At(0)
 		q := s.front()
@@ -193,8 +193,8 @@ func (rs *relays) dispatch() {
 
 func (u *upstream) ask(b *block) {
 	f := &fetch{
-		upstream: u, block: b, stream: b.relay.stream, from: b.from, inParts: b.inParts, bytes: b.bytes,
-		floor: b.relay.search.floor, id: b.id, after: b.after, began: time.Now(), behind: u.askedBytes,
+		upstream: u, block: b, stream: b.consumerLog.stream, from: b.from, inParts: b.inParts, bytes: b.bytes,
+		floor: b.consumerLog.search.floor, id: b.id, after: b.after, began: time.Now(), behind: u.askedBytes,
 	}
 	b.state = asked
 	u.askedBytes += b.bytes
@@ -310,7 +310,7 @@ func (f *fetch) settle(chunks []byte, found answerContents, err error) {
 		return
 	}
 	b.endPipeline()
-	b.relay.all.memory.free(b)
+	b.consumerLog.all.memory.free(b)
 	if err == nil {
 		f.data.Release()
 	}
@@ -331,10 +331,10 @@ func (f *fetch) settle(chunks []byte, found answerContents, err error) {
 	}
 }
 
-// retry queues the block again after a failed read, usually for another node. Most errors also make the Relay look
+// retry queues the block again after a failed read, usually for another node. Most errors also make the ConsumerLog look
 // for a new source. A node that only lags, or can't read this part of its log, stays the source for the other blocks.
 func (b *block) retry(cause error) {
-	r := b.relay
+	r := b.consumerLog
 	b.state = queued
 	b.inParts = false
 	b.bytes = min(b.bytes, readBytesMax)
@@ -369,7 +369,7 @@ func (b *block) awaitBucket() bool {
 	if time.Since(b.fetching) >= fetchingMax {
 		return false
 	}
-	b.relay.all.after(retryPause, func() {
+	b.consumerLog.all.after(retryPause, func() {
 		if b.state != dropped {
 			b.enqueue()
 		}

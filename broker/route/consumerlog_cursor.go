@@ -8,15 +8,15 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// cursor is one Reader's position in a Relay, which reads a stream from one replica at a time (its
+// cursor is one Reader's position in a ConsumerLog, which reads a stream from one replica at a time (its
 // source): the local one, or another node's in fetched blocks of chunks. It implements segstore.Cursor.
 type cursor struct {
-	relay  *Relay
-	resets uint64 // how many forced recoveries had ended the Relay's Readers when the cursor was opened
+	consumerLog *ConsumerLog
+	resets      uint64 // how many forced recoveries had ended the ConsumerLog's Readers when the cursor was opened
 	// at is the offset to read next, and given is the Reader's offset. They differ before a start that is
 	// not committed, and after offsets that retention has deleted.
 	at, given chunk.Offset
-	source    *source      // the Relay's source during the last call
+	source    *source      // the ConsumerLog's source during the last call
 	last      chunk.Header // of the chunk that it has just given out, or zero
 
 	// For the local replica.
@@ -41,7 +41,7 @@ type cursor struct {
 // before that offset.
 func (c *cursor) attach(s *source, spec segstore.Spec) (*segstore.Reader, error) {
 	_, next := s.replica.Committed()
-	if spec.Kind == segstore.AtOffset && next < spec.Offset && spec.Offset <= chunk.Offset(c.relay.next.Load()) {
+	if spec.Kind == segstore.AtOffset && next < spec.Offset && spec.Offset <= chunk.Offset(c.consumerLog.next.Load()) {
 		return nil, nil
 	}
 	reader, err := s.replica.Attach(spec)
@@ -97,10 +97,10 @@ func (c *cursor) Preload(bytes int) (held int) {
 
 // CaughtUp implements segstore.Cursor.
 func (c *cursor) CaughtUp() bool {
-	if c.reader != nil && c.source == c.relay.source.Load() {
+	if c.reader != nil && c.source == c.consumerLog.source.Load() {
 		return c.reader.CaughtUp(c.commit) && (!c.seeCommit() || c.reader.CaughtUp(c.commit))
 	}
-	_, next := c.relay.Committed()
+	_, next := c.consumerLog.Committed()
 	return c.at >= next
 }
 
@@ -131,7 +131,7 @@ func (c *cursor) Next(q *segstore.Demand) (v segstore.View, ok bool, err error) 
 		if err == nil && c.reader != nil && c.reader.Jumps() > 0 {
 			return v, false, c.endAt(c.reader.Offset())
 		}
-		if err == nil || errors.Is(err, segstore.ErrNotAdmitted) || errors.Is(err, segstore.ErrNotReady) || !c.relay.failOver(c.source, err) {
+		if err == nil || errors.Is(err, segstore.ErrNotAdmitted) || errors.Is(err, segstore.ErrNotReady) || !c.consumerLog.failOver(c.source, err) {
 			return v, false, err
 		}
 		c.detach()
@@ -168,14 +168,14 @@ func (c *cursor) passed(h *chunk.Header) {
 	c.given = c.at
 }
 
-// readsLocally follows the Relay to its present source, and reports whether the cursor reads the local replica.
+// readsLocally follows the ConsumerLog to its present source, and reports whether the cursor reads the local replica.
 func (c *cursor) readsLocally() bool {
-	if s := c.relay.source.Load(); s != c.source || !c.detour.IsZero() && time.Now().After(c.detour) {
+	if s := c.consumerLog.source.Load(); s != c.source || !c.detour.IsZero() && time.Now().After(c.detour) {
 		c.detach()
 		c.source = s
 		c.detour = time.Time{}
 	}
-	return c.source.isLocal() && c.detour.IsZero() && c.resets == c.relay.resets.Load()
+	return c.source.isLocal() && c.detour.IsZero() && c.resets == c.consumerLog.resets.Load()
 }
 
 // fromReplica reads the next chunk from the local replica, up to that replica's own commit. Another node's commit is
@@ -187,7 +187,7 @@ func (c *cursor) fromReplica(q *segstore.Demand) (v segstore.View, ok bool, err 
 			return v, false, nil
 		}
 		spec := segstore.Spec{Kind: segstore.AtOffset, Offset: c.at}
-		c.reader, err = c.search.poll(c.relay, q.Wake, func() (*segstore.Reader, error) { return replica.Attach(spec) })
+		c.reader, err = c.search.poll(c.consumerLog, q.Wake, func() (*segstore.Reader, error) { return replica.Attach(spec) })
 		if err != nil {
 			return v, false, err
 		}
@@ -205,10 +205,10 @@ func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
 			return segstore.View{}, false, err
 		}
 	}
-	h, _ := chunk.Decode(c.relay.stream, c.chunks[c.position:]) // the block was verified when it arrived
+	h, _ := chunk.Decode(c.consumerLog.stream, c.chunks[c.position:]) // the block was verified when it arrived
 	for h.Next() <= c.at {
 		c.position += h.Length()
-		h, _ = chunk.Decode(c.relay.stream, c.chunks[c.position:])
+		h, _ = chunk.Decode(c.consumerLog.stream, c.chunks[c.position:])
 	}
 	v, err := q.View(c.held, &h, c.chunks[c.position:])
 	if err != nil {
@@ -226,7 +226,7 @@ func (c *cursor) fromBlock(q *segstore.Demand) (segstore.View, bool, error) {
 //
 // Errors: segstore.ErrNotReady, or why no node supplies the block.
 func (c *cursor) take(q *segstore.Demand) error {
-	r := c.relay
+	r := c.consumerLog
 	r.all.mu.Lock()
 	defer r.all.unlock()
 	now := time.Now()
@@ -288,7 +288,7 @@ func (c *cursor) leaveBlock(now time.Time) (bytes int) {
 		c.readsFast = c.readsFast && b.state != dropped
 		return b.readBytes(0)
 	}
-	c.relay.all.memory.spend(b, now)
+	c.consumerLog.all.memory.spend(b, now)
 	keepsPace := now.Sub(c.entered) < briskWithin
 	c.readsFast = keepsPace && 2*b.length > readBytesFull
 	c.ahead = c.usefulAhead(b, now)
@@ -301,7 +301,7 @@ func (c *cursor) leaveBlock(now time.Time) (bytes int) {
 // usefulAhead grows with each finished block, and so doubles with each round trip. It ends at what the
 // Reader takes in briskWithin, and at the blocks that the stream probably has left.
 func (c *cursor) usefulAhead(finished *block, now time.Time) int {
-	_, end := c.relay.Committed()
+	_, end := c.consumerLog.Committed()
 	left := (max(end, finished.next) - finished.next) / (finished.next - finished.from)
 	pace := briskWithin / max(now.Sub(c.entered), time.Millisecond)
 	return int(min(uint64(c.ahead+1), uint64(pace), uint64(left)))

@@ -10,7 +10,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file answers the reads of other nodes' Relays, which fetch chunks for the consumers connected there.
+// This file answers the reads of other nodes' ConsumerLogs, which fetch chunks for the consumers connected there.
 
 // Read serves another node's request for committed chunks, without blocking. It calls answer once, from any
 // goroutine. The body is the block's Data. answer must retain the block if it needs that afterwards.

@@ -11,11 +11,11 @@ import (
 
 // A follower of a compact topic is stale while it lacks its leader's commit, as after a start. It may have been away
 // for so long that the others have purged a tombstone. A reader would then get the deleted value here, continue
-// elsewhere, and never learn of the deletion. So a stale replica becomes a Relay's source only as a last resort (rule
+// elsewhere, and never learn of the deletion. So a stale replica becomes a ConsumerLog's source only as a last resort (rule
 // C8 in replication/PROTOCOL.md). One that is the source already stays, because every election makes all followers stale.
 
 // mayRead reports whether the local replica may be the source.
-func (r *Relay) mayRead(replica Replica, stream *catalog.Stream) bool {
+func (r *ConsumerLog) mayRead(replica Replica, stream *catalog.Stream) bool {
 	readiness := replica.Readiness()
 	s := r.source.Load()
 	_, next := replica.Committed()
@@ -32,7 +32,7 @@ func (r *Relay) mayRead(replica Replica, stream *catalog.Stream) bool {
 
 // decline leaves a replica that was asked to become the source if it is below the floor, or if it is stale and there
 // may be a better one.
-func (r *Relay) decline(node string, p progress) (declined bool) {
+func (r *ConsumerLog) decline(node string, p progress) (declined bool) {
 	next := p.next
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
 	isBest := func() bool { return ok && r.isLastResort(stream, node, next) && !r.hasAsMuchHere(stream, next) }
@@ -49,7 +49,7 @@ func (r *Relay) decline(node string, p progress) (declined bool) {
 }
 
 // hasAsMuchHere reports whether a stale local replica would serve as well as one that has committed up to next.
-func (r *Relay) hasAsMuchHere(stream *catalog.Stream, next chunk.Offset) bool {
+func (r *ConsumerLog) hasAsMuchHere(stream *catalog.Stream, next chunk.Offset) bool {
 	self := r.all.config.Node
 	replica, open := r.all.config.Replicas.Replica(r.stream)
 	if !open || !stream.HasReplica(protocol.NodeID(self)) || time.Since(r.search.failures[self]) < shunFor {
@@ -59,9 +59,9 @@ func (r *Relay) hasAsMuchHere(stream *catalog.Stream, next chunk.Offset) bool {
 	return replica.Readiness() == replication.Stale && here >= next
 }
 
-// isLastResort reports whether the Relay has no source, has asked all other nodes in vain, and none of them has
+// isLastResort reports whether the ConsumerLog has no source, has asked all other nodes in vain, and none of them has
 // committed more than next.
-func (r *Relay) isLastResort(stream *catalog.Stream, node string, next chunk.Offset) bool {
+func (r *ConsumerLog) isLastResort(stream *catalog.Stream, node string, next chunk.Offset) bool {
 	config := &r.all.config
 	if r.source.Load() != nil {
 		return false

@@ -13,7 +13,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file tells other nodes' Relays about the commits of this node's replicas. A Relay reads a
+// This file tells other nodes' ConsumerLogs about the commits of this node's replicas. A ConsumerLog reads a
 // stream for its node's consumers, and so learns when to fetch more.
 
 // subscribers has one subscriber for each node that has watched a stream on its present link.

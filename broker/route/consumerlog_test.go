@@ -111,14 +111,14 @@ func TestBlock_wakesBlockingReaders(t *testing.T) {
 		readers int
 	}{{true, 1}, {false, crowdMin}} {
 		synctest.Test(t, func(t *testing.T) {
-			r := &Relay{all: newRelays(t.Context(), Config{}), users: 1}
+			r := &ConsumerLog{all: newConsumerLogs(t.Context(), Config{}), users: 1}
 			r.watchers.Store(new([]*func()))
 			r.raise(0, 1)
-			r.blocks.sorted = []*block{{relay: r, state: asked, atTail: row.atTail}}
+			r.blocks.sorted = []*block{{consumerLog: r, state: asked, atTail: row.atTail}}
 			returned := make(chan error, row.readers)
 			for range row.readers {
 				go func() {
-					_, _, err := segstore.NewReader(&cursor{relay: r}, 0).Next(0)
+					_, _, err := segstore.NewReader(&cursor{consumerLog: r}, 0).Next(0)
 					returned <- err
 				}()
 			}

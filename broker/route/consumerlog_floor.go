@@ -37,35 +37,35 @@ func (r *Router) findFloor(w *wait.Waiter, stream *catalog.Stream) (chunk.Offset
 	return chunk.Offset(bounds.Next), err
 }
 
-// SetFloor delays the start until the Relay's source has committed up to floor. It also raises the floor of the
-// Relay, so that no replica with less becomes its source or supplies its chunks.
-func (s *Start) SetFloor(relay *Relay, floor chunk.Offset) {
+// SetFloor delays the start until the ConsumerLog's source has committed up to floor. It also raises the floor of the
+// ConsumerLog, so that no replica with less becomes its source or supplies its chunks.
+func (s *Start) SetFloor(consumerLog *ConsumerLog, floor chunk.Offset) {
 	if floor == 0 {
 		return
 	}
-	relay.all.mu.Lock()
-	relay.search.floor = max(relay.search.floor, floor)
-	s.resets = relay.resets.Load()
-	relay.all.mu.Unlock()
+	consumerLog.all.mu.Lock()
+	consumerLog.search.floor = max(consumerLog.search.floor, floor)
+	s.resets = consumerLog.resets.Load()
+	consumerLog.all.mu.Unlock()
 	s.floor = floor
-	if _, next := relay.Committed(); next < floor {
+	if _, next := consumerLog.Committed(); next < floor {
 		s.Ahead = true
 	}
 }
 
 // isBelowFloor reports whether the start must wait for a source that has committed up to next. A recovery clears the
-// Relay's floor, because the messages that the start waits for may be lost.
-func (s *Start) isBelowFloor(relay *Relay, next chunk.Offset) bool {
+// ConsumerLog's floor, because the messages that the start waits for may be lost.
+func (s *Start) isBelowFloor(consumerLog *ConsumerLog, next chunk.Offset) bool {
 	if next >= s.floor {
 		return false
 	}
-	relay.all.mu.Lock()
-	defer relay.all.mu.Unlock()
-	return next < relay.search.floor
+	consumerLog.all.mu.Lock()
+	defer consumerLog.all.mu.Unlock()
+	return next < consumerLog.search.floor
 }
 
-// hasLostFloor reports whether a recovery has ended the Relay's Readers since SetFloor. The start must end with them,
-// because the Relay may now take any replica, also an outdated one that the recovery has not chosen.
-func (s *Start) hasLostFloor(relay *Relay) bool {
-	return s.floor > 0 && s.resets != relay.resets.Load()
+// hasLostFloor reports whether a recovery has ended the ConsumerLog's Readers since SetFloor. The start must end with them,
+// because the ConsumerLog may now take any replica, also an outdated one that the recovery has not chosen.
+func (s *Start) hasLostFloor(consumerLog *ConsumerLog) bool {
+	return s.floor > 0 && s.resets != consumerLog.resets.Load()
 }

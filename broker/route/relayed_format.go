@@ -21,7 +21,7 @@ type readRequest struct {
 	position  int
 	// id names a pipelined read. after, if set, replaces offset by the end of an earlier one.
 	id, after uint64
-	// floor is how far the replica must have committed; see relay_floor.go.
+	// floor is how far the replica must have committed; see consumerlog_floor.go.
 	floor chunk.Offset
 }
 

@@ -11,20 +11,20 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A Relay is how all consumers of this node read one stream. Its source is the replica from which it
+// A ConsumerLog is how all consumers of this node read one stream. Its source is the replica from which it
 // reads, on this node or on another. This file changes the source. Unless they say otherwise, its
-// methods need relays.mu.
+// methods need consumerLogs.mu.
 
-// search is what a Relay knows about its possible sources.
+// search is what a ConsumerLog knows about its possible sources.
 type search struct {
 	// attempt is the node that was asked to become the source, or "". The present source serves until it answers.
 	attempt         string
 	attempted       time.Time
 	failures        map[string]time.Time
 	stale           map[string]chunk.Offset // how far those have committed whose last failure was to be stale
-	floor           chunk.Offset            // the highest of its Readers' floors; see relay_floor.go
+	floor           chunk.Offset            // the highest of its Readers' floors; see consumerlog_floor.go
 	cleared         time.Time               // when clearFailures last emptied failures
-	sourcelessSince time.Time               // when the last source went, or the Relay was opened
+	sourcelessSince time.Time               // when the last source went, or the ConsumerLog was opened
 	behindSince     time.Time               // since when the source lags behind its leader, or zero
 	recovered       chunk.Epoch             // the epoch of the last forced recovery that the catalog showed
 	timer           *time.Timer             // of the next review, or nil
@@ -33,7 +33,7 @@ type search struct {
 const (
 	// attemptTimeout is how long a node may take to answer the request to announce a stream's commits.
 	attemptTimeout = time.Second
-	// leaveWithin is how long a Relay may try to leave a source that is behind, before it counts as stuck.
+	// leaveWithin is how long a ConsumerLog may try to leave a source that is behind, before it counts as stuck.
 	leaveWithin = 3 * attemptTimeout
 )
 
@@ -41,7 +41,7 @@ const (
 // (see rank). It may be called at any time. It runs every second, and after events such as a failure.
 //
 // The local replica becomes the source at once. Another node is first asked to announce the stream's
-// commits, which is an attempt, and becomes the source with its first answer (heard). The Relay's
+// commits, which is an attempt, and becomes the source with its first answer (heard). The ConsumerLog's
 // state follows from its source and its attempt:
 //
 //	state       source         attempt   review
@@ -50,14 +50,14 @@ const (
 //	switching   still serves   pending   fails the attempt after attemptTimeout
 //	searching   none           maybe     tries one replica after another, and gives up in the end
 //
-// A Relay begins by searching, and returns to that when its source fails or is no longer usable. A
+// A ConsumerLog begins by searching, and returns to that when its source fails or is no longer usable. A
 // replica that has failed is shunned for a while (shunFor): it is asked only if there is no source,
 // and then last. Giving up sends the consumers to other nodes, but does not end the search. While
-// the Relay has users it goes on, and a new source clears the error.
+// the ConsumerLog has users it goes on, and a new source clears the error.
 //
 // A source that lags behind its leader is kept until a better one answers, because it still serves
 // the older messages. If none does, Stuck reports that.
-func (r *Relay) review() {
+func (r *ConsumerLog) review() {
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
 	if !ok {
 		r.giveUp(ErrStreamMissing)
@@ -68,7 +68,7 @@ func (r *Relay) review() {
 	open, _ := r.all.config.Replicas.Replica(r.stream)
 	own, _ := stream.Replica(protocol.NodeID(r.all.config.Node))
 	if settled := s.isLocal() && s.replica == open && isSound(own, stream, r.all.behind) && r.mayRead(open, stream); settled {
-		// Thousands of Relays may be in this state, so they skip the list of candidates.
+		// Thousands of ConsumerLogs may be in this state, so they skip the list of candidates.
 		r.endAttempt()
 		r.search.behindSince = time.Time{}
 		return
@@ -96,7 +96,7 @@ func (r *Relay) review() {
 
 // tryBetterSource fails an overdue attempt, and turns to a better replica if there is one. Only one
 // attempt runs at a time, but the local replica need not wait for it.
-func (r *Relay) tryBetterSource(list []candidate, now time.Time) {
+func (r *ConsumerLog) tryBetterSource(list []candidate, now time.Time) {
 	if node := r.search.attempt; node != "" && now.Sub(r.search.attempted) >= attemptTimeout {
 		r.noteFailure(node)
 	}
@@ -110,7 +110,7 @@ func (r *Relay) tryBetterSource(list []candidate, now time.Time) {
 }
 
 // noteLag records since when the source lags behind its leader. It reports whether that has just begun.
-func (r *Relay) noteLag(list []candidate, now time.Time) (fellBehind bool) {
+func (r *ConsumerLog) noteLag(list []candidate, now time.Time) (fellBehind bool) {
 	if c, _ := findCandidate(list, r.Source()); !c.behind {
 		r.search.behindSince = time.Time{}
 	} else if r.search.behindSince.IsZero() {
@@ -120,9 +120,9 @@ func (r *Relay) noteLag(list []candidate, now time.Time) (fellBehind bool) {
 	return false
 }
 
-// giveUpIfDue gives up for a Relay without a source. It waits for RequestTimeout, because a replica
+// giveUpIfDue gives up for a ConsumerLog without a source. It waits for RequestTimeout, because a replica
 // may come back, unless this node has no replica and can't get chunks from another node.
-func (r *Relay) giveUpIfDue(stream *catalog.Stream, now time.Time) {
+func (r *ConsumerLog) giveUpIfDue(stream *catalog.Stream, now time.Time) {
 	config := &r.all.config
 	switch {
 	case config.Peers == nil && !stream.HasReplica(protocol.NodeID(config.Node)):
@@ -134,7 +134,7 @@ func (r *Relay) giveUpIfDue(stream *catalog.Stream, now time.Time) {
 
 // reviewSoon schedules one more review, because no event marks the timeout of an attempt, or the
 // time at which a failed replica may be asked again.
-func (r *Relay) reviewSoon() {
+func (r *ConsumerLog) reviewSoon() {
 	if r.search.timer != nil {
 		return
 	}
@@ -146,9 +146,9 @@ func (r *Relay) reviewSoon() {
 	})
 }
 
-// clearFailures lets a Relay whose source is behind retry the replicas that have failed recently, because it would
+// clearFailures lets a ConsumerLog whose source is behind retry the replicas that have failed recently, because it would
 // otherwise count as stuck although they may be back. It does so at most once in shunFor, so that a replica which
-// keeps failing can't make the Relay flap. It reports whether it has cleared any failure.
+// keeps failing can't make the ConsumerLog flap. It reports whether it has cleared any failure.
 func (s *search) clearFailures(now time.Time) bool {
 	if len(s.failures) == 0 || now.Sub(s.cleared) < shunFor {
 		return false
@@ -158,7 +158,7 @@ func (s *search) clearFailures(now time.Time) bool {
 	return true
 }
 
-func (r *Relay) candidates(stream *catalog.Stream) []candidate {
+func (r *ConsumerLog) candidates(stream *catalog.Stream) []candidate {
 	config := &r.all.config
 	s := r.source.Load()
 	return candidatesOf(config.Catalog.View(), stream, config.Node, r.all.behind, func(node string) bool {
@@ -176,7 +176,7 @@ func (r *Relay) candidates(stream *catalog.Stream) []candidate {
 }
 
 // remoteCandidates returns the other nodes from which chunks may be fetched.
-func (r *Relay) remoteCandidates() []candidate {
+func (r *ConsumerLog) remoteCandidates() []candidate {
 	stream, ok := r.all.config.Catalog.View().Incarnation(r.stream)
 	if !ok {
 		return nil
@@ -186,8 +186,8 @@ func (r *Relay) remoteCandidates() []candidate {
 
 // followRecovery reacts to a forced recovery, which continues a stream from one surviving replica and may discard
 // committed messages. The fetched blocks and the known commit may include such messages, so it drops both. It also
-// ends the Relay's Readers, which may be past the new end, unless they read the surviving replica on this node.
-func (r *Relay) followRecovery(stream *catalog.Stream) {
+// ends the ConsumerLog's Readers, which may be past the new end, unless they read the surviving replica on this node.
+func (r *ConsumerLog) followRecovery(stream *catalog.Stream) {
 	if stream.Recovered == r.search.recovered {
 		return
 	}
@@ -204,7 +204,7 @@ func (r *Relay) followRecovery(stream *catalog.Stream) {
 	r.all.later = append(r.all.later, r.notify)
 }
 
-func (r *Relay) adoptLocal() {
+func (r *ConsumerLog) adoptLocal() {
 	if replica, open := r.all.config.Replicas.Replica(r.stream); open {
 		r.endAttempt()
 		r.adopt(&source{node: r.all.config.Node, replica: replica, unwatch: replica.Watch(r.notify)})
@@ -212,10 +212,12 @@ func (r *Relay) adoptLocal() {
 }
 
 // follows reports whether a node is the source, or was asked to be.
-func (r *Relay) follows(node string) bool { return node == r.search.attempt || node == r.Source() }
+func (r *ConsumerLog) follows(node string) bool {
+	return node == r.search.attempt || node == r.Source()
+}
 
-// heard takes the progress of a node that the Relay follows.
-func (r *Relay) heard(node string, p progress) {
+// heard takes the progress of a node that the ConsumerLog follows.
+func (r *ConsumerLog) heard(node string, p progress) {
 	if node == r.search.attempt && r.decline(node, p) {
 		return
 	}
@@ -227,21 +229,21 @@ func (r *Relay) heard(node string, p progress) {
 	}
 }
 
-func (r *Relay) adopt(s *source) {
+func (r *ConsumerLog) adopt(s *source) {
 	r.replaceSource(s)
 	r.err = nil
 	r.found.Announce()
 	r.all.later = append(r.all.later, r.notify)
 }
 
-func (r *Relay) dropSource() {
+func (r *ConsumerLog) dropSource() {
 	if r.source.Load() != nil {
 		r.replaceSource(nil)
 		r.search.sourcelessSince = time.Now()
 	}
 }
 
-func (r *Relay) replaceSource(s *source) {
+func (r *ConsumerLog) replaceSource(s *source) {
 	old := r.source.Load()
 	keepCommit := func() {
 		if old.isLocal() {
@@ -249,7 +251,7 @@ func (r *Relay) replaceSource(s *source) {
 			r.next.Store(max(r.next.Load(), uint64(next)))
 		}
 	}
-	keepCommit() // keeps the Relay's commit from falling if the new source lags
+	keepCommit() // keeps the ConsumerLog's commit from falling if the new source lags
 	r.source.Store(s)
 	keepCommit() // again, because Readers may have read further in the old source meanwhile
 	if old != nil {
@@ -257,29 +259,29 @@ func (r *Relay) replaceSource(s *source) {
 	}
 }
 
-func (r *Relay) endAttempt() {
+func (r *ConsumerLog) endAttempt() {
 	if node := r.search.attempt; node != "" {
 		r.search.attempt = ""
 		r.all.upstream(node).watch(r.stream, false)
 	}
 }
 
-func (r *Relay) stopSearch() {
+func (r *ConsumerLog) stopSearch() {
 	r.endAttempt()
 	if r.search.timer != nil {
 		r.search.timer.Stop()
 	}
 }
 
-// fail leaves a node, if the Relay follows it.
-func (r *Relay) fail(node string) {
+// fail leaves a node, if the ConsumerLog follows it.
+func (r *ConsumerLog) fail(node string) {
 	if r.follows(node) {
 		r.noteFailure(node)
 		r.review()
 	}
 }
 
-func (r *Relay) noteFailure(node string) {
+func (r *ConsumerLog) noteFailure(node string) {
 	if r.search.failures == nil {
 		r.search.failures = map[string]time.Time{}
 	}
@@ -296,7 +298,7 @@ func (r *Relay) noteFailure(node string) {
 // failOver reports whether another node may have what the local replica could not give. Corrupt chunks
 // and a failing bucket concern only the Readers that meet them, so the replica stays the source.
 // failOver takes the lock.
-func (r *Relay) failOver(local *source, cause error) bool {
+func (r *ConsumerLog) failOver(local *source, cause error) bool {
 	r.all.mu.Lock()
 	defer r.all.unlock()
 	switch {
@@ -310,17 +312,17 @@ func (r *Relay) failOver(local *source, cause error) bool {
 	return true
 }
 
-// giveUp tells the consumers that the Relay can't serve them.
-func (r *Relay) giveUp(cause error) {
-	if r.err == nil && r.all.config.RelayFailed != nil {
-		go r.all.config.RelayFailed(r.stream)
+// giveUp tells the consumers that the ConsumerLog can't serve them.
+func (r *ConsumerLog) giveUp(cause error) {
+	if r.err == nil && r.all.config.ConsumerLogFailed != nil {
+		go r.all.config.ConsumerLogFailed(r.stream)
 	}
 	r.err = cause
 	r.found.Announce()
 }
 
-// Stuck reports whether the source is behind, and the Relay finds no better one. It takes the lock.
-func (r *Relay) Stuck() bool {
+// Stuck reports whether the source is behind, and the ConsumerLog finds no better one. It takes the lock.
+func (r *ConsumerLog) Stuck() bool {
 	r.all.mu.Lock()
 	defer r.all.mu.Unlock()
 	return !r.search.behindSince.IsZero() && (r.search.attempt == "" || time.Since(r.search.behindSince) >= leaveWithin)

@@ -14,10 +14,10 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// relays has a node's Relays, one for each stream that its consumers read, and what they share.
-// One lock guards them all, because one Relay's fetch evicts another's blocks of chunks. A Reader
+// consumerLogs has a node's ConsumerLogs, one for each stream that its consumers read, and what they share.
+// One lock guards them all, because one ConsumerLog's fetch evicts another's blocks of chunks. A Reader
 // takes it once for a block, and never for the local replica.
-type relays struct {
+type consumerLogs struct {
 	config  Config
 	context context.Context
 
@@ -25,7 +25,7 @@ type relays struct {
 	searches                chan struct{} // holds a token for each running search in a local replica's files
 
 	mu        sync.Mutex // guards the fields below; see unlock
-	byStream  map[chunk.Incarnation]*Relay
+	byStream  map[chunk.Incarnation]*ConsumerLog
 	behind    replication.Behind
 	upstreams map[string]*upstream
 	turns     ring.Queue[*upstream] // those that may have a block to ask for
@@ -37,21 +37,21 @@ type relays struct {
 	starved   bool     // a timer will call dispatch
 }
 
-// reviewEvery is how soon a Relay notices what no event tells: that a node is up again, or that the
+// reviewEvery is how soon a ConsumerLog notices what no event tells: that a node is up again, or that the
 // local replica was opened or replaced.
 const reviewEvery = time.Second
 
-func newRelays(ctx context.Context, config Config) *relays {
-	return &relays{
-		config: config, context: ctx, memory: blockMemory{max: config.RelayBytes},
-		byStream: map[chunk.Incarnation]*Relay{}, upstreams: map[string]*upstream{},
+func newConsumerLogs(ctx context.Context, config Config) *consumerLogs {
+	return &consumerLogs{
+		config: config, context: ctx, memory: blockMemory{max: config.RelayedBytes},
+		byStream: map[chunk.Incarnation]*ConsumerLog{}, upstreams: map[string]*upstream{},
 		searches: make(chan struct{}, searchesMax),
 	}
 }
 
 // unlock ends a change. It sends the reads that have become possible, and then calls what must not
 // run under the lock.
-func (rs *relays) unlock() {
+func (rs *consumerLogs) unlock() {
 	rs.dispatch()
 	later := rs.later
 	change := rs.memory.used - rs.counted
@@ -67,7 +67,7 @@ func (rs *relays) unlock() {
 }
 
 // after runs a change under the lock after a pause, unless the broker has closed.
-func (rs *relays) after(pause time.Duration, change func()) *time.Timer {
+func (rs *consumerLogs) after(pause time.Duration, change func()) *time.Timer {
 	return time.AfterFunc(pause, func() {
 		if rs.context.Err() == nil {
 			rs.mu.Lock()
@@ -77,13 +77,13 @@ func (rs *relays) after(pause time.Duration, change func()) *time.Timer {
 	})
 }
 
-// open counts a use of a stream's Relay, and creates the Relay on the first use.
-func (rs *relays) open(stream *catalog.Stream) *Relay {
+// open counts a use of a stream's ConsumerLog, and creates the ConsumerLog on the first use.
+func (rs *consumerLogs) open(stream *catalog.Stream) *ConsumerLog {
 	rs.mu.Lock()
 	defer rs.unlock()
 	r := rs.byStream[stream.Incarnation]
 	if r == nil {
-		r = &Relay{all: rs, stream: stream.Incarnation, search: search{recovered: stream.Recovered, sourcelessSince: time.Now()}}
+		r = &ConsumerLog{all: rs, stream: stream.Incarnation, search: search{recovered: stream.Recovered, sourcelessSince: time.Now()}}
 		r.watchers.Store(new([]*func()))
 		rs.byStream[r.stream] = r
 	}
@@ -96,8 +96,8 @@ func (rs *relays) open(stream *catalog.Stream) *Relay {
 	return r
 }
 
-// tick reviews all Relays and frees unused blocks, for as long as there are any.
-func (rs *relays) tick() {
+// tick reviews all ConsumerLogs and frees unused blocks, for as long as there are any.
+func (rs *consumerLogs) tick() {
 	rs.reviewAll()
 	rs.mu.Lock()
 	defer rs.unlock()
@@ -108,8 +108,8 @@ func (rs *relays) tick() {
 	}
 }
 
-// reviewAll takes the lock for one Relay at a time, so that Readers don't wait for thousands.
-func (rs *relays) reviewAll() {
+// reviewAll takes the lock for one ConsumerLog at a time, so that Readers don't wait for thousands.
+func (rs *consumerLogs) reviewAll() {
 	rs.mu.Lock()
 	streams := slices.Collect(maps.Keys(rs.byStream))
 	rs.mu.Unlock()
@@ -118,7 +118,7 @@ func (rs *relays) reviewAll() {
 	}
 }
 
-func (rs *relays) review(stream chunk.Incarnation) {
+func (rs *consumerLogs) review(stream chunk.Incarnation) {
 	rs.mu.Lock()
 	defer rs.unlock()
 	if r := rs.byStream[stream]; r != nil {
@@ -126,8 +126,8 @@ func (rs *relays) review(stream chunk.Incarnation) {
 	}
 }
 
-// peerGone moves the Relays away from a node, which has forgotten their subscriptions to its commits.
-func (rs *relays) peerGone(node string) {
+// peerGone moves the ConsumerLogs away from a node, which has forgotten their subscriptions to its commits.
+func (rs *consumerLogs) peerGone(node string) {
 	rs.mu.Lock()
 	defer rs.unlock()
 	for _, r := range rs.byStream {
@@ -136,7 +136,7 @@ func (rs *relays) peerGone(node string) {
 }
 
 // advanced handles another node's notification that streams have new commits.
-func (rs *relays) advanced(node string, body []byte) error {
+func (rs *consumerLogs) advanced(node string, body []byte) error {
 	list, err := decodeProgress(body)
 	if err != nil || rs.config.Peers == nil || node == rs.config.Node {
 		return errMalformedRequest
@@ -156,9 +156,9 @@ func (rs *relays) advanced(node string, body []byte) error {
 	return nil
 }
 
-// SetBehind says which followers lag behind their leaders. Relays switch to other replicas where they can.
+// SetBehind says which followers lag behind their leaders. ConsumerLogs switch to other replicas where they can.
 func (r *Router) SetBehind(behind replication.Behind) {
-	rs := r.relays
+	rs := r.consumerLogs
 	rs.mu.Lock()
 	same := maps.EqualFunc(rs.behind, behind, slices.Equal)
 	rs.behind = behind
@@ -168,23 +168,23 @@ func (r *Router) SetBehind(behind replication.Behind) {
 	}
 }
 
-// RelayStats are the traffic and memory use of a node's Relays.
-type RelayStats struct {
+// RelayedStats are the traffic and memory use of a node's ConsumerLogs.
+type RelayedStats struct {
 	// WithinRack and AcrossRacks count the bytes that other nodes have sent. Nodes without a rack are in the same one.
 	WithinRack, AcrossRacks uint64
 	// Memory is what their chunks take now.
 	Memory int64
 }
 
-// RelayStats returns the current stats.
-func (r *Router) RelayStats() RelayStats {
-	rs := r.relays
+// RelayedStats returns the current stats.
+func (r *Router) RelayedStats() RelayedStats {
+	rs := r.consumerLogs
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
-	return RelayStats{WithinRack: rs.withinRack.Load(), AcrossRacks: rs.acrossRacks.Load(), Memory: rs.memory.used}
+	return RelayedStats{WithinRack: rs.withinRack.Load(), AcrossRacks: rs.acrossRacks.Load(), Memory: rs.memory.used}
 }
 
-func (rs *relays) count(node string, bytes int) {
+func (rs *consumerLogs) count(node string, bytes int) {
 	if view := rs.config.Catalog.View(); rackOf(view, node) == rackOf(view, rs.config.Node) {
 		rs.withinRack.Add(uint64(bytes))
 	} else {

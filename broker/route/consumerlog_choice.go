@@ -11,10 +11,10 @@ import (
 	"github.com/millrace/millrace/replication/protocol"
 )
 
-// This file decides which replica a Relay reads for this node's consumers. relay_source.go acts on it.
+// This file decides which replica a ConsumerLog reads for this node's consumers. consumerlog_source.go acts on it.
 
 // rank orders the replicas of a stream as sources. A sound replica counts towards the quorum and
-// does not lag. It ranks before the others, and a near one before a far one. A Relay changes a
+// does not lag. It ranks before the others, and a near one before a far one. A ConsumerLog changes a
 // working source only for a lower rank.
 type rank uint8
 
@@ -30,7 +30,7 @@ func isSound(replica catalog.Replica, stream *catalog.Stream, behind replication
 	return replica.Voter && !replica.NonVoting && !behind.Has(replica.Node, stream.Incarnation)
 }
 
-// candidate is a replica that a Relay could read.
+// candidate is a replica that a ConsumerLog could read.
 type candidate struct {
 	node   string
 	rank   rank
@@ -86,13 +86,13 @@ func findCandidate(list []candidate, node string) (candidate, bool) {
 }
 
 const (
-	// shunFor is how long a replica comes last after a failure. So a bad one can't keep a Relay flapping.
+	// shunFor is how long a replica comes last after a failure. So a bad one can't keep a ConsumerLog flapping.
 	shunFor = 5 * time.Second
 	// retryPause is the time before a replica is asked again if there is no other.
 	retryPause = 100 * time.Millisecond
 )
 
-// pick returns the node that a Relay should try, or "" for none at the moment. current is its source, or "".
+// pick returns the node that a ConsumerLog should try, or "" for none at the moment. current is its source, or "".
 // failures has the last time that each replica did not serve it.
 func pick(list []candidate, failures map[string]time.Time, current string, now time.Time) (node string) {
 	present, has := findCandidate(list, current)

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// blockMemory bounds the blocks of chunks that a node's Relays have fetched from other nodes. It needs relays.mu.
+// blockMemory bounds the blocks of chunks that a node's ConsumerLogs have fetched from other nodes. It needs consumerLogs.mu.
 //
 // No Reader pins a block, so stalled consumers can't stop the others. If the least recently used block
 // simply went, a crowd of Readers would evict each other's blocks before any was read. So a block

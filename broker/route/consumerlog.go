@@ -12,7 +12,7 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// Log is a stream's committed chunks. Replica and Relay implement it.
+// Log is a stream's committed chunks. Replica and ConsumerLog implement it.
 type Log interface {
 	// Committed returns the last committed chunk and the offset after its records.
 	Committed() (chunk.LSN, chunk.Offset)
@@ -20,18 +20,18 @@ type Log interface {
 	Attach(segstore.Spec) (*segstore.Reader, error)
 }
 
-// Relay is how the consumers of one node read one stream. It has one source at a time: the replica on
+// ConsumerLog is how the consumers of one node read one stream. It has one source at a time: the replica on
 // this node, or one on another node. Its Readers go on at their offsets when the source changes.
 //
 //	Reader → cursor ┬ the local replica's Reader
 //	                └ block ← upstream ═ MethodRead ═════▶ Server.Read → Replica
-//	         Relay ←───────────────────═ methodAdvanced ═ subscriber ←─┘
+//	   ConsumerLog ←───────────────────═ methodAdvanced ═ subscriber ←─┘
 //
-// relay_source.go chooses the source, relay_fetch.go fetches blocks of chunks, relay_memory.go bounds
-// them, and relay_serve.go is the other node's end. Any goroutine may use a Relay. None of its
+// consumerlog_source.go chooses the source, relayed_fetch.go fetches blocks of chunks, relayed_memory.go bounds
+// them, and relayed_serve.go is the other node's end. Any goroutine may use a ConsumerLog. None of its
 // methods waits for another node.
-type Relay struct {
-	all    *relays
+type ConsumerLog struct {
+	all    *consumerLogs
 	stream chunk.Incarnation
 
 	source atomic.Pointer[source] // nil while there is none
@@ -49,7 +49,7 @@ type Relay struct {
 	blocks blockList
 }
 
-// source is the replica that a Relay follows.
+// source is the replica that a ConsumerLog follows.
 type source struct {
 	node    string
 	replica Replica // nil on another node
@@ -61,11 +61,11 @@ func (s *source) isLocal() bool { return s != nil && s.replica != nil }
 // errRecovered ends the Readers of a stream that an operator has continued from an older state.
 var errRecovered = fmt.Errorf("%w: it was recovered, and may have lost messages", ErrUnavailable)
 
-// OpenRelay returns the Relay of a stream, once that has a source. It waits at most for the timeout. The
+// OpenConsumerLog returns the ConsumerLog of a stream, once that has a source. It waits at most for the timeout. The
 // caller must release it.
 //
 // Errors: ErrStreamMissing, ErrUnavailable, or ErrNoReplica on a node that has neither a replica nor peers.
-func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, timeout time.Duration) (*Relay, error) {
+func (r *Router) OpenConsumerLog(w *wait.Waiter, vhost, name string, timeout time.Duration) (*ConsumerLog, error) {
 	stream, ok := r.config.Catalog.View().Stream(vhost, name)
 	switch {
 	case !ok:
@@ -73,15 +73,15 @@ func (r *Router) OpenRelay(w *wait.Waiter, vhost, name string, timeout time.Dura
 	case stream.Restoring():
 		return nil, ErrUnavailable
 	}
-	relay := r.relays.open(stream)
-	if err := relay.awaitSource(w, timeout); err != nil {
-		relay.Release()
+	consumerLog := r.consumerLogs.open(stream)
+	if err := consumerLog.awaitSource(w, timeout); err != nil {
+		consumerLog.Release()
 		return nil, err
 	}
-	return relay, nil
+	return consumerLog, nil
 }
 
-func (r *Relay) awaitSource(w *wait.Waiter, timeout time.Duration) error {
+func (r *ConsumerLog) awaitSource(w *wait.Waiter, timeout time.Duration) error {
 	for until := time.Now().Add(timeout); ; {
 		found := r.found.Next()
 		if r.source.Load() != nil {
@@ -99,8 +99,8 @@ func (r *Relay) awaitSource(w *wait.Waiter, timeout time.Duration) error {
 	}
 }
 
-// Release ends one use of the Relay. After the last, its Readers get nothing more from other nodes.
-func (r *Relay) Release() {
+// Release ends one use of the ConsumerLog. After the last, its Readers get nothing more from other nodes.
+func (r *ConsumerLog) Release() {
 	r.all.mu.Lock()
 	defer r.all.unlock()
 	r.users--
@@ -112,23 +112,23 @@ func (r *Relay) Release() {
 	}
 }
 
-// Err returns why the Relay has given up, or nil. Its consumers must then try another node.
-func (r *Relay) Err() error {
+// Err returns why the ConsumerLog has given up, or nil. Its consumers must then try another node.
+func (r *ConsumerLog) Err() error {
 	r.all.mu.Lock()
 	defer r.all.mu.Unlock()
 	return r.err
 }
 
-// Source names the node whose replica the Relay reads, or is empty while it looks for one.
-func (r *Relay) Source() string {
+// Source names the node whose replica the ConsumerLog reads, or is empty while it looks for one.
+func (r *ConsumerLog) Source() string {
 	if s := r.source.Load(); s != nil {
 		return s.node
 	}
 	return ""
 }
 
-// Committed implements Log. The LSN is 0 unless the source is local; the Relay's Readers don't need it.
-func (r *Relay) Committed() (chunk.LSN, chunk.Offset) {
+// Committed implements Log. The LSN is 0 unless the source is local; the ConsumerLog's Readers don't need it.
+func (r *ConsumerLog) Committed() (chunk.LSN, chunk.Offset) {
 	if s := r.source.Load(); s.isLocal() {
 		return s.replica.Committed()
 	}
@@ -137,7 +137,7 @@ func (r *Relay) Committed() (chunk.LSN, chunk.Offset) {
 
 // Count returns the number of records between two offsets. It may read from the disk. Without a
 // local source it knows only the offset gaps that the catalog lists.
-func (r *Relay) Count(from, to chunk.Offset) uint64 {
+func (r *ConsumerLog) Count(from, to chunk.Offset) uint64 {
 	if s := r.source.Load(); s.isLocal() {
 		return s.replica.Count(from, to)
 	}
@@ -149,9 +149,9 @@ func (r *Relay) Count(from, to chunk.Offset) uint64 {
 }
 
 // Watch calls wake whenever a Reader at the end may get more chunks. wake must not block. A caller that sets a
-// Reader's own Wake callback must call Watch too: when many Readers wait, the Relay calls only its watchers, and
+// Reader's own Wake callback must call Watch too: when many Readers wait, the ConsumerLog calls only its watchers, and
 // skips the Readers' callbacks.
-func (r *Relay) Watch(wake func()) (cancel func()) {
+func (r *ConsumerLog) Watch(wake func()) (cancel func()) {
 	change := func(edit func([]*func()) []*func()) {
 		r.all.mu.Lock()
 		defer r.all.mu.Unlock()
@@ -166,7 +166,7 @@ func (r *Relay) Watch(wake func()) (cancel func()) {
 }
 
 // notify takes no lock, because the local replica's event loop calls it.
-func (r *Relay) notify() {
+func (r *ConsumerLog) notify() {
 	for _, wake := range *r.watchers.Load() {
 		(*wake)()
 	}
@@ -175,8 +175,8 @@ func (r *Relay) notify() {
 // Attach opens a Reader at a position. It never waits for another node, so it can't look up a timestamp there.
 // Callers therefore first resolve the position to an offset with Router.FindStart. If no node could resolve a
 // timestamp, spec.Offset is a lower bound, and the Reader skips older chunks from there on.
-func (r *Relay) Attach(spec segstore.Spec) (*segstore.Reader, error) {
-	c := &cursor{relay: r, resets: r.resets.Load()}
+func (r *ConsumerLog) Attach(spec segstore.Spec) (*segstore.Reader, error) {
+	c := &cursor{consumerLog: r, resets: r.resets.Load()}
 	s := r.source.Load()
 	if s.isLocal() {
 		switch reader, err := c.attach(s, spec); {

@@ -27,7 +27,7 @@ func inMesh(t *testing.T, change func(*broker.Config), test func(*testing.T, *me
 }
 
 // Each start means the same on a node without a replica as on the leader, even if the source lags.
-func TestRelay_startsAnywhere(t *testing.T) {
+func TestRelayed_startsAnywhere(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(4, 8)
 		m.append(6, 8, "n2")
@@ -61,7 +61,7 @@ func TestRelay_startsAnywhere(t *testing.T) {
 	})
 }
 
-func TestRelay_filtersGroupsAndStoredOffsets(t *testing.T) {
+func TestRelayed_filtersGroupsAndStoredOffsets(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(6, 8)
 		n := m.nodes["n4"]
@@ -98,7 +98,7 @@ func TestRelay_filtersGroupsAndStoredOffsets(t *testing.T) {
 
 // Nothing is missing, repeated or cancelled, whatever happens to the source in the middle of a replay
 // or at the tail.
-func TestRelay_outlivesItsSource(t *testing.T) {
+func TestRelayed_outlivesItsSource(t *testing.T) {
 	t.Parallel()
 	far := []string{"n1", "n3"}
 	for _, row := range []struct {
@@ -147,7 +147,7 @@ func TestRelay_outlivesItsSource(t *testing.T) {
 }
 
 // A read that gets no answer goes to another node, although the link stays.
-func TestRelay_leavesASourceThatHangs(t *testing.T) {
+func TestRelayed_leavesASourceThatHangs(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(400, 4000)
 		c := m.nodes["n4"].consume()
@@ -159,7 +159,7 @@ func TestRelay_leavesASourceThatHangs(t *testing.T) {
 
 // Readers fetch a damaged chunk from another replica, and the damaged one stays their source. Without
 // another, only the readers that meet the damage end.
-func TestRelay_passesDamage(t *testing.T) {
+func TestRelayed_passesDamage(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(400, 4000)
 		m.damage("n2", 20)
@@ -182,7 +182,7 @@ func TestRelay_passesDamage(t *testing.T) {
 
 // A reader goes on at a lagging replica without getting a chunk twice. It returns to the local replica
 // once that has caught up.
-func TestRelay_betweenReplicasThatLag(t *testing.T) {
+func TestRelayed_betweenReplicasThatLag(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(5, 8)
 		c := m.nodes["n2"].consume()
@@ -200,7 +200,7 @@ func TestRelay_betweenReplicasThatLag(t *testing.T) {
 
 // A leader may report a new replica as behind until after its move has ended. The consumers on its node stay,
 // although each of the other replicas has failed a moment ago.
-func TestRelay_retriesFailedSourcesBeforeItIsStuck(t *testing.T) {
+func TestRelayed_retriesFailedSourcesBeforeItIsStuck(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(3, 8)
 		n := m.nodes["n4"]
@@ -229,8 +229,8 @@ func TestRelay_retriesFailedSourcesBeforeItIsStuck(t *testing.T) {
 	})
 }
 
-// A replica that accepts the relay but fails each read does not keep consumers on a node that is behind.
-func TestRelay_isStuckIfTheRetryFails(t *testing.T) {
+// A replica that accepts a subscriber but fails each read does not keep consumers on a node that is behind.
+func TestRelayed_isStuckIfTheRetryFails(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(3, 8)
 		c := m.nodes["n2"].consume()
@@ -251,7 +251,7 @@ func TestRelay_isStuckIfTheRetryFails(t *testing.T) {
 
 // A consumer asks for a time while its node's replica lags and no other node answers. It gets no older chunk
 // from the source that it finds later.
-func TestRelay_findsATimeAtTheNextSource(t *testing.T) {
+func TestRelayed_findsATimeAtTheNextSource(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(3, 8)
 		m.append(5, 8, "n2")
@@ -268,7 +268,7 @@ func TestRelay_findsATimeAtTheNextSource(t *testing.T) {
 }
 
 // "next" on a leader lies after its uncommitted chunks. That must hold at the next source too.
-func TestRelay_keepsAnUncommittedStart(t *testing.T) {
+func TestRelayed_keepsAnUncommittedStart(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(3, 8)
 		p, publisher := m.nodes["n1"].open(t), m.nodes["n1"].open(t)
@@ -285,7 +285,7 @@ func TestRelay_keepsAnUncommittedStart(t *testing.T) {
 	})
 }
 
-func TestRelay_sendsConsumersAway(t *testing.T) {
+func TestRelayed_sendsConsumersAway(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name  string
@@ -322,7 +322,7 @@ func TestRelay_sendsConsumersAway(t *testing.T) {
 	}
 }
 
-func TestRelay_retentionAndDeletion(t *testing.T) {
+func TestRelayed_retentionAndDeletion(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		leader := newRealNode(t, vfstest.NewMem(), "data")
@@ -379,7 +379,7 @@ func TestRelay_retentionAndDeletion(t *testing.T) {
 
 // 1,000 consumers stall at different offsets. Their chunks stay within the setting and count towards the
 // memory for connections, and one more consumer reads the whole stream.
-func TestRelay_stalledConsumers(t *testing.T) {
+func TestRelayed_stalledConsumers(t *testing.T) {
 	const limit = 2 << 20
 	budget := admission.NewBudget(256 << 20)
 	inMesh(t, func(c *broker.Config) {
@@ -440,8 +440,8 @@ func TestRelay_stalledConsumers(t *testing.T) {
 	})
 }
 
-// A chunk may be larger than a read, than the link allows, and than all the relay's memory.
-func TestRelay_largeChunks(t *testing.T) {
+// A chunk may be larger than a read, than the link allows, and than all memory for relayed chunks.
+func TestRelayed_largeChunks(t *testing.T) {
 	inMesh(t, func(c *broker.Config) { c.RelayMemory = 2 << 20 }, func(t *testing.T, m *mesh) {
 		c := m.nodes["n4"].consume()
 		for _, size := range []int{100, 70_000, 300_000, 1 << 20, 3<<20 + 8, 100} {
@@ -453,7 +453,7 @@ func TestRelay_largeChunks(t *testing.T) {
 }
 
 // Consumers at the tail share what is fetched.
-func TestRelay_fetchesTheTailOnce(t *testing.T) {
+func TestRelayed_fetchesTheTailOnce(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		const chunks, size = 20, 4000
 		var all []*peer
@@ -485,7 +485,7 @@ func TestRelay_fetchesTheTailOnce(t *testing.T) {
 }
 
 // With a sound replica in each rack, no chunk crosses racks. Reads leave the rack only while its replica is down.
-func TestRelay_staysInItsRack(t *testing.T) {
+func TestRelayed_staysInItsRack(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, nil, "n1/a", "n2/b", "n3/c", "n4/a", "n5/b", "n6/c")
@@ -519,7 +519,7 @@ func TestRelay_staysInItsRack(t *testing.T) {
 	})
 }
 
-func TestRelay_badRequests(t *testing.T) {
+func TestRelayed_badRequests(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(3, 8)
 		c := m.nodes["n4"].consume()

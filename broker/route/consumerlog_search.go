@@ -27,7 +27,7 @@ type searchJob[T any] struct {
 
 // poll returns the result of the search that an earlier call has begun. Without one, it begins find,
 // after which any goroutine calls wake. It returns segstore.ErrNotReady until then.
-func (s *diskSearch[T]) poll(r *Relay, wake func(), find func() (T, error)) (none T, _ error) {
+func (s *diskSearch[T]) poll(r *ConsumerLog, wake func(), find func() (T, error)) (none T, _ error) {
 	if s.job == nil {
 		job := new(searchJob[T])
 		s.job = job
@@ -52,40 +52,40 @@ func (s *diskSearch[T]) begun() bool { return s.job != nil }
 // abandon forgets the search. A Reader that it finds holds nothing, and needs no Close.
 func (s *diskSearch[T]) abandon() { s.job = nil }
 
-// sourceEnd is how far the replica that a Relay reads has come.
+// sourceEnd is how far the replica that a ConsumerLog reads has come.
 type sourceEnd struct {
 	source *source
 	next   chunk.Offset
 }
 
 // Attach opens the Reader of a start that is Ahead: beyond what that replica had when the consumer
-// subscribed. It returns nil until the Relay has reached the start.
+// subscribed. It returns nil until the ConsumerLog has reached the start.
 //
-// Errors: segstore.ErrNotReady, after which any goroutine calls wake, ErrUnavailable after a recovery, or those of Relay.Attach.
-func (s *Start) Attach(relay *Relay, wake func()) (*segstore.Reader, error) {
-	reader, err := s.attach(relay, wake)
-	if s.hasLostFloor(relay) { // checked last, because the recovery may happen during the search
+// Errors: segstore.ErrNotReady, after which any goroutine calls wake, ErrUnavailable after a recovery, or those of ConsumerLog.Attach.
+func (s *Start) Attach(consumerLog *ConsumerLog, wake func()) (*segstore.Reader, error) {
+	reader, err := s.attach(consumerLog, wake)
+	if s.hasLostFloor(consumerLog) { // checked last, because the recovery may happen during the search
 		return nil, errRecovered
 	}
 	return reader, err
 }
 
-func (s *Start) attach(relay *Relay, wake func()) (*segstore.Reader, error) {
+func (s *Start) attach(consumerLog *ConsumerLog, wake func()) (*segstore.Reader, error) {
 	spec := s.Spec
 	for {
 		if !s.search.begun() {
-			end := sourceEnd{source: relay.source.Load()}
-			_, end.next = relay.Committed()
-			if s.isBelowFloor(relay, end.next) || end == s.tried || spec.Kind == segstore.AtOffset && !reached(relay, spec) {
+			end := sourceEnd{source: consumerLog.source.Load()}
+			_, end.next = consumerLog.Committed()
+			if s.isBelowFloor(consumerLog, end.next) || end == s.tried || spec.Kind == segstore.AtOffset && !reached(consumerLog, spec) {
 				return nil, nil
 			}
 			s.tried = end
 		}
-		reader, err := s.search.poll(relay, wake, func() (*segstore.Reader, error) {
-			if !reached(relay, spec) {
+		reader, err := s.search.poll(consumerLog, wake, func() (*segstore.Reader, error) {
+			if !reached(consumerLog, spec) {
 				return nil, nil
 			}
-			return relay.Attach(spec)
+			return consumerLog.Attach(spec)
 		})
 		if reader != nil || err != nil {
 			return reader, err
@@ -103,16 +103,16 @@ type LastChunk struct {
 	search diskSearch[extent]
 }
 
-// Update takes what the Relay knows now. If only the disk can tell, it keeps the old chunk and
+// Update takes what the ConsumerLog knows now. If only the disk can tell, it keeps the old chunk and
 // returns true. Any goroutine calls wake later.
-func (l *LastChunk) Update(relay *Relay, wake func()) (searching bool) {
-	s := relay.source.Load()
+func (l *LastChunk) Update(consumerLog *ConsumerLog, wake func()) (searching bool) {
+	s := consumerLog.source.Load()
 	if s == nil {
 		return false
 	}
 	if !s.isLocal() {
-		next := chunk.Offset(relay.next.Load()) // read first, so that last covers it
-		l.raise(extent{chunk.Offset(relay.last.Load()), next})
+		next := chunk.Offset(consumerLog.next.Load()) // read first, so that last covers it
+		l.raise(extent{chunk.Offset(consumerLog.last.Load()), next})
 		return false
 	}
 	_, next := s.replica.Committed()
@@ -124,7 +124,7 @@ func (l *LastChunk) Update(relay *Relay, wake func()) (searching bool) {
 		l.raise(extent{base, next})
 	}
 	for errors.Is(err, segstore.ErrNotReady) && l.Next < next {
-		found, waiting := l.search.poll(relay, wake, func() (extent, error) {
+		found, waiting := l.search.poll(consumerLog, wake, func() (extent, error) {
 			base, _ := startOffset(s.replica, segstore.Spec{Kind: segstore.Last}) // a repeated search would fail again
 			return extent{base, next}, nil
 		})

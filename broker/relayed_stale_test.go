@@ -25,7 +25,7 @@ func (m *mesh) setReadiness(to replication.Readiness, nodes ...string) {
 
 // A new consumer reads a stale replica only if no other answers, and then the most advanced one (C8). n2 has missed
 // the last messages, and n1 leads.
-func TestRelay_avoidsStaleReplicas(t *testing.T) {
+func TestRelayed_avoidsStaleReplicas(t *testing.T) {
 	t.Parallel()
 	for _, row := range []struct {
 		name, at    string
@@ -57,7 +57,7 @@ func TestRelay_avoidsStaleReplicas(t *testing.T) {
 }
 
 // An election moves no consumer, but a refill does, until it is over.
-func TestRelay_leavesAnIncompleteReplica(t *testing.T) {
+func TestRelayed_leavesAnIncompleteReplica(t *testing.T) {
 	t.Parallel()
 	for _, at := range []string{"n2", "n4"} {
 		t.Run(at, func(t *testing.T) {
@@ -173,7 +173,7 @@ func TestCompact_aNamedConsumerStartsAtATimeOnAFollowerThatLags(t *testing.T) {
 	})
 }
 
-// A Relay fetches a damaged chunk from any other replica. One that lacks what the reader needs must refuse it.
+// A ConsumerLog fetches a damaged chunk from any other replica. One that lacks what the reader needs must refuse it.
 func TestCompact_noChunkComesFromAnOlderReplica(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(400, 4000)

@@ -50,7 +50,7 @@ func (r *farReplay) read(chunks int) time.Duration {
 func jittery(int) time.Duration { return farRoundTrip + rand.N(farRoundTrip/10) }
 
 // A round trip moves megabytes, and no chunk crosses the link twice.
-func TestRelay_pipelinesReads(t *testing.T) {
+func TestRelayed_pipelinesReads(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(700, farChunk, "n1", "n3")
 		r := startFarReplay(m, jittery)
@@ -65,7 +65,7 @@ func TestRelay_pipelinesReads(t *testing.T) {
 }
 
 // Confirms share the link with the answers, so a thin link must not fill with them.
-func TestRelay_keepsAThinLinkShort(t *testing.T) {
+func TestRelayed_keepsAThinLinkShort(t *testing.T) {
 	inMesh(t, nil, func(t *testing.T, m *mesh) {
 		m.append(200, farChunk, "n1", "n3")
 		var free time.Time
@@ -85,7 +85,7 @@ func TestRelay_keepsAThinLinkShort(t *testing.T) {
 }
 
 // Whatever interrupts a pipeline, the consumer gets each chunk once and the memory comes back.
-func TestRelay_pipelineIsInterrupted(t *testing.T) {
+func TestRelayed_pipelineIsInterrupted(t *testing.T) {
 	t.Parallel()
 	briefly := func(m *mesh, fault *bool) {
 		m.locked(func() { *fault = true })

@@ -10,14 +10,14 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// This file has the chunks that a Relay has fetched, or is fetching, from other nodes' replicas
-// for this node's consumers. Its methods need relays.mu.
+// This file has the chunks that a ConsumerLog has fetched, or is fetching, from other nodes' replicas
+// for this node's consumers. Its methods need consumerLogs.mu.
 
-// block is the answer to one read: the chunks from an offset on. All Readers of the Relay share it.
+// block is the answer to one read: the chunks from an offset on. All Readers of the ConsumerLog share it.
 type block struct {
-	relay *Relay
-	from  chunk.Offset
-	state blockState
+	consumerLog *ConsumerLog
+	from        chunk.Offset
+	state       blockState
 
 	// These fields apply until the block has arrived.
 	bytes   int  // what it asks for, or with inParts the length of its one chunk
@@ -30,7 +30,7 @@ type block struct {
 	waitedForBucket bool
 	fetching        time.Time
 	ahead           int  // how many blocks after it are wanted
-	atTail          bool // it follows a commit, so the Relay's watchers wait for it
+	atTail          bool // it follows a commit, so the ConsumerLog's watchers wait for it
 	waiters         map[*cursor]func()
 	blocked         []func() // wakes the Readers that wait in Next, and so watch nothing
 	err             error    // why it was given up
@@ -73,7 +73,7 @@ func (b *block) readBytes(wanted int) int {
 	return segstore.BlockBytes(min(bytes, readBytesMax))
 }
 
-// crowdMin is the number of waiting Readers from which the callbacks of Relay.Watch wake them.
+// crowdMin is the number of waiting Readers from which the callbacks of ConsumerLog.Watch wake them.
 // They do that at a pace that spares publishers.
 const crowdMin = 32
 
@@ -91,11 +91,11 @@ func (b *block) await(c *cursor, q *segstore.Demand) {
 	b.waiters[c] = q.Wake
 }
 
-// wake wakes the Readers that wait for this block. If all is set, it wakes the Relay's other Readers too.
+// wake wakes the Readers that wait for this block. If all is set, it wakes the ConsumerLog's other Readers too.
 func (b *block) wake(all bool) {
-	rs := b.relay.all
+	rs := b.consumerLog.all
 	if all || b.atTail || len(b.waiters) >= crowdMin {
-		rs.later = append(rs.later, b.relay.notify)
+		rs.later = append(rs.later, b.consumerLog.notify)
 	} else {
 		for _, wake := range b.waiters {
 			rs.later = append(rs.later, wake)
@@ -104,17 +104,17 @@ func (b *block) wake(all bool) {
 	rs.later = append(rs.later, b.blocked...)
 	b.waiters = nil
 	b.blocked = nil
-	if blocks := &b.relay.blocks; blocks.tail == b {
+	if blocks := &b.consumerLog.blocks; blocks.tail == b {
 		blocks.tail = nil
 	}
 }
 
 // drop forgets a block. Chunks that Readers have given out stay valid, and are charged to their connections.
 func (b *block) drop() {
-	b.relay.blocks.remove(b)
+	b.consumerLog.blocks.remove(b)
 	switch b.state {
 	case arrived:
-		b.relay.all.memory.free(b)
+		b.consumerLog.all.memory.free(b)
 		b.data.Release()
 		b.data = nil
 		b.chunks = nil
@@ -125,7 +125,7 @@ func (b *block) drop() {
 	b.state = dropped
 }
 
-// blockList has a Relay's blocks. They may overlap.
+// blockList has a ConsumerLog's blocks. They may overlap.
 type blockList struct {
 	sorted    []*block // by from, which differs in each
 	awaited   bool     // a Reader has reached the end since the last commit
@@ -166,15 +166,15 @@ func (l *blockList) remove(b *block) {
 	l.sorted = l.sorted[1:]
 }
 
-func (r *Relay) dropBlocks() {
+func (r *ConsumerLog) dropBlocks() {
 	for len(r.blocks.sorted) > 0 {
 		r.blocks.sorted[0].drop()
 	}
 }
 
 // fetch adds a block for an offset that none has.
-func (r *Relay) fetch(from chunk.Offset, bytes int, atTail bool) *block {
-	b := &block{relay: r, from: from, bytes: bytes, atTail: atTail}
+func (r *ConsumerLog) fetch(from chunk.Offset, bytes int, atTail bool) *block {
+	b := &block{consumerLog: r, from: from, bytes: bytes, atTail: atTail}
 	r.blocks.insert(b)
 	b.assign()
 	return b
@@ -184,7 +184,7 @@ func (r *Relay) fetch(from chunk.Offset, bytes int, atTail bool) *block {
 const blocksAhead = 2
 
 // readAhead fetches the blocks after b. Without a pipeline, each waits for the answer before it.
-func (r *Relay) readAhead(b *block, count int) {
+func (r *ConsumerLog) readAhead(b *block, count int) {
 	if count > blocksAhead {
 		count = min(count, blocksAhead+r.pipelineDepth(max(b.bytes, readBytesFull)))
 	}
@@ -213,7 +213,7 @@ func (r *Relay) readAhead(b *block, count int) {
 }
 
 // advance takes another node's commit. If Readers wait at the end, they are woken only once their chunks are here.
-func (r *Relay) advance(last, next chunk.Offset) {
+func (r *ConsumerLog) advance(last, next chunk.Offset) {
 	end := chunk.Offset(r.next.Load())
 	if !r.raise(last, next) || r.blocks.tail != nil {
 		return
@@ -227,7 +227,7 @@ func (r *Relay) advance(last, next chunk.Offset) {
 }
 
 // raise records a commit, and reports whether it is new.
-func (r *Relay) raise(last, next chunk.Offset) bool {
+func (r *ConsumerLog) raise(last, next chunk.Offset) bool {
 	r.last.Store(max(r.last.Load(), uint64(last)))
 	if uint64(next) <= r.next.Load() {
 		return false
@@ -238,7 +238,7 @@ func (r *Relay) raise(last, next chunk.Offset) bool {
 
 // arrive makes a block readable.
 func (b *block) arrive(data *segstore.Chunk, chunks []byte, found answerContents) {
-	r := b.relay
+	r := b.consumerLog
 	b.state = arrived
 	b.data = data
 	b.chunks = chunks

@@ -10,7 +10,7 @@ import (
 //
 // Only an answer tells where the next block begins. So a pipelined read names no offset, but the read
 // that it continues, and the source answers them in turn with one Reader. The block of such a read is
-// unplaced: it joins the Relay's list when its predecessor has arrived. Any failure drops the rest of
+// unplaced: it joins the ConsumerLog's list when its predecessor has arrived. Any failure drops the rest of
 // the pipeline, and ordinary reads take over.
 
 // pipelining is a block's part in a pipeline.
@@ -22,7 +22,7 @@ type pipelining struct {
 }
 
 // pipelineDepth returns how many blocks of a size may be read ahead beyond blocksAhead.
-func (r *Relay) pipelineDepth(bytes int) int {
+func (r *ConsumerLog) pipelineDepth(bytes int) int {
 	u := r.all.upstreams[r.Source()]
 	if u == nil {
 		return 0
@@ -32,15 +32,15 @@ func (r *Relay) pipelineDepth(bytes int) int {
 
 // pipeline lets later reads continue a block that has not been asked for yet.
 func (b *block) pipeline() {
-	b.relay.all.readIDs++
-	b.id = b.relay.all.readIDs
+	b.consumerLog.all.readIDs++
+	b.id = b.consumerLog.all.readIDs
 }
 
 // extend reports whether a block that has not arrived has a successor, and queues one if it can.
 func (b *block) extend() bool {
-	r := b.relay
+	r := b.consumerLog
 	if b.successor == nil && b.id != 0 && b.node == r.Source() && r.all.memory.hasSpare() {
-		b.successor = &block{relay: r, bytes: b.bytes, node: b.node, pipelining: pipelining{after: b.id}}
+		b.successor = &block{consumerLog: r, bytes: b.bytes, node: b.node, pipelining: pipelining{after: b.id}}
 		b.successor.pipeline()
 		b.successor.enqueue()
 	}
@@ -49,7 +49,7 @@ func (b *block) extend() bool {
 
 // placeSuccessor gives the successor of an arrived block its offset, or drops it if nobody needs it.
 func (b *block) placeSuccessor() {
-	r := b.relay
+	r := b.consumerLog
 	successor := b.successor
 	if successor == nil {
 		return
@@ -94,7 +94,7 @@ type readWindow struct {
 }
 
 const (
-	// The window takes at most 1/windowPart of the Relays' memory.
+	// The window takes at most 1/windowPart of the ConsumerLogs' memory.
 	windowPart = 8
 	// windowBytesMax stays far below the link's limits for requests and queued answers.
 	windowBytesMax = 32 << 20
