@@ -98,7 +98,7 @@ func (h *timers) Pop() any {
 }
 
 // scheduler keeps the replicas that have events; the world's goroutine has their
-// turns. It implements replication.Scheduler.
+// iterations. It implements replication.Scheduler.
 type scheduler struct {
 	mu     sync.Mutex // guards ready
 	ready  []*replication.Replica
@@ -115,7 +115,7 @@ func (s *scheduler) Ready(r *replication.Replica) {
 	}
 }
 
-// Close implements replication.Scheduler: the world has had all turns before.
+// Close implements replication.Scheduler: the world has had all iterations before.
 func (s *scheduler) Close() {}
 
 func (s *scheduler) pop() *replication.Replica {
@@ -129,7 +129,7 @@ func (s *scheduler) pop() *replication.Replica {
 	return r
 }
 
-// drain has every turn that is due.
+// drain has every iteration that is due.
 func (s *scheduler) drain() {
 	for r := s.pop(); r != nil; r = s.pop() {
 		if r.Iterate() {

@@ -21,7 +21,7 @@ func (s *stream) commit(name string, offset chunk.Offset, metadata string) {
 			s.t.Errorf("the commit of %d for %.20s: %v", offset, name, err)
 		}
 	})
-	s.turns.drain()
+	s.iterations.drain()
 	for waited := 0; !answered && waited < 100; waited++ {
 		s.run(time.Millisecond)
 	}
@@ -126,19 +126,19 @@ func TestOvertake_millionCommits(t *testing.T) {
 	}
 }
 
-// catchUp brings a follower back, and looks at its disk after every turn until it has the leader's log.
+// catchUp brings a follower back, and looks at its disk after every iteration until it has the leader's log.
 func (s *stream) catchUp(leader *stream) {
 	s.t.Helper()
 	want, _ := leader.replica.Committed()
 	s.comeBack()
 	for until := s.elapsed() + time.Minute; s.elapsed() < until; {
-		if r := s.turns.pop(); r == nil {
+		if r := s.iterations.pop(); r == nil {
 			s.clock.fire(s.clock.Now().Add(time.Millisecond))
 		} else if r.Iterate() {
-			s.turns.Ready(r)
+			s.iterations.Ready(r)
 		}
 		s.sampled()
-		s.clock.fire(s.clock.Now()) // compaction runs on a timer, beside the turns
+		s.clock.fire(s.clock.Now()) // compaction runs on a timer, beside the iterations
 		if got, _ := s.replica.Committed(); got >= want {
 			return
 		}

@@ -41,7 +41,7 @@ func (w *world) addReplicated(name string, settings replication.Settings, refere
 	s := w.create(name, settings, references)
 	w.network = &network{worlds: []*world{w}}
 	for _, id := range []protocol.NodeID{"n2", "n3"} {
-		other := &world{t: w.t, id: id, disk: vfstest.NewMem(), clock: w.clock, turns: w.turns, rate: w.rate, network: w.network}
+		other := &world{t: w.t, id: id, disk: vfstest.NewMem(), clock: w.clock, iterations: w.iterations, rate: w.rate, network: w.network}
 		other.start()
 		w.t.Cleanup(other.stop)
 		w.network.worlds = append(w.network.worlds, other)

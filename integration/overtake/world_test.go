@@ -31,20 +31,20 @@ const (
 )
 
 // world is one node with streams, on a disk in memory, in a time of its own.
-// One goroutine drives it: it moves the clock, and has all turns.
+// One goroutine drives it: it moves the clock, and has all iterations.
 type world struct {
-	t        testing.TB
-	id       protocol.NodeID
-	network  *network // nil for a node alone
-	inUse    []string // the consumer names that the cap must spare
-	disk     *vfstest.Mem
-	clock    *clock
-	turns    *scheduler
-	rate     int64 // of compaction; negative: none
-	store    *segstore.Store
-	node     *replication.Node
-	streams  []*stream
-	failures int
+	t          testing.TB
+	id         protocol.NodeID
+	network    *network // nil for a node alone
+	inUse      []string // the consumer names that the cap must spare
+	disk       *vfstest.Mem
+	clock      *clock
+	iterations *scheduler
+	rate       int64 // of compaction; negative: none
+	store      *segstore.Store
+	node       *replication.Node
+	streams    []*stream
+	failures   int
 }
 
 // stream is a stream of the world with what it must hold.
@@ -77,7 +77,7 @@ type sample struct {
 }
 
 func newWorld(t testing.TB, compactRate int64) *world {
-	w := &world{t: t, id: "n1", disk: vfstest.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, turns: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
+	w := &world{t: t, id: "n1", disk: vfstest.NewMem(), clock: &clock{now: time.Unix(epoch0, 0)}, iterations: &scheduler{signal: make(chan struct{}, 1)}, rate: compactRate}
 	w.start()
 	t.Cleanup(func() { w.stop() })
 	return w
@@ -93,7 +93,7 @@ func (w *world) start() {
 	harness.Must(w.t, err)
 	harness.Must(w.t, w.store.Journal().Raise(journal.Newest))
 	w.node = replication.NewNode(replication.Config{
-		ID: w.id, Store: w.store, Transport: transport{w}, PollUsage: w.pollUsage, Scheduler: w.turns, Clock: w.clock, CompactBytesPerSecond: w.rate,
+		ID: w.id, Store: w.store, Transport: transport{w}, PollUsage: w.pollUsage, Scheduler: w.iterations, Clock: w.clock, CompactBytesPerSecond: w.rate,
 		Lost: func(_ chunk.Incarnation, err error) { w.t.Errorf("a run was lost: %v", err) },
 	})
 }
@@ -122,20 +122,20 @@ func (w *world) stop() {
 	w.node = nil
 }
 
-// await has turns until a call that waits for them is over.
+// await has iterations until a call that waits for them is over.
 func (w *world) await(call func() error) {
 	w.t.Helper()
 	ended := make(chan error, 1)
 	go func() { ended <- call() }()
 	hang := time.After(time.Minute)
 	for {
-		w.turns.drain()
+		w.iterations.drain()
 		select {
 		case err := <-ended:
-			w.turns.drain()
+			w.iterations.drain()
 			harness.Must(w.t, err)
 			return
-		case <-w.turns.signal:
+		case <-w.iterations.signal:
 		case <-hang:
 			w.t.Fatal("a call does not end")
 		}
@@ -145,9 +145,9 @@ func (w *world) await(call func() error) {
 // run lets time pass, with all that happens in it.
 func (w *world) run(d time.Duration) {
 	until := w.clock.Now().Add(d)
-	w.turns.drain()
+	w.iterations.drain()
 	for w.clock.fire(until) {
-		w.turns.drain()
+		w.iterations.drain()
 	}
 }
 
@@ -205,7 +205,7 @@ func (s *stream) open(isNew bool) {
 	var err error
 	s.replica, err = s.node.Open(s.about, isNew)
 	harness.Must(s.t, err)
-	s.turns.drain()
+	s.iterations.drain()
 }
 
 // replicas returns the stream and its followers.
@@ -282,7 +282,7 @@ func (s *stream) publishSome(messages int) {
 		s.sent++
 	}
 	s.replica.Publish(b)
-	s.turns.drain()
+	s.iterations.drain()
 }
 
 // storeAll has each reference store an offset further on.

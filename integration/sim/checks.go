@@ -100,7 +100,7 @@ func (n *node) remembered(s *stream) *replicaGhost {
 // checkOpened looks at a replica that has just been opened.
 func (ck *checker) checkOpened(n *node, s *stream, r *replication.Replica) { ck.checkReplica(n, r) }
 
-// checkReplica compares a replica with the ghost after each of its turns.
+// checkReplica compares a replica with the ghost after each of its iterations.
 func (ck *checker) checkReplica(n *node, r *replication.Replica) {
 	w := ck.w
 	log, p := r.Inspect()
@@ -506,7 +506,7 @@ func (ck *checker) checkSend(n *node, f *replication.Frame) {
 		if _, log, _ := n.replica(s); log != nil && m.LSN > log.Durable().LSN {
 			ck.w.violate("I5", "%s acks %d of %s, durable is %v", n.id, m.LSN, s, log.Durable())
 		}
-		// A fault may end this turn before checkReplica sees it. The ack still counts, and the
+		// A fault may end this iteration before checkReplica sees it. The ack still counts, and the
 		// next run must have those of its chunks that are committed by then (I7).
 		g.ack = *m
 		g.durable = max(g.durable, m.LSN)

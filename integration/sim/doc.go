@@ -5,7 +5,7 @@
 // event waits in one queue, ordered by virtual time, and every choice comes from the seed.
 // So the same seed gives the same trace, byte for byte.
 //
-//	clients ──▶ node: turns of replicas, one event each ──▶ network ──▶ nodes
+//	clients ──▶ node: iterations of replicas, one event each ──▶ network ──▶ nodes
 //	                │                                           │
 //	             vfstest.Mem, whose syncs end later              lost, late, twice
 //	                │

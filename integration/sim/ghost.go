@@ -118,7 +118,7 @@ type replicaGhost struct {
 	// ack is the last one that the replica has sent. It was durable then.
 	ack protocol.Message
 	// lastCommit is what a leader had committed when a disk fault ended its run. The observer
-	// misses a commit of that last turn, because the log is closed by then.
+	// misses a commit of that last iteration, because the log is closed by then.
 	lastCommit chunk.LSN
 	// shape is a hash of the rewritten segments when the table was last checked.
 	shape uint64
@@ -169,7 +169,7 @@ func epochAt(p *protocol.Replica, n chunk.LSN) chunk.Epoch {
 }
 
 // observeCommit takes what a leader has committed into the ghost. One that was
-// deposed in the same turn may have committed before.
+// deposed in the same iteration may have committed before.
 func (ck *checker) observeCommit(n *node, s *stream) {
 	w := ck.w
 	_, log, p := n.replica(s)
@@ -203,7 +203,7 @@ func (ck *checker) observeCommit(n *node, s *stream) {
 	w.log("commit", "s%d %d by %s e%d", s.index, g.commit, n.id, l.Epoch())
 }
 
-// keepCopy keeps a chunk for take, because retention may delete it in the turn that commits it.
+// keepCopy keeps a chunk for take, because retention may delete it in the iteration that commits it.
 func (ck *checker) keepCopy(s *stream, v *segstore.View) {
 	g := &s.ghost
 	at := v.Header.Tail()

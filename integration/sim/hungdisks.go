@@ -8,7 +8,7 @@ import (
 // stallAfterMS is the nodes' disk.stall_after. It is short, like all waits here.
 const stallAfterMS = 600
 
-// hang is a disk that does not answer for a while: its node runs no turn and ends no sync. The
+// hang is a disk that does not answer for a while: its node runs no iteration and ends no sync. The
 // product's own Judge watches it, and disks.Withdraws decides when the node cuts its links. Gossip
 // is instant, and raft's own writes go on.
 type hang struct {

@@ -75,7 +75,7 @@ func (w *World) node(id protocol.NodeID) *node { return w.nodes[int(id[1]-'1')] 
 // lives reports whether the given life of the node is still running.
 func (n *node) lives(life int) bool { return n.up && n.life == life && !n.dead }
 
-// scheduler runs the turns of one life, each as an event.
+// scheduler runs the iterations of one life, each as an event.
 type scheduler struct {
 	n    *node
 	life int
@@ -99,16 +99,16 @@ func (n *node) schedule() {
 			return
 		}
 		n.turning = false
-		n.turn()
+		n.iteration()
 		n.schedule()
 	})
 }
 
-// turn lets one replica take its turn, and looks at what came of it.
-func (n *node) turn() {
+// iteration lets one replica run an iteration, and looks at what came of it.
+func (n *node) iteration() {
 	r := n.ready[0]
 	n.ready = slices.Delete(n.ready, 0, 1)
-	n.w.stats.Turns++
+	n.w.stats.Iterations++
 	if r.Iterate() {
 		n.ready = append(n.ready, r)
 	}
@@ -308,7 +308,7 @@ func (n *node) lost(life int, inc chunk.Incarnation, err error) {
 	}
 	s := n.w.streamOf(inc)
 	n.w.log("lost", "%s s%d", n.id, s.index)
-	n.w.checker.observeCommit(n, s) // of the same turn
+	n.w.checker.observeCommit(n, s) // of the same iteration
 	if g := n.known[inc]; g != nil {
 		if p := g.run; p != nil {
 			if l, _ := p.Leading(); s.ghost.leaders[l.Epoch()] == p {

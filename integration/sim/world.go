@@ -43,7 +43,7 @@ type World struct {
 
 // Counts tell how much happened, so that a report shows what was tried.
 type Counts struct {
-	Steps, Turns, Frames                                     int
+	Steps, Iterations, Frames                                int
 	Crashes, PowerLosses, Resets, Cuts, Elections            int
 	Published, Confirmed, Delivered, Committed               int
 	Stores, Queries, Truncations, LogResets, CompactedRanges int

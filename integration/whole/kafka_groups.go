@@ -27,24 +27,24 @@ type kafkaGroup struct {
 	// protocols are those of which it always starts a member.
 	protocols []memberProtocol
 
-	mu      sync.Mutex   // guards all below
-	kinds   []memberKind // new processes take them in turn
-	started int
-	speaks  map[*instance]memberProtocol // its processes
-	onKafka []*kafkaMember               // its processes on franz-go, also the ended ones
-	turns   map[kafkaTurn]time.Time      // when each running turn began
-	handled map[partitionOffset]kafkaHandling
+	mu          sync.Mutex   // guards all below
+	kinds       []memberKind // new processes take them in turn
+	started     int
+	speaks      map[*instance]memberProtocol  // its processes
+	onKafka     []*kafkaMember                // its processes on franz-go, also the ended ones
+	activations map[kafkaActivation]time.Time // when each running activation began
+	handled     map[partitionOffset]kafkaHandling
 }
 
-// kafkaTurn is the time for which a member has a partition.
-type kafkaTurn struct {
+// kafkaActivation is the time for which a member has a partition.
+type kafkaActivation struct {
 	member    *instance
 	partition topicPartition
 }
 
 type kafkaHandling struct {
 	by        *instance
-	at, since time.Time // since is the beginning of the turn
+	at, since time.Time // since is the beginning of the activation
 }
 
 func (g *kafkaGroup) setKinds(kinds ...memberKind) {
@@ -86,7 +86,7 @@ func (g *kafkaGroup) anyKafkaMember() (found *kafkaMember) {
 			continue
 		}
 		found = m
-		for t := range g.turns {
+		for t := range g.activations {
 			if t.member == m.in {
 				return m
 			}
@@ -99,7 +99,7 @@ func (g *kafkaGroup) anyKafkaMember() (found *kafkaMember) {
 func (g *kafkaGroup) isWorking() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for t := range g.turns {
+	for t := range g.activations {
 		if t.member.life.Err() == nil {
 			return true
 		}
@@ -107,7 +107,7 @@ func (g *kafkaGroup) isWorking() bool {
 	return false
 }
 
-// undisturbed tells whether no fault can explain what happens to a turn that began at one time, from another time on.
+// undisturbed tells whether no fault can explain what happens to an activation that began at one time, from another time on.
 func (k *kafkaApp) undisturbed(began, from time.Time) bool {
 	return k.calm.since(began) || k.calm.since(from.Add(-recoveryTime))
 }
@@ -117,31 +117,31 @@ func (g *kafkaGroup) mustKeep(since time.Time) bool {
 	return g.lasting || g.app.undisturbed(since, time.Now())
 }
 
-// begin checks that the partition's previous member has stopped. The turn counts from the time when the member was
+// begin checks that the partition's previous member has stopped. The activation counts from the time when the member was
 // given the partition, because franz-go reports an assignment only after its pending commit. During a fault, that can
 // outlast the session, so that the assignment is out of date.
-func (g *kafkaGroup) begin(next kafkaTurn, given time.Time) {
+func (g *kafkaGroup) begin(next kafkaActivation, given time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if next.member.life.Err() != nil {
 		return
 	}
-	for previous, began := range g.turns {
+	for previous, began := range g.activations {
 		switch {
 		case previous.member.life.Err() != nil:
-			delete(g.turns, previous)
+			delete(g.activations, previous)
 		case previous.partition == next.partition && previous != next && g.mustKeep(began) && g.mustKeep(given):
 			g.app.fail("K7: a member of %s gets %v before the previous one has stopped", g.name, next.partition)
 		}
 	}
-	g.turns[next] = given
-	g.app.events.add("kafka turns", 1)
+	g.activations[next] = given
+	g.app.events.add("kafka activations", 1)
 }
 
-func (g *kafkaGroup) end(t kafkaTurn) {
+func (g *kafkaGroup) end(t kafkaActivation) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	delete(g.turns, t)
+	delete(g.activations, t)
 }
 
 // handle is a member's work. Each member commits before it gives a partition up, so a handover must repeat nothing.
@@ -153,7 +153,7 @@ func (g *kafkaGroup) handle(in *instance, number int, at partitionOffset) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	previous, repeated := g.handled[at]
-	g.handled[at] = kafkaHandling{by: in, at: time.Now(), since: g.turns[kafkaTurn{member: in, partition: at.partition}]}
+	g.handled[at] = kafkaHandling{by: in, at: time.Now(), since: g.activations[kafkaActivation{member: in, partition: at.partition}]}
 	switch {
 	case !repeated, previous.by.killed.Load():
 	case g.app.rolling.Load():
@@ -189,7 +189,7 @@ func (g *kafkaGroup) imbalanceWithout(lost *instance) string {
 		members--
 	}
 	holders := map[topicPartition][]*instance{}
-	for t := range g.turns {
+	for t := range g.activations {
 		if t.member.life.Err() == nil && t.member != lost {
 			holders[t.partition] = append(holders[t.partition], t.member)
 		}

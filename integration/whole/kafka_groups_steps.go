@@ -66,7 +66,7 @@ func (w *world) startMixedGroup(protocols ...memberProtocol) {
 
 // newKafkaGroup commits the beginning of each partition, and leaves the members stopped.
 func (w *world) newKafkaGroup(k *kafkaApp, name string, members int, lifetime time.Duration, topics ...*flow) *kafkaGroup {
-	g := &kafkaGroup{app: k, name: name, speaks: map[*instance]memberProtocol{}, turns: map[kafkaTurn]time.Time{}, handled: map[partitionOffset]kafkaHandling{}}
+	g := &kafkaGroup{app: k, name: name, speaks: map[*instance]memberProtocol{}, activations: map[kafkaActivation]time.Time{}, handled: map[partitionOffset]kafkaHandling{}}
 	for _, f := range topics {
 		g.topics = append(g.topics, f.name)
 	}

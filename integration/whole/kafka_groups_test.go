@@ -20,15 +20,15 @@ func TestKafkaGroup_excusesOnlyAnAssignmentThatAFaultDelayed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				p := &platform{log: &sharedLog{to: io.Discard}, events: &events{}}
-				g := &kafkaGroup{app: &kafkaApp{platform: p}, lasting: c.lasting, turns: map[kafkaTurn]time.Time{}}
-				newTurn := func() kafkaTurn {
-					return kafkaTurn{member: &instance{life: t.Context()}, partition: kafkaPartition(0)}
+				g := &kafkaGroup{app: &kafkaApp{platform: p}, lasting: c.lasting, activations: map[kafkaActivation]time.Time{}}
+				newActivation := func() kafkaActivation {
+					return kafkaActivation{member: &instance{life: t.Context()}, partition: kafkaPartition(0)}
 				}
 				healthy := time.Now()
 				p.calm.began.Store(&healthy)
-				g.begin(newTurn(), healthy.Add(time.Millisecond))
+				g.begin(newActivation(), healthy.Add(time.Millisecond))
 				time.Sleep(c.reported)
-				g.begin(newTurn(), healthy.Add(c.given))
+				g.begin(newActivation(), healthy.Add(c.given))
 				if failure := p.failure.Load(); (failure == nil) != c.isRight {
 					t.Errorf("an overlap is reported: %t", failure != nil)
 				}

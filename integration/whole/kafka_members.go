@@ -111,7 +111,7 @@ func (g *kafkaGroup) consumeStreams(in *instance) error {
 	}
 	defer c.Close()
 	options := client.BatchOptions{Start: client.Next(), Linger: 200 * time.Millisecond, Rebalanced: func(stream string, assigned bool) {
-		if t := (kafkaTurn{member: in, partition: partitionIn(stream)}); assigned {
+		if t := (kafkaActivation{member: in, partition: partitionIn(stream)}); assigned {
 			g.begin(t, time.Now())
 		} else {
 			g.end(t)
@@ -209,10 +209,10 @@ func (m *kafkaMember) commit(ctx context.Context, c *kgo.Client) {
 	}
 }
 
-func (m *kafkaMember) eachTurn(partitions map[string][]int32, do func(kafkaTurn)) {
+func (m *kafkaMember) eachActivation(partitions map[string][]int32, do func(kafkaActivation)) {
 	for topic, numbers := range partitions {
 		for _, number := range numbers {
-			do(kafkaTurn{member: m.in, partition: topicPartition{topic: topic, number: number}})
+			do(kafkaActivation{member: m.in, partition: topicPartition{topic: topic, number: number}})
 		}
 	}
 }
@@ -221,7 +221,7 @@ func (m *kafkaMember) assigned(_ context.Context, _ *kgo.Client, partitions map[
 	m.Log(kgo.LogLevelInfo, "it gets", "partitions", partitions)
 	given := m.synced.Load()
 	m.joined.Store(given)
-	m.eachTurn(partitions, func(t kafkaTurn) { m.group.begin(t, *given) })
+	m.eachActivation(partitions, func(t kafkaActivation) { m.group.begin(t, *given) })
 }
 
 func (m *kafkaMember) revoked(ctx context.Context, c *kgo.Client, partitions map[string][]int32) {
@@ -231,7 +231,7 @@ func (m *kafkaMember) revoked(ctx context.Context, c *kgo.Client, partitions map
 
 func (m *kafkaMember) lost(_ context.Context, _ *kgo.Client, partitions map[string][]int32) {
 	m.Log(kgo.LogLevelInfo, "it gives up", "partitions", partitions)
-	m.eachTurn(partitions, m.group.end)
+	m.eachActivation(partitions, m.group.end)
 }
 
 // removed is for the consumer protocol, in which franz-go joins anew without reporting an error.

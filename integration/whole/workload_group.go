@@ -15,12 +15,12 @@ import (
 // group is a consumer group on Millrace's client.
 type group struct {
 	progress
-	size  int
-	turns sync.Map // has the time at which each running turn began
+	size        int
+	activations sync.Map // has the time at which each running activation began
 }
 
-// turn is the time for which a member has a partition.
-type turn struct {
+// activation is the time for which a member has a partition.
+type activation struct {
 	member    *instance
 	partition string
 }
@@ -37,9 +37,9 @@ func (g *group) consume(in *instance) error {
 	options := client.BatchOptions{Size: 1 + in.random.IntN(burstMax), Rebalanced: func(partition string, assigned bool) {
 		if assigned {
 			in.events.add("handovers", 1)
-			g.begin(turn{in, partition})
+			g.begin(activation{in, partition})
 		} else {
-			g.turns.Delete(turn{in, partition})
+			g.activations.Delete(activation{in, partition})
 		}
 	}}
 	return c.ConsumeBatch(in.signaled, g.flow.name, g.name, options, func(_ context.Context, batch []client.Message) error {
@@ -52,18 +52,18 @@ func (g *group) consume(in *instance) error {
 	})
 }
 
-// begin records a turn, and checks that the partition's previous member has stopped. After a fault, the cluster may have
+// begin records an activation, and checks that the partition's previous member has stopped. After a fault, the cluster may have
 // given up a member that doesn't know it yet. Only checkActivation can judge that case.
-func (g *group) begin(next turn) {
+func (g *group) begin(next activation) {
 	in := next.member
-	for key, began := range g.turns.Range {
-		previous := key.(turn)
+	for key, began := range g.activations.Range {
+		previous := key.(activation)
 		overlaps := previous.partition == next.partition && previous.member.life.Err() == nil
 		if overlaps && in.calm.since(began.(time.Time)) {
 			in.fail("M4: without any fault, a member of %s gets %s before the previous one has stopped", g.name, next.partition)
 		}
 	}
-	g.turns.Store(next, time.Now())
+	g.activations.Store(next, time.Now())
 }
 
 // watchActivations lets each ready node pass the changes of its groups to checkActivation.
@@ -107,8 +107,8 @@ func (g *group) imbalance(logs []storedLog) string {
 	}
 	active := map[string]int{}
 	shares := map[*instance]int{}
-	for key := range g.turns.Range {
-		if t := key.(turn); t.member.life.Err() == nil {
+	for key := range g.activations.Range {
+		if t := key.(activation); t.member.life.Err() == nil {
 			active[t.partition]++
 			shares[t.member]++
 		}
