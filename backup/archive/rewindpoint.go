@@ -14,7 +14,7 @@ import (
 // Forced promotions, restores and take-overs all rewind to it, because a later offset may have overtaken the
 // results that its consumer has published to another stream.
 //
-// Its JSON key, a query parameter and the manual call it a checkpoint, and the first two must keep that word.
+// Its JSON key and a query parameter call it a checkpoint, and must keep that word.
 type RewindPoint map[string]chunk.Offset
 
 // CompleteKey is present in a RewindPoint that leaves no consumer ahead of any mirror.
