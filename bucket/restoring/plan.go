@@ -3,7 +3,6 @@ package restoring
 import (
 	"cmp"
 	"errors"
-	"fmt"
 	"math"
 	"slices"
 
@@ -86,30 +85,6 @@ type Plan struct {
 	stop chunk.Offset
 	// offsetsUntil is the time of LimitOffsets.
 	offsetsUntil chunk.Timestamp
-}
-
-// Origin identifies what a restore has taken from a bucket. The target keeps it with the stream, so
-// a repeated run takes the same, even if the bucket has grown.
-type Origin struct {
-	Cluster string
-	// FlagsChecksum covers the flags that decide the result.
-	FlagsChecksum uint32
-	Stream        chunk.Incarnation
-	// Manifest and RestorePoint are checksums, or 0 for none.
-	Manifest, RestorePoint uint32
-	First, Next            chunk.Offset
-}
-
-const originForm = layout.OriginPrefix + "%16s/%08x/%016x/%08x/%08x/%x-%x"
-
-func (o Origin) String() string {
-	return fmt.Sprintf(originForm, o.Cluster, o.FlagsChecksum, uint64(o.Stream), o.Manifest, o.RestorePoint, uint64(o.First), uint64(o.Next))
-}
-
-// ParseOrigin reverses Origin.String.
-func ParseOrigin(text string) (o Origin, ok bool) {
-	_, err := fmt.Sscanf(text, originForm, &o.Cluster, &o.FlagsChecksum, (*uint64)(&o.Stream), &o.Manifest, &o.RestorePoint, (*uint64)(&o.First), (*uint64)(&o.Next))
-	return o, err == nil && layout.IsCluster(o.Cluster) && o.First <= o.Next && o.String() == text
 }
 
 // RestorePointChecksum returns Origin.RestorePoint.

@@ -103,23 +103,6 @@ func (b *bucketStream) waysAround(d *restoring.Damage) (lines []string) {
 	return lines
 }
 
-// originOf returns a stream's origin: the record of what a restore takes from the bucket, by which a repeated
-// run recognizes the stream. It keeps the origin of an earlier run that differs only in the definitions.
-func (b *bucketStream) originOf(c *archive.Contents, existing *backup.Stream) string {
-	origin := b.origin
-	origin.First = c.First
-	origin.Next = c.Next
-	if existing != nil {
-		same := origin
-		earlier, _ := restoring.ParseOrigin(existing.Origin)
-		same.Manifest = earlier.Manifest
-		if same == earlier {
-			return existing.Origin
-		}
-	}
-	return origin.String()
-}
-
 // mayLack says what a scan has shown to be missing, or returns "".
 func (b *bucketStream) mayLack(c *archive.Contents) string {
 	var texts []string
@@ -160,7 +143,7 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	if err != nil {
 		return err
 	}
-	query := restoring.Query{Bounds: bounds, Stream: flags.Stream, SkipDamaged: r.skipDamaged, Begun: begunFrom(source, flagsChecksum, cluster.Streams)}
+	query := restoring.Query{Bounds: bounds, Stream: flags.Stream, SkipDamaged: r.skipDamaged, Begun: restoring.BegunFrom(source.Cluster, flagsChecksum, cluster.Streams)}
 	if len(query.Begun) > 0 {
 		r.note("the restore of %s is not finished, so this run continues it with the same state", source)
 	}
@@ -196,27 +179,12 @@ func (r *restore) prepareBucket(ctx context.Context, url string, flags *bucketFl
 	return r.check(ctx, &cluster, existing)
 }
 
-// begunFrom returns the origins of an interrupted restore with the same flags, also those of its finished streams.
-func begunFrom(source *restoring.Source, flagsChecksum uint32, streams []backup.Stream) (begun []restoring.Origin) {
-	unfinished := false
-	for _, s := range streams {
-		if o, ok := restoring.ParseOrigin(s.Origin); ok && o.Cluster == source.Cluster && o.FlagsChecksum == flagsChecksum {
-			begun = append(begun, o)
-			unfinished = unfinished || s.Restoring
-		}
-	}
-	if !unfinished {
-		return nil
-	}
-	return begun
-}
-
 // chooseFolder picks the cluster's folder to restore from, and fails if the choice is ambiguous. It takes the target
 // cluster's own folder only if the user names it, or asks for a past time or a deleted stream.
 func (r *restore) chooseFolder(ctx context.Context, url string, flags *bucketFlags, all []*restoring.Source, cluster *backup.Catalog, flagsChecksum uint32) (*restoring.Source, error) {
 	wanted := restoring.Wanted{Until: r.until, Own: cluster.BucketFolder, TookOver: len(adoptedBy(cluster)) > 0}
 	for _, s := range all {
-		if len(begunFrom(s, flagsChecksum, cluster.Streams)) > 0 {
+		if len(restoring.BegunFrom(s.Cluster, flagsChecksum, cluster.Streams)) > 0 {
 			wanted.Begun = append(wanted.Begun, s)
 		}
 	}
@@ -368,22 +336,23 @@ func (r *restore) noteOthers(source *restoring.Source, state *restoring.State, t
 	}
 }
 
+func (r *restore) coverage(state *restoring.State) restoring.Coverage {
+	var plans []*restoring.Plan
+	for _, j := range r.jobs {
+		plans = append(plans, j.bucket.Plan)
+	}
+	return restoring.CoverageOf(state, plans)
+}
+
 // checkExact refuses a time whose state the bucket no longer has.
 func (r *restore) checkExact(state *restoring.State, accepted bool) error {
-	var oldest chunk.Timestamp
+	c := r.coverage(state)
 	var what []string
 	if state.Inexact {
-		oldest = chunk.Timestamp(state.Time.UnixMilli())
 		what = append(what, "the definitions")
 	}
-	late := slices.DeleteFunc(slices.Clone(r.jobs), func(j *importJob) bool { return !j.bucket.Inexact })
-	for _, j := range late {
-		oldest = max(oldest, j.bucket.Saved)
-	}
-	if len(late) == 1 {
-		what = append(what, fmt.Sprintf("the stored offsets and retention of %q", late[0].name))
-	} else if len(late) > 1 {
-		what = append(what, fmt.Sprintf("the stored offsets and retention of %s, such as %q", output.Plural(len(late), "stream"), late[0].name))
+	if len(c.Inexact) > 0 {
+		what = append(what, "the stored offsets and retention of "+r.nameSome(c.Inexact))
 	}
 	if len(what) == 0 {
 		return nil
@@ -394,40 +363,28 @@ func (r *restore) checkExact(state *restoring.State, accepted bool) error {
 	}
 	return terminal.Fail(terminal.Unsafe, "the bucket does not have %s of that time", strings.Join(what, " and ")).
 		Because("it keeps earlier states for bucket.keep_deleted, and has none from before uploads began").
-		Suggest("--until @"+restoring.TimeText(oldest)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
+		Suggest("--until @"+restoring.TimeText(c.ExactFrom)+"    or later is exact", "--inexact    takes the oldest state, leaves out later messages, and moves stored offsets back")
 }
 
 // checkComplete reports up to which time the bucket is known to lack nothing, and refuses a later
 // --until. Streams that may lack messages, or were deleted, have their own notes.
 func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
-	complete := state.Complete
+	c := r.coverage(state)
+	if len(c.Deleted) > 0 {
+		r.note("the bucket may lack the last changes of %s only if uploads failed at the deletion; a node's log then warned", r.nameSome(c.Deleted))
+	}
+	if c.Complete == archive.Forever {
+		return nil
+	}
+	r.report.Complete = time.UnixMilli(int64(min(c.Complete, r.until))).UTC()
+	if !c.MayLack(r.until) || accepted {
+		return nil
+	}
 	what := "the definitions"
-	var deleted []*importJob
-	for _, j := range r.jobs {
-		switch p := j.bucket; {
-		case p.Doubt() != "":
-		case p.Deleted:
-			deleted = append(deleted, j)
-		case p.Complete < complete:
-			complete = p.Complete
-			what = fmt.Sprintf("%q", j.name)
-		}
+	if c.Limiting >= 0 {
+		what = r.nameSome([]int{c.Limiting})
 	}
-	if len(deleted) > 0 {
-		which := fmt.Sprintf("%q", deleted[0].name)
-		if len(deleted) > 1 {
-			which = fmt.Sprintf("%d streams, such as %s", len(deleted), which)
-		}
-		r.note("the bucket may lack the last changes of %s only if uploads failed at the deletion; a node's log then warned", which)
-	}
-	if complete == archive.Forever {
-		return nil
-	}
-	r.report.Complete = time.UnixMilli(int64(min(complete, r.until))).UTC()
-	if r.until == archive.Forever || r.until <= complete || accepted {
-		return nil
-	}
-	at := restoring.TimeText(complete)
+	at := restoring.TimeText(c.Complete)
 	p := terminal.Fail(terminal.Unsafe, "the bucket is known to be complete only up to %s", at).
 		Suggest("--until @"+at+"    or earlier is exact", "--inexact    takes what the bucket has")
 	if o := state.Outage; o != nil {
@@ -435,4 +392,12 @@ func (r *restore) checkComplete(state *restoring.State, accepted bool) error {
 	}
 	return p.Because("it may lack later changes of " + what + ": the cluster had stopped or halted by then, or has not uploaded them yet").
 		Suggest("if the cluster still uploads, try again after a bucket.interval")
+}
+
+// nameSome names the stream of the first of some jobs, and counts them if there are several.
+func (r *restore) nameSome(jobs []int) string {
+	if len(jobs) == 1 {
+		return fmt.Sprintf("%q", r.jobs[jobs[0]].name)
+	}
+	return fmt.Sprintf("%s, such as %q", output.Plural(len(jobs), "stream"), r.jobs[jobs[0]].name)
 }
