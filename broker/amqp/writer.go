@@ -2,7 +2,6 @@ package amqp
 
 import (
 	"runtime"
-	"time"
 
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/wire/amqp091"
@@ -28,8 +27,7 @@ type writer struct {
 	socket     socket.Writer
 	deliveries deliverer
 	closed     <-chan struct{}
-	heartbeats <-chan time.Time // nil until they are agreed
-	quiet      bool             // nothing was written since the last tick of heartbeats
+	heartbeats socket.Heartbeats
 }
 
 // run writes until the outbox is finished, or the socket is closed or fails.
@@ -37,10 +35,7 @@ func (w *writer) run() error {
 	for {
 		w.socket.Resume()
 		buf, heartbeat, finishing := w.out.take(w.socket.Buf)
-		if heartbeat > 0 && w.heartbeats == nil {
-			w.heartbeats = time.Tick(heartbeat)
-			w.quiet = true
-		}
+		w.heartbeats.Set(heartbeat)
 		w.socket.Buf = buf
 		w.socket.Wrote = false
 		more, err := w.deliveries.deliver()
@@ -53,7 +48,7 @@ func (w *writer) run() error {
 		if err := w.socket.Drain(); err != nil || finishing {
 			return err
 		}
-		w.quiet = w.quiet && !w.socket.Wrote
+		w.heartbeats.Wrote = w.heartbeats.Wrote || w.socket.Wrote
 		if !w.await(more) {
 			return nil
 		}
@@ -81,11 +76,10 @@ func (w *writer) await(more bool) bool {
 	case <-work:
 	case <-w.deliveries.cursors.SweepDue():
 		w.deliveries.cursors.Sweep()
-	case <-w.heartbeats:
-		if w.quiet {
+	case <-w.heartbeats.Ticks:
+		if w.heartbeats.Due() {
 			w.socket.Buf = amqp091.AppendFrame(w.socket.Buf, amqp091.FrameHeartbeat, 0, nil)
 		}
-		w.quiet = true
 	case <-w.closed:
 		return false
 	}

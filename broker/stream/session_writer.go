@@ -2,7 +2,6 @@ package stream
 
 import (
 	"runtime"
-	"time"
 
 	"github.com/millrace/millrace/broker/socket"
 	"github.com/millrace/millrace/segstore"
@@ -17,13 +16,13 @@ type writer struct {
 	socket     output
 	confirms   confirmer
 	deliveries deliverer
-	heartbeat  heartbeatTimer
+	heartbeats socket.Heartbeats
+	firstBeat  bool      // the first tick sends a heartbeat, whatever was written before
 	outcomes   []outcome // taken from the outbox
 }
 
 // run writes until the outbox is finished or dead, or the socket fails.
 func (w *writer) run() error {
-	defer w.heartbeat.stop()
 	defer w.socket.Close()
 	defer w.socket.releaseViews()
 	defer w.deliveries.cursors.Close()
@@ -32,7 +31,7 @@ func (w *writer) run() error {
 		if state.dead {
 			return nil
 		}
-		w.heartbeat.set(state.heartbeat)
+		w.firstBeat = w.heartbeats.Set(state.heartbeat) || w.firstBeat
 		more, err := w.round()
 		if len(state.starting) > 0 {
 			w.out.releaseSoon(state.starting)
@@ -41,7 +40,7 @@ func (w *writer) run() error {
 		case err != nil:
 			return err
 		case w.socket.Wrote:
-			w.heartbeat.quiet = false
+			w.heartbeats.Wrote = true
 		case more:
 			w.yield()
 		case state.finishing:
@@ -80,7 +79,7 @@ func (w *writer) sleep() {
 	case <-w.out.wake:
 	case <-w.deliveries.cursors.SweepDue():
 		w.deliveries.cursors.Sweep()
-	case <-w.heartbeat.tick():
+	case <-w.heartbeats.Ticks:
 		w.beat()
 	}
 }
@@ -88,7 +87,7 @@ func (w *writer) sleep() {
 // yield follows a round in which filters have skipped everything. Such a scan may run for minutes without blocking.
 func (w *writer) yield() {
 	select {
-	case <-w.heartbeat.tick():
+	case <-w.heartbeats.Ticks:
 		w.beat()
 	default:
 		runtime.Gosched()
@@ -96,9 +95,10 @@ func (w *writer) yield() {
 }
 
 func (w *writer) beat() {
-	if w.heartbeat.due() {
+	if w.heartbeats.Due() || w.firstBeat {
 		w.out.answer(&wire.Heartbeat{})
 	}
+	w.firstBeat = false
 }
 
 // output is the socket's writer. It keeps the chunks that its unflushed bytes refer to.
@@ -124,48 +124,4 @@ func (o *output) releaseViews() {
 	}
 	clear(o.views)
 	o.views = o.views[:0]
-}
-
-// heartbeatTimer ticks once per interval. A heartbeat is due at the first tick, and at each later
-// tick if nothing was written since the one before.
-type heartbeatTimer struct {
-	interval time.Duration
-	timer    *time.Timer
-	quiet    bool
-	first    bool
-}
-
-func (h *heartbeatTimer) set(interval time.Duration) {
-	if interval == h.interval {
-		return
-	}
-	h.stop()
-	h.interval = interval
-	h.first = true
-	h.timer = nil
-	if interval > 0 {
-		h.timer = time.NewTimer(interval)
-	}
-}
-
-func (h *heartbeatTimer) tick() <-chan time.Time {
-	if h.timer == nil {
-		return nil
-	}
-	return h.timer.C
-}
-
-// due handles a tick, and reports whether to send a heartbeat.
-func (h *heartbeatTimer) due() bool {
-	due := h.quiet || h.first
-	h.quiet = true
-	h.first = false
-	h.timer.Reset(h.interval)
-	return due
-}
-
-func (h *heartbeatTimer) stop() {
-	if h.timer != nil {
-		h.timer.Stop()
-	}
 }
