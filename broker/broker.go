@@ -68,7 +68,7 @@ var ErrClosed = errors.New("broker: closed")
 
 // New returns a broker without listeners. If peers is nil, clients can't publish to streams that
 // other nodes lead. The guard decides who may log in. The error lists every problem of the configuration.
-func New(config Config, directory Directory, replicas Replicas, peers Peers, guard *logins.Guard) (*Broker, error) {
+func New(config Config, directory Directory, replicas route.Replicas, peers route.Peers, guard *logins.Guard) (*Broker, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
@@ -267,13 +267,13 @@ func (b *Broker) alarmChanged(on bool) {
 }
 
 // ServePeer carries out a request of another node's broker without blocking. It calls reply once, from any goroutine.
-func (b *Broker) ServePeer(node string, method Method, body []byte, reply func(Status, []byte)) {
+func (b *Broker) ServePeer(node string, method route.Method, body []byte, reply func(route.Status, []byte)) {
 	b.server.Serve(node, method, body, reply)
 }
 
 // ServeRead answers another node's request for committed chunks of a local replica. It does not block, and calls
 // reply once, from any goroutine.
-func (b *Broker) ServeRead(node string, body []byte, reply func(Status, *segstore.Chunk)) {
+func (b *Broker) ServeRead(node string, body []byte, reply func(route.Status, *segstore.Chunk)) {
 	b.server.Read(node, body, reply)
 }
 

@@ -60,28 +60,12 @@ type CreateSuperStream struct {
 	Packing    *catalog.Packing     // likewise
 }
 
-// The broker reaches replicas and other nodes through these types. Package route describes them.
-// They have names here because package node may not import route.
-type (
-	Replicas = route.Replicas
-	Replica  = route.Replica
-	Peers    = route.Peers
-	Method   = route.Method
-	Status   = route.Status
-)
-
-// MethodRead is the request by which another node fetches committed chunks from this one.
-const MethodRead = route.MethodRead
-
-// ErrPeerBusy is the error of Peers for a full link.
-var ErrPeerBusy = route.ErrPeerBusy
-
 // ReplicasOf returns the replicas of a node.
-func ReplicasOf(node *replication.Node) Replicas { return nodeReplicas{node} }
+func ReplicasOf(node *replication.Node) route.Replicas { return nodeReplicas{node} }
 
 type nodeReplicas struct{ *replication.Node }
 
-func (n nodeReplicas) Replica(stream chunk.Incarnation) (Replica, bool) {
+func (n nodeReplicas) Replica(stream chunk.Incarnation) (route.Replica, bool) {
 	replica, ok := n.Node.Replica(stream)
 	return replica, ok
 }

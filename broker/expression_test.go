@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -151,9 +152,9 @@ func (e endlessLog) Next(q *segstore.Demand) (v segstore.View, ok bool, err erro
 
 // endlessReplicas makes every reader scan an endlessLog.
 type endlessReplicas struct{ *fakeNode }
-type endlessReplica struct{ broker.Replica }
+type endlessReplica struct{ route.Replica }
 
-func (n endlessReplicas) Replica(stream chunk.Incarnation) (broker.Replica, bool) {
+func (n endlessReplicas) Replica(stream chunk.Incarnation) (route.Replica, bool) {
 	r, ok := n.fakeNode.Replica(stream)
 	return endlessReplica{r}, ok
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -379,7 +380,7 @@ func (n *fakeNode) DeleteStream(_ context.Context, vhost, name string, _ bool) e
 	}}})
 }
 
-func (n *fakeNode) Replica(stream chunk.Incarnation) (broker.Replica, bool) {
+func (n *fakeNode) Replica(stream chunk.Incarnation) (route.Replica, bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	r, ok := n.replicas[stream]

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 )
 
 var errLinkCut = errors.New("the link is cut")
@@ -17,19 +18,19 @@ type fakeLink struct {
 
 	mu      sync.Mutex // guards all below
 	open    bool
-	holding bool          // answers, until the link is cut
-	expires bool          // requests time out at their deadlines
-	busy    int           // how many requests are refused because the link is full
-	late    int           // how many requests time out before they are served
-	count   int           // of requests
-	heard   int           // of answers
-	missed  broker.Method // of the last request that found the link cut
-	waiting map[int]func(broker.Status, []byte, error)
-	methods map[broker.Method]int
+	holding bool         // answers, until the link is cut
+	expires bool         // requests time out at their deadlines
+	busy    int          // how many requests are refused because the link is full
+	late    int          // how many requests time out before they are served
+	count   int          // of requests
+	heard   int          // of answers
+	missed  route.Method // of the last request that found the link cut
+	waiting map[int]func(route.Status, []byte, error)
+	methods map[route.Method]int
 }
 
 func (l *fakeLink) Ask(
-	_ string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
+	_ string, method route.Method, body []byte, deadline time.Time, done func(route.Status, []byte, error),
 ) error {
 	l.mu.Lock()
 	defer l.mu.Unlock() // in the order asked
@@ -39,7 +40,7 @@ func (l *fakeLink) Ask(
 		return errLinkCut
 	case l.busy > 0:
 		l.busy--
-		return broker.ErrPeerBusy
+		return route.ErrPeerBusy
 	case l.late > 0:
 		l.late--
 		go done(0, nil, errors.New("no answer in time"))
@@ -47,7 +48,7 @@ func (l *fakeLink) Ask(
 	}
 	l.count++
 	if l.methods == nil {
-		l.methods = map[broker.Method]int{}
+		l.methods = map[route.Method]int{}
 	}
 	l.methods[method]++
 	id := l.count
@@ -55,18 +56,18 @@ func (l *fakeLink) Ask(
 	if l.expires {
 		time.AfterFunc(time.Until(deadline), func() { l.expire(id) })
 	}
-	l.leader.ServePeer(entryNode, method, append([]byte(nil), body...), func(status broker.Status, answer []byte) {
+	l.leader.ServePeer(entryNode, method, append([]byte(nil), body...), func(status route.Status, answer []byte) {
 		go l.answer(id, status, answer)
 	})
 	return nil
 }
 
 // AskInto is never called: the leader's node has no Peers, and so refuses to be watched.
-func (l *fakeLink) AskInto(string, broker.Method, []byte, []byte, time.Time, func(broker.Status, []byte, error)) error {
+func (l *fakeLink) AskInto(string, route.Method, []byte, []byte, time.Time, func(route.Status, []byte, error)) error {
 	return errLinkCut
 }
 
-func (l *fakeLink) answer(id int, status broker.Status, body []byte) {
+func (l *fakeLink) answer(id int, status route.Status, body []byte) {
 	l.mu.Lock()
 	done := l.waiting[id]
 	if l.holding {
@@ -113,7 +114,7 @@ func (l *fakeLink) cut() {
 	lost := l.waiting
 	l.open = false
 	l.holding = false
-	l.waiting = map[int]func(broker.Status, []byte, error){}
+	l.waiting = map[int]func(route.Status, []byte, error){}
 	l.mu.Unlock()
 	for _, done := range lost {
 		done(0, nil, errLinkCut)
@@ -129,7 +130,7 @@ func (l *fakeLink) hold() {
 	l.holding = true
 }
 
-func (l *fakeLink) lastMissed() broker.Method {
+func (l *fakeLink) lastMissed() route.Method {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.missed
@@ -153,7 +154,7 @@ func (l *fakeLink) timeOut(n int) {
 	l.late = n
 }
 
-func (l *fakeLink) asked(method broker.Method) int {
+func (l *fakeLink) asked(method route.Method) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.methods[method]

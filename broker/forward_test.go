@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
@@ -35,7 +36,7 @@ func serveTwo(t *testing.T, change func(*broker.Config)) *twoNodes {
 // forwardTo starts an entry node for a leader.
 func forwardTo(t *testing.T, leader *server, change func(*broker.Config)) *twoNodes {
 	t.Helper()
-	link := &fakeLink{leader: leader.broker, open: true, waiting: map[int]func(broker.Status, []byte, error){}}
+	link := &fakeLink{leader: leader.broker, open: true, waiting: map[int]func(route.Status, []byte, error){}}
 	entry := startPeer(t, leader.fakeNode, noReplicas{}, link, func(c *broker.Config) {
 		c.NodeName = entryNode
 		if change != nil {
@@ -47,9 +48,9 @@ func forwardTo(t *testing.T, leader *server, change func(*broker.Config)) *twoNo
 	return &twoNodes{entry, leader, link}
 }
 
-type noReplicas struct{ broker.Replicas }
+type noReplicas struct{ route.Replicas }
 
-func (noReplicas) Replica(chunk.Incarnation) (broker.Replica, bool) { return nil, false }
+func (noReplicas) Replica(chunk.Incarnation) (route.Replica, bool) { return nil, false }
 
 // created makes a stream by way of the leader's node.
 func (n *twoNodes) created(t *testing.T, stream string) {
@@ -369,7 +370,7 @@ func TestForward_noRights(t *testing.T) {
 	p.send(&wire.StoreOffset{Reference: "r", Stream: "s", Offset: 1})
 	p.wantCode(p.ask(&wire.QueryOffset{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeAccessRefused)
 	p.wantCode(p.ask(&wire.QueryPublisherSequence{Correlation: 1, Reference: "r", Stream: "s"}), wire.CodeAccessRefused)
-	for method := range broker.Method(11) {
+	for method := range route.Method(11) {
 		if got := n.wire.asked(method); got != 0 {
 			t.Errorf("method %d was asked for %d times", method, got)
 		}
@@ -495,14 +496,14 @@ func TestServePeer_badRequests(t *testing.T) {
 	s, _ := h.View().Stream("/", "s")
 	stream, epoch := fmt.Sprintf("%016x", uint64(s.Incarnation)), fmt.Sprintf("%016x", uint64(s.Epoch))
 	const number = "0000000000000001"
-	ask := func(method broker.Method, text string) broker.Status {
+	ask := func(method route.Method, text string) route.Status {
 		t.Helper()
 		body, err := hex.DecodeString(strings.ReplaceAll(text, " ", ""))
 		if err != nil {
 			t.Fatal(err)
 		}
-		answer := make(chan broker.Status, 2)
-		h.broker.ServePeer("n2", method, body, func(status broker.Status, _ []byte) { answer <- status })
+		answer := make(chan route.Status, 2)
+		h.broker.ServePeer("n2", method, body, func(status route.Status, _ []byte) { answer <- status })
 		select {
 		case status := <-answer:
 			return status
@@ -517,9 +518,9 @@ func TestServePeer_badRequests(t *testing.T) {
 	)
 	for _, c := range []struct {
 		name   string
-		method broker.Method
+		method route.Method
 		body   string
-		want   broker.Status
+		want   route.Status
 	}{
 		{"no method", 0, "", malformed},
 		{"unknown method", 99, "00", malformed},

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/wire"
 )
@@ -55,7 +55,7 @@ func (s *storer) mended() {
 	eventually(s.t, "what was kept is sent", func() bool { return s.wire.asked(methodStoreLate) > before })
 }
 
-const methodStoreLate broker.Method = 11
+const methodStoreLate route.Method = 11
 
 // What a client stores while the link to the leader's node is broken gets there
 // once it is back: the last of it, though the client stores nothing more.

@@ -15,6 +15,7 @@ import (
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission/logins"
 	"github.com/millrace/millrace/broker/admission/tokens"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/broker/stream"
 	"github.com/millrace/millrace/client"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -60,13 +61,13 @@ func serveOn(t testing.TB, fs vfs.FS, dir string, change func(*broker.Config)) *
 	return h
 }
 
-func startBroker(t testing.TB, directory broker.Directory, replicas broker.Replicas, change func(*broker.Config)) *server {
+func startBroker(t testing.TB, directory broker.Directory, replicas route.Replicas, change func(*broker.Config)) *server {
 	t.Helper()
 	return startPeer(t, directory, replicas, nil, change)
 }
 
 func startPeer(
-	t testing.TB, directory broker.Directory, replicas broker.Replicas, peers broker.Peers, change func(*broker.Config),
+	t testing.TB, directory broker.Directory, replicas route.Replicas, peers route.Peers, change func(*broker.Config),
 ) *server {
 	t.Helper()
 	config := broker.Config{NodeName: nodeName, FailedLoginDelay: 50 * time.Millisecond}
@@ -77,7 +78,7 @@ func startPeer(
 }
 
 func startGuarded(
-	t testing.TB, config broker.Config, directory broker.Directory, replicas broker.Replicas, peers broker.Peers, guard *logins.Guard,
+	t testing.TB, config broker.Config, directory broker.Directory, replicas route.Replicas, peers route.Peers, guard *logins.Guard,
 ) *server {
 	t.Helper()
 	b, err := broker.New(config, directory, replicas, peers, guard)

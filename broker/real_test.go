@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore/chunk"
@@ -118,7 +119,7 @@ func (n *realNode) DeleteStream(ctx context.Context, vhost, name string, _ bool)
 	return n.node.Remove(ctx, s.Incarnation)
 }
 
-func (n *realNode) Replica(stream chunk.Incarnation) (broker.Replica, bool) {
+func (n *realNode) Replica(stream chunk.Incarnation) (route.Replica, bool) {
 	return broker.ReplicasOf(n.node).Replica(stream)
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/admission"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -525,15 +526,15 @@ func TestRelayed_badRequests(t *testing.T) {
 		c := m.nodes["n4"].consume()
 		const (
 			done, missing, malformed, failed = 0, 1, 9, 11
-			read, watch, advanced            = broker.MethodRead, broker.MethodRead + 1, broker.MethodRead + 2
+			read, watch, advanced            = route.MethodRead, route.MethodRead + 1, route.MethodRead + 2
 			zero, high                       = "0000000000000000", "7fffffffffffffff"
 		)
 		stream := m.stream().Incarnation.String()
 		for _, row := range []struct {
 			name, to string
-			method   broker.Method
+			method   route.Method
 			body     string
-			want     broker.Status
+			want     route.Status
 		}{
 			{"a read", "n2", read, stream + zero + "00001000 00 00000000", done},
 			{"a read beyond the end", "n2", read, stream + high + "00001000 00 00000000", done},
@@ -561,11 +562,11 @@ func TestRelayed_badRequests(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			answer, b := make(chan broker.Status, 1), m.nodes[row.to].broker
+			answer, b := make(chan route.Status, 1), m.nodes[row.to].broker
 			if row.method == read {
-				b.ServeRead("n3", body, func(status broker.Status, _ *segstore.Chunk) { answer <- status })
+				b.ServeRead("n3", body, func(status route.Status, _ *segstore.Chunk) { answer <- status })
 			} else {
-				b.ServePeer("n3", row.method, body, func(status broker.Status, _ []byte) { answer <- status })
+				b.ServePeer("n3", row.method, body, func(status route.Status, _ []byte) { answer <- status })
 			}
 			if got := <-answer; got != row.want {
 				t.Errorf("%s: status %d, want %d", row.name, got, row.want)

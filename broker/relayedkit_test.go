@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/segstore"
@@ -50,7 +51,7 @@ type meshNode struct {
 
 type meshRequest struct {
 	from, to string
-	done     func(broker.Status, []byte, error)
+	done     func(route.Status, []byte, error)
 }
 
 // hop is how long an answer takes.
@@ -69,7 +70,7 @@ func newMesh(t *testing.T, change func(*broker.Config), nodes ...string) *mesh {
 }
 
 // meshOver starts nodes without streams. leader has the replicas of n1.
-func meshOver(t *testing.T, first *fakeNode, leader broker.Replicas, change func(*broker.Config), nodes ...string) *mesh {
+func meshOver(t *testing.T, first *fakeNode, leader route.Replicas, change func(*broker.Config), nodes ...string) *mesh {
 	m := &mesh{t: t, catalog: first, nodes: map[string]*meshNode{}, waiting: map[*meshRequest]struct{}{}, cuts: map[[2]string]bool{}}
 	for _, text := range nodes {
 		name, rack, _ := strings.Cut(text, "/")
@@ -197,13 +198,13 @@ func (m *mesh) storeIn(r *fakeReplica, from int) {
 	}
 }
 
-// Ask implements broker.Peers.
-func (n *meshNode) Ask(to string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error)) error {
+// Ask implements route.Peers.
+func (n *meshNode) Ask(to string, method route.Method, body []byte, deadline time.Time, done func(route.Status, []byte, error)) error {
 	return n.AskInto(to, method, body, nil, deadline, done)
 }
 
-// AskInto implements broker.Peers.
-func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte, deadline time.Time, done func(broker.Status, []byte, error)) error {
+// AskInto implements route.Peers.
+func (n *meshNode) AskInto(to string, method route.Method, body, buffer []byte, deadline time.Time, done func(route.Status, []byte, error)) error {
 	m, other, q := n.mesh, n.mesh.nodes[to], &meshRequest{n.name, to, done}
 	m.mu.Lock()
 	if m.cuts[[2]string{n.name, to}] {
@@ -214,7 +215,7 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 	silent := other.silent || n.silent
 	m.mu.Unlock()
 	expiry := time.AfterFunc(time.Until(deadline), func() { m.end(q, 0, nil, errors.New("no answer in time")) })
-	answer := func(status broker.Status, body []byte) {
+	answer := func(status route.Status, body []byte) {
 		expiry.Stop()
 		latency := hop
 		m.locked(func() {
@@ -226,8 +227,8 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 	}
 	switch {
 	case silent:
-	case method == broker.MethodRead:
-		other.broker.ServeRead(n.name, body, func(status broker.Status, block *segstore.Chunk) {
+	case method == route.MethodRead:
+		other.broker.ServeRead(n.name, body, func(status route.Status, block *segstore.Chunk) {
 			got := append(buffer[:0], block.Data...)
 			m.mu.Lock()
 			other.sent += len(got)
@@ -244,7 +245,7 @@ func (n *meshNode) AskInto(to string, method broker.Method, body, buffer []byte,
 }
 
 // end answers a request, unless that was done.
-func (m *mesh) end(q *meshRequest, status broker.Status, body []byte, err error) {
+func (m *mesh) end(q *meshRequest, status route.Status, body []byte, err error) {
 	m.mu.Lock()
 	_, waits := m.waiting[q]
 	delete(m.waiting, q)

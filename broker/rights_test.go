@@ -6,7 +6,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
 	"github.com/millrace/millrace/segstore/vfs/vfstest"
@@ -224,7 +224,7 @@ func TestRights_changeWhileSomethingIsMade(t *testing.T) {
 
 // losing does something once when a reader is opened.
 type losing struct {
-	broker.Replicas
+	route.Replicas
 	mu   sync.Mutex
 	then func()
 }
@@ -235,13 +235,13 @@ func (l *losing) arm(then func()) {
 	l.then = then
 }
 
-func (l *losing) Replica(i chunk.Incarnation) (broker.Replica, bool) {
+func (l *losing) Replica(i chunk.Incarnation) (route.Replica, bool) {
 	replica, ok := l.Replicas.Replica(i)
 	return losingReplica{replica, l}, ok
 }
 
 type losingReplica struct {
-	broker.Replica
+	route.Replica
 	of *losing
 }
 

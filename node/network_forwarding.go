@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/millrace/millrace/broker"
+	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/replication/link"
 	"github.com/millrace/millrace/replication/protocol"
 	"github.com/millrace/millrace/segstore"
@@ -13,16 +14,16 @@ import (
 // forwarder sends clients' commands to the brokers of other nodes.
 type forwarder struct{ transport *transport }
 
-// Ask implements broker.Peers.
+// Ask implements route.Peers.
 func (f forwarder) Ask(
-	node string, method broker.Method, body []byte, deadline time.Time, done func(broker.Status, []byte, error),
+	node string, method route.Method, body []byte, deadline time.Time, done func(route.Status, []byte, error),
 ) error {
 	return f.AskInto(node, method, body, nil, deadline, done)
 }
 
-// AskInto implements broker.Peers.
+// AskInto implements route.Peers.
 func (f forwarder) AskInto(
-	node string, method broker.Method, body, space []byte, deadline time.Time, done func(broker.Status, []byte, error),
+	node string, method route.Method, body, space []byte, deadline time.Time, done func(route.Status, []byte, error),
 ) error {
 	links := f.transport.opened()
 	if links == nil {
@@ -30,7 +31,7 @@ func (f forwarder) AskInto(
 	}
 	to := protocol.NodeID(node)
 	err := links.AskInto(to, groupForward<<8+uint16(method), body, space, deadline, func(r link.Response, err error) {
-		done(broker.Status(r.Status), r.Body, peerError(err))
+		done(route.Status(r.Status), r.Body, peerError(err))
 	})
 	if errors.Is(err, link.ErrUnreachable) {
 		links.Connect(to) // for the next request
@@ -42,7 +43,7 @@ func (f forwarder) AskInto(
 // (backpressure). The broker treats all other errors alike: the node was not reached.
 func peerError(err error) error {
 	if errors.Is(err, link.ErrBacklog) {
-		return errors.Join(broker.ErrPeerBusy, err)
+		return errors.Join(route.ErrPeerBusy, err)
 	}
 	return err
 }
@@ -51,13 +52,13 @@ func peerError(err error) error {
 func (n *network) serveForwarded(b *broker.Broker) {
 	n.broker.Store(b) // first, so that b hears of the end of every link that it has served
 	n.requests.handle(groupForward, func(peer protocol.NodeID, r *link.Request) {
-		if broker.Method(r.Method) == broker.MethodRead {
-			b.ServeRead(string(peer), r.Body, func(status broker.Status, block *segstore.Chunk) {
+		if route.Method(r.Method) == route.MethodRead {
+			b.ServeRead(string(peer), r.Body, func(status route.Status, block *segstore.Chunk) {
 				r.ReplyHeld(uint16(status), block.Data, block)
 			})
 			return
 		}
-		b.ServePeer(string(peer), broker.Method(r.Method), r.Body, func(status broker.Status, body []byte) {
+		b.ServePeer(string(peer), route.Method(r.Method), r.Body, func(status route.Status, body []byte) {
 			r.Reply(uint16(status), body)
 		})
 	})

@@ -72,7 +72,7 @@ var layers = []layer{
 	{path: "bucket", may: []string{"tracking", "segstore", "segstore/chunk", "segstore/recordtime", "segstore/retention", "replication", "replication/protocol", "cluster", "cluster/catalog", "admin/...", "backup/...", "node/config", "internal/packed", "internal/topicconfig", "internal/usertext", "internal/wait"},
 		testsMay: []string{"integration/tables"}, libraries: []string{"bucket/objects/..."},
 		reason: "it reads replicas and changes the catalog, and no client waits for it"},
-	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/stream", "broker/amqp", "broker/kafka", "broker/socket", "admin/...", "backup/...", "node/config", "node/hosting", "broker/admission/...", "internal/disks", "internal/pace", "internal/usertext", "internal/wait", "internal/notices"},
+	{path: "node", may: []string{"mirror", "bucket/...", "tracking", "segstore/...", "replication/...", "cluster/...", "broker", "broker/stream", "broker/amqp", "broker/kafka", "broker/route", "broker/socket", "admin/...", "backup/...", "node/config", "node/hosting", "broker/admission/...", "internal/disks", "internal/pace", "internal/usertext", "internal/wait", "internal/notices"},
 		testsMay: []string{"client", "wire"}, libraries: []string{"node"},
 		reason: "a node serves clients and commands, and is neither"},
 	{path: "millracetest", may: []string{"node", "node/config"}, testsMay: []string{"client"}, libraries: []string{"millracetest"},
