@@ -46,10 +46,9 @@ func (c *Client) CountConsumers(change int) { c.broker.stats.consumers.Add(int64
 // CountDeliveries adds to the node's stats.
 func (c *Client) CountDeliveries(stream chunk.Incarnation, d cursor.Counts) {
 	stats := &c.broker.stats
-	if d.Messages+d.Chunks > 0 {
+	if d.Messages > 0 {
 		stats.delivered.Add(d.Messages)
 		stats.byStream.add(stream, d.Messages)
-		stats.deliveredChunks.Add(d.Chunks)
 	}
 	if d.FilterSent+d.FilterSkipped+d.Overtaken > 0 {
 		stats.filterSent.Add(d.FilterSent)

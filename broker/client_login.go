@@ -142,7 +142,6 @@ func (c *Client) Open(frameMax uint32, heartbeat time.Duration) {
 	c.frames.FrameTimeout = cmp.Or(2*heartbeat, c.config.PartialFrameTimeout)
 	c.opened.Store(true)
 	c.broker.admission.Opened(c.ticket)
-	c.broker.stats.opened.Add(1)
 	c.log.Debug("connection opened", "user", c.User(), "vhost", c.vhost)
 }
 

@@ -23,10 +23,6 @@ const (
 type Connection struct {
 	Name       string // peer -> local
 	Protocol   string // ProtocolStream, ProtocolAMQP or ProtocolKafka
-	PeerHost   string
-	PeerPort   int
-	Host       string
-	Port       int
 	User       string
 	VHost      string
 	Mechanism  string
@@ -119,8 +115,6 @@ func (b *Broker) Sessions() map[*Client]Session {
 func (c *Client) describe(s Session) Connection {
 	d := Connection{
 		Name: c.name, Protocol: c.Protocol,
-		PeerHost: c.conn.Peer.Addr().String(), PeerPort: int(c.conn.Peer.Port()),
-		Host: c.conn.Local.Addr().String(), Port: int(c.conn.Local.Port()),
 		User: c.User(), VHost: c.vhost, Connected: c.since, Blocked: c.waiter.Blocked.Load(),
 	}
 	if c.conn.Secure() {

@@ -140,7 +140,7 @@ func TestBalancer_limitsHoldForTheNamedClient(t *testing.T) {
 			b.enters(t, badClient, "bob", "right")
 			time.Sleep(time.Second)
 		}
-		if list := b.broker.Connections(); len(list) != 50 || list[0].PeerHost != badClient {
+		if list := b.broker.Connections(); len(list) != 50 || !strings.HasPrefix(list[0].Name, badClient+":") {
 			t.Errorf("the connections are %+v", list)
 		}
 	})

@@ -21,7 +21,6 @@ import (
 //	}
 type SendTimeout struct {
 	limit   time.Duration
-	conn    net.Conn
 	raw     syscall.RawConn // nil where the kernel can't be asked
 	account *Account
 
@@ -37,7 +36,7 @@ const checksPerLimit = 12
 
 // NewSendTimeout returns a SendTimeout that allows limit without progress on conn.
 func NewSendTimeout(conn net.Conn, limit time.Duration, account *Account) *SendTimeout {
-	t := &SendTimeout{limit: limit, conn: conn, account: account}
+	t := &SendTimeout{limit: limit, account: account}
 	if socket, ok := conn.(syscall.Conn); ok {
 		t.raw, _ = socket.SyscallConn() // without it, written bytes count as progress
 	}

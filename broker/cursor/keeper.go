@@ -36,7 +36,7 @@ func (m *Memory) takeUnpacker() *compress.Unpacker {
 
 // Counts is what a turn adds to the node's stats.
 type Counts struct {
-	Messages, Chunks          uint64
+	Messages                  uint64
 	FilterSent, FilterSkipped uint64 // chunks
 	Overtaken                 uint64
 }

@@ -130,7 +130,7 @@ func (f *framer) count(h *chunk.Header) {
 	f.sub.rate.sent(h.Records)
 	f.sub.consumed.Add(uint64(h.Records))
 	f.sub.last.Store(int64(h.Next()) - 1)
-	f.client.CountDeliveries(f.sub.use.stream.Incarnation, cursor.Counts{Messages: uint64(h.Records), Chunks: 1})
+	f.client.CountDeliveries(f.sub.use.stream.Incarnation, cursor.Counts{Messages: uint64(h.Records)})
 }
 
 // sendStored spends a credit on a frame with a chunk's bytes as they are stored, and releases the view. The frame
