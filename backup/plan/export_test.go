@@ -41,10 +41,10 @@ func TestMayContinue(t *testing.T) {
 
 func TestVersionOf(t *testing.T) {
 	for text, want := range map[string]archive.Version{
-		`{"users": [{"name": "ada", "tags": ["administrator"]}]}`:                           archive.Version1,
-		`{"users": [{"name": "ada", "tags": ["impersonator"]}]}`:                            archive.Version2,
-		`{"exchanges": [{"vhost": "/", "name": "x", "type": "topic"}]}`:                     archive.Version2,
-		`{"topic_permissions": [{"user": "ada", "vhost": "/", "exchange": "x"}]}`:           archive.Version3,
+		`{"users": [{"name": "ada", "tags": ["administrator"]}]}`:                                 archive.Version1,
+		`{"users": [{"name": "ada", "tags": ["impersonator"]}]}`:                                  archive.Version2,
+		`{"exchanges": [{"vhost": "/", "name": "x", "type": "topic"}]}`:                           archive.Version2,
+		`{"topic_permissions": [{"user": "ada", "vhost": "/", "exchange": "x"}]}`:                 archive.Version3,
 		`{"permissions": [{"user": "ada", "vhost": "/", "write": "^orders$", "groups": "^own"}]}`: archive.Version5,
 	} {
 		if got := VersionOf(parse(t, text)); got != want {
