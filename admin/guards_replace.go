@@ -43,19 +43,22 @@ func patternText[T ~string](pattern T) string {
 	return when(pattern != "", catalog.Quoted(string(pattern)))
 }
 
-// onlyNew reads ?replace=false, and returns the OnlyNew with which to propose a command. That flag can't be sent while
-// a node runs release 0.10, so it first tries strict, which is the command with the flag set.
-func (r *Request) onlyNew(view *catalog.State, strict catalog.Body) (bool, error) {
+// forbidReplacing reads ?replace=false, and then sets a command's OnlyNew. It tries the command first, because the flag
+// can't be sent while a node runs release 0.10.
+func (r *Request) forbidReplacing(view *catalog.State, command catalog.Body, onlyNew *bool) error {
 	switch r.Query("replace") {
 	case "", "true":
-		return false, nil
+		return nil
 	case "false":
-		if _, trial, _ := view.Do(catalog.Command{Body: strict}); errors.Is(trial.Err(), catalog.ErrExists) {
-			return false, trial.Err()
+		*onlyNew = true
+		_, trial, _ := view.Do(catalog.Command{Body: command})
+		*onlyNew = view.Agreed() >= catalog.Release011
+		if err := trial.Err(); errors.Is(err, catalog.ErrExists) {
+			return err
 		}
-		return view.Agreed() >= catalog.Release011, nil
+		return nil
 	}
-	return false, fmt.Errorf("%w: replace must be true or false", ErrBadQuery)
+	return fmt.Errorf("%w: replace must be true or false", ErrBadQuery)
 }
 
 // A shownLimit is a retention limit in words.

@@ -311,11 +311,11 @@ func (usersAPI) listPermissions(r *Request) (any, error) {
 	return list, nil
 }
 
-func (a usersAPI) setPermission(r *Request, p Patterns) (_ any, err error) {
-	set := catalog.SetPermission{VHost: r.PathValue("vhost"), User: r.PathValue("user"), Configure: p.Configure, Write: p.Write, Read: p.Read, OnlyNew: true}
+func (a usersAPI) setPermission(r *Request, p Patterns) (any, error) {
+	set := catalog.SetPermission{VHost: r.PathValue("vhost"), User: r.PathValue("user"), Configure: p.Configure, Write: p.Write, Read: p.Read}
 	set.OwnGroupIfNew = r.View.Agreed() >= catalog.Release011
 	set.Groups = r.View.KeptGroups(p.Groups)
-	if set.OnlyNew, err = r.onlyNew(r.View, &set); err != nil {
+	if err := r.forbidReplacing(r.View, &set, &set.OnlyNew); err != nil {
 		return nil, err
 	}
 	if err := r.Check(set.VHost, &set); err != nil {

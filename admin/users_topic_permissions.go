@@ -63,8 +63,7 @@ func (a usersAPI) setTopicPermission(r *Request, p TopicPatterns) (any, error) {
 	}
 	command, err := TopicPermission{user, vhost, p}.Command()
 	if err == nil {
-		command.OnlyNew = true
-		command.OnlyNew, err = r.onlyNew(r.View, command)
+		err = r.forbidReplacing(r.View, command, &command.OnlyNew)
 	}
 	if err != nil {
 		return nil, err
