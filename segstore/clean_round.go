@@ -16,7 +16,7 @@ import (
 // TableBytesDefault bounds the table of a round's dirty keys. It holds 5.7 million; more take further passes.
 const TableBytesDefault = 128 << 20
 
-// round is one pass of the cleaner over a log's first segments. It first marks the replaced messages, and then sweeps: it
+// round is one pass of the cleaner over a log's first segments. It first marks the replaced messages, and then thins: it
 // rewrites the segments, oldest first.
 //
 // A round can take minutes, and the bound on stored offsets can't wait that long. So compaction may still drop the tracking

@@ -28,7 +28,7 @@ type segmentList struct {
 	state    manifest.State
 	active   *segment  // nil if the log ends without an unsealed segment
 	removals []removal // files that could not be removed yet
-	// rewritten is the last compaction or repair, and thinned the cleaner's last sweep.
+	// rewritten is the last compaction or repair, and thinned the cleaner's last thinning.
 	rewritten, thinned rewriteJob
 	// numberedUpTo is the last LSN of the cleaner's running round, or 0. No merge may take those segments.
 	numberedUpTo chunk.LSN

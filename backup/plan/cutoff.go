@@ -63,15 +63,15 @@ func (c *Cutoff) Missed(stream *backup.Stream) bool {
 	return existed && end == nil
 }
 
-// CopyTurns returns the indexes of the streams in the turns in which a backup copies them. Purged and overtaken streams go
+// CopyPhases returns the indexes of the streams in the phases in which a backup copies them. Purged and overtaken streams go
 // first. That leaves little time for their deletions, and little to repeat after one.
-func CopyTurns(streams []backup.Stream, overtaken map[chunk.Incarnation]bool) (turns [2][]int) {
+func CopyPhases(streams []backup.Stream, overtaken map[chunk.Incarnation]bool) (phases [2][]int) {
 	for i := range streams {
 		if streams[i].Purged || overtaken[streams[i].Incarnation] {
-			turns[0] = append(turns[0], i)
+			phases[0] = append(phases[0], i)
 		} else {
-			turns[1] = append(turns[1], i)
+			phases[1] = append(phases[1], i)
 		}
 	}
-	return turns
+	return phases
 }

@@ -33,10 +33,10 @@ func TestCutoff(t *testing.T) {
 	}
 }
 
-func TestCopyTurns(t *testing.T) {
+func TestCopyPhases(t *testing.T) {
 	streams := []backup.Stream{{Incarnation: 1}, {Incarnation: 2, Purged: true}, {Incarnation: 3}}
 	for overtaken, want := range map[chunk.Incarnation]string{0: "[[1] [0 2]]", 3: "[[1 2] [0]]"} {
-		if got := CopyTurns(streams, map[chunk.Incarnation]bool{overtaken: true}); fmt.Sprint(got) != want {
+		if got := CopyPhases(streams, map[chunk.Incarnation]bool{overtaken: true}); fmt.Sprint(got) != want {
 			t.Errorf("stream %d is overtaken: got %v, want %s", overtaken, got, want)
 		}
 	}

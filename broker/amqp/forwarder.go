@@ -60,15 +60,15 @@ type forwarder struct {
 
 	published, confirmed, errored atomic.Uint64 // messages, for operators
 
-	mu      sync.Mutex      // guards the fields below, and those of its leases
-	lease   *lease          // the latest publisher declared with a leader; nil before the first
-	held    []*pendingBatch // by number
-	holding bool            // hold runs; the reader passes nothing on meanwhile
-	closed  bool
+	mu          sync.Mutex      // guards the fields below, and those of its declarations
+	declaration *declaration    // the latest publisher declared with a leader; nil before the first
+	held        []*pendingBatch // by number
+	holding     bool            // hold runs; the reader passes nothing on meanwhile
+	closed      bool
 }
 
-// lease is a publisher that is declared with one leader.
-type lease struct {
+// declaration is a publisher that is open with one leader.
+type declaration struct {
 	route.Publisher
 	epoch    chunk.Epoch
 	ended    bool          // the leader has gone, even if the catalog does not show that yet
@@ -81,19 +81,19 @@ type lease struct {
 	closing  sync.Once
 }
 
-func (l *lease) close() { l.closing.Do(l.Close) }
+func (l *declaration) close() { l.closing.Do(l.Close) }
 
 // pendingBatch is a batch on its way to the leader. As the batch's replication.Sink, it gets the
 // leader's answer.
 type pendingBatch struct {
-	forwarder *forwarder
-	number    uint64
-	name      string // of the stream
-	batch     *replication.Batch
-	receipts  []receipt
-	untold    int64 // messages for which the client expects no confirm
-	lease     *lease
-	until     time.Time // when it stops waiting for a leader; zero until it is first held
+	forwarder   *forwarder
+	number      uint64
+	name        string // of the stream
+	batch       *replication.Batch
+	receipts    []receipt
+	untold      int64 // messages for which the client expects no confirm
+	declaration *declaration
+	until       time.Time // when it stops waiting for a leader; zero until it is first held
 }
 
 // send passes a batch on, or holds it.
@@ -112,35 +112,35 @@ func (f *forwarder) send(p *pendingBatch) {
 		f.holdLocked(p)
 	}
 	f.mu.Unlock()
-	if direct && !p.lease.TryPublish(p.batch) {
+	if direct && !p.declaration.TryPublish(p.batch) {
 		f.mu.Lock()
-		p.lease.leaveLocked()
+		p.declaration.leaveLocked()
 		f.holdLocked(p)
 		f.mu.Unlock()
 	}
 }
 
-// assignLocked gives a batch the lease, if that is with the stream's present leader. The caller then publishes it.
+// assignLocked gives a batch the declaration, if that is with the stream's present leader. The caller then publishes it.
 func (f *forwarder) assignLocked(p *pendingBatch, stream *catalog.Stream) bool {
-	l := f.lease
+	l := f.declaration
 	if l == nil || stream == nil || stream.Epoch != l.epoch || l.ended || l.Lost() {
 		return false
 	}
 	l.inFlight++
-	p.lease = l
+	p.declaration = l
 	p.batch.Unstored = false
 	f.setProbeLocked(l)
 	return true
 }
 
-func (l *lease) leaveLocked() {
+func (l *declaration) leaveLocked() {
 	l.inFlight--
 	if l.inFlight == 0 {
 		wait.Signal(l.drained)
 	}
 }
 
-func (f *forwarder) setProbeLocked(l *lease) {
+func (f *forwarder) setProbeLocked(l *declaration) {
 	if l.probe == nil && l.inFlight > 0 && !l.ended && !f.closed {
 		l.heard = false
 		l.probe = time.AfterFunc(probeEvery, func() { f.probe(l) })
@@ -148,9 +148,9 @@ func (f *forwarder) setProbeLocked(l *lease) {
 }
 
 // probe checks whether a silent leader's node has an alarm, by declaring a trial publisher there. If it has, probe
-// ends the lease, so that the node returns the waiting batches and the forwarder can hold them. They would otherwise
+// ends the declaration, so that the node returns the waiting batches and the forwarder can hold them. They would otherwise
 // time out on that node, with an unknown outcome.
-func (f *forwarder) probe(l *lease) {
+func (f *forwarder) probe(l *declaration) {
 	f.mu.Lock()
 	silent := !l.heard && l.inFlight > 0 && !l.ended && !f.closed
 	l.probe = nil
@@ -171,7 +171,7 @@ func (f *forwarder) probe(l *lease) {
 }
 
 func (p *pendingBatch) pass() {
-	if err := p.lease.Publish(p.batch, nil); err != nil {
+	if err := p.declaration.Publish(p.batch, nil); err != nil {
 		p.Failed(p.batch, err)
 	}
 }
@@ -223,7 +223,7 @@ func (f *forwarder) sleep(limit time.Duration, wake <-chan struct{}) bool {
 	return true
 }
 
-// passHeld passes batches on while the lease lasts. If none is left it returns false, and hold must end.
+// passHeld passes batches on while the declaration lasts. If none is left it returns false, and hold must end.
 func (f *forwarder) passHeld() (more bool) {
 	for {
 		stream, _ := f.client.Directory().View().Incarnation(f.stream)
@@ -268,9 +268,9 @@ func (f *forwarder) expire(deadline time.Time, cause error) {
 	}
 }
 
-// renew ends the lease, and gets one with the present leader. While hold runs, nothing else changes the lease.
+// renew ends the declaration, and gets one with the present leader. While hold runs, nothing else changes the declaration.
 func (f *forwarder) renew() error {
-	if old := f.lease; old != nil && !old.retired {
+	if old := f.declaration; old != nil && !old.retired {
 		old.retired = true
 		old.close() // first, because the leader's node then returns what an alarm holds there
 		for until := time.Now().Add(answersWait); !f.retire(old) && time.Now().Before(until); {
@@ -282,15 +282,15 @@ func (f *forwarder) renew() error {
 	publisher, epoch, err := f.client.Declare(f.stream)
 	if err == nil {
 		f.mu.Lock()
-		f.lease = &lease{Publisher: publisher, epoch: epoch, drained: make(chan struct{}, 1)}
+		f.declaration = &declaration{Publisher: publisher, epoch: epoch, drained: make(chan struct{}, 1)}
 		f.mu.Unlock()
 	}
 	return err
 }
 
-// retire ends a lease, and reports whether all its batches are answered. If the old leader returns an unwritten batch
-// later, the forwarder still holds it for resending, unless a new lease has begun by then.
-func (f *forwarder) retire(old *lease) bool {
+// retire ends a declaration, and reports whether all its batches are answered. If the old leader returns an unwritten batch
+// later, the forwarder still holds it for resending, unless a new declaration has begun by then.
+func (f *forwarder) retire(old *declaration) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	old.ended = true
@@ -303,7 +303,7 @@ func (f *forwarder) retire(old *lease) bool {
 func (f *forwarder) isUnanswered() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l := f.lease
+	l := f.declaration
 	if l == nil || l.inFlight == 0 {
 		return false
 	}
@@ -313,11 +313,11 @@ func (f *forwarder) isUnanswered() bool {
 	return time.Since(l.refusing) >= answersWait
 }
 
-// close lets no batch be held again, and ends the lease once nothing is held.
+// close lets no batch be held again, and ends the declaration once nothing is held.
 func (f *forwarder) close() {
 	f.mu.Lock()
 	f.closed = true
-	if l := f.lease; l != nil && l.probe != nil {
+	if l := f.declaration; l != nil && l.probe != nil {
 		l.probe.Stop() // it would keep the forwarder in memory
 	}
 	f.mu.Unlock()
@@ -326,10 +326,10 @@ func (f *forwarder) close() {
 
 func (f *forwarder) releaseIfClosed() {
 	f.mu.Lock()
-	l := f.lease
+	l := f.declaration
 	release := f.closed && !f.holding && l != nil
 	if release {
-		f.lease = nil
+		f.declaration = nil
 	}
 	f.mu.Unlock()
 	if release {
@@ -344,7 +344,7 @@ func (p *pendingBatch) Confirmed(*replication.Batch) {
 }
 
 // Failed receives the leader's error for the batch, and fails the batch unless it can be resent.
-// replication.ErrDisplaced here means that the forwarder has just closed the lease itself, so it is treated like the
+// replication.ErrDisplaced here means that the forwarder has just closed the declaration itself, so it is treated like the
 // loss of the leader.
 func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 	if held := p.answered(route.OutcomeUnknown(err) || errors.Is(err, replication.ErrDisplaced)); !held {
@@ -353,18 +353,18 @@ func (p *pendingBatch) Failed(_ *replication.Batch, err error) {
 }
 
 // answered records a leader's answer, and reports whether the batch is held for resending. That needs a leader that
-// has gone without writing the batch, so that nothing is stored twice. There must also be no newer lease, whose
+// has gone without writing the batch, so that nothing is stored twice. There must also be no newer declaration, whose
 // batches would have overtaken this one.
 func (p *pendingBatch) answered(leaderGone bool) (held bool) {
 	f := p.forwarder
-	l := p.lease
+	l := p.declaration
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l.ended = l.ended || leaderGone
 	l.heard = true
 	l.refusing = time.Time{}
 	l.leaveLocked()
-	held = leaderGone && p.batch.Unstored && f.lease == l && !f.closed
+	held = leaderGone && p.batch.Unstored && f.declaration == l && !f.closed
 	if held {
 		f.holdLocked(p)
 	}

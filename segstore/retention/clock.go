@@ -86,7 +86,7 @@ type Timekeeper struct {
 
 	jumped   suspicion // the median clock is far ahead of the kept time
 	outvoted suspicion // a majority of all members keeps another time
-	laggards laggingTimelines
+	laggards laggingHistories
 }
 
 // A suspicion is something that the readings show, but that newer ones must confirm.
@@ -196,7 +196,7 @@ func (k *Timekeeper) Look(wall chunk.Timestamp, monotonic int64, c Clocks) (chan
 	// A node whose time lags writes timestamps that are too low, so its messages look too old.
 	for _, o := range c.keepers() {
 		if o.Time < kept-apartMax {
-			k.laggards.add(timelineOf(&o, monotonic))
+			k.laggards.add(historyOf(&o, monotonic))
 		}
 	}
 	k.learn(monotonic, &c)
@@ -250,7 +250,7 @@ func (k *Timekeeper) yield(wall chunk.Timestamp, monotonic int64, c *Clocks) (mo
 		return 0
 	}
 	if now < keeper.Time {
-		k.laggards.add(timeline{monotonic, now, k.shifts})
+		k.laggards.add(clockHistory{monotonic, now, k.shifts})
 	}
 	k.take(keeper, monotonic)
 	return int64(keeper.Time - now)
@@ -267,7 +267,7 @@ func (k *Timekeeper) take(keeper *OtherClock, monotonic int64) {
 	k.drift = Shift{}
 	k.jumped = suspicion{}
 	k.outvoted = suspicion{}
-	for _, s := range timelineOf(keeper, monotonic).shifts {
+	for _, s := range historyOf(keeper, monotonic).shifts {
 		k.push(s)
 	}
 }
@@ -336,7 +336,7 @@ func (k *Timekeeper) ForAge(age, monotonic int64) (chunk.Timestamp, bool) {
 
 // before returns what the time was so many milliseconds ago.
 func (k *Timekeeper) before(monotonic, ago int64) chunk.Timestamp {
-	own := timeline{monotonic, k.Now(monotonic), k.shifts}
+	own := clockHistory{monotonic, k.Now(monotonic), k.shifts}
 	then := monotonic - ago
 	return k.corrections.earliest(then, k.laggards.earliest(then, own.at(then)))
 }

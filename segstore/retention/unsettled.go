@@ -106,7 +106,7 @@ func (k *Timekeeper) Load(saved Corrections) { k.loaded = slices.Clone(saved) }
 func (k *Timekeeper) learn(monotonic int64, c *Clocks) {
 	k.corrections.adopt(k.loaded, k.medianClock, monotonic)
 	k.loaded = nil
-	own := timeline{k.at, k.kept, k.shifts}
+	own := clockHistory{k.at, k.kept, k.shifts}
 	for _, g := range k.guesses {
 		// ForAge tolerates a timestamp that was the time ClockSlack earlier. A lower one would expire too soon.
 		if g.Stamp < own.at(g.Until-ClockSlack) {
@@ -145,7 +145,7 @@ func (k *Timekeeper) ToSave() Corrections {
 		return list
 	}
 	list := slices.Clone(k.corrections)
-	own := timeline{k.at, k.kept, k.shifts}
+	own := clockHistory{k.at, k.kept, k.shifts}
 	for _, s := range k.shifts {
 		if s.By > apartMax { // smaller ones follow the drift of the monotonic clock
 			list.add(Correction{Stamp: own.at(s.To) - chunk.Timestamp(s.By), Until: s.To})

@@ -10,8 +10,8 @@ import (
 	"github.com/millrace/millrace/segstore/plan"
 )
 
-// sweep is the job that rewrites some of a round's segments as one. It is a Compaction that also thins the user chunks.
-type sweep struct {
+// thinning is the job that rewrites some of a round's segments as one. It is a Compaction that also thins the user chunks.
+type thinning struct {
 	Compaction
 	cleaner *Cleaner
 	round   *round
@@ -25,9 +25,9 @@ type sweep struct {
 	purge     chunk.Offset
 }
 
-// planSweep returns the round's next sweep, or nil at its end or if it has dropped the round.
+// planThinning returns the round's next thinning, or nil at its end or if it has dropped the round.
 // waits means that another job has one of the segments.
-func (c *Cleaner) planSweep(r *round) (_ job, waits bool) {
+func (c *Cleaner) planThinning(r *round) (_ job, waits bool) {
 	list := c.planner.segments
 	lay := list.layout.Load()
 	for r.swept < len(r.segments) {
@@ -42,7 +42,7 @@ func (c *Cleaner) planSweep(r *round) (_ job, waits bool) {
 		}
 		old := list.state.Segments[from:]
 		space := c.space()
-		n := plan.Sweep(&plan.SweepInput{
+		n := plan.SegmentsToThin(&plan.ThinningInput{
 			Segments: r.segments[r.swept:], Kept: func(i int) int64 { return r.keptBytes(r.swept + i) },
 			SegmentBytes: c.planner.config.SegmentBytes, FreeBytes: space, MaxAge: c.planner.config.MaxAge.Milliseconds(),
 		})
@@ -59,7 +59,7 @@ func (c *Cleaner) planSweep(r *round) (_ job, waits bool) {
 				return nil, false
 			}
 		}
-		w := c.newSweep(r, lay.segments[from:from+n], slices.Clone(old[:n]))
+		w := c.newThinning(r, lay.segments[from:from+n], slices.Clone(old[:n]))
 		w.bytesMax = space
 		return w, false
 	}
@@ -91,14 +91,14 @@ func (r *round) keptBytes(i int) int64 {
 	return int64(float64(s.UserBytes+s.FilterBytes)*float64(left)/float64(s.Records+1)) + headBytes*int64(min(left, s.UserChunks))
 }
 
-func (c *Cleaner) newSweep(r *round, sources []*segment, old []manifest.Summary) *sweep {
+func (c *Cleaner) newThinning(r *round, sources []*segment, old []manifest.Summary) *thinning {
 	config := c.config()
 	in := c.input(&config)
 	r.sieve.Now = in.Now
 	r.sieve.ExpiredUpTo = in.ExpiredUpTo
 	r.sieve.KeepFrom = in.KeepFrom
 	r.sieve.Number = r.first[r.swept]
-	w := &sweep{cleaner: c, round: r, end: old[0].BaseOffset, endDigest: old[0].DigestBefore}
+	w := &thinning{cleaner: c, round: r, end: old[0].BaseOffset, endDigest: old[0].DigestBefore}
 	w.thins = true
 	w.prepare(c.planner.segments, sources, old, w.thin)
 	return w
@@ -106,7 +106,7 @@ func (c *Cleaner) newSweep(r *round, sources []*segment, old []manifest.Summary)
 
 // thin writes what is left of a user chunk. One that has lost everything becomes the hole of the next. But the file's last
 // one stays even if it is empty, because a segment can't end in a hole.
-func (w *sweep) thin(h *chunk.Header, head, data []byte) error {
+func (w *thinning) thin(h *chunk.Header, head, data []byte) error {
 	if w.round.dropped.Load() {
 		return ErrStale
 	}
@@ -136,7 +136,7 @@ func (w *sweep) thin(h *chunk.Header, head, data []byte) error {
 }
 
 // Step is Compaction.Step. The estimate of the new file's size may be too low, so it gives that up before the disk is full.
-func (w *sweep) Step(bytes int64) (read int64, done bool, err error) {
+func (w *thinning) Step(bytes int64) (read int64, done bool, err error) {
 	read, done, err = w.Compaction.Step(bytes)
 	if w.skips = errors.Is(err, errNoSpaceToClean); w.skips {
 		w.Abandon()
@@ -146,7 +146,7 @@ func (w *sweep) Step(bytes int64) (read int64, done bool, err error) {
 }
 
 // Install is Compaction.Install. If retention has deleted a source meanwhile, the round starts over.
-func (w *sweep) Install() error {
+func (w *thinning) Install() error {
 	if !w.cleaner.isCurrent(w.round) {
 		w.Abandon()
 		return ErrStale
@@ -163,4 +163,4 @@ func (w *sweep) Install() error {
 	return nil
 }
 
-func (w *sweep) failed(err error) { w.cleaner.failRound(w.round, err) }
+func (w *thinning) failed(err error) { w.cleaner.failRound(w.round, err) }

@@ -6,17 +6,17 @@ import (
 	"github.com/millrace/millrace/segstore/chunk"
 )
 
-// A timeline is a node's cluster time at a reading of this node's monotonic clock, and the clock changes
+// A clockHistory is a node's cluster time at a reading of this node's monotonic clock, and the clock changes
 // that led to it.
-type timeline struct {
+type clockHistory struct {
 	monotonic int64
 	time      chunk.Timestamp
 	shifts    []Shift
 }
 
-// timelineOf returns the timeline that another node told, up to the moment at which it did.
-func timelineOf(o *OtherClock, monotonic int64) timeline {
-	t := timeline{monotonic: monotonic - o.Age, time: o.After(-o.Age).Time}
+// historyOf returns the clockHistory that another node told, up to the moment at which it did.
+func historyOf(o *OtherClock, monotonic int64) clockHistory {
+	t := clockHistory{monotonic: monotonic - o.Age, time: o.After(-o.Age).Time}
 	for _, s := range o.Shifts {
 		t.shifts = append(t.shifts, Shift{monotonic - s.From, monotonic - s.To, s.By})
 	}
@@ -24,7 +24,7 @@ func timelineOf(o *OtherClock, monotonic int64) timeline {
 }
 
 // at returns what the time was at an earlier reading of the monotonic clock.
-func (t timeline) at(monotonic int64) chunk.Timestamp {
+func (t clockHistory) at(monotonic int64) chunk.Timestamp {
 	time := int64(t.time) - (t.monotonic - monotonic)
 	for _, s := range t.shifts {
 		switch {
@@ -38,20 +38,20 @@ func (t timeline) at(monotonic int64) chunk.Timestamp {
 }
 
 // covers reports whether t lasts as long as o, and is not later than o at its end.
-func (t timeline) covers(o timeline) bool {
+func (t clockHistory) covers(o clockHistory) bool {
 	return t.monotonic >= o.monotonic && t.at(o.monotonic) <= o.time+ClockSlack
 }
 
-// laggingTimelines are the timelines of nodes that were seen with an earlier time than this node's.
+// laggingHistories are the histories of nodes that were seen with an earlier time than this node's.
 // Messages that such a node stamped look older than they are.
-type laggingTimelines []timeline
+type laggingHistories []clockHistory
 
-// laggardsMax bounds the timelines. Each jump of the clocks adds about one. Losing the oldest does
+// laggardsMax bounds the histories. Each jump of the clocks adds about one. Losing the oldest does
 // little harm: it only keeps the messages from the seconds around its jump from expiring early.
 const laggardsMax = shiftsMax
 
-func (l *laggingTimelines) add(t timeline) {
-	if slices.ContainsFunc(*l, func(o timeline) bool { return o.covers(t) }) {
+func (l *laggingHistories) add(t clockHistory) {
+	if slices.ContainsFunc(*l, func(o clockHistory) bool { return o.covers(t) }) {
 		return
 	}
 	*l = append(slices.DeleteFunc(*l, t.covers), t)
@@ -61,7 +61,7 @@ func (l *laggingTimelines) add(t timeline) {
 }
 
 // earliest returns the earliest time that any node kept at a moment, if this node kept own.
-func (l laggingTimelines) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
+func (l laggingHistories) earliest(monotonic int64, own chunk.Timestamp) chunk.Timestamp {
 	for _, t := range l {
 		if monotonic < t.monotonic {
 			own = min(own, t.at(monotonic))
