@@ -29,7 +29,8 @@ func (b *Broker) SetObstacles(o Obstacles) {
 // Obstacles returns the argument of the last SetObstacles. The caller must not change it.
 func (b *Broker) Obstacles() *Obstacles { return b.obstacles.Load() }
 
-func (b *Broker) service(stream *catalog.Stream) Service {
+// Service says what this node can do for a stream's clients.
+func (b *Broker) Service(stream *catalog.Stream) Service {
 	return b.Obstacles().Service(b.config.NodeName, stream)
 }
 
@@ -40,7 +41,7 @@ func (c *Client) Service(stream chunk.Incarnation) (*catalog.Stream, Service) {
 	if !exists {
 		return nil, Service{}
 	}
-	return now, c.broker.service(now)
+	return now, c.broker.Service(now)
 }
 
 // returnedStay is how long a node that is cut off from the majority keeps a new consumer. The consumer may have
@@ -81,7 +82,7 @@ func (c *Client) AwaitElections(names iter.Seq[string]) {
 // expectsLeader reports whether a stream is about to get a leader. Either it has none, or the leader's node
 // is down and a majority of the voters is up. A node that is cut off from the majority would not hear of it.
 func (b *Broker) expectsLeader(stream *catalog.Stream) bool {
-	if b.service(stream).CutOff {
+	if b.Service(stream).CutOff {
 		return false
 	}
 	return !stream.Led() || !b.directory.Up(string(stream.Leader.Node)) && isMajority(stream, b.directory.Up)

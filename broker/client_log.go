@@ -35,6 +35,7 @@ type Mistake struct {
 }
 
 func (m Mistake) Error() string { return m.Err.Error() }
+func (m Mistake) Unwrap() error { return m.Err }
 
 // logEnd logs why a connection ended, unless it ended normally.
 func (c *Client) logEnd(err error) {

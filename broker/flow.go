@@ -103,12 +103,14 @@ func (f *Flow) Finish(b *replication.Batch, confirmed bool) {
 // Answered stops counting a batch against the node, because the leader has answered it. With dropData it frees the
 // batch's messages. It returns the bytes that remain.
 func (f *Flow) Answered(b *replication.Batch, dropData bool) int {
-	f.freeOnNode(batchBytes(b))
+	size := batchBytes(b)
+	f.freeOnNode(size)
 	if dropData {
+		size -= int64(len(b.Data))
 		f.freeOnConnection(int64(len(b.Data)))
 		b.Data = nil
 	}
-	return int(batchBytes(b))
+	return int(size)
 }
 
 func (f *Flow) freeOnNode(size int64) {
@@ -119,7 +121,8 @@ func (f *Flow) freeOnNode(size int64) {
 	}
 }
 
-// Told stops counting an answered batch against the connection, and frees it. Call it when the client is told the outcome.
+// Told stops counting an answered batch against the connection, and frees it. Call it when the client is told the outcome,
+// or never will be.
 func (f *Flow) Told(b *replication.Batch, confirmed bool) {
 	if confirmed {
 		f.stats.confirmed.Add(uint64(len(b.IDs)))

@@ -102,21 +102,28 @@ type redirectedStreams struct {
 func (s *redirectedStreams) add(stream chunk.Incarnation, returned bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if _, recent := s.at[stream]; recent && returned {
+	_, recent := s.at[stream]
+	if recent && returned {
 		return
 	}
 	if s.at == nil {
 		s.at = map[chunk.Incarnation]time.Time{}
 	}
-	added := time.Now()
-	s.at[stream] = added
-	time.AfterFunc(2*sentAwayFor, func() {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if s.at[stream].Equal(added) {
-			delete(s.at, stream)
-		}
-	})
+	s.at[stream] = time.Now()
+	if !recent {
+		go s.expire(stream)
+	}
+}
+
+// expire forgets a stream after the pause, and calls itself again until then.
+func (s *redirectedStreams) expire(stream chunk.Incarnation) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if left := 2*sentAwayFor - time.Since(s.at[stream]); left > 0 {
+		time.AfterFunc(left, func() { s.expire(stream) })
+	} else {
+		delete(s.at, stream)
+	}
 }
 
 func (s *redirectedStreams) has(stream chunk.Incarnation) bool {

@@ -97,7 +97,7 @@ type brokerList struct {
 
 // locate fills in the leader and the other replicas of a stream.
 func (l *brokerList) locate(m *wire.StreamMetadata, view *catalog.State, stream *catalog.Stream) {
-	cutOff := l.client.service(stream).CutOff
+	cutOff := l.client.Broker().Service(stream).CutOff
 	if cutOff && l.locator {
 		l.pointElsewhere(m, view, stream)
 		return

@@ -10,6 +10,7 @@ import (
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/cluster/catalog"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -39,7 +40,7 @@ func (o *offsetStore) store(payload []byte) error {
 	if err := wire.DecodeStoreOffset(payload, text, q); err != nil {
 		return violation{wire.CodeUnknownFrame, err}
 	}
-	if len(q.Reference) > referenceMax {
+	if len(q.Reference) > tracking.ReferenceLengthMax {
 		return nil
 	}
 	q.Reference = cmp.Or(q.Reference, emptyConsumerName)

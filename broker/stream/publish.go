@@ -79,8 +79,9 @@ func (s *session) publish(payload []byte) error {
 // may be asking for the new leader.
 func (p *publisher) hasCapacity(bytes int) bool {
 	all, ledHere := p.flow.Alarms()
-	alarm := all || ledHere && p.leaderIsLocal
-	return !alarm && p.flow.BelowLimits(bytes) || p.closed.Load()
+	diskIsFull := ledHere && p.leaderIsLocal
+	allowed := !all && !diskIsFull && p.flow.BelowLimits(bytes)
+	return allowed || p.closed.Load()
 }
 
 // discard frees a batch of which the client will hear nothing.

@@ -12,9 +12,6 @@ import (
 	"github.com/millrace/millrace/wire"
 )
 
-// referenceMax is the maximum length of a reference: a publisher's deduplication name or a consumer name.
-const referenceMax = tracking.ReferenceLengthMax
-
 // publisher is one declared publisher. An id that is declared again gets a new publisher, so late
 // confirms still find the old one and are dropped.
 type publisher struct {
@@ -67,7 +64,7 @@ func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error
 		return fmt.Errorf("%w: stream.publishers_per_connection is %d", errTooMany, s.config.Publishers)
 	case !s.May(catalog.Write, q.Stream):
 		return errAccess
-	case len(q.Reference) > referenceMax:
+	case len(q.Reference) > tracking.ReferenceLengthMax:
 		return errReferenceTooLong
 	case idInUse:
 		return errPublisherInUse
@@ -80,7 +77,7 @@ func (s *session) addPublisher(q *wire.DeclarePublisher, claim *nameClaim) error
 	if err := s.Quota().ReserveChannel(s.view()); err != nil {
 		return err
 	}
-	if stream, ok := s.stream(q.Stream); ok && s.service(stream).PublishersMove {
+	if stream, ok := s.stream(q.Stream); ok && s.Broker().Service(stream).PublishersMove {
 		// Don't wait for a leader, because the client will find it sooner through another node.
 		_, err := s.openPublisher(q, claim)
 		return err

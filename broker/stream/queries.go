@@ -35,7 +35,7 @@ func (s *session) lastPublishingID(stream, publisherName string) (uint64, error)
 		return 0, errAccess
 	}
 	leader, err := s.streams.Leader(stream)
-	if err != nil || publisherName == "" || len(publisherName) > referenceMax { // such a name has no sequence
+	if err != nil || publisherName == "" || len(publisherName) > tracking.ReferenceLengthMax { // such a name has no sequence
 		return 0, err
 	}
 	return leader.Sequence(publisherName)
@@ -50,7 +50,7 @@ func (s *session) queryOffset(q *wire.QueryOffset) (wire.Command, error) {
 		return nil, err
 	}
 	s.uses.usedOffsets(leader.Stream)
-	if len(q.Reference) > referenceMax {
+	if len(q.Reference) > tracking.ReferenceLengthMax {
 		return nil, route.ErrNoOffset // StoreOffset drops such references
 	}
 	consumerName := cmp.Or(q.Reference, emptyConsumerName)

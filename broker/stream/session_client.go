@@ -21,10 +21,6 @@ func (c client) exists(stream chunk.Incarnation) bool {
 	return exists
 }
 
-func (c client) service(stream *catalog.Stream) broker.Service {
-	return c.Broker().Obstacles().Service(c.Config().NodeName, stream)
-}
-
 // slot counts one publisher or subscription in its user's quota and in the node's total.
 type slot struct {
 	quota *admission.QuotaUse

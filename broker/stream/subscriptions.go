@@ -13,6 +13,7 @@ import (
 	"github.com/millrace/millrace/internal/wait"
 	"github.com/millrace/millrace/segstore"
 	"github.com/millrace/millrace/segstore/chunk"
+	"github.com/millrace/millrace/tracking"
 	"github.com/millrace/millrace/wire"
 )
 
@@ -113,7 +114,7 @@ func (s *session) addSubscription(q *wire.Subscribe) (*subscription, error) {
 		return nil, fmt.Errorf("%w: stream.subscriptions_per_connection is %d", errTooMany, s.config.Subscriptions)
 	case !s.May(catalog.Read, q.Stream):
 		return nil, errAccess
-	case len(name) > referenceMax:
+	case len(name) > tracking.ReferenceLengthMax:
 		return nil, errReferenceTooLong
 	case countProperties(q.Properties) > propertiesMax:
 		return nil, fmt.Errorf("%w: %d properties of a subscription, at most %d", errTooMany, q.Properties.Len(), propertiesMax)
