@@ -8,6 +8,7 @@
 //	mirror   fetch ─▶ chunks … ─▶ fetch …
 //
 // The calls "cut" and "room" return a restore point (a stream's state at one moment) and the nodes' free space.
+// "pause" stops the cleaners, "source" picks the replica to read, and "probe" tests a proxy's limit on bodies.
 //
 // A node keeps no state that a call relies on, and every call may be repeated on any node. A command
 // can therefore continue after any crash. Calls name a stream by its incarnation, so they

@@ -8,7 +8,8 @@
 //	                        └ Flow:    backpressure on publishers
 //
 // The core imports no port, and reaches them only through Session, GroupHooks and the functions that a consumer registers.
-// A change here can affect every port. A helper that only one port needs belongs in that port.
+// A change here can affect every port. A helper that only one port needs belongs in that port, unless it needs the core's
+// private state.
 //
 // A file's name begins with its subject. In reading order:
 //
@@ -21,6 +22,7 @@
 //
 // Four packages below this one belong to the core too. route carries a command to a replica, on this node or on another.
 // socket moves bytes to and from a client. cursor takes chunks apart into messages. admission sets the limits on clients.
+// Package declare is no part of it: that has the rules which the AMQP port and the management API share.
 //
 // The tests in package broker_test connect to the ports as clients, over a fake node.
 //

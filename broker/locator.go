@@ -17,8 +17,8 @@ import (
 // Locator finds the replicas of streams in one connection's virtual host. It waits for leaders and for other nodes, but
 // never longer than the connection lasts. It checks no permission.
 //
-// Its waits show as backpressure on the connection, so only the goroutine of Session.Run may use it, unless a method says
-// otherwise. Other goroutines use InBackground.
+// Any goroutine may use it, but its waits show operators a blocked connection. So work that leaves the connection's
+// reader free should use InBackground.
 type Locator struct {
 	Router *route.Router
 	Waiter *wait.Waiter // for the methods of Router
@@ -53,7 +53,7 @@ func (l *Locator) InBackground() *Locator {
 }
 
 // OpenConsumerLog returns the ConsumerLog through which this node reads a stream, from a local or a remote
-// replica. The caller must release it. Any goroutine may call it.
+// replica. The caller must release it.
 func (l *Locator) OpenConsumerLog(stream string) (*route.ConsumerLog, error) {
 	return l.AwaitStream(func() (*route.ConsumerLog, error) {
 		if l.outOfReach(stream) {
@@ -90,7 +90,7 @@ func (l *Locator) Leader(stream string) (route.Target, error) {
 	return l.Router.Leader(l.Waiter, l.vhost, stream)
 }
 
-// LeaderOf is Leader for one incarnation. Any goroutine may call it, and use the result.
+// LeaderOf is Leader for one incarnation, and in the background.
 func (l *Locator) LeaderOf(stream *catalog.Stream) (route.Target, error) {
 	return l.InBackground().leaderOf(stream)
 }

@@ -147,7 +147,7 @@ func (r *reader) endCall() {
 	<-r.worker.busy
 }
 
-// slowHandlerAfter is how long a broker waits for a member to hand a partition over.
+// slowHandlerAfter is when the client warns of a handler. A broker waits as long for a member to hand a partition over.
 const slowHandlerAfter = time.Minute
 
 // watchHandler logs each call that takes too long, until ctx ends.

@@ -5,9 +5,9 @@
 // promised epochs and confirms batches. A stream with replication factor 1 takes the same path as
 // one with three, because it is its own quorum.
 //
-//	Publish ─▶ inbox ─▶ iteration: assemble chunk ─▶ log.Append ─▶ log.Sync
-//	                      ▲                                            │ (Syncer)
-//	                      └──────── inbox ◀───── durable tail ◀────────┘
+//	Publish ─▶ inbox ─▶ iteration: assemble chunk ─▶ protocol.Step ─▶ log.Append ─▶ log.Sync
+//	                      ▲                                                             │ (Syncer)
+//	                      └──────────────── inbox ◀───────────── durable tail ◀─────────┘
 //	                      │
 //	                      └─▶ protocol.Step ─▶ commit ─▶ Sink, watchers
 //
@@ -17,15 +17,19 @@
 //
 // Read Replica.Iterate first. It calls these parts, each of which has its own state:
 //
-//	core       steps the protocol and writes the log, for all other parts
-//	retainer   deletes old messages
-//	damage     decides whether a damaged replica still counts
-//	pacing     writes stored offsets, and the snapshots that start segments
-//	assembly   turns batches into chunks and confirms them
-//	editor     applies operators' changes to offsets and sequences
-//	requests   answers the coordinator and sequence queries
-//	peers      sends and receives frames
-//	lifecycle  starts, restarts and closes the replica
+//	core           steps the protocol and writes the log, for all other parts
+//	retainer       deletes old messages
+//	cleaning       starts the rounds of compaction by key
+//	damage         decides whether a damaged replica still counts
+//	usage          knows which consumer names are in use
+//	pacing         writes stored offsets, and the snapshots that start segments
+//	assembly       turns batches into chunks and confirms them
+//	editor         applies operators' changes to offsets and sequences
+//	requests       answers the coordinator and sequence queries
+//	offsetCommits  writes the offsets whose clients wait
+//	peers          sends and receives frames
+//	tombstones     keeps those that a follower or a mirror has yet to copy
+//	lifecycle      starts, restarts and closes the replica
 //
 // A file's name begins with its subject. In reading order:
 //

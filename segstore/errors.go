@@ -28,8 +28,8 @@ var (
 	ErrHistory = errors.New("the stream's tiered messages can't be read from the bucket")
 	// ErrBelowCommit refuses to remove what is committed (B6).
 	ErrBelowCommit = errors.New("segstore: would remove committed chunks")
-	// ErrNoSnapshot refuses a log start that would lose stored offsets or publisher sequences,
-	// because no complete, committed and durable snapshot of them follows it (E3).
+	// ErrNoSnapshot refuses a repair that would lose stored offsets or publisher sequences,
+	// because no complete, committed and durable snapshot of them follows its range (E3).
 	ErrNoSnapshot = errors.New("segstore: no complete snapshot behind the new log start")
 	// ErrGone reports that the data directory, or a file that is being written, is not there
 	// under its name any more. The next start would find nothing there, or something else.

@@ -11,7 +11,7 @@
 // package restoring decides which objects of a bucket to read.
 //
 // Invariants:
-//   - A saved offset is no newer than any saved stream, or a restore names its consumer.
-//   - A restore only adds definitions. An existing user, permission, policy or limit stays as it is.
+//   - If a saved offset may be newer than a saved stream, the restore warns about that consumer.
+//   - A restore overwrites no definition. It only adds what is missing, also limits and groups patterns of existing users.
 //   - A super stream never gets a list of partitions that it has not had.
 package plan

@@ -148,7 +148,7 @@ func EarlierEntry(older []archive.Entry, stream *archive.Entry) int {
 	})
 }
 
-// JudgeOlder judges the next older backup, in which found messages lie that the newest could not read. The operator
+// JudgeOlder judges the next older backup. found counts its messages that the newest could not read. The operator
 // is offered the newest one that has some and, if that is partial too, the newest whole one. A whole one ends the search,
 // because the messages that it lacks were deleted or not yet published.
 func JudgeOlder(found uint64, whole bool, offered int) (offer, last bool) {

@@ -1,13 +1,13 @@
 // Package amqp serves clients of AMQP 0-9-1, for streams only.
 //
-// A session is built on a broker.Client, so it shares logins, limits and alarms with the stream port.
+// A session is built on a broker.Client, so it shares logins, limits and alarms with the other ports.
 //
 //	         ┌ reader goroutine: frame → dispatch → forwarder → leader ─┐ confirms
 //	socket ──┤                                                          ↓
 //	         └ writer goroutine: outbox → answers, confirms; cursor → deliveries
 //
-// Read first: session.go, and the switch in dispatch.go. Messages come in through publish.go and
-// forwarder.go, and go out through deliver.go and package cursor.
+// Read first: session.go, and the switch in dispatch.go. Messages come in through publish.go. forwarders.go
+// batches them by stream, and forwarder.go sends them to one leader. They go out through deliver.go and package cursor.
 //
 // The reader gathers what the frames in its buffer cause, and flushes it before it waits for more
 // bytes. So adjacent messages share a batch, and adjacent acks share a wake-up and a stored offset.

@@ -19,18 +19,19 @@
 //   - offsets: a partition's ends, and a group's stored offsets.
 //   - groups: joins, heartbeats, and what tools see of the members. groups_consumer has the consumer protocol. In a led
 //     group, a client assigns the partitions.
-//   - switch: which clients a former primary sends away.
+//   - switch: which clients are disconnected after a planned switch to a standby cluster.
+//   - notices: what the port tells operators.
 //
 // Not here: the bytes of records (wire/kafka, internal/packed), and anything that must outlive a connection. The catalog
-// keeps the groups and assigns the others' partitions, and the metadata's leader keeps their timeouts.
+// keeps the groups and assigns the partitions of those that no client leads, and the metadata's leader keeps their timeouts.
 //
 // Invariants:
 //   - Every node serves every call, for every stream.
 //   - Each request heeds the permissions that the catalog and the user's token have at that moment.
 //   - A record batch is checked completely, and converted unless it is packed, before any of it is passed on.
 //   - No batch of an idempotent producer is stored before its predecessor.
-//   - A commit is answered only when a majority has synced it or a later one, unless commits are paced.
-//   - A commit for a partition with a group is stored only from the member that holds the partition, or in a led
+//   - An offset commit is answered only when a majority has synced it or a later one, unless kafka.commits is paced.
+//   - An offset commit for a partition with a group is stored only from the member that holds the partition, or in a led
 //     group from a member of the present generation.
 //   - The end in ListOffsets, "out of range" and "no offset" come from a leader that its quorum has just confirmed.
 package kafka

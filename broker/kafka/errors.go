@@ -111,7 +111,7 @@ var codes = []struct {
 	{replication.ErrSequenceGap, outOfOrderSequenceNumber, "the batch does not follow the producer's last one"},
 	{replication.ErrSequenceReused, outOfOrderSequenceNumber, "the producer has used these sequences for other batches"},
 	{replication.ErrProducerUnknown, unknownProducerID, "the partition has no earlier batch of this producer"},
-	{replication.ErrReferenceInUse, invalidProducerEpoch, "the producer has since written to this partition under a later epoch"},
+	{replication.ErrReferenceInUse, invalidProducerEpoch, "the producer has since written to this partition under a later epoch"}, // storePosition maps its other meaning first
 
 	{catalog.ErrSuperStreamExists, topicAlreadyExists, ""},
 	{catalog.ErrSuperStreamMissing, unknownTopicOrPartition, ""},

@@ -18,6 +18,6 @@
 //   - The frames of one publisher reach the replica in the order in which the client sent them.
 //   - After a batch of a named publisher is refused, none of its later batches is stored (LeavesGap). The
 //     exception is a Kafka batch that is out of sequence, because the leader judges the later ones too.
-//   - A query for an offset sees the stores that this node's clients made before, unless they were dropped.
+//   - A query for an offset sees the offsets that this node's clients stored earlier, unless those were dropped.
 //   - A ConsumerLog's Reader gives out each committed chunk once and in order, whichever replicas supply them.
 package route

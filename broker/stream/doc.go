@@ -20,10 +20,10 @@
 //   - availability, permissions: what a client sees if the node can't serve its stream, or its user loses a right.
 //   - library: workarounds for the faults of client libraries.
 //
-// The handlers are methods of session. The parts keep the state, and none of them points back to the session.
+// The handlers are methods of session. Its parts, such as outbox and streamUses, keep the state, and none points back to it.
 //
 // Not here: the bytes of frames (wire), the log (segstore), and when a message is safe (replication). The tests that
-// connect as clients are in package broker, because they use several ports of one node.
+// connect as clients are in broker/, as package broker_test, because they use several ports of one node.
 //
 // Invariants:
 //   - The frames of a connection are handled one after another, and answered in that order.

@@ -24,7 +24,7 @@ var ErrSyncerClosed = errors.New("vfs: syncer is closed")
 //
 //	request a      b c      d
 //	sync    |--1--|   |--2--|   |--3--|        one at a time for each file
-//	covers     –        a,b,c      d           b, c came while 1 or the iteration ran
+//	covers     –        a,b,c      d           b and c came before sync 2 began
 //
 // Different files are synced side by side, up to a limit. Without requests it
 // owns no goroutine.

@@ -9,6 +9,6 @@
 //   - A file or folder gets its final name only when it is complete and synced.
 //   - An import or restore checks all files, names and sizes before it changes the cluster.
 //   - A stream opens to clients only after its content was read back and compared.
-//   - A restore keeps one of its streams closed until all else is done. So the cluster shows an
+//   - A restore keeps one of its streams closed to clients until all else is done. So the cluster shows an
 //     interrupted restore, and a repeat knows which backup to continue.
 package backups
