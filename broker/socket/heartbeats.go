@@ -7,6 +7,7 @@ type Heartbeats struct {
 	Ticks    <-chan time.Time // nil without heartbeats
 	Wrote    bool             // the writer sets it
 	interval time.Duration
+	timer    *time.Timer
 }
 
 // Set starts the ticks, or stops them for 0. It reports whether the interval has changed.
@@ -14,7 +15,11 @@ func (h *Heartbeats) Set(interval time.Duration) (changed bool) {
 	if interval == h.interval {
 		return false
 	}
-	*h = Heartbeats{Ticks: time.Tick(interval), interval: interval}
+	*h = Heartbeats{interval: interval}
+	if interval > 0 {
+		h.timer = time.NewTimer(interval)
+		h.Ticks = h.timer.C
+	}
 	return true
 }
 
@@ -22,5 +27,6 @@ func (h *Heartbeats) Set(interval time.Duration) (changed bool) {
 func (h *Heartbeats) Due() bool {
 	due := !h.Wrote
 	h.Wrote = false
+	h.timer.Reset(h.interval)
 	return due
 }
