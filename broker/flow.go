@@ -93,11 +93,13 @@ func (f *Flow) addBytes(size int64) {
 
 // Finish is Answered and Told for a session that keeps no batch until its client has the outcome.
 func (f *Flow) Finish(b *replication.Batch, confirmed bool) {
-	if !confirmed {
+	if confirmed {
+		f.CountConfirmed(b, Uptime())
+	} else {
 		f.CountRefused(len(b.IDs))
 	}
 	f.Answered(b, false)
-	f.Told(b, confirmed)
+	f.Told(b)
 }
 
 // Answered stops counting a batch against the node, because the leader has answered it. With dropData it frees the
@@ -123,14 +125,16 @@ func (f *Flow) freeOnNode(size int64) {
 
 // Told stops counting an answered batch against the connection, and frees it. Call it when the client is told the outcome,
 // or never will be.
-func (f *Flow) Told(b *replication.Batch, confirmed bool) {
-	if confirmed {
-		f.stats.confirmed.Add(uint64(len(b.IDs)))
-		f.stats.confirmTimes.observe(Uptime()-b.Received, len(b.IDs))
-	}
+func (f *Flow) Told(b *replication.Batch) {
 	size := batchBytes(b)
 	route.FreeBatch(b)
 	f.freeOnConnection(size)
+}
+
+// CountConfirmed counts a batch that gets its confirm now. The caller reads Uptime, because once is enough for many batches.
+func (f *Flow) CountConfirmed(b *replication.Batch, now time.Duration) {
+	f.stats.confirmed.Add(uint64(len(b.IDs)))
+	f.stats.confirmTimes.observe(now-b.Received, len(b.IDs))
 }
 
 // CountRefused counts entries that get an error instead of a confirm.

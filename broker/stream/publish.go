@@ -87,7 +87,7 @@ func (p *publisher) hasCapacity(bytes int) bool {
 // discard frees a batch of which the client will hear nothing.
 func (p *publisher) discard(b *replication.Batch) {
 	p.flow.Answered(b, false)
-	p.flow.Told(b, false)
+	p.flow.Told(b)
 }
 
 // Confirmed takes back a batch whose entries are all committed. It must not block the replica.

@@ -3,6 +3,7 @@ package stream
 import (
 	"errors"
 
+	"github.com/millrace/millrace/broker"
 	"github.com/millrace/millrace/broker/route"
 	"github.com/millrace/millrace/replication"
 	"github.com/millrace/millrace/wire"
@@ -40,6 +41,10 @@ func (c *confirmer) wantsOutcomes(p *publisher) bool {
 // appendOutcomes appends the confirms and errors of finished batches. It merges the confirms of
 // one publisher.
 func (c *confirmer) appendOutcomes(outcomes []outcome) {
+	if len(outcomes) == 0 {
+		return
+	}
+	now := broker.Uptime()
 	for i := range outcomes {
 		p := outcomes[i].publisher
 		b := outcomes[i].batch
@@ -54,11 +59,13 @@ func (c *confirmer) appendOutcomes(outcomes []outcome) {
 		// and the confirm would seem unwanted.
 		wanted := c.wantsOutcomes(p)
 		ids := append(c.ids[:0], b.IDs...)
-		p.flow.Told(b, true)
+		p.flow.CountConfirmed(b, now)
+		p.flow.Told(b)
 		for j := i + 1; j < len(outcomes); j++ {
 			if outcomes[j].publisher == p && outcomes[j].err == nil && outcomes[j].batch != nil {
 				ids = append(ids, outcomes[j].batch.IDs...)
-				p.flow.Told(outcomes[j].batch, true)
+				p.flow.CountConfirmed(outcomes[j].batch, now)
+				p.flow.Told(outcomes[j].batch)
 				outcomes[j].batch = nil
 			}
 		}
@@ -111,7 +118,7 @@ func (c *confirmer) appendConfirms(p *publisher, ids []uint64) {
 func (c *confirmer) failed(p *publisher, b *replication.Batch, err error) {
 	ids := append(c.ids[:0], b.IDs...)
 	c.ids = ids
-	defer p.flow.Told(b, false) // last, because it lets a stopping session close its publishers
+	defer p.flow.Told(b) // last, because it lets a stopping session close its publishers
 	p.errored.Add(uint64(len(ids)))
 	if errors.Is(err, replication.ErrDisplaced) && !p.closed.Load() { // else the client has closed it
 		c.displaced.displace(p)

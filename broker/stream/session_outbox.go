@@ -140,7 +140,7 @@ func (o *outbox) discard() {
 	o.account.Hold(admission.Queued, 0)
 	o.mu.Unlock()
 	for _, outcome := range lost {
-		outcome.publisher.flow.Told(outcome.batch, false)
+		outcome.publisher.flow.Told(outcome.batch)
 	}
 	wait.Signal(o.wake)
 }
