@@ -12,7 +12,7 @@ test: ## run the unit tests, and a few tests with real nodes
 	go test ./...
 race: ## run the unit tests of every package with goroutines under the race detector (CORE=1 or OF=broker,client for fewer)
 	scripts/race.sh
-lint: ## run gofmt, go vet, staticcheck and errorlint
+lint: ## run gofmt, go vet, staticcheck, errorlint and deadcode
 	scripts/lint.sh
 docs: ## generate the pages on settings, commands, metrics, alerts, problems, the HTTP API and packages, and the differences from RabbitMQ and Kafka
 	go test ./node/config ./cmd/millrace/cli ./cmd/millrace/cli/monitoring ./admin ./integration/kafkadiff ./integration/layers -run '^TestPages?$$' -count 1 -args -rewrite && go -C integration/goclient test ./differential -run '^TestPage$$' -count 1 -args -rewrite
