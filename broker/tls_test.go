@@ -297,3 +297,22 @@ func TestTLS_aConsumerThatDoesNotReadIsDisconnected(t *testing.T) {
 		t.Errorf("%d consumers were disconnected", disconnected)
 	}
 }
+
+// A certificate has the node's usual name, so a container's address for the peer would fail the client's check.
+func TestTLS_advertisesTheUsualHostInAContainer(t *testing.T) {
+	h := serveTLS(t, func(c *broker.Config) {
+		c.AdvertisedHost = "usual"
+		c.Container = new(broker.ContainerNetwork)
+	}, tls.NoClientCert)
+	secure, err := h.dialTLS(t, nil, tls.VersionTLS13)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for want, p := range map[string]*peer{"usual": secure, "localhost": h.dial(t)} {
+		p.advance(4, "guest", "guest", &wire.Tune{FrameMax: 1 << 20})
+		opened := p.ask(&wire.Open{Correlation: p.next(), VirtualHost: "/"}).(*wire.OpenResponse)
+		if host, _ := opened.Properties.Get("advertised_host"); host != want {
+			t.Errorf("the node advertises %q, want %q", host, want)
+		}
+	}
+}
